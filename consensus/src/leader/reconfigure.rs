@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join_all, try_join};
 use machine::{Machine, Reconfiguration};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -102,10 +102,9 @@ impl Reconfigurer {
         if self.wait_for_earlier_commits().await.is_err() {
             return;
         }
-        let Ok(is_new_ensemble) = self.assign_cluster_id().await else { return };
-        if self.reconcile_membership(term).await.is_err() {
-            return;
-        }
+        // Together, because the first clients of a new ensemble may read the member list at once.
+        let founding = try_join(self.assign_cluster_id(), self.reconcile_membership(term));
+        let Ok((is_new_ensemble, ())) = founding.await else { return };
         loop {
             while let Some(request) = self.replica.read(|machine| machine.pending_reconfiguration().cloned())
             {
