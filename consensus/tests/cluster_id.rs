@@ -118,12 +118,12 @@ async fn member_of_another_ensemble_neither_votes_nor_accepts_entries() {
 async fn assert_log_and_state_do_not_mix(pause: Duration) {
     let mut ours = Ensemble::new(1);
     ours.pause = pause;
-    ours.start_all().await;
+    ours.start(1).await;
     wait_for_cluster_id(&ours).await;
     ours.stop_all().await;
     let mut others = ensemble_with_cluster_id(0xb0b, 1);
     others.pause = pause;
-    others.start_all().await;
+    others.start(1).await;
     wait_for_cluster_id(&others).await;
     others.stop_all().await;
     std::fs::remove_dir_all(ours.directory(1).join("state")).unwrap();

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use consensus::{
-    ApplyListener, Config, Consensus, ContainerCleanup, ElectionTimeouts, LogRetention, Measurement,
-    Proposal, PublishedMembers, Role, Status,
+    ApplyListener, Config, Consensus, ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention,
+    Measurement, Proposal, PublishedMembers, Role, Status,
 };
-use machine::{Applied, ConnectionId, EntryFlags, Machine, Outcome, Record};
+use machine::{Applied, ConnectionId, EntryFlags, FeatureLevel, Machine, Outcome, Record};
 use proto::{Attachment, Code, Id, MemberId, OpCode, Reply, Seq, SessionId, Text, Zxid};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -202,7 +202,10 @@ impl Ensemble {
             published_members: (self.addresses.len() > 1)
                 .then_some(PublishedMembers { lines, is_authoritative: true }),
             sync_delay: Duration::ZERO,
-            feature_levels: consensus::FeatureLevelConfig::default(),
+            feature_levels: FeatureLevelConfig {
+                raise_after: Duration::ZERO,
+                ..FeatureLevelConfig::default()
+            },
             entry_flags: self.rules,
             container_cleanup: self.reaping,
             state_bytes_max: None,
@@ -236,6 +239,8 @@ impl Ensemble {
         format!("server.{member}={address}:{member}:{role};127.0.0.1:{}", 100 + member)
     }
 
+    /// Starts all members, and waits until the leader appends no more entries of its own. The raise
+    /// of the feature level is the last one, after cluster id and member list.
     pub async fn start_all(&mut self) {
         for member in 1..=self.addresses.len() as u64 {
             self.start(member).await;
@@ -244,6 +249,11 @@ impl Ensemble {
             let mut status = running.consensus.status();
             let ready = status.wait_for(|status| status.recovered && status.leader.is_some());
             tokio::time::timeout(TIMEOUT, ready).await.unwrap().unwrap();
+            let start = Instant::now();
+            while running.consensus.read(Machine::feature_level) < FeatureLevel::NEWEST {
+                assert!(start.elapsed() < TIMEOUT, "the feature level was not raised");
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
         }
     }
 
