@@ -98,7 +98,7 @@ differ: build test-packages ## compare all replies with those of ZooKeeper 3.9.5
 simulate: packages ## simulate ensembles with faults (SEED=0 SEEDS=100000 THREADS=2 FOR=seconds; to repeat one: SEED=17 SEEDS=1 ALOUD=1)
 	@$(ROCKSDB) && CORRAL_SEED=$(or $(SEED),0) CORRAL_SEEDS=$(or $(SEEDS),100000) CORRAL_THREADS=$(or $(THREADS),2) \
 		$(if $(FOR),CORRAL_SECONDS=$(FOR)) $(if $(ALOUD),CORRAL_ALOUD=1) \
-		cargo test --locked --profile simulation -p consensus --lib -- --nocapture simulation::tests::no_fault_loses_acknowledged
+		cargo test --locked --profile simulation -p consensus --lib -- --nocapture $(or $(SIMULATION),no_fault_loses_acknowledged)
 
 simulate-sessions: packages ## simulate ensembles with client sessions and watches (options as for simulate)
 	@export CORRAL_SEED=$(or $(SEED),0) CORRAL_SEEDS=$(or $(SEEDS),100000) CORRAL_THREADS=$(or $(THREADS),2) \

@@ -23,7 +23,7 @@ pub(super) async fn listen_and_bootstrap(
 ) -> Result<(), Fault> {
     let may_have_lost_votes = node.voter_recovery.may_have_lost_votes();
     if let Some(listen) = &config.listen {
-        network.listen(tasks, listen, peer::services(tasks, config.member, service)).await?;
+        network.listen(tasks, listen, peer::services(tasks, service)).await?;
     }
     let failed = |error: &dyn Display| Fault::Other(format!("bootstrap the ensemble: {error}"));
     if node.raft.is_initialized().await.map_err(|error| failed(&error))? {

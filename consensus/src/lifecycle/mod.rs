@@ -3,6 +3,7 @@
 mod bootstrap;
 pub(crate) mod compare_digests;
 mod follower_duties;
+mod incarnation_claim;
 mod leader_duties;
 mod membership_probe;
 mod missing_leader;
@@ -31,6 +32,7 @@ use crate::leader::{self, FeatureLevelRaise, Sequencer, SessionTracker};
 use crate::lifecycle::bootstrap::listen_and_bootstrap;
 use crate::lifecycle::compare_digests::DigestComparison;
 use crate::lifecycle::follower_duties::FollowerDuties;
+use crate::lifecycle::incarnation_claim::IncarnationClaim;
 use crate::lifecycle::leader_duties::LeaderDuties;
 use crate::lifecycle::missing_leader::MissingLeaderReport;
 use crate::lifecycle::query_feature_levels::FeatureLevelQuery;
@@ -237,6 +239,7 @@ async fn build(
     }
     let survey = RecoverySurvey {
         own: config.member,
+        claim: IncarnationClaim::new(config.member, config.boot, node.log.incarnations().clone()),
         configured_voters: config.members.keys().map(|id| id.get()).collect(),
         addresses: node.addresses,
         peers: node.peers,
@@ -293,7 +296,7 @@ fn peer_service(
 ) -> PeerServiceParts {
     PeerServiceParts {
         raft: node.raft.clone(),
-        cluster_id: node.log.known_cluster_id().clone(),
+        identity: node.peers.identity().clone(),
         log: node.log.clone(),
         voter_recovery: node.voter_recovery.clone(),
         eligibility: node.eligibility.clone(),
@@ -306,7 +309,6 @@ fn peer_service(
         store: node.store.clone(),
         sequencer,
         expiry,
-        feature_levels: node.peers.feature_levels().clone(),
         feature_level_raise,
         leadership: node.leadership.clone(),
         disk_limit,

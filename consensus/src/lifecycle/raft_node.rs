@@ -133,6 +133,7 @@ impl RaftNode {
         };
         tasks.spawn("compact the log", compaction.run());
         tasks.spawn("store the cluster id", log.clone().save_cluster_id());
+        tasks.spawn("store the incarnations", log.clone().save_incarnations());
         tasks.spawn("measure the disk space", self.disk_space.clone().run());
     }
 

@@ -12,12 +12,13 @@ use futures_util::future::join_all;
 use openraft::raft::VoteRequest;
 use proto::MemberId;
 use proto::limits::RECOVERY_SURVEY_TIMEOUT;
-use proto::peer::RecallRequest;
+use proto::peer::RecallReply;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::apply::Raft;
 use crate::election::voter_recovery::{PeerLogState, VotePolicy, VoterRecovery, assess};
+use crate::lifecycle::incarnation_claim::IncarnationClaim;
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 use crate::peer::Peers;
@@ -37,6 +38,7 @@ const NO_CANDIDATE: u64 = u64::MAX;
 /// Collects the peers' answers and applies the conclusions.
 pub(crate) struct RecoverySurvey {
     pub(crate) own: MemberId,
+    pub(super) claim: IncarnationClaim,
     /// The voters in this member's configuration file.
     pub(crate) configured_voters: BTreeSet<u64>,
     pub(crate) addresses: PeerAddresses,
@@ -75,7 +77,7 @@ impl PeerAnswers {
 
 impl RecoverySurvey {
     /// Runs until this member has recovered its vote, or Raft has stopped.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         let mut answers = PeerAnswers::default();
         while self.voter_recovery.is_recovering() {
             if let Err(error) = self.run_round(&mut answers).await {
@@ -86,10 +88,15 @@ impl RecoverySurvey {
         }
     }
 
-    async fn run_round(&self, answers: &mut PeerAnswers) -> Result<(), String> {
+    async fn run_round(&mut self, answers: &mut PeerAnswers) -> Result<(), String> {
         answers.begin_round(self.voter_recovery.may_promise(), self.voter_recovery.old_votes_expired());
-        self.query_peers(answers).await;
+        for (member, reply) in self.query_peers().await {
+            self.record(answers, member, reply);
+        }
         let configs = self.voter_sets(answers).await?;
+        if !self.voter_recovery.may_promise() && !self.fence_earlier_logs(answers, &configs) {
+            return Ok(());
+        }
         let assessment =
             assess(self.own.get(), &configs, &answers.log_states, self.voter_recovery.may_have_lost_votes());
         // A floor is valid only together with the terms from the same answers. Any valid floor is
@@ -134,35 +141,51 @@ impl RecoverySurvey {
         Ok(())
     }
 
-    async fn query_peers(&self, answers: &mut PeerAnswers) {
+    /// Advances the claim of an incarnation. Returns whether the recovery may continue, because no
+    /// other machine can vote under this member's id any more, or the ensemble cannot prevent it.
+    fn fence_earlier_logs(&self, answers: &mut PeerAnswers, configs: &[BTreeSet<u64>]) -> bool {
+        if self.claim.is_too_low() {
+            self.claim.raise();
+            // Another machine may have voted and acknowledged since these answers.
+            *answers = PeerAnswers { membership: answers.membership.take(), ..PeerAnswers::default() };
+            return false;
+        }
+        let (own, voters) = (self.own.get(), || configs.iter().flatten().copied());
+        // A single voter that still accepts the old machine could lead a quorum with it.
+        let needs_all = self.claim.is_made() && voters().any(|voter| voter == own);
+        let all_confirmed = voters().all(|voter| voter == own || answers.log_states.contains_key(&voter));
+        (all_confirmed || !needs_all) && self.log.incarnations().is_durable()
+    }
+
+    async fn query_peers(&self) -> Vec<(u64, RecallReply)> {
         let requests = self.addresses.other_members(self.own).into_iter().map(|member| async move {
             let mut peer = self.peers.recovery_client(member)?;
             // The distance is unknown until the member has answered a longer request, such as that
             // of a measurement.
             let limit = RECOVERY_SURVEY_TIMEOUT.max(self.peers.timeouts().for_member(member).election_min);
-            let reply = timeout(limit, peer.recall(RecallRequest {})).await.ok()?.ok()?;
+            let reply = timeout(limit, peer.recall(self.claim.request())).await.ok()?.ok()?;
             Some((member.get(), reply.into_inner()))
         });
-        for (member, reply) in join_all(requests).await.into_iter().flatten() {
-            let last = reply.last.map(convert::decode_log_id);
+        join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    fn record(&mut self, answers: &mut PeerAnswers, member: u64, reply: RecallReply) {
+        self.voter_recovery.record_answer();
+        if self.claim.record(&reply) {
             let log_state = PeerLogState {
                 term: reply.term,
-                last_log_id: last,
+                last_log_id: reply.last.map(convert::decode_log_id),
                 had_leader: reply.begun,
                 is_recovering: reply.new,
             };
-            self.voter_recovery.record_answer();
             answers.log_states.insert(member, log_state);
-            let Some(Ok(membership)) = reply.membership.map(convert::decode_stored_membership) else {
-                continue;
-            };
-            let known = answers.membership.as_ref().and_then(|known| *known.log_id());
-            if *membership.log_id() > known {
-                // The membership may contain members that are not in this member's configuration
-                // file.
-                self.addresses.adopt_if_newer(&membership);
-                answers.membership = Some(membership);
-            }
+        }
+        let Some(Ok(membership)) = reply.membership.map(convert::decode_stored_membership) else { return };
+        let known = answers.membership.as_ref().and_then(|known| *known.log_id());
+        if *membership.log_id() > known {
+            // The membership may contain members that are not in this member's configuration file.
+            self.addresses.adopt_if_newer(&membership);
+            answers.membership = Some(membership);
         }
     }
 

@@ -21,7 +21,7 @@ pub(super) const PURGED_KEY: [u8; 1] = [4];
 pub(super) const COMMITTED_KEY: [u8; 1] = [5];
 
 /// `tag` → nothing, or the sum of the two flags below. The record exists until voter recovery
-/// finishes, see `franchise`.
+/// finishes, see `election::voter_recovery`.
 pub(super) const RECOVERY_KEY: [u8; 1] = [6];
 
 /// This log replaces one with which the member may have voted.
@@ -33,3 +33,6 @@ pub(super) const MAY_PROMISE: u8 = 2;
 /// `tag` → cluster id: u64be; written as soon as the member knows it, and never changed by a
 /// running member
 pub(super) const CLUSTER_KEY: [u8; 1] = [7];
+
+/// `tag` → pairs of member id and incarnation: u64be each; absent while all have the first one
+pub(super) const INCARNATIONS_KEY: [u8; 1] = [8];

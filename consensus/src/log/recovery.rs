@@ -4,12 +4,13 @@ use std::ops::Range;
 
 use openraft::entry::RaftEntry;
 use prost::Message;
-use proto::{ClusterId, state};
+use proto::{ClusterId, MemberId, state};
 
 use super::entry_cache::EntryCache;
 use super::keys;
 use super::record::{self, RECOVERY_HINT};
 use crate::Fault;
+use crate::membership::incarnations::{Incarnation, IncarnationTable};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, Vote};
 
@@ -35,6 +36,7 @@ pub(super) struct LogContents {
     pub(super) may_promise: bool,
     /// The cluster id, if this member knows it.
     pub(super) cluster: Option<ClusterId>,
+    pub(super) incarnations: IncarnationTable,
 }
 
 /// Reads the whole log once, and keeps up to `memory` bytes of it in memory. This finds damage
@@ -51,6 +53,7 @@ pub(super) fn load(shelf: &dyn LogReader, memory: usize) -> Result<LogContents, 
         may_have_lost_votes: has_flag(keys::MAY_HAVE_LOST_VOTES),
         may_promise: has_flag(keys::MAY_PROMISE),
         cluster: metadata_number(shelf, &keys::CLUSTER_KEY)?.and_then(ClusterId::new),
+        incarnations: decode_incarnations(shelf)?,
         vote: decode_metadata::<state::Vote>(shelf, &keys::VOTE_KEY)?.map(convert::decode_vote),
         // Records reach the disk in one order, so this changes nothing. If it were otherwise,
         // openraft could not start.
@@ -115,6 +118,16 @@ pub(super) fn metadata_number(shelf: &dyn LogReader, key: &[u8]) -> Result<Optio
     let Some(value) = shelf.metadata(key)? else { return Ok(None) };
     let value = value.as_slice().try_into().map_err(|_| invalid_metadata(key))?;
     Ok(Some(u64::from_be_bytes(value)))
+}
+
+fn decode_incarnations(shelf: &dyn LogReader) -> Result<IncarnationTable, Fault> {
+    let value = shelf.metadata(&keys::INCARNATIONS_KEY)?.unwrap_or_default();
+    let (numbers, rest) = value.as_chunks();
+    let ((pairs, []), []) = (numbers.as_chunks(), rest) else {
+        return Err(invalid_metadata(&keys::INCARNATIONS_KEY));
+    };
+    let pairs = pairs.iter().map(|pair| pair.map(u64::from_be_bytes));
+    Ok(pairs.map(|[member, incarnation]| (MemberId::new(member), Incarnation(incarnation))).collect())
 }
 
 fn decode_metadata<M: Message + Default>(shelf: &dyn LogReader, key: &[u8]) -> Result<Option<M>, Fault> {

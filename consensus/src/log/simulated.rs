@@ -207,6 +207,11 @@ impl SimLogDisk {
         self.0.lock().durable.metadata.contains_key(keys::RECOVERY_KEY.as_slice())
     }
 
+    /// Tells whether its member has stored an incarnation.
+    pub(crate) fn has_incarnations(&self) -> bool {
+        self.0.lock().durable.metadata.contains_key(keys::INCARNATIONS_KEY.as_slice())
+    }
+
     /// Opens the log for one run of its member. The future writes the remaining jobs and closes the
     /// log.
     pub(crate) fn open(&self, life: &Arc<SimProcess>) -> Result<(LogStore, BoxFuture<'static, ()>), Fault> {

@@ -22,6 +22,7 @@ use super::writer;
 use super::writer::{LogJob, WriteProgress};
 use super::{Log, LogStore, OfflineLog, open::open_journal};
 use crate::Fault;
+use crate::membership::incarnations::IncarnationTable;
 use crate::raft::types::{Batch, Entry, LogId, TypeConfig, Vote};
 
 const MEMBER: MemberId = MemberId::new(1);
@@ -539,6 +540,7 @@ async fn cluster_id_is_found_in_entries_on_disk() {
     entries[5] = RaftEntry::new(id(1, 5), EntryPayload::Normal(Batch(batch)));
     let cache = EntryCache::new(None, Some(id(1, 8)), 100);
     let found = LogContents {
+        incarnations: IncarnationTable::new(),
         cache,
         vote: None,
         committed: None,

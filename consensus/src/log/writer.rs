@@ -19,6 +19,7 @@ use super::keys;
 use super::record;
 use super::write_batch::LogBatch;
 use crate::Fault;
+use crate::membership::incarnations::IncarnationTable;
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -43,6 +44,10 @@ pub(super) enum LogJob {
     },
     RecoveryFinished,
     SaveClusterId(ClusterId),
+    SaveIncarnations {
+        table: IncarnationTable,
+        saved: oneshot::Sender<Result<(), io::Error>>,
+    },
     Truncate {
         from: u64,
     },
@@ -86,7 +91,7 @@ pub(super) struct LogWriter<D, S> {
 /// A caller that waits for a write.
 enum Waiter {
     Entries(IOFlushed<TypeConfig>),
-    Vote(oneshot::Sender<Result<(), io::Error>>),
+    Record(oneshot::Sender<Result<(), io::Error>>),
 }
 
 /// The jobs that are written together.
@@ -172,7 +177,7 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
             }
             LogJob::Vote { vote, saved } => {
                 gathered.batch.put(&keys::VOTE_KEY, convert::encode_vote(&vote).encode_to_vec());
-                gathered.waiting.push(Waiter::Vote(saved));
+                gathered.waiting.push(Waiter::Record(saved));
                 gathered.sync = true;
             }
             // Needs no sync: every acknowledgement that depends on it is synced after it.
@@ -186,6 +191,13 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
             // state of another ensemble.
             LogJob::SaveClusterId(cluster) => {
                 gathered.batch.put(&keys::CLUSTER_KEY, cluster.get().to_be_bytes());
+                gathered.sync = true;
+            }
+            LogJob::SaveIncarnations { table, saved } => {
+                let numbers = table.iter().flat_map(|(member, incarnation)| [member.get(), incarnation.0]);
+                let value: Vec<u8> = numbers.flat_map(u64::to_be_bytes).collect();
+                gathered.batch.put(&keys::INCARNATIONS_KEY, value);
+                gathered.waiting.push(Waiter::Record(saved));
                 gathered.sync = true;
             }
             LogJob::Truncate { from } => gathered.batch.truncate(from),
@@ -241,7 +253,9 @@ impl LogJob {
         let error = Err(io::Error::other(fault.to_string()));
         match self {
             Self::Append { flushed, .. } => flushed.io_completed(error),
-            Self::Vote { saved, .. } => Waiter::Vote(saved).notify(error),
+            Self::Vote { saved, .. } | Self::SaveIncarnations { saved, .. } => {
+                Waiter::Record(saved).notify(error)
+            }
             Self::MayPromise { .. }
             | Self::RecoveryFinished
             | Self::SaveClusterId(_)
@@ -257,7 +271,7 @@ impl Waiter {
         match self {
             Self::Entries(flushed) => flushed.io_completed(result),
             // The caller may have stopped in the meantime.
-            Self::Vote(saved) => drop(saved.send(result)),
+            Self::Record(saved) => drop(saved.send(result)),
         }
     }
 }

@@ -61,6 +61,11 @@ impl FeatureLevels {
         self.0.applied.load(Ordering::Relaxed)
     }
 
+    /// Whether builds from before feature levels can no longer take part.
+    pub(crate) fn excludes_first_release(&self) -> bool {
+        self.applied() > FeatureLevel::FIRST.number()
+    }
+
     /// The newest level that this member supports.
     pub(crate) fn newest(&self) -> FeatureLevel {
         self.0.config.newest

@@ -1,6 +1,7 @@
-//! Knows which ensemble this member belongs to, the addresses of its members, and what their builds
-//! support.
+//! Knows which ensemble this member belongs to, and the addresses, incarnations and builds of its
+//! members.
 
 pub(crate) mod addresses;
 pub(crate) mod cluster_id;
 pub(crate) mod feature_levels;
+pub(crate) mod incarnations;

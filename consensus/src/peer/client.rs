@@ -103,7 +103,7 @@ impl PeerClient {
         if status.code() == Code::PermissionDenied && self.peers.log_limiter().allows(&self.target) {
             warn!(
                 peer = %self.target, address = self.peers.addresses().address(self.target), reason = status.message(),
-                "rejected by a member of another ensemble; check the configured peer address"
+                "rejected by a peer"
             );
         }
         to_unreachable(status)
@@ -117,6 +117,7 @@ impl PeerClient {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
     {
+        let fence = self.peers.fence(self.target);
         let (mut client, moved) = self.peers.log_client(self.target).ok_or_else(|| self.no_address())?;
         let cluster_id = self.peers.cluster_id().clone();
         // Entries that were purged meanwhile can only be replaced by a snapshot. openraft notices
@@ -136,8 +137,8 @@ impl PeerClient {
         // have no meaning.
         let (matched, floor) = (progress.clone(), self.peers.replication_floor());
         let replies = replies.into_inner().map(move |reply| {
-            let reply =
-                reply.and_then(message::decode_append_reply).map_err(|status| to_unreachable(&status))?;
+            let reply = fence.check().and(reply).and_then(message::decode_append_reply);
+            let reply = reply.map_err(|status| to_unreachable(&status))?;
             if let Ok(upto) = &reply {
                 matched.matched(*upto);
             }

@@ -24,7 +24,9 @@ use crate::log::{LogStart, LogStore};
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
-use crate::peer::identity::CallIdentity;
+use crate::membership::incarnations::Incarnation;
+use crate::peer::fence::IncarnationFence;
+use crate::peer::identity::{CallIdentity, MemberIdentity};
 use crate::peer::log_holds::LogHolds;
 use crate::peer::round_trip::{FailedCalls, MeasuredConnection};
 use crate::peer::transport::{KEEP_ALIVE, PeerChannel, SNAPSHOT_KEEP_ALIVE_TIMEOUT, Transport};
@@ -43,9 +45,7 @@ pub(crate) struct Peers {
 #[derive(Debug)]
 struct PeersInner {
     network: Arc<dyn Transport>,
-    member: MemberId,
-    cluster_id: KnownClusterId,
-    feature_levels: FeatureLevels,
+    identity: Arc<MemberIdentity>,
     log_start: LogStart,
     addresses: PeerAddresses,
     eligibility: Eligibility,
@@ -53,10 +53,10 @@ struct PeersInner {
     timeouts: AdaptiveTimeouts,
     leader_lease: LeaderLease,
     tiebreak: PreVoteTiebreak,
-    /// The connections to each member, with the address that they lead to.
-    connections: Mutex<HashMap<MemberId, (String, MemberConnections)>>,
+    /// The connections to each member, with the machine that they lead to.
+    connections: Mutex<HashMap<MemberId, (Destination, MemberConnections)>>,
     /// The connections for proposals, likewise.
-    proposal_connections: Mutex<HashMap<MemberId, (String, IdentifiedChannel)>>,
+    proposal_connections: Mutex<HashMap<MemberId, (Destination, IdentifiedChannel)>>,
     /// The member's own runtime, which serves the connections, whichever thread opens them.
     runtime: Handle,
     log_limiter: LogLimiter<MemberId>,
@@ -65,6 +65,14 @@ struct PeersInner {
     replication_floor: watch_channel::Sender<u64>,
     holds: LogHolds,
     leader_contact: LeaderContact,
+}
+
+/// The machine that a connection leads to. A new machine may have the host name of the old one,
+/// while connections to the old one are still open.
+#[derive(Debug, PartialEq, Eq)]
+struct Destination {
+    address: String,
+    incarnation: Incarnation,
 }
 
 /// The connections to one member. Each is opened on first use and reopened after a failure. The
@@ -95,13 +103,11 @@ impl Peers {
         let (tiebreak, connections, proposal_connections, log_limiter, failed_calls, holds, leader_contact) =
             Default::default();
         let floor = watch_channel::Sender::new(0);
-        let (cluster_id, log_start) = (log.known_cluster_id().clone(), log.log_start());
+        let (cluster_id, incarnations) = (log.known_cluster_id().clone(), log.incarnations().clone());
         let shared = PeersInner {
             network,
-            member,
-            cluster_id,
-            feature_levels,
-            log_start,
+            identity: Arc::new(MemberIdentity { member, cluster_id, feature_levels, incarnations }),
+            log_start: log.log_start(),
             addresses: directory,
             eligibility,
             vote_timeout,
@@ -157,12 +163,23 @@ impl Peers {
 
     /// The cluster id that the members must have.
     pub(super) fn cluster_id(&self) -> &KnownClusterId {
-        &self.shared.cluster_id
+        &self.shared.identity.cluster_id
     }
 
     /// The feature levels of this member and its peers.
     pub(crate) fn feature_levels(&self) -> &FeatureLevels {
-        &self.shared.feature_levels
+        &self.shared.identity.feature_levels
+    }
+
+    /// This member's identity in calls.
+    pub(crate) fn identity(&self) -> &Arc<MemberIdentity> {
+        &self.shared.identity
+    }
+
+    /// The fence for a call to this member that begins now.
+    pub(super) fn fence(&self, peer: MemberId) -> IncarnationFence {
+        let incarnations = self.identity().incarnations.clone();
+        IncarnationFence { peer, incarnation: incarnations.of(peer), incarnations }
     }
 
     /// The start of this member's log.
@@ -265,20 +282,21 @@ impl Peers {
     /// Returns the connection to the member's current address, and opens it if necessary.
     fn get_or_connect<T: Clone>(
         &self,
-        connections: &Mutex<HashMap<MemberId, (String, T)>>,
+        connections: &Mutex<HashMap<MemberId, (Destination, T)>>,
         peer: MemberId,
         make: impl FnOnce(&str) -> Option<T>,
     ) -> Option<T> {
         let address = self.shared.addresses.address(peer)?;
+        let destination = Destination { address, incarnation: self.identity().incarnations.of(peer) };
         let mut connections = connections.lock();
         if let Some((at, connection)) = connections.get(&peer)
-            && *at == address
+            && *at == destination
         {
             return Some(connection.clone());
         }
-        let connection = make(&address)?;
-        // This also drops the connections to an old address.
-        connections.insert(peer, (address, connection.clone()));
+        let connection = make(&destination.address)?;
+        // This also drops the connections to an old machine.
+        connections.insert(peer, (destination, connection.clone()));
         Some(connection)
     }
 
@@ -292,13 +310,7 @@ impl Peers {
     }
 
     fn identify(&self, peer: MemberId, channel: PeerChannel) -> IdentifiedChannel {
-        let identity = CallIdentity::new(
-            self.shared.member,
-            peer,
-            self.cluster_id().clone(),
-            self.feature_levels().clone(),
-        );
-        InterceptedService::new(channel, identity)
+        InterceptedService::new(channel, CallIdentity { own: self.identity().clone(), to: peer })
     }
 }
 

@@ -3,6 +3,7 @@
 mod client;
 mod coalesce;
 mod connections;
+mod fence;
 mod identity;
 mod log_holds;
 mod message;

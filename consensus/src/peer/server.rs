@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
-use tracing::debug;
+use tracing::{debug, info};
 
 use crate::apply::Raft;
 use crate::election::eligibility::Eligibility;
@@ -32,10 +32,9 @@ use crate::election::vote_timeout::VoteTimeout;
 use crate::election::voter_recovery::{VoterRecovery, had_leader};
 use crate::leader::{self, DiskLimit, FeatureLevelRaise, Sequencer, SessionTracker};
 use crate::log::LogStore;
-use crate::membership::cluster_id::KnownClusterId;
-use crate::membership::feature_levels::FeatureLevels;
+use crate::membership::incarnations::Incarnation;
 use crate::peer::coalesce::{coalesce, skip_repeated};
-use crate::peer::identity::{IdentityCheck, RecoveryIdentityCheck, caller_id};
+use crate::peer::identity::{IdentityCheck, MemberIdentity, RecoveryIdentityCheck, caller_id};
 use crate::peer::message;
 use crate::peer::receive_snapshot::receive_snapshot;
 use crate::raft::{convert, types::TypeConfig};
@@ -48,8 +47,8 @@ use crate::state::{StateStore, digest::MarkerDigests};
 /// The parts of a member that serve its peers.
 pub(crate) struct PeerServiceParts {
     pub(crate) raft: Raft,
-    /// The cluster id that callers must have.
-    pub(crate) cluster_id: KnownClusterId,
+    /// Decides which callers are admitted.
+    pub(crate) identity: Arc<MemberIdentity>,
     pub(crate) log: LogStore,
     pub(crate) voter_recovery: VoterRecovery,
     pub(crate) eligibility: Eligibility,
@@ -66,8 +65,6 @@ pub(crate) struct PeerServiceParts {
     pub(crate) store: StateStore,
     pub(crate) sequencer: Sequencer,
     pub(crate) expiry: Arc<SessionTracker>,
-    /// The levels that callers must support.
-    pub(crate) feature_levels: FeatureLevels,
     pub(crate) feature_level_raise: FeatureLevelRaise,
     pub(crate) leadership: watch_channel::Receiver<Leadership>,
     pub(crate) disk_limit: Arc<DiskLimit>,
@@ -75,9 +72,9 @@ pub(crate) struct PeerServiceParts {
     pub(crate) status: watch_channel::Receiver<crate::Status>,
 }
 
-/// Builds the peer services of `member`, which end at shutdown.
-pub(crate) fn services(tasks: &Tasks, member: MemberId, parts: PeerServiceParts) -> Routes {
-    let identity_check = IdentityCheck::new(member, parts.cluster_id.clone(), parts.feature_levels.clone());
+/// Builds the peer services, which end at shutdown.
+pub(crate) fn services(tasks: &Tasks, parts: PeerServiceParts) -> Routes {
+    let identity_check = IdentityCheck::new(parts.identity.clone());
     let service = PeerService {
         parts: Arc::new(parts),
         identity_check: identity_check.clone(),
@@ -133,7 +130,7 @@ impl RaftService for PeerService {
         request: Request<Streaming<peer::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         self.check_may_promise()?;
-        let from = caller_id(&request)?;
+        let (from, fence) = (caller_id(&request)?, self.identity_check.fence(&request)?);
         // A request that cannot be decoded ends the stream with an error. Skipping it would leave a
         // gap in the log.
         let decode_error = Arc::new(Mutex::new(None));
@@ -171,6 +168,7 @@ impl RaftService for PeerService {
             Ok(result) => Ok(message::encode_append_reply(&result)),
             Err(fatal) => Err(Status::unavailable(fatal.to_string())),
         });
+        let replies = replies.map(move |reply| fence.check().and(reply));
         let end = futures_util::stream::once(async move { decode_error.lock().take() })
             .filter_map(|status| std::future::ready(status.map(Err)));
         let stopping = self.stopping.clone().cancelled_owned();
@@ -182,13 +180,14 @@ impl RaftService for PeerService {
         request: Request<peer::AppendRequest>,
     ) -> Result<Response<peer::AppendReply>, Status> {
         self.check_may_promise()?;
-        let request = request.into_inner();
+        let (fence, request) = (self.identity_check.fence(&request)?, request.into_inner());
         let leader_has_no_quorum = request.alone;
         let request = message::decode_append(request)?;
         let previous = request.prev_log_id;
         let last = message::last_log_id(&request);
         let received_at = Instant::now();
         let response = self.parts.raft.append_entries(request).await.map_err(raft_stopped)?;
+        fence.check()?;
         // A rejected heartbeat comes from an earlier leader and says nothing about the current one.
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
             self.parts.leader_contact.set_leader_has_no_quorum(leader_has_no_quorum);
@@ -226,11 +225,13 @@ impl RaftService for PeerService {
     }
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteReply>, Status> {
+        let fence = self.identity_check.fence(&request)?;
         let mut request = message::decode_vote_request(request.into_inner())?;
         self.check_may_vote(&request)?;
         // As above: this flag makes openraft ignore its own lease.
         request.leadership_transfer |= !self.parts.election_timer.has_active_leader(&self.parts.raft);
         let response = self.parts.raft.vote(request).await.map_err(raft_stopped)?;
+        fence.check()?;
         Ok(Response::new(message::encode_vote_reply(&response, self.parts.vote_timeout.own_time())))
     }
 
@@ -271,7 +272,16 @@ impl Recollection for PeerService {
         &self,
         request: Request<peer::RecallRequest>,
     ) -> Result<Response<peer::RecallReply>, Status> {
-        self.parts.recovering_peers.record_request(caller_id(&request)?);
+        let (from, claim) = (caller_id(&request)?, request.into_inner());
+        self.parts.recovering_peers.record_request(from);
+        let MemberIdentity { cluster_id, feature_levels, incarnations, .. } = &*self.parts.identity;
+        let is_for_this_ensemble = cluster_id.get().is_none_or(|own| own.get() == claim.cluster);
+        if is_for_this_ensemble && incarnations.raise(MemberId::new(from), Incarnation(claim.incarnation)) {
+            info!(peer = from, "a member has started with a new log: its earlier logs are rejected");
+        }
+        // Before term and log, which then include everything that the old machine has taken part
+        // in. The caller asks again until its claim is durable here.
+        let durable = incarnations.durable();
         let (term, committed, membership) = self
             .parts
             .raft
@@ -290,6 +300,9 @@ impl Recollection for PeerService {
             begun: had_leader(committed) || self.parts.voter_recovery.may_have_lost_votes(),
             new: self.parts.voter_recovery.is_recovering(),
             membership: Some(convert::encode_stored_membership(&membership)),
+            incarnations: durable.iter().map(|(member, newest)| (member.get(), newest.0)).collect(),
+            // The first release neither sends nor checks incarnations.
+            requires_incarnation: feature_levels.excludes_first_release() || !durable.is_empty(),
         }))
     }
 }

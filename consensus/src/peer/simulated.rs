@@ -58,6 +58,9 @@ struct NetworkState {
     partitions: BTreeSet<(u64, u64)>,
     /// Time that each message between two members takes in addition, by their ids in order.
     distances: BTreeMap<(u64, u64), Duration>,
+    /// The machine that a caller reaches under a member id, by caller and id. Without an entry it
+    /// is the machine with that number.
+    routes: BTreeMap<(u64, u64), u64>,
     /// How often the connections between two members were closed.
     times_closed: BTreeMap<(u64, u64), u64>,
 }
@@ -82,6 +85,7 @@ impl SimNetwork {
             listening: BTreeMap::new(),
             partitions: BTreeSet::new(),
             distances: BTreeMap::new(),
+            routes: BTreeMap::new(),
             times_closed: BTreeMap::new(),
         };
         Self(Arc::new(SimNetworkInner {
@@ -105,6 +109,12 @@ impl SimNetwork {
     #[cfg(test)]
     pub(crate) fn set_round_trip(&self, one: u64, other: u64, time: Duration) {
         self.0.state.lock().distances.insert((one.min(other), one.max(other)), time / 2);
+    }
+
+    /// Leads new calls of `from` for `member` to this machine, like a changed DNS entry.
+    #[cfg(test)]
+    pub(crate) fn set_route(&self, from: u64, member: u64, machine: u64) {
+        self.0.state.lock().routes.insert((from, member), machine);
     }
 
     /// Blocks exactly these directions from now on, each as (from, to).
@@ -300,7 +310,8 @@ impl fmt::Debug for SimConnection {
 
 impl PeerConnection for SimConnection {
     fn send(&self, request: Request) -> BoxFuture<'static, Result<Response, StdError>> {
-        let connection = self.network.connection(self.from, self.to);
+        let route = self.network.0.state.lock().routes.get(&(self.from, self.to)).copied();
+        let connection = self.network.connection(self.from, route.unwrap_or(self.to));
         let limit = time_limit(&request);
         Box::pin(async move {
             match timeout(limit, call(connection, request)).await {

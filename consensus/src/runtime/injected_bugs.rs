@@ -27,6 +27,10 @@ pub(crate) enum Bug {
     EmptyDiskCampaigns,
     /// A member with an empty disk acknowledges entries before it has queried the other members.
     EmptyDiskAcknowledges,
+    /// A member confirms the incarnation of a new machine without storing it.
+    IncarnationNotSaved,
+    /// Calls in flight continue after the peer was replaced by another machine.
+    ReplacedPeerKeepsCalls,
     /// A follower that lacks the entry before an append request acknowledges it, also for requests
     /// without entries. Either answer alone would be corrected by the other.
     GapAcknowledged,

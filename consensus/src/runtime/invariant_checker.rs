@@ -114,6 +114,11 @@ impl InvariantChecker {
         inner.counts.iter().partition(|(what, _)| inner.faults.contains(*what))
     }
 
+    /// Whether an event of this kind has occurred.
+    pub(crate) fn has_recorded(&self, what: &str) -> bool {
+        self.inner.lock().counts.contains_key(what)
+    }
+
     /// The number of events.
     pub(crate) fn event_count(&self) -> u64 {
         self.inner.lock().events

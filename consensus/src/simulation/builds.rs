@@ -57,6 +57,12 @@ impl BuildSchedule {
         };
     }
 
+    /// Lets the leader raise the feature level at once.
+    #[cfg(test)]
+    pub(super) fn allow_raise(&self) {
+        self.0.lock().may_raise = true;
+    }
+
     /// Chooses the build of a member that starts. After a raise, older builds are not used any
     /// more.
     pub(super) fn next_build(&self, cluster: &SimCluster, member: u64, last: MemberBuild) -> MemberBuild {
@@ -86,7 +92,7 @@ impl BuildSchedule {
 
 impl SimCluster {
     fn is_level_raised(&self) -> bool {
-        self.checker.counts().1.contains_key(LEVELS_RAISED)
+        self.checker.has_recorded(LEVELS_RAISED)
     }
 
     /// Whether the others refuse a member until it runs the newer build: it was downgraded just

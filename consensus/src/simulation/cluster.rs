@@ -81,7 +81,8 @@ impl SimCluster {
             keep: rng.in_range(1..snapshot_every),
             bytes_max: if rng.in_range(1..20) < 3 { 50_000 } else { u64::MAX },
         };
-        let seat = || SimMember {
+        let seat = |id| SimMember {
+            id,
             log: log::simulated::SimLogDisk::new(bug == Some(Bug::AcknowledgedBeforeSync)),
             state: state::simulated::SimStateDisk::new(),
             is_damaged: false,
@@ -89,7 +90,7 @@ impl SimCluster {
             process: None,
             running: None,
         };
-        let seats = (1..=size).map(|member| (member, seat())).collect();
+        let seats = (1..=size).map(|member| (member, seat(member))).collect();
         Arc::new(Self {
             rng,
             checker,
@@ -199,17 +200,17 @@ impl SimCluster {
         self.start_later(member);
     }
 
-    fn config(&self, member: u64, boot: u64) -> Config {
+    fn config(&self, machine: u64, boot: u64) -> Config {
+        let (member, sync_time, build) = {
+            let member = &self.sim_members.lock()[&machine];
+            (member.id, member.log.sync_time(), member.build)
+        };
         let address = |member: u64| (MemberId::new(member), format!("member{member}:1"));
         let observer_ids = self.voters + 1..=self.voters + self.observers;
         // A member that is to be added later has the others in its configuration, and itself as an
         // observer.
         let added = Some(member).filter(|member| *member > *observer_ids.end());
         let lines = (1..=*observer_ids.end()).map(|id| server_line(id, id > self.voters)).collect();
-        let (sync_time, build) = {
-            let members = self.sim_members.lock();
-            (members[&member].log.sync_time(), members[&member].build)
-        };
         Config {
             member: MemberId::new(member),
             boot,

@@ -9,6 +9,8 @@ use crate::{Consensus, log, state};
 
 /// A simulated member, running or not.
 pub(super) struct SimMember {
+    /// The id in its configuration. It is the number of its machine, unless it replaces another.
+    pub(super) id: u64,
     pub(super) log: log::simulated::SimLogDisk,
     pub(super) state: state::simulated::SimStateDisk,
     /// Whether a bit of its log was flipped. Such a member must not start.

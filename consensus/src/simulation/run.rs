@@ -57,9 +57,14 @@ pub fn run_with_workload(seed: u64, verbose: bool, guests: Arc<dyn Workload>) ->
 }
 
 fn run_with(seed: u64, bug: Option<Bug>, verbose: bool, guests: Arc<dyn Workload>) -> SimResult {
+    record_run(verbose, async |checker| simulate(seed, checker, bug, guests).await)
+}
+
+/// Runs a simulation in simulated time, and collects what its checker has recorded.
+pub(super) fn record_run(verbose: bool, simulation: impl AsyncFnOnce(Arc<InvariantChecker>)) -> SimResult {
     let (checker, millis) = runtime().block_on(async {
         let checker = Arc::new(InvariantChecker::new(verbose));
-        simulate(seed, checker.clone(), bug, guests).await;
+        simulation(checker.clone()).await;
         let millis = checker.now();
         (checker, millis)
     });
@@ -75,23 +80,11 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, g
     let faults = FaultSchedule::new(&rng, with_reconfig);
     let cluster = SimCluster::new(rng.clone(), checker.clone(), bug, with_reconfig, guests);
     cluster.builds.draw(&rng);
-    let observed = cluster.clone();
-    tokio::spawn(async move {
-        loop {
-            sleep(Duration::from_millis(50)).await;
-            observed.check_members();
-        }
-    });
+    supervise(cluster.clone());
     for member in 1..=cluster.size {
         tokio::spawn(cluster.clone().start(member));
     }
-    let clients: Vec<_> = (0..rng.in_range(2..6))
-        .map(|number| {
-            let known = Arc::new(ClientHistory::default());
-            tokio::spawn(Client::new(number, cluster.clone(), known.clone()).run());
-            known
-        })
-        .collect();
+    let clients = start_clients(&cluster);
     cluster.workload.start(SimContext::new(cluster.clone()));
     sleep(rng.millis(0..1_500)).await;
     let operator = with_reconfig.then(|| tokio::spawn(membership_changes::run(cluster.clone())));
@@ -107,6 +100,26 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, g
     }
     check_final_states(&cluster, &clients).await;
     cluster.check_members();
+}
+
+/// Checks the members for panics and faults from now on.
+pub(super) fn supervise(cluster: Arc<SimCluster>) {
+    tokio::spawn(async move {
+        loop {
+            sleep(Duration::from_millis(50)).await;
+            cluster.check_members();
+        }
+    });
+}
+
+/// Starts a few clients, and returns their histories.
+pub(super) fn start_clients(cluster: &Arc<SimCluster>) -> Vec<Arc<ClientHistory>> {
+    let start = |number| {
+        let history = Arc::new(ClientHistory::default());
+        tokio::spawn(Client::new(number, cluster.clone(), history.clone()).run());
+        history
+    };
+    (0..cluster.rng.in_range(2..6)).map(start).collect()
 }
 
 /// Waits until each client is answered and each member serves.

@@ -10,14 +10,17 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto::limits;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::disk::EntryReader;
 use super::entry_cache::{EntryCache, Ticket};
 use super::recovery::LogContents;
 use super::writer::{LogJob, WriteProgress};
 use crate::membership::cluster_id::KnownClusterId;
+use crate::membership::incarnations::Incarnations;
 use crate::raft::types::{Entry, LogId, Vote};
+#[cfg(any(test, simulation))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::{ApplyListener, Measurement, runtime};
 
 /// The log as openraft sees it. Clones share it.
@@ -27,6 +30,7 @@ pub(crate) struct LogStore {
     cache: Arc<SharedEntryCache>,
     metadata: Arc<Mutex<LogMetadata>>,
     known_cluster_id: KnownClusterId,
+    incarnations: Incarnations,
     jobs: mpsc::Sender<LogJob>,
 }
 
@@ -87,8 +91,16 @@ impl Debug for LogStart {
 impl LogStore {
     /// Creates the storage from what was read from disk, and the queue of jobs for the disk.
     pub(super) fn new(found: LogContents, disk: Arc<dyn EntryReader>) -> (Self, mpsc::Receiver<LogJob>) {
-        let LogContents { cache, vote, committed, is_recovering, may_have_lost_votes, may_promise, cluster } =
-            found;
+        let LogContents {
+            cache,
+            vote,
+            committed,
+            is_recovering,
+            may_have_lost_votes,
+            may_promise,
+            cluster,
+            incarnations,
+        } = found;
         let known_cluster_id = KnownClusterId::new(cluster);
         known_cluster_id.search(cache.entries());
         let (jobs, receiver) = mpsc::channel(limits::LOG_JOBS_PER_SYNC_MAX);
@@ -106,7 +118,8 @@ impl LogStore {
             may_promise,
             last_ticket: 0,
         }));
-        (Self { disk, cache, metadata, known_cluster_id, jobs }, receiver)
+        let incarnations = Incarnations::new(incarnations);
+        (Self { disk, cache, metadata, known_cluster_id, incarnations, jobs }, receiver)
     }
 
     /// The newest entries.
@@ -230,6 +243,29 @@ impl LogStore {
         let Some(cluster) = self.known_cluster_id.wait().await else { return };
         if let Err(error) = self.send_job(LogJob::SaveClusterId(cluster)).await {
             tracing::warn!(%error, %cluster, "cluster id not saved: the log has stopped");
+        }
+    }
+
+    /// The incarnations of this member and its peers.
+    pub(crate) fn incarnations(&self) -> &Incarnations {
+        &self.incarnations
+    }
+
+    /// Saves each change of the incarnations, until the log stops.
+    pub(crate) async fn save_incarnations(self) {
+        while let Some(table) = self.incarnations.wait_for_change().await {
+            #[cfg(any(test, simulation))]
+            if is_injected(Bug::IncarnationNotSaved) {
+                self.incarnations.set_durable(table);
+                continue;
+            }
+            let (saved, result) = oneshot::channel();
+            let job = LogJob::SaveIncarnations { table: table.clone(), saved };
+            // The log thread reports its own faults.
+            if self.send_job(job).await.is_err() || !matches!(result.await, Ok(Ok(()))) {
+                return;
+            }
+            self.incarnations.set_durable(table);
         }
     }
 

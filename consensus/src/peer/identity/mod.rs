@@ -1,15 +1,19 @@
-//! Identifies the caller, the callee, their cluster and the caller's feature levels in the metadata
-//! of each call, and checks them.
+//! Identifies caller and callee in the metadata of each call, and checks their ids, cluster,
+//! incarnations and feature levels.
+
+use std::sync::Arc;
 
 use machine::FeatureLevel;
 use proto::{ClusterId, MemberId};
-use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 use tracing::warn;
 
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::{FeatureLevels, ReportedLevels};
+use crate::membership::incarnations::{Incarnation, Incarnations};
+use crate::peer::fence::IncarnationFence;
 use crate::runtime::log_limiter::LogLimiter;
 
 /// Version of the peer protocol in an ensemble at feature level 0. Builds from before feature
@@ -28,32 +32,30 @@ const LEVELS_KEY: &str = "corral-levels";
 const RELEASE_KEY: &str = "corral-release";
 /// Absent while the caller does not know its cluster id.
 const CLUSTER_KEY: &str = "corral-cluster";
+/// The caller's incarnation, and the highest one that it knows of the callee. Absent for the first.
+const FROM_INCARNATION_KEY: &str = "corral-from-incarnation";
+const TO_INCARNATION_KEY: &str = "corral-to-incarnation";
+
+/// The facts about this member that calls carry, and against which they are checked.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberIdentity {
+    pub(crate) member: MemberId,
+    pub(crate) cluster_id: KnownClusterId,
+    pub(crate) feature_levels: FeatureLevels,
+    pub(crate) incarnations: Incarnations,
+}
 
 /// Adds the caller's identity to each call.
 #[derive(Clone, Debug)]
 pub(crate) struct CallIdentity {
-    from: MetadataValue<Ascii>,
-    to: MetadataValue<Ascii>,
-    cluster_id: KnownClusterId,
-    feature_levels: FeatureLevels,
-}
-
-impl CallIdentity {
-    /// Creates the identity for calls from member `from` to member `to`.
-    pub(crate) fn new(
-        from: MemberId,
-        to: MemberId,
-        cluster_id: KnownClusterId,
-        feature_levels: FeatureLevels,
-    ) -> Self {
-        Self { from: from.get().into(), to: to.get().into(), cluster_id, feature_levels }
-    }
+    pub(super) own: Arc<MemberIdentity>,
+    pub(super) to: MemberId,
 }
 
 impl Interceptor for CallIdentity {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let claimed = self.cluster_id.claimed();
-        let ReportedLevels { applied, supported, allowed, release } = self.feature_levels.own();
+        let claimed = self.own.cluster_id.claimed();
+        let ReportedLevels { applied, supported, allowed, release } = self.own.feature_levels.own();
         let metadata = request.metadata_mut();
         metadata.insert(VERSION_KEY, if applied == 0 { FIRST_VERSION } else { LEVELS_VERSION }.into());
         if supported > 0 {
@@ -63,8 +65,14 @@ impl Interceptor for CallIdentity {
             metadata.insert(LEVELS_KEY, value(&levels)?);
             metadata.insert(RELEASE_KEY, value(&release)?);
         }
-        metadata.insert(FROM_KEY, self.from.clone());
-        metadata.insert(TO_KEY, self.to.clone());
+        metadata.insert(FROM_KEY, self.own.member.get().into());
+        metadata.insert(TO_KEY, self.to.get().into());
+        for (key, member) in [(FROM_INCARNATION_KEY, self.own.member), (TO_INCARNATION_KEY, self.to)] {
+            let incarnation = self.own.incarnations.of(member);
+            if incarnation > Incarnation::FIRST {
+                metadata.insert(key, incarnation.0.into());
+            }
+        }
         if let Some(cluster) = claimed {
             metadata.insert(CLUSTER_KEY, cluster.get().into());
         }
@@ -78,22 +86,29 @@ impl Interceptor for CallIdentity {
 /// votes and its log here.
 #[derive(Clone, Debug)]
 pub(crate) struct IdentityCheck {
-    member: MemberId,
-    cluster_id: KnownClusterId,
-    feature_levels: FeatureLevels,
+    own: Arc<MemberIdentity>,
     log_limiter: LogLimiter<MemberId>,
 }
 
 impl IdentityCheck {
-    /// Creates the check for calls to `member`.
-    pub(crate) fn new(member: MemberId, cluster_id: KnownClusterId, feature_levels: FeatureLevels) -> Self {
-        Self { member, cluster_id, feature_levels, log_limiter: LogLimiter::default() }
+    /// Creates the check for calls to this member.
+    pub(crate) fn new(own: Arc<MemberIdentity>) -> Self {
+        Self { own, log_limiter: LogLimiter::default() }
+    }
+
+    /// The fence for a call that has passed the check.
+    pub(super) fn fence<T>(&self, request: &Request<T>) -> Result<IncarnationFence, Status> {
+        Ok(IncarnationFence {
+            peer: MemberId::new(caller_id(request)?),
+            incarnation: read_incarnation(request.metadata(), FROM_INCARNATION_KEY)?,
+            incarnations: self.own.incarnations.clone(),
+        })
     }
 
     /// Rejects callers from other ensembles, if this member knows its cluster id. Callers that know
     /// no cluster id are rejected too: they may have bootstrapped an ensemble of their own.
     pub(super) fn check_cluster_id(&self, from: u64, caller: Option<ClusterId>) -> Result<(), Status> {
-        let Some(own) = self.cluster_id.get().filter(|own| caller != Some(*own)) else { return Ok(()) };
+        let Some(own) = self.own.cluster_id.get().filter(|own| caller != Some(*own)) else { return Ok(()) };
         let caller_ensemble =
             caller.map_or_else(|| "no ensemble yet".to_owned(), |caller| format!("ensemble {caller}"));
         if caller.is_some() && self.log_limiter.allows(&MemberId::new(from)) {
@@ -104,25 +119,26 @@ impl IdentityCheck {
         }
         Err(Status::permission_denied(format!(
             "member {} belongs to ensemble {own}, and the caller, member {from}, to {caller_ensemble}",
-            self.member
+            self.own.member
         )))
     }
-}
 
-impl IdentityCheck {
     /// Checks protocol version and member ids. Returns the caller's id and cluster id.
     fn check_caller(&self, request: &Request<()>) -> Result<(u64, Option<ClusterId>), Status> {
         let metadata = request.metadata();
         let version = read_number(metadata, VERSION_KEY)?;
-        let newest =
-            if self.feature_levels.newest() > FeatureLevel::FIRST { LEVELS_VERSION } else { FIRST_VERSION };
+        let newest = if self.own.feature_levels.newest() > FeatureLevel::FIRST {
+            LEVELS_VERSION
+        } else {
+            FIRST_VERSION
+        };
         if !(FIRST_VERSION..=newest).contains(&version) {
             return Err(Status::unimplemented(format!(
                 "peer protocol version {version} is not supported; this member has version {newest}"
             )));
         }
         let (from, to) = (read_number(metadata, FROM_KEY)?, read_number(metadata, TO_KEY)?);
-        let member = self.member.get();
+        let member = self.own.member.get();
         // Not "failed precondition": `touch` takes that status for an answer of a member that has
         // just started or stopped leading, and counts the leader as reachable.
         if to != member {
@@ -143,12 +159,32 @@ impl IdentityCheck {
     /// not found another one.
     fn check_feature_levels(&self, from: u64, metadata: &MetadataMap) -> Result<(), Status> {
         let member = MemberId::new(from);
-        self.feature_levels.record(member, levels_of(metadata)?).map_err(|reason| {
+        self.own.feature_levels.record(member, levels_of(metadata)?).map_err(|reason| {
             if self.log_limiter.allows(&member) {
                 warn!(peer = from, reason, "rejected a call");
             }
             Status::permission_denied(reason)
         })
+    }
+
+    /// Rejects the call if either side knows a higher incarnation of the other.
+    fn check_incarnations(&self, from: u64, metadata: &MetadataMap) -> Result<(), Status> {
+        let MemberIdentity { member, incarnations, .. } = &*self.own;
+        let (caller, incarnation) = (MemberId::new(from), read_incarnation(metadata, FROM_INCARNATION_KEY)?);
+        // This member may have missed the claim, as an observer that was down.
+        incarnations.raise(caller, incarnation);
+        if incarnation < incarnations.of(caller) {
+            return Err(Status::permission_denied(format!(
+                "another log has replaced that of member {caller}: stop this machine, or empty it with \
+                 `corral recover --even-if-well`"
+            )));
+        }
+        if incarnations.of(*member) < read_incarnation(metadata, TO_INCARNATION_KEY)? {
+            return Err(Status::not_found(format!(
+                "this machine does not have the newest log of member {member}: check the peer addresses"
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -156,21 +192,26 @@ impl Interceptor for IdentityCheck {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let (from, cluster) = self.check_caller(&request)?;
         self.check_cluster_id(from, cluster)?;
+        if let Some(cluster) = cluster {
+            self.own.incarnations.record_call(cluster);
+        }
         self.check_feature_levels(from, request.metadata())?;
+        self.check_incarnations(from, request.metadata())?;
         Ok(request)
     }
 }
 
-/// Also admits callers that know no cluster id. For the queries of recovering voters, which change
-/// nothing here.
+/// Also admits callers that know no cluster id, or have claimed no incarnation yet. For the queries
+/// of recovering voters.
 #[derive(Clone, Debug)]
 pub(crate) struct RecoveryIdentityCheck(pub(crate) IdentityCheck);
 
 impl Interceptor for RecoveryIdentityCheck {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let (from, cluster) = self.0.check_caller(&request)?;
-        if cluster.is_some() {
-            self.0.check_cluster_id(from, cluster)?;
+        if let Some(cluster) = cluster {
+            self.0.check_cluster_id(from, Some(cluster))?;
+            self.0.own.incarnations.record_call(cluster);
         }
         self.0.check_feature_levels(from, request.metadata())?;
         Ok(request)
@@ -186,6 +227,14 @@ fn cluster_id_of(metadata: &MetadataMap) -> Result<Option<ClusterId>, Status> {
     match metadata.contains_key(CLUSTER_KEY) {
         true => read_number(metadata, CLUSTER_KEY).map(ClusterId::new),
         false => Ok(None),
+    }
+}
+
+fn read_incarnation(metadata: &MetadataMap, key: &'static str) -> Result<Incarnation, Status> {
+    if metadata.contains_key(key) {
+        read_number(metadata, key).map(Incarnation)
+    } else {
+        Ok(Incarnation::FIRST)
     }
 }
 

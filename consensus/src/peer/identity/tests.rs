@@ -4,71 +4,68 @@ use machine::Machine;
 use tonic::Code;
 
 use super::*;
+use crate::membership::incarnations::IncarnationTable;
 
-fn cluster_id(cluster: u64) -> KnownClusterId {
-    KnownClusterId::new(ClusterId::new(cluster))
+/// A member of this build whose state is at level 0. It knows no cluster id if `cluster` is 0.
+fn member(id: u64, cluster: u64) -> MemberIdentity {
+    MemberIdentity {
+        member: MemberId::new(id),
+        cluster_id: KnownClusterId::new(ClusterId::new(cluster)),
+        feature_levels: FeatureLevels::new(crate::FeatureLevelConfig::default(), &Machine::new()),
+        incarnations: Incarnations::new(IncarnationTable::new()),
+    }
 }
 
-/// The levels of a member of this build whose state is at level 0.
-fn levels() -> FeatureLevels {
-    FeatureLevels::new(crate::FeatureLevelConfig::default(), &Machine::new())
+fn call(from: &MemberIdentity, to: u64) -> Request<()> {
+    CallIdentity { own: Arc::new(from.clone()), to: MemberId::new(to) }.call(Request::new(())).unwrap()
 }
 
-fn check(from: u64, to: u64, at: u64) -> Option<Code> {
-    let mut identity = CallIdentity::new(MemberId::new(from), MemberId::new(to), cluster_id(7), levels());
-    let request = identity.call(Request::new(())).unwrap();
-    IdentityCheck::new(MemberId::new(at), cluster_id(7), levels())
-        .call(request)
-        .err()
-        .map(|status| status.code())
+fn check_at(callee: &MemberIdentity) -> IdentityCheck {
+    IdentityCheck::new(Arc::new(callee.clone()))
+}
+
+fn rejection(request: Request<()>, callee: &MemberIdentity) -> Option<Code> {
+    check_at(callee).call(request).err().map(|status| status.code())
 }
 
 #[test]
 fn call_for_another_member_is_rejected() {
-    assert_eq!(check(1, 2, 2), None);
-    assert_eq!(check(1, 3, 2), Some(Code::NotFound));
+    assert_eq!(rejection(call(&member(1, 7), 2), &member(2, 7)), None);
+    assert_eq!(rejection(call(&member(1, 7), 3), &member(2, 7)), Some(Code::NotFound));
 }
 
 #[test]
 fn call_from_the_member_itself_is_rejected() {
-    assert_eq!(check(2, 2, 2), Some(Code::NotFound));
+    assert_eq!(rejection(call(&member(2, 7), 2), &member(2, 7)), Some(Code::NotFound));
 }
 
 #[test]
 fn call_without_identity_is_rejected() {
-    let rejected =
-        IdentityCheck::new(MemberId::new(1), cluster_id(0), levels()).call(Request::new(())).unwrap_err();
-    assert_eq!(rejected.code(), Code::FailedPrecondition);
+    assert_eq!(rejection(Request::new(()), &member(1, 0)), Some(Code::FailedPrecondition));
 }
 
 #[test]
 fn other_protocol_version_is_rejected() {
-    let mut identity = CallIdentity::new(MemberId::new(1), MemberId::new(2), cluster_id(0), levels());
-    let mut request = identity.call(Request::new(())).unwrap();
+    let mut request = call(&member(1, 0), 2);
     request.metadata_mut().insert(VERSION_KEY, (LEVELS_VERSION + 1).into());
-    let rejected = IdentityCheck::new(MemberId::new(2), cluster_id(0), levels()).call(request).unwrap_err();
-    assert_eq!(rejected.code(), Code::Unimplemented);
+    assert_eq!(rejection(request, &member(2, 0)), Some(Code::Unimplemented));
 }
 
 #[test]
 fn caller_from_another_cluster_is_rejected() {
-    let call = |from: u64, at: u64| {
-        let mut identity = CallIdentity::new(MemberId::new(1), MemberId::new(2), cluster_id(from), levels());
-        let request = identity.call(Request::new(())).unwrap();
-        IdentityCheck::new(MemberId::new(2), cluster_id(at), levels()).call(request).err()
-    };
-    assert!(call(7, 7).is_none());
+    let between = |from, at| check_at(&member(2, at)).call(call(&member(1, from), 2)).err();
+    assert!(between(7, 7).is_none());
     // The callee is new, or both are bootstrapping an ensemble.
-    assert!(call(7, 0).is_none());
-    assert!(call(0, 0).is_none());
-    let rejected = call(8, 7).unwrap();
+    assert!(between(7, 0).is_none());
+    assert!(between(0, 0).is_none());
+    let rejected = between(8, 7).unwrap();
     assert_eq!(rejected.code(), Code::PermissionDenied);
     assert_eq!(
         rejected.message(),
         "member 2 belongs to ensemble 0000000000000007, and the caller, member 1, to ensemble 0000000000000008"
     );
     // A member that has just bootstrapped another ensemble knows no cluster id at first.
-    assert_eq!(call(0, 7).unwrap().code(), Code::PermissionDenied);
+    assert_eq!(between(0, 7).unwrap().code(), Code::PermissionDenied);
 }
 
 #[test]
@@ -82,41 +79,48 @@ fn cluster_id_in_the_log_identifies_a_caller() {
     );
     let payload = openraft::EntryPayload::Normal(crate::raft::types::Batch(batch));
     let entry = RaftEntry::new(crate::raft::types::LogId::new_term_index(1, 1), payload);
-    let new = cluster_id(0);
-    new.search([&entry]);
-    let mut identity = CallIdentity::new(MemberId::new(1), MemberId::new(2), new, levels());
-    let request = identity.call(Request::new(())).unwrap();
-    assert!(IdentityCheck::new(MemberId::new(2), cluster_id(7), levels()).call(request).is_ok());
+    let new = member(1, 0);
+    new.cluster_id.search([&entry]);
+    assert_eq!(rejection(call(&new, 2), &member(2, 7)), None);
 }
 
 #[test]
 fn recovering_member_may_query_without_a_cluster_id() {
-    let call = |from: u64, to: u64| {
-        let mut identity = CallIdentity::new(MemberId::new(1), MemberId::new(to), cluster_id(from), levels());
-        let request = identity.call(Request::new(())).unwrap();
-        RecoveryIdentityCheck(IdentityCheck::new(MemberId::new(2), cluster_id(7), levels()))
-            .call(request)
-            .err()
-            .map(|status| status.code())
+    let query = |cluster, to| {
+        let mut check = RecoveryIdentityCheck(check_at(&member(2, 7)));
+        check.call(call(&member(1, cluster), to)).err().map(|status| status.code())
     };
-    assert_eq!(call(0, 2), None);
-    assert_eq!(call(7, 2), None);
-    assert_eq!(call(8, 2), Some(Code::PermissionDenied));
-    assert_eq!(call(0, 3), Some(Code::NotFound));
+    assert_eq!(query(0, 2), None);
+    assert_eq!(query(7, 2), None);
+    assert_eq!(query(8, 2), Some(Code::PermissionDenied));
+    assert_eq!(query(0, 3), Some(Code::NotFound));
 }
 
 #[test]
 fn build_from_before_feature_levels_is_admitted_at_level_0_only() {
     let mut machine = Machine::new();
-    let call = |machine: &Machine| {
-        let mut identity = CallIdentity::new(MemberId::new(1), MemberId::new(2), cluster_id(7), levels());
-        let mut request = identity.call(Request::new(())).unwrap();
+    let rejection_at = |machine: &Machine| {
+        let mut request = call(&member(1, 7), 2);
         request.metadata_mut().remove(LEVELS_KEY);
-        let levels = FeatureLevels::new(crate::FeatureLevelConfig::default(), machine);
-        IdentityCheck::new(MemberId::new(2), cluster_id(7), levels).call(request).err().map(|it| it.code())
+        let feature_levels = FeatureLevels::new(crate::FeatureLevelConfig::default(), machine);
+        rejection(request, &MemberIdentity { feature_levels, ..member(2, 7) })
     };
-    assert_eq!(call(&machine), None);
+    assert_eq!(rejection_at(&machine), None);
     let raise = machine::Action::RaiseFeatureLevel { to: FeatureLevel::NEWEST };
     machine.apply(&machine::Command { time: 0, flags: machine::EntryFlags::default(), action: raise });
-    assert_eq!(call(&machine), Some(Code::PermissionDenied));
+    assert_eq!(rejection_at(&machine), Some(Code::PermissionDenied));
+}
+
+#[test]
+fn call_of_a_new_machine_locks_out_the_old_one_in_both_directions() {
+    let (old, new, peer) = (member(1, 7), member(1, 7), member(2, 7));
+    new.incarnations.raise(new.member, Incarnation(5));
+    let in_flight = check_at(&peer).fence(&call(&old, 2)).unwrap();
+    assert!(in_flight.check().is_ok());
+
+    assert_eq!(rejection(call(&new, 2), &peer), None);
+    assert_eq!(rejection(call(&peer, 1), &new), None);
+    assert_eq!(rejection(call(&old, 2), &peer), Some(Code::PermissionDenied));
+    assert_eq!(rejection(call(&peer, 1), &old), Some(Code::NotFound));
+    assert!(in_flight.check().is_err());
 }

@@ -9,6 +9,7 @@ mod power_loss;
 mod read_index;
 mod reconfiguration;
 mod scenario;
+mod second_machine;
 mod session_expiry;
 mod snapshot_transfer;
 mod voter_recovery;

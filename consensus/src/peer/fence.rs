@@ -1,0 +1,33 @@
+//! Ends calls in flight when another machine takes the id of the peer.
+
+use proto::MemberId;
+use tonic::Status;
+
+use crate::membership::incarnations::{Incarnation, Incarnations};
+#[cfg(any(test, simulation))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
+/// The incarnation of the peer at the beginning of a call.
+///
+/// Votes and acknowledgements are checked when they are complete, not when they are requested. So
+/// those that pass are part of the term and the log that this member reports to the new machine.
+#[derive(Clone, Debug)]
+pub(super) struct IncarnationFence {
+    pub(super) peer: MemberId,
+    pub(super) incarnation: Incarnation,
+    pub(super) incarnations: Incarnations,
+}
+
+impl IncarnationFence {
+    /// Fails if the peer has a higher incarnation by now.
+    pub(super) fn check(&self) -> Result<(), Status> {
+        #[cfg(any(test, simulation))]
+        if is_injected(Bug::ReplacedPeerKeepsCalls) {
+            return Ok(());
+        }
+        if self.incarnations.of(self.peer) > self.incarnation {
+            return Err(Status::aborted(format!("member {} has started with a new log", self.peer)));
+        }
+        Ok(())
+    }
+}

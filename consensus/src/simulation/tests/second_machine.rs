@@ -1,0 +1,162 @@
+//! Starts a second machine with the id of a voter whose first machine still exists.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::{FeatureLevel, Machine};
+use tokio::time::sleep;
+
+use super::scenario::{
+    all_serve, all_votes_recovered, leader, others, start, three_and_spare_members, wait_for, write,
+};
+use crate::runtime::injected_bugs::Bug;
+use crate::runtime::invariant_checker::InvariantChecker;
+use crate::runtime::rng::SimRng;
+use crate::simulation::client_connection::SessionClient;
+use crate::simulation::cluster::SimCluster;
+use crate::simulation::faults::{FaultSchedule, end_faults};
+use crate::simulation::run::{record_run, runtime, start_clients, supervise};
+use crate::simulation::seed_runner::{run_seed, run_seeds};
+use crate::simulation::workload::NoWorkload;
+
+/// How long a test watches for a forbidden event.
+const OBSERVATION_TIME: Duration = Duration::from_secs(4);
+
+/// The spare machine of an ensemble of three.
+const SPARE: u64 = 4;
+
+/// Starts the configured members, and waits until the newest feature level is durable on them.
+async fn start_at_newest_level(cluster: &Arc<SimCluster>) -> Vec<u64> {
+    let members: Vec<u64> = cluster.members().into_keys().collect();
+    cluster.builds.allow_raise();
+    start(cluster, members.clone());
+    all_serve(cluster, &members).await;
+    let is_raised = |member: &u64| {
+        cluster.running(*member).unwrap().consensus.read(Machine::feature_level) == FeatureLevel::NEWEST
+    };
+    wait_for(cluster, "the level is raised", || members.iter().all(is_raised).then_some(())).await;
+    write(cluster, 1).await;
+    all_serve(cluster, &members).await;
+    members
+}
+
+async fn start_three(bug: Option<Bug>) -> Arc<SimCluster> {
+    let cluster = three_and_spare_members(bug, 1, |_| true);
+    start_at_newest_level(&cluster).await;
+    all_votes_recovered(&cluster).await;
+    cluster
+}
+
+/// Starts the last machine with an empty disk and this id.
+fn start_spare_as(cluster: &Arc<SimCluster>, id: u64) {
+    cluster.sim_members.lock().get_mut(&cluster.size).unwrap().id = id;
+    start(cluster, [cluster.size]);
+}
+
+fn serves(cluster: &SimCluster, machine: u64) -> bool {
+    cluster.running(machine).is_some_and(|running| running.serves())
+}
+
+/// Whether the old machine and a voter that still has its address form a second quorum.
+async fn replaced_machine_forms_a_quorum(bug: Option<Bug>) -> bool {
+    let cluster = start_three(bug).await;
+    let first = leader(&cluster, &[1, 2, 3]).await;
+    let (replaced, stale) = others(first);
+    cluster.crash(replaced);
+    cluster.network.set_route(first, replaced, SPARE);
+    start_spare_as(&cluster, replaced);
+    all_serve(&cluster, &[first, stale, SPARE]).await;
+    cluster.crash(stale);
+    write(&cluster, first).await;
+
+    cluster.partition(&BTreeSet::from([replaced, stale]));
+    start(&cluster, [replaced, stale]);
+    sleep(OBSERVATION_TIME).await;
+    serves(&cluster, replaced) || serves(&cluster, stale)
+}
+
+#[test]
+fn replaced_machine_forms_no_quorum_when_it_returns() {
+    assert!(!runtime().block_on(replaced_machine_forms_a_quorum(None)));
+    assert!(runtime().block_on(replaced_machine_forms_a_quorum(Some(Bug::IncarnationNotSaved))));
+}
+
+/// Whether the old machine commits an entry through a stream that was open before it was replaced.
+/// It is the sender of the stream with `replaces_leader`, and the receiver otherwise.
+async fn open_stream_commits(replaces_leader: bool, bug: Option<Bug>) -> bool {
+    let cluster = start_three(bug).await;
+    let first = leader(&cluster, &[1, 2, 3]).await;
+    let (follower, third) = others(first);
+    let (replaced, peer) = if replaces_leader { (first, follower) } else { (follower, first) };
+    cluster.network.set_route(third, replaced, SPARE);
+    start_spare_as(&cluster, replaced);
+    wait_for(&cluster, "the peer knows the new machine", || {
+        cluster.log(peer).has_incarnations().then_some(())
+    })
+    .await;
+    cluster.partition(&BTreeSet::from([first, follower]));
+    let running = cluster.running(first).unwrap();
+    SessionClient::new(0, 20_000).connect(&cluster, running).await.unwrap().is_some()
+}
+
+#[test]
+fn replaced_machine_commits_nothing_through_an_open_stream() {
+    for replaces_leader in [false, true] {
+        assert!(!runtime().block_on(open_stream_commits(replaces_leader, None)));
+        assert!(runtime().block_on(open_stream_commits(replaces_leader, Some(Bug::ReplacedPeerKeepsCalls))));
+    }
+}
+
+#[test]
+fn machine_that_no_member_calls_replaces_none() {
+    runtime().block_on(async {
+        let cluster = start_three(None).await;
+        start_spare_as(&cluster, 2);
+        sleep(OBSERVATION_TIME).await;
+        write(&cluster, 2).await;
+        assert!(!serves(&cluster, SPARE));
+    });
+}
+
+/// Each member reaches one of the two machines at random, while clients write and faults occur.
+async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
+    let rng = SimRng::new(seed);
+    let cluster = SimCluster::new(rng.clone(), checker, None, true, Arc::new(NoWorkload));
+    let mut members = start_at_newest_level(&cluster).await;
+    supervise(cluster.clone());
+    let clients = start_clients(&cluster);
+    all_votes_recovered(&cluster).await;
+    let (replaced, spare) = (rng.in_range(1..cluster.voters + 1), cluster.size);
+    members.retain(|member| *member != replaced);
+    start_spare_as(&cluster, replaced);
+    let faults = FaultSchedule::new(&rng, true);
+    for _ in 0..4 {
+        for member in &members {
+            cluster.network.set_route(*member, replaced, rng.choose(&[replaced, spare]));
+        }
+        sleep(rng.millis(0..1_000)).await;
+        faults.inject(&cluster, rng.millis(200..1_500)).await;
+    }
+
+    end_faults(&cluster);
+    members.iter().for_each(|member| cluster.network.set_route(*member, replaced, spare));
+    members.push(spare);
+    sleep(OBSERVATION_TIME).await;
+    cluster.finish();
+    all_serve(&cluster, &members).await;
+    wait_for(&cluster, "the old machine is out", || (!serves(&cluster, replaced)).then_some(())).await;
+    write(&cluster, spare).await;
+    for client in clients {
+        assert_eq!(cluster.running(spare).unwrap().consensus.read(|machine| client.check(machine)), Ok(()));
+    }
+}
+
+#[test]
+fn two_machines_with_one_id_lose_no_acknowledged_write() {
+    run_seeds(20, &|seed| {
+        run_seed(seed, "simulate SIMULATION=two_machines", |verbose| {
+            record_run(verbose, async |checker| simulate_two_machines(seed, checker).await)
+        })
+    });
+}
