@@ -97,8 +97,8 @@ impl Consensus {
 
     /// Withdraws an open or attach that no client waits for any more. It is not sent again. If it
     /// were applied late, it would take the session away from the client's newer connection.
-    pub fn withdraw(&self, home: ConnectionId) {
-        self.member.pending.withdraw(home);
+    pub fn withdraw(&self, connection: ConnectionId) {
+        self.member.pending.withdraw(connection);
     }
 
     /// Reads the replica. Replies that `read` queues for clients come after the events of

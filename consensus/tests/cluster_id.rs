@@ -66,8 +66,8 @@ async fn member_of_another_ensemble_neither_votes_nor_accepts_entries() {
     // A member that stops before it has caught up would not vote until it has reached member 3.
     for member in 1..=3 {
         let mut status = others.members[&member].consensus.status();
-        let grown_up = status.wait_for(|status| status.vote_recovered);
-        tokio::time::timeout(TIMEOUT, grown_up).await.expect("the member did not catch up").unwrap();
+        let recovered = status.wait_for(|status| status.vote_recovered);
+        tokio::time::timeout(TIMEOUT, recovered).await.expect("the member did not catch up").unwrap();
     }
     others.stop_all().await;
     others.set_address_from(3, &ours);

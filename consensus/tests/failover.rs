@@ -181,18 +181,18 @@ async fn member_with_lost_disk_does_not_elect_a_leader_without_acknowledged_writ
     let mut ensemble = Ensemble::new(3);
     ensemble.start_all().await;
     let leader = ensemble.leader().await;
-    let (behind, forgetful) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let (behind, emptied) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let mut client = ensemble.client(leader).await;
     ensemble.create(&mut client, "/seen-by-all").await;
     ensemble.wait_until_equal().await;
     ensemble.stop(behind).await;
     ensemble.create(&mut client, "/acknowledged").await;
     ensemble.stop_all().await;
-    ensemble.lose_disk(forgetful);
+    ensemble.lose_disk(emptied);
 
     // These two members are a majority, and neither has the acknowledged write.
     ensemble.start(behind).await;
-    ensemble.start(forgetful).await;
+    ensemble.start(emptied).await;
     let mut status = ensemble.members[&behind].consensus.status();
     let elected = status.wait_for(|status| status.leader.is_some());
     assert!(
@@ -202,7 +202,7 @@ async fn member_with_lost_disk_does_not_elect_a_leader_without_acknowledged_writ
 
     ensemble.start(leader).await;
     ensemble.wait_until_equal().await;
-    let seen = ensemble.members[&forgetful].consensus.read(|machine| {
+    let seen = ensemble.members[&emptied].consensus.read(|machine| {
         machine.records().any(|record| format!("{:?}", record.key()).contains("/acknowledged"))
     });
     assert!(seen);

@@ -300,7 +300,7 @@ async fn new_leader_completes_pending_reconfiguration() {
     // The reconfiguration waits for the new member, which is not running yet. Meanwhile the leader
     // stops.
     let here = ensemble.members[&follower].consensus.clone();
-    let under_way = async {
+    let pending = async {
         while here.read(|machine| machine.pending_reconfiguration().is_none()) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -310,7 +310,7 @@ async fn new_leader_completes_pending_reconfiguration() {
         answer = ensemble.reconfigure(&mut client, Some(&line), None) => {
             panic!("the reconfiguration did not wait for the new member: {answer:?}")
         }
-        begun = tokio::time::timeout(TIMEOUT, under_way) => begun.expect("no reconfiguration is pending"),
+        begun = tokio::time::timeout(TIMEOUT, pending) => begun.expect("no reconfiguration is pending"),
     }
     ensemble.stop(leader).await;
     ensemble.start(new).await;

@@ -210,7 +210,7 @@ async fn offline_tools_describe_log_and_state() {
     assert_eq!((state.zxid, state.digest, state.cluster), (zxid, digest, name));
     // The last leader may have appended the blank entry of another term, which not all members have
     // applied. So `applied` can be less than the end of the log.
-    assert_eq!(state.census.sessions, 1);
+    assert_eq!(state.stats.sessions, 1);
     assert!(state.applied.is_some() && state.applied <= log.last);
 }
 
@@ -225,12 +225,12 @@ async fn replay_rejects_a_compacted_log() {
     }
     let log = ensemble.directory(1).join("log");
     let is_cut = || offline::inspect_log(&log, |_| {}).is_ok_and(|log| log.purged.is_some());
-    let patience = tokio::time::timeout(TIMEOUT, async {
+    let waited = tokio::time::timeout(TIMEOUT, async {
         while !is_cut() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     });
-    patience.await.unwrap();
+    waited.await.unwrap();
     ensemble.stop_all().await;
     let refused = offline::replay_log(&log, |_, _, _| {}).unwrap_err().to_string();
     assert!(refused.contains("so the zxids cannot be computed"), "{refused}");

@@ -57,12 +57,12 @@ pub(crate) struct ServerContext {
 
 impl ServerContext {
     /// Waits until the member accepts sessions. Returns false if the ensemble has had no leader for
-    /// `patience`.
-    pub(crate) async fn serves_within(&self, patience: Duration) -> bool {
+    /// `wait_max`.
+    pub(crate) async fn serves_within(&self, wait_max: Duration) -> bool {
         let mut serving = self.serving.clone();
         let since = self.consensus.status().borrow().leaderless_since;
-        let patience = patience.saturating_sub(since.map_or(Duration::ZERO, |since| since.elapsed()));
+        let wait_max = wait_max.saturating_sub(since.map_or(Duration::ZERO, |since| since.elapsed()));
         let serves = serving.wait_for(|serving| *serving != Serving::No);
-        matches!(timeout(patience, serves).await, Ok(Ok(_)))
+        matches!(timeout(wait_max, serves).await, Ok(Ok(_)))
     }
 }

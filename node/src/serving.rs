@@ -73,8 +73,8 @@ impl ServingMonitor {
         &self,
         status: &mut watch_channel::Receiver<Status>,
     ) -> Result<(), RecvError> {
-        let patience = disconnect_after(self.registry.shortest_timeout(), self.timeout_min);
-        let mut hang_up = Some(Instant::now() + patience);
+        let wait_max = disconnect_after(self.registry.shortest_timeout(), self.timeout_min);
+        let mut hang_up = Some(Instant::now() + wait_max);
         let mut reads = false;
         loop {
             let now = status.borrow_and_update().clone();
@@ -104,7 +104,7 @@ impl ServingMonitor {
                     // Once is enough: no session can be opened before the member serves again.
                     let connections = self.registry.close_all_replicated(CloseReason::NoLeader);
                     if connections > 0 {
-                        tracing::warn!(connections, ?patience, "no leader for too long: clients disconnected");
+                        tracing::warn!(connections, ?wait_max, "no leader for too long: clients disconnected");
                     }
                 }
             }
@@ -173,13 +173,13 @@ mod tests {
             let registry = Arc::new(Registry::new(MemberId::new(1), 1));
             let (status_sender, status) = watch_channel::channel(status(true));
             let (serving_sender, serving) = watch_channel::channel(Serving::No);
-            let watchman = ServingMonitor {
+            let monitor = ServingMonitor {
                 registry: registry.clone(),
                 timeout_min: MIN,
                 read_only_mode: allows_reads,
                 serving: serving_sender,
             };
-            tokio::spawn(watchman.run(status));
+            tokio::spawn(monitor.run(status));
             let fixture = Self { registry, status: status_sender, serving };
             fixture.expect_after(MARGIN, Serving::ReadWrite).await;
             fixture
@@ -215,7 +215,7 @@ mod tests {
     async fn clients_are_disconnected_only_after_a_long_election() {
         let fixture = Fixture::new(false).await;
         let mailbox = Arc::new(Mailbox::default());
-        let _seat = fixture.registry.add_connection(mailbox.clone(), true);
+        let _registration = fixture.registry.add_connection(mailbox.clone(), true);
         fixture.status.send_replace(status(false));
         fixture.expect_after(MIN / 3 - MARGIN, Serving::No).await;
         fixture.status.send_replace(status(true));
@@ -262,7 +262,7 @@ mod tests {
     async fn removed_member_disconnects_its_clients_at_once() {
         let fixture = Fixture::new(true).await;
         let mailbox = Arc::new(Mailbox::default());
-        let _seat = fixture.registry.add_connection(mailbox.clone(), true);
+        let _registration = fixture.registry.add_connection(mailbox.clone(), true);
         fixture.status.send_replace(Status { excluded: true, ..status(false) });
         fixture.expect_after(MARGIN, Serving::No).await;
         assert_eq!(close_reason(&mailbox), Some(CloseReason::NoLeader));

@@ -227,14 +227,14 @@ impl Op {
 }
 
 /// Appends a connect request as a frame.
-pub fn put_connect_request(out: &mut BytesMut, greeting: &ConnectRequest) {
+pub fn put_connect_request(out: &mut BytesMut, request: &ConnectRequest) {
     frame::put(out, |out| {
         out.int(0);
-        out.long(greeting.last_zxid.to_wire());
-        out.int(greeting.timeout_ms);
-        out.long(greeting.session.to_wire());
-        out.buffer(Some(&greeting.password));
-        if let Some(read_only) = greeting.read_only {
+        out.long(request.last_zxid.to_wire());
+        out.int(request.timeout_ms);
+        out.long(request.session.to_wire());
+        out.buffer(Some(&request.password));
+        if let Some(read_only) = request.read_only {
             out.boolean(read_only);
         }
     });

@@ -207,9 +207,9 @@ pub struct Session {
 impl Session {
     /// When the client sent the last request that was answered.
     pub fn last_active(&self) -> Micros {
-        let greeted = self.connections.iter().map(|(greeted, _)| *greeted);
+        let connected = self.connections.iter().map(|(connect_zxid, _)| *connect_zxid);
         let asked = self.ops.iter().filter(|op| op.reply.is_some()).map(|op| op.invoked);
-        greeted.chain(asked).max().unwrap_or_default()
+        connected.chain(asked).max().unwrap_or_default()
     }
 
     /// Zxid of the transaction that opened the session. It is part of the session id.

@@ -138,9 +138,9 @@ fn zxid(history: &History, id: OperationId) -> i64 {
     history.op(id).zxid().unwrap_or_default()
 }
 
-fn replace_result(history: &mut History, id: OperationId, told: OperationResult) -> bool {
+fn replace_result(history: &mut History, id: OperationId, reported: OperationResult) -> bool {
     let reply = history.op_mut(id).reply.as_mut();
-    reply.map(|reply| reply.result = told).is_some()
+    reply.map(|reply| reply.result = reported).is_some()
 }
 
 fn replace_zxid(history: &mut History, id: OperationId, zxid: i64) -> bool {

@@ -69,7 +69,7 @@ fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
         for (place, op) in session.ops.iter().enumerate() {
             record_names(op, &mut named, &mut others);
             let Some(invoked) = earliest_effect(session, place) else { continue };
-            let mut deeds: BTreeMap<&str, Vec<Effect>> = BTreeMap::new();
+            let mut effects: BTreeMap<&str, Vec<Effect>> = BTreeMap::new();
             let result = op.reply.as_ref().map(|reply| &reply.result);
             if matches!(result, Some(Ok(Answer::MultiFailed(_)))) {
                 continue;
@@ -82,12 +82,12 @@ fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
                 // Lists of children are not checked here.
                 let is_of_children = matches!(request, Request::Children(_));
                 if let Some(path) = request.path().filter(|_| !is_of_children) {
-                    deeds.entry(path).or_default().push(Effect { request: request.clone(), result });
+                    effects.entry(path).or_default().push(Effect { request: request.clone(), result });
                 }
             }
             let returned = op.reply.as_ref().map_or_else(|| latest_effect(session, op), |reply| reply.at);
-            for (path, deeds) in deeds {
-                let call = Call { invoked, returned, is_optional: op.reply.is_none(), effects: deeds };
+            for (path, effects) in effects {
+                let call = Call { invoked, returned, is_optional: op.reply.is_none(), effects };
                 calls.entry(path.to_owned()).or_default().push(call);
             }
         }
@@ -217,11 +217,11 @@ impl<'a> Search<'a> {
         current
     }
 
-    fn state_after(&mut self, mut state: ZnodeState, deeds: &'a [Effect]) -> Option<ZnodeState> {
-        for deed in deeds {
-            state = match &deed.result {
-                Some(result) => self.state_after_reply(state, &deed.request, result)?,
-                None => self.state_after_unanswered(state, &deed.request),
+    fn state_after(&mut self, mut state: ZnodeState, effects: &'a [Effect]) -> Option<ZnodeState> {
+        for effect in effects {
+            state = match &effect.result {
+                Some(result) => self.state_after_reply(state, &effect.request, result)?,
+                None => self.state_after_unanswered(state, &effect.request),
             };
         }
         Some(state)

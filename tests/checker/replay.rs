@@ -162,7 +162,7 @@ struct Checkpoint {
     tree: ModelTree,
     symbols: UnknownZxids,
     pending: Vec<Vec<UncertainOperation>>,
-    sightings: LastSeen,
+    last_seen: LastSeen,
     ended: HashMap<i64, i64>,
     changes: usize,
     violations: usize,
@@ -362,7 +362,7 @@ impl Replayer<'_> {
             tree: self.tree.clone(),
             symbols: self.symbols.clone(),
             pending: self.pending.clone(),
-            sightings: self.last_seen.clone(),
+            last_seen: self.last_seen.clone(),
             ended: self.ended.clone(),
             changes: self.changes.len(),
             violations: verdict.violations.len(),
@@ -373,7 +373,7 @@ impl Replayer<'_> {
         self.tree = before.tree;
         self.symbols = before.symbols;
         self.pending = before.pending;
-        self.last_seen = before.sightings;
+        self.last_seen = before.last_seen;
         self.ended = before.ended;
         self.changes.truncate(before.changes);
         verdict.violations.truncate(before.violations);

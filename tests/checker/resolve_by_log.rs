@@ -41,7 +41,7 @@ pub(super) fn resolve_by_log(
     let pending = pending::uncertain_operations(history, bounds, &HashMap::new());
     for (number, session) in history.sessions.iter().enumerate() {
         let transactions = of_session.remove(&session.id).unwrap_or_default();
-        let mut clerk = SessionMatcher {
+        let mut matcher = SessionMatcher {
             history,
             bounds,
             session_index: number,
@@ -49,7 +49,7 @@ pub(super) fn resolve_by_log(
             pending: &pending[number],
             verdict,
         };
-        clerk.match_transactions(&transactions, &mut outcomes);
+        matcher.match_transactions(&transactions, &mut outcomes);
     }
     let places = RoundPaths::from_history(history);
     for transaction in log {

@@ -195,7 +195,7 @@ fn differences(ensemble: &Ensemble, root: &str) -> Vec<String> {
     for _ in 0..5 {
         found.clear();
         let mut members = ensemble.addresses();
-        members.extend(ensemble.reference_observer().map(|keeper| ensemble.address(keeper)));
+        members.extend(ensemble.reference_observer().map(|observer| ensemble.address(observer)));
         let trees: Vec<_> = members.iter().map(|member| TreeSnapshot::read(*member, root)).collect();
         let mut first = None;
         for (member, tree) in members.iter().zip(&trees) {

@@ -30,8 +30,8 @@ pub struct Message {
 
 impl Message {
     /// Returns a message without fields.
-    pub fn without_fields(said: MessageKind) -> Self {
-        Self { kind: said, fields: Vec::new() }
+    pub fn without_fields(kind: MessageKind) -> Self {
+        Self { kind, fields: Vec::new() }
     }
 
     /// Returns a field, or an empty string if there is none of this name.
@@ -67,7 +67,7 @@ impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.kind {
             MessageKind::Reply(index) => write!(f, "reply {index}")?,
-            said => write!(f, "{said:?}")?,
+            kind => write!(f, "{kind:?}")?,
         }
         self.fields.iter().try_for_each(|(name, value)| write!(f, " {name}={value}"))
     }

@@ -24,10 +24,10 @@ pub(super) struct SuperUser {
 
 impl SuperUser {
     pub(super) fn new(address: std::net::SocketAddr) -> Self {
-        let (mut connection, welcome) = Connection::open(address, 60_000);
+        let (mut connection, response) = Connection::open(address, 60_000);
         let reply = connection.call(&Op::auth("digest", SUPER_USER.as_bytes()));
         assert_eq!(reply.err, 0, "authentication of the super user failed: {reply:?}");
-        Self { connection, _session: welcome }
+        Self { connection, _session: response }
     }
 
     /// Deletes all other znodes, and resets data and ACL of the reserved ones.
@@ -105,8 +105,8 @@ impl SuperUser {
 }
 
 /// Raises the versions of the reserved znodes to the higher of both servers.
-pub(super) fn equalize_versions(brooms: &mut [SuperUser; 2]) {
-    let [one, other] = brooms;
+pub(super) fn equalize_versions(super_users: &mut [SuperUser; 2]) {
+    let [one, other] = super_users;
     let (ones, others) = (one.stats(), other.stats());
     for (at, (a, b)) in ones.iter().zip(&others).enumerate() {
         let lacks =

@@ -125,7 +125,7 @@ impl ServerClients {
     pub(super) fn connect(
         &mut self,
         client: usize,
-        manner: ReconnectMode,
+        mode: ReconnectMode,
         timeout_ms: i32,
         number: usize,
     ) -> Message {
@@ -137,7 +137,7 @@ impl ServerClients {
             request.session = state.session;
             request.password.clone_from(&state.password);
         }
-        match manner {
+        match mode {
             ReconnectMode::Correct => {}
             ReconnectMode::WrongPassword => request.password = vec![7; 16],
             ReconnectMode::UnknownSession => request.session = 0x0777_0000_0000_0777,
@@ -240,12 +240,12 @@ impl ServerClients {
             let Some(socket) = &mut self.clients[client].connection else { break };
             match receive_frame(socket) {
                 Ok(frame) => {
-                    let said = if *index == requests.len() {
+                    let message_kind = if *index == requests.len() {
                         MessageKind::Barrier
                     } else {
                         MessageKind::Reply(*index)
                     };
-                    let line = self.normalize(client, said, request.op, &frame);
+                    let line = self.normalize(client, message_kind, request.op, &frame);
                     if line.kind != MessageKind::Event {
                         expected.next();
                     }
@@ -263,10 +263,13 @@ impl ServerClients {
         lines
     }
 
-    fn normalize(&mut self, client: usize, said: MessageKind, op: i32, frame: &Bytes) -> Message {
+    fn normalize(&mut self, client: usize, message_kind: MessageKind, op: i32, frame: &Bytes) -> Message {
         let mut r = Reader::new(frame.clone());
         let (Ok(xid), Ok(zxid), Ok(err)) = (r.int(), r.long(), r.int()) else {
-            return Message { kind: said, fields: vec![("malformed".into(), schema::format_bytes(frame))] };
+            return Message {
+                kind: message_kind,
+                fields: vec![("malformed".into(), schema::format_bytes(frame))],
+            };
         };
         let header = |zxid: String| {
             let fields = [("xid", xid.to_string()), ("zxid", zxid), ("err", err.to_string())];
@@ -286,7 +289,7 @@ impl ServerClients {
         if op != -10 {
             state.last_zxid = state.last_zxid.max(zxid);
         }
-        let mut line = Message { kind: said, fields: header(self.format_zxid(zxid)) };
+        let mut line = Message { kind: message_kind, fields: header(self.format_zxid(zxid)) };
         if err == 0 {
             match schema::read_reply(op, r.clone().rest()) {
                 Ok(fields) => {

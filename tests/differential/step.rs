@@ -147,7 +147,7 @@ impl fmt::Display for Step {
             }
             Self::SetWatches { client, request } => write!(f, "client {client}, in a new session: {request}"),
             Self::Disconnect(client) => write!(f, "client {client} disconnects"),
-            Self::Reconnect(client, manner) => write!(f, "client {client} reconnects: {manner:?}"),
+            Self::Reconnect(client, mode) => write!(f, "client {client} reconnects: {mode:?}"),
             Self::OpenAndClose(timeout) => write!(f, "a new client requests a timeout of {timeout} ms"),
             Self::Unauthenticated(request) => write!(f, "a client without credentials: {request}"),
             Self::InvalidBytes { client, bytes } => {

@@ -86,23 +86,24 @@ fn check_reconnect(fault: impl Fn(&mut Ensemble, usize)) {
     let lost = ensemble.wait_for_leader();
     let survivors: Vec<usize> = ensemble.ids().filter(|id| *id != lost).collect();
     let opening = Instant::now();
-    let crowd = IdleSessions::start(&session_plan(10_000), &[ensemble.address(lost)], &ensemble.addresses());
-    crowd.wait_until_connected();
-    eprintln!("{} sessions opened within {:?}", crowd.connected(), opening.elapsed());
-    let before = crowd.longest_disconnect();
+    let idle_sessions =
+        IdleSessions::start(&session_plan(10_000), &[ensemble.address(lost)], &ensemble.addresses());
+    idle_sessions.wait_until_connected();
+    eprintln!("{} sessions opened within {:?}", idle_sessions.connected(), opening.elapsed());
+    let before = idle_sessions.longest_disconnect();
 
     let start = Instant::now();
     fault(&mut ensemble, lost);
     let ended = start.elapsed();
     wait::until("every session lost its connection", || {
-        (crowd.connections_lost() >= session_count()).then_some(())
+        (idle_sessions.connections_lost() >= session_count()).then_some(())
     });
-    crowd.wait_until_connected();
+    idle_sessions.wait_until_connected();
     eprintln!(
         "the fault took {ended:?}; all sessions were attached after {:?}; the longest interruption was {:?} \
          (first connect: {before:?})",
         start.elapsed(),
-        crowd.longest_disconnect()
+        idle_sessions.longest_disconnect()
     );
     for id in survivors {
         assert_eq!(count_ephemerals(ensemble.address(id)), session_count(), "on member {id}");
@@ -112,7 +113,7 @@ fn check_reconnect(fault: impl Fn(&mut Ensemble, usize)) {
             expiry_log_lines(&ensemble, id).join("\n")
         );
     }
-    crowd.wait_until_connected();
+    idle_sessions.wait_until_connected();
 }
 
 #[test]
@@ -120,8 +121,8 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     const SHORT_MS: i32 = 6_000;
     let (mut ensemble, mut client) = prepare();
     let addresses = ensemble.addresses();
-    let mut crowd = IdleSessions::start(&session_plan(SHORT_MS), &addresses, &addresses);
-    crowd.wait_until_connected();
+    let mut idle_sessions = IdleSessions::start(&session_plan(SHORT_MS), &addresses, &addresses);
+    idle_sessions.wait_until_connected();
     let all: BTreeSet<String> = (0..session_count()).map(|number| format!("{PARENT}/e{number}")).collect();
     let watchers: Vec<Watcher> = addresses
         .iter()
@@ -136,7 +137,7 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
 
     let load = Load::start(&addresses, 6);
     load.wait_for_progress(40);
-    crowd.disconnect_all();
+    idle_sessions.disconnect_all();
     let cut = Instant::now();
     // Other clients continue to write. Measure the longest time that one of them waits.
     let mut others = WriteGaps::start(&load);
@@ -221,17 +222,17 @@ fn leader_frozen_for_longer_than_the_timeout_expires_no_session() {
     let (mut ensemble, _) = prepare();
     let addresses = ensemble.addresses();
     let plan = idle_sessions::IdleSessionOptions { sessions: 300, ..session_plan(SHORT_MS) };
-    let crowd = IdleSessions::start(&plan, &addresses, &addresses);
-    crowd.wait_until_connected();
+    let idle_sessions = IdleSessions::start(&plan, &addresses, &addresses);
+    idle_sessions.wait_until_connected();
 
     let frozen = ensemble.wait_for_leader();
     ensemble.pause(frozen);
-    pass_time(2 * SHORT_MS, &crowd);
+    pass_time(2 * SHORT_MS, &idle_sessions);
     ensemble.resume(frozen);
     ensemble.wait_until_serving();
     // By now, a leader with outdated session deadlines would have expired sessions.
-    pass_time(2 * SHORT_MS, &crowd);
-    crowd.wait_until_connected();
+    pass_time(2 * SHORT_MS, &idle_sessions);
+    idle_sessions.wait_until_connected();
     for id in ensemble.ids() {
         assert_eq!(count_ephemerals(ensemble.address(id)), plan.sessions, "on member {id}");
         assert!(
@@ -242,8 +243,8 @@ fn leader_frozen_for_longer_than_the_timeout_expires_no_session() {
     }
     eprintln!(
         "{} connections broke; the longest interruption was {:?}",
-        crowd.connections_lost(),
-        crowd.longest_disconnect()
+        idle_sessions.connections_lost(),
+        idle_sessions.longest_disconnect()
     );
 }
 
@@ -255,21 +256,21 @@ fn frozen_standalone_server_expires_no_session() {
     let (mut connection, _) = Connection::open(addresses[0], TIMEOUT_MS);
     assert_eq!(connection.call(&Op::create(PARENT, b"", PERSISTENT)).err, 0);
     let plan = idle_sessions::IdleSessionOptions { sessions: 300, ..session_plan(SHORT_MS) };
-    let crowd = IdleSessions::start(&plan, &addresses, &addresses);
-    crowd.wait_until_connected();
+    let idle_sessions = IdleSessions::start(&plan, &addresses, &addresses);
+    idle_sessions.wait_until_connected();
     ensemble.pause(1);
-    pass_time(2 * SHORT_MS, &crowd);
+    pass_time(2 * SHORT_MS, &idle_sessions);
     ensemble.resume(1);
-    pass_time(2 * SHORT_MS, &crowd);
-    crowd.wait_until_connected();
+    pass_time(2 * SHORT_MS, &idle_sessions);
+    idle_sessions.wait_until_connected();
     assert_eq!(count_ephemerals(addresses[0]), plan.sessions);
 }
 
 /// Waits for this time. The passage of time is what is tested, so there is no event to wait for.
-fn pass_time(ms: i32, crowd: &IdleSessions) {
+fn pass_time(ms: i32, idle_sessions: &IdleSessions) {
     let (start, time) = (Instant::now(), Duration::from_millis(u64::try_from(ms).unwrap()));
     wait::until("the time had passed", || {
-        assert_eq!(crowd.expired(), 0, "number of expired sessions");
+        assert_eq!(idle_sessions.expired(), 0, "number of expired sessions");
         (start.elapsed() >= time).then_some(())
     });
 }

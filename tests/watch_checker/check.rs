@@ -128,7 +128,7 @@ impl<'a> SessionCheck<'a> {
                 }
                 None => {
                     by_path.entry(due.path).or_default().push(position);
-                    let (is_distorted, is_late, told_late) = (false, false, 0);
+                    let (is_distorted, is_late, received_late) = (false, false, 0);
                     slots.push(EventState {
                         expected: due,
                         count: 1,
@@ -136,7 +136,7 @@ impl<'a> SessionCheck<'a> {
                         received_on: (0, 0),
                         is_replaced: is_distorted,
                         is_late,
-                        received_late: told_late,
+                        received_late,
                     });
                 }
             }
@@ -200,7 +200,7 @@ impl<'a> SessionCheck<'a> {
         let Some(&position) = self.by_event.get(&(zxid, kind, path)) else {
             return self.unexpected_event(zxid, kind, path);
         };
-        let (connection, greeted) = (self.connection, self.connect_zxid);
+        let (connection, connect_zxid) = (self.connection, self.connect_zxid);
         let state = &mut self.events[position];
         let here = if state.received_on.0 == connection { state.received_on.1 + 1 } else { 1 };
         state.received_on = (connection, here);
@@ -212,7 +212,7 @@ impl<'a> SessionCheck<'a> {
             state.is_late = true;
         }
         if !is_new {
-            if here <= state.count && zxid > greeted {
+            if here <= state.count && zxid > connect_zxid {
                 self.counts.repeated += 1;
             } else if state.received_late < state.expected.late_replicated_watches
                 && connection >= state.expected.late_from_connection
@@ -245,7 +245,7 @@ impl<'a> SessionCheck<'a> {
     /// as an older version. It counts as the first expected event of its type that it can be.
     fn event_received_without_zxid(&mut self, kind: EventKind, path: PathId) {
         self.counts.events += 1;
-        let (shown, greeted, connection) = (self.highest_zxid, self.connect_zxid, self.connection);
+        let (shown, connect_zxid, connection) = (self.highest_zxid, self.connect_zxid, self.connection);
         let positions = self.by_path.get(&path).map_or(&[][..], Vec::as_slice);
         let fits = |state: &EventState| {
             state.expected.kind == kind && state.expected.zxid > shown && state.received < state.count
@@ -258,7 +258,9 @@ impl<'a> SessionCheck<'a> {
             return;
         }
         let is_repetition = |state: &EventState| {
-            state.expected.kind == kind && state.expected.zxid > greeted && state.received_on.0 < connection
+            state.expected.kind == kind
+                && state.expected.zxid > connect_zxid
+                && state.received_on.0 < connection
         };
         match positions.iter().copied().find(|position| is_repetition(&self.events[*position])) {
             Some(position) => {

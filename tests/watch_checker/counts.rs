@@ -125,7 +125,7 @@ impl fmt::Display for EventCounts {
         let line = |f: &mut fmt::Formatter<'_>, behavior: &str, watch: &str, count: &WatchCounts| {
             let WatchCounts {
                 expected: due,
-                received: told,
+                received,
                 late,
                 unreplicated: unreported,
                 overtaken: outrun,
@@ -134,7 +134,7 @@ impl fmt::Display for EventCounts {
             } = count;
             writeln!(
                 f,
-                "{behavior:<12} {watch:<10} {due:>10} {told:>10} {late:>8} {unreported:>12} {outrun:>9} \
+                "{behavior:<12} {watch:<10} {due:>10} {received:>10} {late:>8} {unreported:>12} {outrun:>9} \
                  {distorted:>8} {lost:>8}"
             )
         };

@@ -73,15 +73,15 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    pub(super) fn new(mut client: RecordingClient, own: PathId, sights: WatchTargets) -> Self {
+    pub(super) fn new(mut client: RecordingClient, own: PathId, targets: WatchTargets) -> Self {
         let leaves = client.rng.u32(..20);
         let writes = [10, 60, 200][client.rng.usize(..3)];
         // Set one watch at the start, so that there are events from the beginning.
         let first = match client.log.reconnect_behavior {
             ReconnectBehavior::SetWatches => {
-                (Watch::Exists, sights.znodes[client.rng.usize(..sights.znodes.len())])
+                (Watch::Exists, targets.znodes[client.rng.usize(..targets.znodes.len())])
             }
-            _ => (Watch::Recursive, sights.busy_subtrees[client.rng.usize(..sights.busy_subtrees.len())]),
+            _ => (Watch::Recursive, targets.busy_subtrees[client.rng.usize(..targets.busy_subtrees.len())]),
         };
         let (active, wanted, left) = (HashMap::new(), vec![first], Vec::new());
         let (doubtful, is_hasty) = (Vec::new(), client.rng.bool());
@@ -89,7 +89,7 @@ impl Watcher {
             client,
             writes: TrackedWrites::new(own),
             own_znode: own,
-            targets: sights,
+            targets,
             active,
             to_set: wanted,
             to_set_later: doubtful,
@@ -159,13 +159,13 @@ impl Watcher {
                 Ok(())
             };
         }
-        let dice = self.client.rng.u32(..1_000);
-        let result = match dice {
-            _ if dice < self.disconnect_rate => {
+        let roll = self.client.rng.u32(..1_000);
+        let result = match roll {
+            _ if roll < self.disconnect_rate => {
                 self.client.disconnect();
                 Ok(())
             }
-            _ if dice < self.disconnect_rate + self.write_rate => self.write(),
+            _ if roll < self.disconnect_rate + self.write_rate => self.write(),
             500..510 => {
                 // The client is busy. Events wait in the socket and may never be read.
                 std::thread::sleep(Duration::from_millis(self.client.rng.u64(50..600)));

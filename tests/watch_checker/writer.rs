@@ -28,8 +28,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(client: RecordingClient, plot: WriterZnodes, pace: Duration) -> Self {
-        Self { writes: TrackedWrites::new(plot.base), client, znodes: plot, pause: pace }
+    pub(super) fn new(client: RecordingClient, plot: WriterZnodes, pause: Duration) -> Self {
+        Self { writes: TrackedWrites::new(plot.base), client, znodes: plot, pause }
     }
 
     /// Writes until `stop` is set. Returns all changes and all violations.

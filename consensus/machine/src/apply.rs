@@ -375,8 +375,8 @@ impl Machine {
         let Some(ended) = self.sessions.remove(id) else { return (Outcome::Obsolete, Effects::default()) };
         self.watches.remove_session(id);
         let zxid = self.globals.next_zxid();
-        let nobody = Identities { address: &ended.address, authenticated: &[] };
-        let mut txn = Txn::new(&mut self.tree, &self.globals, zxid, id, nobody, EntryFlags::default());
+        let anonymous = Identities { address: &ended.address, authenticated: &[] };
+        let mut txn = Txn::new(&mut self.tree, &self.globals, zxid, id, anonymous, EntryFlags::default());
         delete_ephemerals(&mut txn);
         let effects = Effects { changes: txn.changes, over_quota: None };
         (
@@ -388,8 +388,8 @@ impl Machine {
     /// Deletes a container or TTL znode if it has expired. Otherwise nothing changes, and no zxid
     /// is taken.
     fn expire_znode(&mut self, path: &ZnodePath, never_used_ms: Millis) -> (Outcome, Effects) {
-        let (zxid, nobody) = (self.globals.last_zxid.next(), Text::new());
-        let identities = Identities { address: &nobody, authenticated: &[] };
+        let (zxid, anonymous) = (self.globals.last_zxid.next(), Text::new());
+        let identities = Identities { address: &anonymous, authenticated: &[] };
         let (session, flags) = (SessionId::NONE, EntryFlags::default());
         let mut txn = Txn::new(&mut self.tree, &self.globals, zxid, session, identities, flags);
         if !delete_if_expired(&mut txn, path, never_used_ms) {

@@ -52,15 +52,15 @@ struct RecordEncoder(Vec<u8>);
 impl RecordEncoder {
     fn record(&mut self, record: &Record) {
         match record {
-            Record::Globals(world) => {
+            Record::Globals(globals) => {
                 self.0.push(0);
-                self.number(world.last_zxid.get());
-                self.signed(world.now);
-                self.number(world.pruned_to.get());
-                self.number(world.cluster.map_or(0, ClusterId::get));
+                self.number(globals.last_zxid.get());
+                self.signed(globals.now);
+                self.number(globals.pruned_to.get());
+                self.number(globals.cluster.map_or(0, ClusterId::get));
                 // Builds from before feature levels compute the digest without it.
-                if world.feature_level != FeatureLevel::FIRST {
-                    self.number(u64::from(world.feature_level.number()));
+                if globals.feature_level != FeatureLevel::FIRST {
+                    self.number(u64::from(globals.feature_level.number()));
                 }
             }
             Record::Session(session) => {

@@ -368,15 +368,16 @@ impl Machine {
         znodes: usize,
         portions: impl IntoIterator<Item = Vec<Record>>,
     ) -> Result<Self, RestoreError> {
-        let (world, tree, sessions, history, watches, reconfiguration) = records::restore(portions, znodes)?;
+        let (globals, tree, sessions, history, watches, reconfiguration) =
+            records::restore(portions, znodes)?;
         Ok(Self {
-            globals: world,
+            globals,
             tree,
             sessions,
             history,
             watches,
             pending_reconfig: reconfiguration,
-            taken_globals: Some(world),
+            taken_globals: Some(globals),
         })
     }
 }

@@ -88,9 +88,9 @@ impl RandomWorkload {
     fn new(seed: u64) -> Self {
         let mut machine = Machine::new();
         machine.set_history_limits(BOUNDS);
-        let home = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
+        let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
         let address = Text::from_static("10.0.0.1");
-        let open = Action::Open { connection: home, password: [9; 16], timeout_ms: 1_000, address };
+        let open = Action::Open { connection, password: [9; 16], timeout_ms: 1_000, address };
         let Outcome::Opened { session, .. } =
             machine.apply(&Command { time: 1, flags: EntryFlags::default(), action: open }).outcome
         else {
@@ -280,7 +280,7 @@ impl RandomWorkload {
         self.events_missed += events.len();
         self.waiting += waiting.data.len() + waiting.exist.len() + waiting.child.len();
         let known_since = self.machine.records().find_map(|record| match record {
-            machine::Record::Globals(world) => Some(world.pruned_to),
+            machine::Record::Globals(globals) => Some(globals.pruned_to),
             _ => None,
         });
         if Some(watches.relative_zxid) >= known_since {

@@ -244,10 +244,10 @@ impl Client {
             4..8 => {
                 let (session, ..) = self.session();
                 let password = if self.rng.random_ratio(1, 5) { vec![1; 16] } else { vec![9; 16] };
-                let home = self.connection();
+                let connection = self.connection();
                 let address = Text::from_static("10.0.0.2");
                 Action::Attach {
-                    connection: home,
+                    connection,
                     session,
                     password: password.into(),
                     timeout_ms: 2_000,
@@ -333,9 +333,9 @@ impl Client {
     }
 
     fn open(&mut self) -> Action {
-        let home = self.connection();
+        let connection = self.connection();
         Action::Open {
-            connection: home,
+            connection,
             password: [9; 16],
             timeout_ms: 1_000,
             address: Text::from_static("10.0.0.1"),
@@ -425,8 +425,8 @@ impl Client {
         let name = ["", "/zookeeper_limits", "/zookeeper_stats"][self.rng.random_range(0..3)];
         let path = Text::from(format!("/zookeeper/quota{of}{name}"));
         let (count, bytes) = (self.rng.random_range(-1..8), self.rng.random_range(-1..8));
-        let says = format!("count=-1,bytes=-1=;byteHardLimit={bytes};countHardLimit={count}");
-        let data = Some(Bytes::from(says));
+        let quota_text = format!("count=-1,bytes=-1=;byteHardLimit={bytes};countHardLimit={count}");
+        let data = Some(Bytes::from(quota_text));
         match self.rng.random_range(0..12) {
             0..8 => {
                 let acl = Some(vec![Acl::open()]);

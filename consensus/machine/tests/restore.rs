@@ -16,9 +16,9 @@ use proto::{
 /// which the session watches.
 fn sample_records() -> Vec<Record> {
     let mut machine = Machine::new();
-    let home = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
+    let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
     let address = Text::from_static("10.0.0.1");
-    let open = Action::Open { connection: home, password: [9; 16], timeout_ms: 1_000, address };
+    let open = Action::Open { connection, password: [9; 16], timeout_ms: 1_000, address };
     let Outcome::Opened { session, .. } =
         machine.apply(&Command { time: 7, flags: EntryFlags::default(), action: open }).outcome
     else {
@@ -46,10 +46,10 @@ fn sample_records() -> Vec<Record> {
     };
     machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
     // The session reconnects and removes two watches.
-    let (home, address) = (ConnectionId { number: 2, ..home }, Text::from_static("10.0.0.1"));
+    let (connection, address) = (ConnectionId { number: 2, ..connection }, Text::from_static("10.0.0.1"));
     let password = vec![9; 16].into();
     let seen = Zxid::new(4);
-    let action = Action::Attach { connection: home, session, password, timeout_ms: 1_000, seen, address };
+    let action = Action::Attach { connection, session, password, timeout_ms: 1_000, seen, address };
     machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
     let removal =
         |at| WatchChange { path: path(at), kind: WatchKind::Recursive, zxid: Zxid::new(4), is_set: false };
@@ -79,7 +79,7 @@ fn session(records: &mut [Record]) -> &mut Session {
 
 fn globals(records: &mut [Record]) -> &mut GlobalsRecord {
     let found = records.iter_mut().find_map(|record| match record {
-        Record::Globals(world) => Some(world),
+        Record::Globals(globals) => Some(globals),
         _ => None,
     });
     found.expect("the record of global values")
@@ -363,20 +363,20 @@ fn written_data_does_not_keep_the_request_frame() {
     let frame = bytes::Bytes::from(vec![b'1'; 1_000]);
     let text = || Text::try_from(frame.slice(0..10)).expect("text");
     let mut machine = Machine::new();
-    let home = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
-    let open = Action::Open { connection: home, password: [9; 16], timeout_ms: 1_000, address: text() };
+    let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
+    let open = Action::Open { connection, password: [9; 16], timeout_ms: 1_000, address: text() };
     let Outcome::Opened { session, .. } =
         machine.apply(&Command { time: 7, flags: EntryFlags::default(), action: open }).outcome
     else {
         panic!("the session was not opened");
     };
-    let home = ConnectionId { number: 2, ..home };
+    let connection = ConnectionId { number: 2, ..connection };
     let password = vec![9; 16].into();
     machine.apply(&Command {
         time: 7,
         flags: EntryFlags::default(),
         action: Action::Attach {
-            connection: home,
+            connection,
             session,
             password,
             timeout_ms: 1_000,

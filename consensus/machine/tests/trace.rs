@@ -268,17 +268,17 @@ impl Runner {
                         Some(ConnectionId { member: MemberId::new(member), boot: 1, number: connection });
                     client.address = address.clone();
                 }
-                let home = client.connection.ok_or("the client has no session")?;
+                let connection = client.connection.ok_or("the client has no session")?;
                 let action = match (verb, client.session) {
                     ("open", _) => {
                         let password =
                             password.try_into().map_err(|_| "a new session needs a password of 16 bytes")?;
-                        Action::Open { connection: home, password, timeout_ms, address }
+                        Action::Open { connection, password, timeout_ms, address }
                     }
                     (_, session) => {
                         let session = session.unwrap_or(SessionId::from_wire(0x77));
                         Action::Attach {
-                            connection: home,
+                            connection,
                             session,
                             password: password.into(),
                             timeout_ms,
@@ -431,16 +431,16 @@ impl Runner {
             let _ = writeln!(out, "{zxid} ! {kind} {path}{acls}");
         }
         let outcome = match &applied.outcome {
-            Outcome::Opened { session, connection: home, timeout_ms, .. } => {
-                format!("opened {session} at {home} timeout={timeout_ms}")
+            Outcome::Opened { session, connection, timeout_ms, .. } => {
+                format!("opened {session} at {connection} timeout={timeout_ms}")
             }
-            Outcome::Attached { session, attachment, connection: home, previous, timeout_ms, .. } => {
+            Outcome::Attached { session, attachment, connection, previous, timeout_ms, .. } => {
                 format!(
-                    "attached {session} at {home} after {previous} attachment={attachment} timeout={timeout_ms}"
+                    "attached {session} at {connection} after {previous} attachment={attachment} timeout={timeout_ms}"
                 )
             }
-            Outcome::AttachRejected { connection: home, session } => {
-                format!("not attached {session} at {home}")
+            Outcome::AttachRejected { connection, session } => {
+                format!("not attached {session} at {connection}")
             }
             Outcome::Answered { result, .. } => format!("← {}", format_result(result, full)),
             Outcome::Closed { session, attachment, seq, .. } => {

@@ -55,9 +55,9 @@ impl Applier {
         &self.durable
     }
 
-    /// Applies the gathered entries, answers openraft and queues the changes for the store.
-    async fn apply_decoded(&mut self, gathered: &mut DecodedEntries) -> Result<(), Fault> {
-        let DecodedEntries { commands, responders, progress, digest_marker: mark } = std::mem::take(gathered);
+    /// Applies the decoded entries, answers openraft and queues the changes for the store.
+    async fn apply_decoded(&mut self, decoded: &mut DecodedEntries) -> Result<(), Fault> {
+        let DecodedEntries { commands, responders, progress, digest_marker: mark } = std::mem::take(decoded);
         let Some(progress) = progress else { return Ok(()) };
         let mut changes = Vec::new();
         let mut chunks = commands.chunks(limits::APPLY_TRANSACTIONS_PER_LOCK_MAX).peekable();
@@ -141,22 +141,22 @@ impl RaftStateMachine<TypeConfig> for Applier {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut gathered = DecodedEntries::default();
+        let mut decoded = DecodedEntries::default();
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            gathered.add(&self.progress, entry, responder)?;
-            if let Some(Action::RaiseFeatureLevel { to }) = gathered.commands.last().map(|last| &last.action)
+            decoded.add(&self.progress, entry, responder)?;
+            if let Some(Action::RaiseFeatureLevel { to }) = decoded.commands.last().map(|last| &last.action)
                 && *to > self.newest_level
             {
                 return Err(entry::too_new(to.number()).into());
             }
-            if gathered.digest_marker.is_some()
-                || gathered.commands.len() >= limits::APPLY_TRANSACTIONS_PER_LOCK_MAX
+            if decoded.digest_marker.is_some()
+                || decoded.commands.len() >= limits::APPLY_TRANSACTIONS_PER_LOCK_MAX
             {
-                self.apply_decoded(&mut gathered).await?;
+                self.apply_decoded(&mut decoded).await?;
             }
         }
-        Ok(self.apply_decoded(&mut gathered).await?)
+        Ok(self.apply_decoded(&mut decoded).await?)
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {

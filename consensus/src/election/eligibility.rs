@@ -42,13 +42,14 @@ impl Reasons {
 
 impl Eligibility {
     /// Creates the switch for a member with this log.
-    pub(crate) fn new(fitness: LogCompleteness) -> Self {
+    pub(crate) fn new(completeness: LogCompleteness) -> Self {
         #[cfg(any(test, simulation))]
-        let fitness = if is_injected(Bug::EmptyDiskCampaigns) { LogCompleteness::Complete } else { fitness };
+        let completeness =
+            if is_injected(Bug::EmptyDiskCampaigns) { LogCompleteness::Complete } else { completeness };
         Self(Arc::new(Mutex::new(Reasons {
             excluded: false,
             votes_pending: false,
-            log_completeness: fitness,
+            log_completeness: completeness,
         })))
     }
 
@@ -81,11 +82,12 @@ impl Eligibility {
     }
 
     /// Records how complete this member's log is.
-    pub(crate) fn set_log_completeness(&self, raft: &Raft, fitness: LogCompleteness) {
+    pub(crate) fn set_log_completeness(&self, raft: &Raft, completeness: LogCompleteness) {
         #[cfg(any(test, simulation))]
-        let fitness = if is_injected(Bug::EmptyDiskCampaigns) { LogCompleteness::Complete } else { fitness };
+        let completeness =
+            if is_injected(Bug::EmptyDiskCampaigns) { LogCompleteness::Complete } else { completeness };
         let mut reasons = self.0.lock();
-        reasons.log_completeness = fitness;
+        reasons.log_completeness = completeness;
         raft.runtime_config().elect(reasons.may_stand());
     }
 }
@@ -111,8 +113,8 @@ mod tests {
     fn member_requests_votes_only_with_a_qualifying_log() {
         let first = Some(LogId::new_term_index(0, 0));
         let more = Some(LogId::new_term_index(1, 1));
-        let asks = |fitness| {
-            let eligibility = Eligibility::new(fitness);
+        let asks = |completeness| {
+            let eligibility = Eligibility::new(completeness);
             (
                 eligibility.may_stand(),
                 eligibility.may_request_votes(first),

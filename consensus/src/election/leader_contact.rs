@@ -97,17 +97,17 @@ mod tests {
     async fn leader_reports_a_lasting_quorum_loss() {
         let silence_max = Duration::from_millis(400);
         let leader_contact = LeaderContact::default();
-        let says = |no_quorum| {
+        let reports = |no_quorum| {
             leader_contact.set_no_quorum(no_quorum, silence_max);
             leader_contact.reports_no_quorum()
         };
-        assert!(!says(true));
+        assert!(!reports(true));
         tokio::time::advance(silence_max / 2).await;
-        assert!(!says(true));
+        assert!(!reports(true));
         tokio::time::advance(silence_max / 2).await;
-        assert!(says(true));
-        assert!(!says(false));
-        assert!(!says(true), "the quorum answered in between");
+        assert!(reports(true));
+        assert!(!reports(false));
+        assert!(!reports(true), "the quorum answered in between");
     }
 
     #[tokio::test(start_paused = true)]

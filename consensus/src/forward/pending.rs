@@ -162,8 +162,8 @@ enum Key {
 impl Key {
     fn of_proposal(proposal: &Proposal) -> Self {
         match proposal {
-            Proposal::Open { connection: home, .. } | Proposal::Attach { connection: home, .. } => {
-                Self::Connect(*home)
+            Proposal::Open { connection, .. } | Proposal::Attach { connection, .. } => {
+                Self::Connect(*connection)
             }
             Proposal::Write { session, attachment, seq, .. } => Self::Write(*session, *attachment, *seq),
             Proposal::UpdateWatches { session, attachment, number, .. } => {
@@ -175,8 +175,8 @@ impl Key {
     /// `None` for transactions that only a leader proposes.
     fn of_act(act: &Action) -> Option<Self> {
         match act {
-            Action::Open { connection: home, .. } | Action::Attach { connection: home, .. } => {
-                Some(Self::Connect(*home))
+            Action::Open { connection, .. } | Action::Attach { connection, .. } => {
+                Some(Self::Connect(*connection))
             }
             Action::Write { session, attachment, seq, .. } => Some(Self::Write(*session, *attachment, *seq)),
             Action::UpdateWatches { session, attachment, number, .. } => {
@@ -262,7 +262,7 @@ impl Queue {
             .positions
             .keys()
             .filter(|key| match key {
-                Key::Connect(home) => connections.contains(home),
+                Key::Connect(connection) => connections.contains(connection),
                 Key::Write(session, attachment, seq) => machine
                     .session(*session)
                     .is_none_or(|session| (session.attachment, session.next_seq) > (*attachment, *seq)),
@@ -301,8 +301,8 @@ mod tests {
     }
 
     fn open(connection: u64) -> Proposal {
-        let home = ConnectionId { member: MemberId::new(1), boot: 7, number: connection };
-        Proposal::Open { connection: home, password: [0; 16], timeout_ms: 1_000, address: Text::new() }
+        let connection = ConnectionId { member: MemberId::new(1), boot: 7, number: connection };
+        Proposal::Open { connection, password: [0; 16], timeout_ms: 1_000, address: Text::new() }
     }
 
     fn command(proposal: &Proposal) -> Command {
@@ -315,9 +315,8 @@ mod tests {
         .remove(0)
     }
 
-    fn apply(pending: &PendingProposals, proposal: &Proposal, verdict: Outcome) {
-        let applied =
-            Applied { zxid: Zxid::ZERO, outcome: verdict, changes: Default::default(), over_quota: None };
+    fn apply(pending: &PendingProposals, proposal: &Proposal, outcome: Outcome) {
+        let applied = Applied { zxid: Zxid::ZERO, outcome, changes: Default::default(), over_quota: None };
         pending.applied(&Machine::default(), &command(proposal), &applied);
     }
 
@@ -418,9 +417,9 @@ mod tests {
         for proposal in &all {
             pending.propose(proposal.clone());
         }
-        let Proposal::Open { connection: home, .. } = all[1] else { panic!("not an open") };
-        pending.withdraw(home);
-        pending.withdraw(home);
+        let Proposal::Open { connection, .. } = all[1] else { panic!("not an open") };
+        pending.withdraw(connection);
+        pending.withdraw(connection);
         assert_eq!(read(&pending, Position::default(), ALL).0, bytes(&[all[0].clone(), all[2].clone()]));
         // It had been sent already.
         apply(&pending, &all[1], Outcome::Duplicate);

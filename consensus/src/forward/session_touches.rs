@@ -44,9 +44,9 @@ impl SessionTouches {
     ) -> (Arc<Self>, TouchSender) {
         let touches = Arc::new(Self::new());
         let period = expiry.touch_interval();
-        let teller = TouchSender { touches: touches.clone(), leadership, peers, expiry, disk_space, period };
-        tasks.spawn("send session heartbeats", teller.clone().run());
-        (touches, teller)
+        let sender = TouchSender { touches: touches.clone(), leadership, peers, expiry, disk_space, period };
+        tasks.spawn("send session heartbeats", sender.clone().run());
+        (touches, sender)
     }
 
     fn new() -> Self {

@@ -40,14 +40,14 @@ pub(crate) struct MemoryLimit {
 impl MemoryLimit {
     /// Creates the limit for a state loaded from disk; `None` for no limit.
     pub(crate) fn new(max: Option<u64>, machine: &Machine) -> Self {
-        let room = Self {
+        let limit = Self {
             max,
             used: AtomicU64::new(0),
             logged_level: Mutex::default(),
             has_low_disks: AtomicBool::default(),
         };
-        room.set_used(machine.state_bytes());
-        room
+        limit.set_used(machine.state_bytes());
+        limit
     }
 
     /// Whether transactions that add data must be rejected.
@@ -193,9 +193,9 @@ mod tests {
         let empty = machine.state_bytes();
         let limit = MemoryLimit::new(Some(empty), &machine);
         assert!(!limit.is_full());
-        let home = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
+        let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
         let open = Action::Open {
-            connection: home,
+            connection,
             password: [0; 16],
             timeout_ms: 1_000,
             address: Text::from("10.0.0.1"),

@@ -19,14 +19,18 @@ use crate::raft::types::{LogId, TypeConfig};
 ///
 /// Once the transfer has started, this member proposes nothing more in its term, whether or not it
 /// succeeds. New proposals stay pending and are sent to the next leader.
-pub(crate) async fn transfer_leadership(raft: &Raft, newcomers: &RecoveringPeers, silence_max: Duration) {
-    transfer_leadership_to(raft, newcomers, silence_max, |_| true).await;
+pub(crate) async fn transfer_leadership(
+    raft: &Raft,
+    recovering_peers: &RecoveringPeers,
+    silence_max: Duration,
+) {
+    transfer_leadership_to(raft, recovering_peers, silence_max, |_| true).await;
 }
 
 /// Like [`transfer_leadership`], but only to voters accepted by `may_lead`.
 pub(super) async fn transfer_leadership_to(
     raft: &Raft,
-    newcomers: &RecoveringPeers,
+    recovering_peers: &RecoveringPeers,
     silence_max: Duration,
     may_lead: impl Fn(u64) -> bool,
 ) {
@@ -39,7 +43,7 @@ pub(super) async fn transfer_leadership_to(
     let metrics = raft.metrics().borrow_watched().clone();
     // A member that still recovers its vote refuses leadership. It may have recovered since its
     // last request, so it remains the second choice.
-    let is_settled = |id| may_lead(id) && !newcomers.contains(id);
+    let is_settled = |id| may_lead(id) && !recovering_peers.contains(id);
     let successor =
         successor(&metrics, silence_max, is_settled).or_else(|| successor(&metrics, silence_max, &may_lead));
     let Some(successor) = successor else { return };

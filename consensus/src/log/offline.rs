@@ -74,8 +74,8 @@ impl OfflineLog {
     }
 
     /// The entries after this position, in order.
-    pub(crate) fn entries_after(&self, behind: Option<LogId>) -> impl Iterator<Item = Result<Entry, Fault>> {
-        self.journal.entries(next_index(behind))
+    pub(crate) fn entries_after(&self, after: Option<LogId>) -> impl Iterator<Item = Result<Entry, Fault>> {
+        self.journal.entries(next_index(after))
     }
 }
 
@@ -90,16 +90,16 @@ pub(crate) struct InitialLog {
 
 /// Creates a log in `dir`, where there is none. It is durable on return.
 ///
-/// Without `behind`, the log replaces one with which the member may have voted: the member does not
+/// Without `after`, the log replaces one with which the member may have voted: the member does not
 /// vote until a leader has filled the log again.
 pub(crate) fn create(dir: &Path, beginning: &InitialLog) -> Result<(), Fault> {
-    let InitialLog { member, cluster, after: behind } = *beginning;
+    let InitialLog { member, cluster, after } = *beginning;
     let (mut writer, _) = open_journal(dir, member, Duration::ZERO, LogLimits::MINIMAL)?;
     let mut batch = initial_records(member);
     if let Some(cluster) = cluster {
         batch.put(&keys::CLUSTER_KEY, cluster.get().to_be_bytes());
     }
-    match behind {
+    match after {
         None => batch.put(&keys::RECOVERY_KEY, [keys::MAY_HAVE_LOST_VOTES]),
         Some((last, vote)) => {
             batch.delete(&keys::RECOVERY_KEY);

@@ -41,20 +41,20 @@ pub(super) struct LogContents {
 
 /// Reads the whole log once, and keeps up to `memory` bytes of it in memory. This finds damage
 /// before the member votes, not when a follower needs the entry.
-pub(super) fn load(shelf: &dyn LogReader, memory: usize) -> Result<LogContents, Fault> {
-    let purged = decode_metadata::<state::Position>(shelf, &keys::PURGED_KEY)?.map(convert::decode_log_id);
-    let tail = check_sequence(purged, shelf.entries(next_index(purged)), memory)?;
+pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fault> {
+    let purged = decode_metadata::<state::Position>(log, &keys::PURGED_KEY)?.map(convert::decode_log_id);
+    let tail = check_sequence(purged, log.entries(next_index(purged)), memory)?;
     let committed =
-        decode_metadata::<state::Position>(shelf, &keys::COMMITTED_KEY)?.map(convert::decode_log_id);
-    let new = shelf.metadata(&keys::RECOVERY_KEY)?;
+        decode_metadata::<state::Position>(log, &keys::COMMITTED_KEY)?.map(convert::decode_log_id);
+    let new = log.metadata(&keys::RECOVERY_KEY)?;
     let has_flag = |flag| new.as_deref().and_then(<[u8]>::first).is_some_and(|flags| flags & flag != 0);
     Ok(LogContents {
         is_recovering: new.is_some(),
         may_have_lost_votes: has_flag(keys::MAY_HAVE_LOST_VOTES),
         may_promise: has_flag(keys::MAY_PROMISE),
-        cluster: metadata_number(shelf, &keys::CLUSTER_KEY)?.and_then(ClusterId::new),
-        incarnations: decode_incarnations(shelf)?,
-        vote: decode_metadata::<state::Vote>(shelf, &keys::VOTE_KEY)?.map(convert::decode_vote),
+        cluster: metadata_number(log, &keys::CLUSTER_KEY)?.and_then(ClusterId::new),
+        incarnations: decode_incarnations(log)?,
+        vote: decode_metadata::<state::Vote>(log, &keys::VOTE_KEY)?.map(convert::decode_vote),
         // Records reach the disk in one order, so this changes nothing. If it were otherwise,
         // openraft could not start.
         committed: committed.min(tail.last()),
@@ -88,13 +88,13 @@ fn check_sequence(
 /// Reads `range`. A missing entry is a fault. Stops once `bytes_max` is reached, but returns at
 /// least one entry.
 pub(super) fn read_range(
-    shelf: &dyn LogReader,
+    log: &dyn LogReader,
     range: Range<u64>,
     bytes_max: usize,
 ) -> Result<Vec<Entry>, Fault> {
     let mut entries = Vec::new();
     let mut bytes = 0;
-    for entry in shelf.entries(range.start) {
+    for entry in log.entries(range.start) {
         if bytes >= bytes_max || range.start + entries.len() as u64 >= range.end {
             return Ok(entries);
         }
@@ -114,14 +114,14 @@ pub(super) fn read_range(
 }
 
 /// Reads a metadata record that is a number.
-pub(super) fn metadata_number(shelf: &dyn LogReader, key: &[u8]) -> Result<Option<u64>, Fault> {
-    let Some(value) = shelf.metadata(key)? else { return Ok(None) };
+pub(super) fn metadata_number(log: &dyn LogReader, key: &[u8]) -> Result<Option<u64>, Fault> {
+    let Some(value) = log.metadata(key)? else { return Ok(None) };
     let value = value.as_slice().try_into().map_err(|_| invalid_metadata(key))?;
     Ok(Some(u64::from_be_bytes(value)))
 }
 
-fn decode_incarnations(shelf: &dyn LogReader) -> Result<IncarnationTable, Fault> {
-    let value = shelf.metadata(&keys::INCARNATIONS_KEY)?.unwrap_or_default();
+fn decode_incarnations(log: &dyn LogReader) -> Result<IncarnationTable, Fault> {
+    let value = log.metadata(&keys::INCARNATIONS_KEY)?.unwrap_or_default();
     let (numbers, rest) = value.as_chunks();
     let ((pairs, []), []) = (numbers.as_chunks(), rest) else {
         return Err(invalid_metadata(&keys::INCARNATIONS_KEY));
@@ -130,8 +130,8 @@ fn decode_incarnations(shelf: &dyn LogReader) -> Result<IncarnationTable, Fault>
     Ok(pairs.map(|[member, incarnation]| (MemberId::new(member), Incarnation(incarnation))).collect())
 }
 
-fn decode_metadata<M: Message + Default>(shelf: &dyn LogReader, key: &[u8]) -> Result<Option<M>, Fault> {
-    let Some(value) = shelf.metadata(key)? else { return Ok(None) };
+fn decode_metadata<M: Message + Default>(log: &dyn LogReader, key: &[u8]) -> Result<Option<M>, Fault> {
+    let Some(value) = log.metadata(key)? else { return Ok(None) };
     M::decode(value.as_slice()).map(Some).map_err(|_| invalid_metadata(key))
 }
 

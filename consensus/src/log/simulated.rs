@@ -71,15 +71,15 @@ struct LogImage {
 
 impl SimLogDisk {
     /// Creates an empty disk.
-    pub(crate) fn new(lies: bool) -> Self {
+    pub(crate) fn new(ignores_sync: bool) -> Self {
         let image = LogImage::empty();
-        let (safe, cached, health) = (image.clone(), Vec::new(), LogDiskHealth::Sound);
+        let (durable, cached, health) = (image.clone(), Vec::new(), LogDiskHealth::Sound);
         Self(Arc::new(Mutex::new(LogDiskContent {
             write_millis: 0..1,
-            ignores_sync: lies,
+            ignores_sync,
             health,
             current: image,
-            durable: safe,
+            durable,
             cached,
         })))
     }
@@ -104,32 +104,32 @@ impl SimLogDisk {
 
     /// Flips one bit of the last entry, because an older one could soon be purged. Returns false if
     /// there is no entry.
-    pub(crate) fn flip_bit(&self, dice: &SimRng) -> bool {
+    pub(crate) fn flip_bit(&self, rng: &SimRng) -> bool {
         let mut disk = self.0.lock();
         let Some(mut last) = disk.durable.entries.last_entry() else { return false };
         let record = last.get_mut();
-        let bit = dice.in_range(0..8 * record.len() as u64);
+        let bit = rng.in_range(0..8 * record.len() as u64);
         record[usize::try_from(bit / 8).unwrap_or(0)] ^= 1 << (bit % 8);
         disk.current = disk.durable.clone();
         true
     }
 
     /// Sets the milliseconds that a write takes.
-    pub(crate) fn set_write_millis(&self, pace: Range<u64>) {
-        self.0.lock().write_millis = pace;
+    pub(crate) fn set_write_millis(&self, write_millis: Range<u64>) {
+        self.0.lock().write_millis = write_millis;
     }
 
     /// The median duration of a write, as a member measures it at its start.
     pub(crate) fn sync_time(&self) -> Duration {
-        let pace = self.0.lock().write_millis.clone();
-        Duration::from_millis(pace.start.midpoint(pace.end))
+        let write_millis = self.0.lock().write_millis.clone();
+        Duration::from_millis(write_millis.start.midpoint(write_millis.end))
     }
 
     /// Cuts the power. Any number of the cached changes survives, in order and without a gap.
-    pub(crate) fn crash(&self, dice: &SimRng) {
+    pub(crate) fn crash(&self, rng: &SimRng) {
         let mut disk = self.0.lock();
         let cached = std::mem::take(&mut disk.cached);
-        let kept = usize::try_from(dice.in_range(0..cached.len() as u64 + 1)).unwrap_or(0);
+        let kept = usize::try_from(rng.in_range(0..cached.len() as u64 + 1)).unwrap_or(0);
         for changes in &cached[..kept] {
             disk.durable.apply(changes);
         }
@@ -171,27 +171,27 @@ impl SimLogDisk {
     /// if the last term had never been written here. The member must be stopped.
     pub(crate) fn replace_last_term(&self) {
         let mut disk = self.0.lock();
-        let safe = &mut disk.durable;
+        let durable = &mut disk.durable;
         let read =
             |(index, record): (&u64, &Vec<u8>)| record::decode(*index, record).expect("the record is valid");
-        let last = safe.entries.last_key_value().map(read).expect("there is an entry");
+        let last = durable.entries.last_key_value().map(read).expect("there is an entry");
         let term = |entry: &Entry| **entry.log_id.committed_leader_id();
-        let first = safe
+        let first = durable
             .entries
             .iter()
             .map(read)
             .find(|entry| term(entry) == term(&last))
             .expect("the last entry has this term");
         let before =
-            safe.entries.range(..first.index()).next_back().map(read).expect("there is an older term");
+            durable.entries.range(..first.index()).next_back().map(read).expect("there is an older term");
         for index in first.index()..=last.index() + 1 {
             let log_id = LogId::new_term_index(term(&before), index);
             let entry: Entry = RaftEntry::new(log_id, openraft::EntryPayload::Blank);
             let mut bytes = Vec::new();
             record::encode(&entry, &mut bytes);
-            safe.entries.insert(index, bytes);
+            durable.entries.insert(index, bytes);
         }
-        safe.metadata.remove(keys::COMMITTED_KEY.as_slice());
+        durable.metadata.remove(keys::COMMITTED_KEY.as_slice());
         disk.current = disk.durable.clone();
     }
 
@@ -214,22 +214,25 @@ impl SimLogDisk {
 
     /// Opens the log for one run of its member. The future writes the remaining jobs and closes the
     /// log.
-    pub(crate) fn open(&self, life: &Arc<SimProcess>) -> Result<(LogStore, BoxFuture<'static, ()>), Fault> {
+    pub(crate) fn open(
+        &self,
+        process: &Arc<SimProcess>,
+    ) -> Result<(LogStore, BoxFuture<'static, ()>), Fault> {
         let found = {
             let mut disk = self.0.lock();
-            if life.bug == Some(Bug::EmptyDiskVotes) {
-                let LogDiskContent { current, durable: safe, .. } = &mut *disk;
-                for image in [current, safe] {
+            if process.bug == Some(Bug::EmptyDiskVotes) {
+                let LogDiskContent { current, durable, .. } = &mut *disk;
+                for image in [current, durable] {
                     image.metadata.remove(keys::RECOVERY_KEY.as_slice());
                 }
             }
             recovery::load(&disk.current, MEMORY)?
         };
         let (store, jobs) = LogStore::new(found, Arc::new(self.clone()));
-        let head = SimLogWriter { disk: self.clone(), process: life.clone(), is_cached: false };
+        let head = SimLogWriter { disk: self.clone(), process: process.clone(), is_cached: false };
         let writer = LogWriter { disk: head, jobs, saved: store.cache() };
         let (ended, end) = oneshot::channel::<()>();
-        runtime::spawn(run(writer, self.clone(), life.rng.clone(), ended));
+        runtime::spawn(run(writer, self.clone(), process.rng.clone(), ended));
         let closing = store.clone();
         let close = Box::pin(async move {
             closing.stop().await;
@@ -243,18 +246,18 @@ impl SimLogDisk {
 /// Does the work of the log thread in simulated time.
 async fn run(
     mut writer: LogWriter<SimLogWriter, Arc<super::store::SharedEntryCache>>,
-    platter: SimLogDisk,
-    dice: SimRng,
+    disk: SimLogDisk,
+    rng: SimRng,
     ended: oneshot::Sender<()>,
 ) {
     while let Some(first) = writer.jobs.recv().await {
-        let gathered = writer.collect(first);
-        let stop = gathered.stop;
-        writer.disk.add_to_cache(&gathered.batch);
-        let pace = platter.0.lock().write_millis.clone();
-        let time: Duration = dice.millis(pace);
+        let pending = writer.collect(first);
+        let stop = pending.stop;
+        writer.disk.add_to_cache(&pending.batch);
+        let write_millis = disk.0.lock().write_millis.clone();
+        let time: Duration = rng.millis(write_millis);
         sleep_unless_zero(time).await;
-        if let Err(fault) = writer.write(gathered) {
+        if let Err(fault) = writer.write(pending) {
             writer.jobs.close();
             while let Some(job) = writer.jobs.recv().await {
                 job.fail(&fault);
@@ -307,8 +310,8 @@ impl Disk for SimLogWriter {
         let late = self.process.bug == Some(Bug::VoteNotFlushed) && changes.changes().iter().all(is_vote);
         let left = if disk.ignores_sync { 8 } else { 0 };
         if sync && !late && disk.cached.len() > left {
-            let safe = disk.cached.len() - left;
-            for changes in disk.cached.drain(..safe) {
+            let durable = disk.cached.len() - left;
+            for changes in disk.cached.drain(..durable) {
                 if self.process.bug == Some(Bug::TruncationNotFlushed) {
                     disk.durable.apply_without_truncations(&changes);
                 } else {
@@ -378,7 +381,7 @@ impl LogImage {
     }
 
     /// Reports the entries that are about to be written to the checker.
-    fn report_entries(&self, member: u64, changes: &LogBatch, witness: &InvariantChecker) {
+    fn report_entries(&self, member: u64, changes: &LogBatch, checker: &InvariantChecker) {
         let mut written = BTreeMap::new();
         for change in changes.changes() {
             let LogChange::Entry { index, record } = change else { continue };
@@ -392,7 +395,7 @@ impl LogImage {
                 here.or_else(|| on_disk().map(|entry| entry.log_id())).or_else(purged)
             });
             let before = before.map(|before: LogId| **before.committed_leader_id());
-            witness.check_entry(member, term, *index, before, record);
+            checker.check_entry(member, term, *index, before, record);
             written.insert(*index, entry.log_id());
         }
     }

@@ -192,12 +192,12 @@ fn obsolete_log_of_a_later_term_is_replaced_after_the_state() {
 fn recovery_flags_survive_restarts_until_recovery_finishes() {
     let dir = tempfile::tempdir().unwrap();
     let known = |store: &LogStore| (store.is_recovering(), store.may_promise(), store.may_have_lost_votes());
-    for (forgetful, then) in [(false, (true, true, false)), (true, (true, true, true))] {
+    for (may_have_lost_votes, then) in [(false, (true, true, false)), (true, (true, true, true))] {
         let log = open(dir.path()).unwrap();
         let mut store = log.store();
         block_on(async {
-            store.save_may_promise(forgetful).await.unwrap();
-            append(&mut store, [entry(1, u64::from(forgetful))]).await;
+            store.save_may_promise(may_have_lost_votes).await.unwrap();
+            append(&mut store, [entry(1, u64::from(may_have_lost_votes))]).await;
         });
         drop(store);
         log.close();
@@ -408,9 +408,9 @@ impl ControlledThread {
         let (leave, granted) = std::sync::mpsc::channel();
         let writes = Arc::new(Mutex::new(Vec::new()));
         let disk = ControlledDisk { reached, permission: granted, writes: writes.clone(), fails_from };
-        let told = Arc::new(SavedTickets::default());
-        let thread = writer::start(disk, receiver, told.clone()).unwrap();
-        Self { _dir: dir, jobs, reached: arrivals, permit: leave, writes, saved: told, thread }
+        let saved_tickets = Arc::new(SavedTickets::default());
+        let thread = writer::start(disk, receiver, saved_tickets.clone()).unwrap();
+        Self { _dir: dir, jobs, reached: arrivals, permit: leave, writes, saved: saved_tickets, thread }
     }
 
     fn append(&self, index: u64) -> impl Future<Output = Result<(), std::io::Error>> + use<> {

@@ -128,9 +128,9 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
     fn write_until_stopped(&mut self, timer: &Runtime) -> Result<(), Fault> {
         let mut next = self.jobs.blocking_recv();
         while let Some(first) = next {
-            let gathered = self.collect(first);
-            let stop = gathered.stop;
-            self.write(gathered)?;
+            let pending = self.collect(first);
+            let stop = pending.stop;
+            self.write(pending)?;
             if stop {
                 break;
             }
@@ -152,73 +152,73 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
 
     /// Takes `first` and the jobs that wait after it, up to the limits of one write.
     pub(super) fn collect(&mut self, first: LogJob) -> PendingWrite {
-        let mut gathered = PendingWrite::default();
+        let mut pending = PendingWrite::default();
         let mut next = Some(first);
         while let Some(job) = next {
-            Self::add(job, &mut gathered);
-            let full = gathered.jobs >= limits::LOG_JOBS_PER_SYNC_MAX
-                || gathered.bytes >= limits::LOG_BYTES_PER_SYNC_MAX;
-            next = if full || gathered.stop { None } else { self.jobs.try_recv().ok() };
+            Self::add(job, &mut pending);
+            let full = pending.jobs >= limits::LOG_JOBS_PER_SYNC_MAX
+                || pending.bytes >= limits::LOG_BYTES_PER_SYNC_MAX;
+            next = if full || pending.stop { None } else { self.jobs.try_recv().ok() };
         }
-        gathered
+        pending
     }
 
-    fn add(job: LogJob, gathered: &mut PendingWrite) {
-        gathered.jobs += 1;
+    fn add(job: LogJob, pending: &mut PendingWrite) {
+        pending.jobs += 1;
         match job {
             LogJob::Append { entries, committed, ticket, flushed } => {
-                gathered.appended = Some(ticket);
-                gathered.set_committed(committed);
-                gathered.batch.put_entries(&entries);
-                gathered.entries += entries.len();
-                gathered.bytes += entries.iter().map(record::size).sum::<usize>();
-                gathered.waiting.push(Waiter::Entries(flushed));
-                gathered.sync = true;
+                pending.appended = Some(ticket);
+                pending.set_committed(committed);
+                pending.batch.put_entries(&entries);
+                pending.entries += entries.len();
+                pending.bytes += entries.iter().map(record::size).sum::<usize>();
+                pending.waiting.push(Waiter::Entries(flushed));
+                pending.sync = true;
             }
             LogJob::Vote { vote, saved } => {
-                gathered.batch.put(&keys::VOTE_KEY, convert::encode_vote(&vote).encode_to_vec());
-                gathered.waiting.push(Waiter::Record(saved));
-                gathered.sync = true;
+                pending.batch.put(&keys::VOTE_KEY, convert::encode_vote(&vote).encode_to_vec());
+                pending.waiting.push(Waiter::Record(saved));
+                pending.sync = true;
             }
             // Needs no sync: every acknowledgement that depends on it is synced after it.
-            LogJob::MayPromise { may_have_lost_votes: forgetful } => {
-                let how = if forgetful { keys::MAY_HAVE_LOST_VOTES } else { 0 };
-                gathered.batch.put(&keys::RECOVERY_KEY, [how | keys::MAY_PROMISE]);
+            LogJob::MayPromise { may_have_lost_votes } => {
+                let how = if may_have_lost_votes { keys::MAY_HAVE_LOST_VOTES } else { 0 };
+                pending.batch.put(&keys::RECOVERY_KEY, [how | keys::MAY_PROMISE]);
             }
             // Needs no sync: if it is lost, the member only catches up again.
-            LogJob::RecoveryFinished => gathered.batch.delete(&keys::RECOVERY_KEY),
+            LogJob::RecoveryFinished => pending.batch.delete(&keys::RECOVERY_KEY),
             // Written once in the life of a log. Synced so that this log is refused beside the
             // state of another ensemble.
             LogJob::SaveClusterId(cluster) => {
-                gathered.batch.put(&keys::CLUSTER_KEY, cluster.get().to_be_bytes());
-                gathered.sync = true;
+                pending.batch.put(&keys::CLUSTER_KEY, cluster.get().to_be_bytes());
+                pending.sync = true;
             }
             LogJob::SaveIncarnations { table, saved } => {
                 let numbers = table.iter().flat_map(|(member, incarnation)| [member.get(), incarnation.0]);
                 let value: Vec<u8> = numbers.flat_map(u64::to_be_bytes).collect();
-                gathered.batch.put(&keys::INCARNATIONS_KEY, value);
-                gathered.waiting.push(Waiter::Record(saved));
-                gathered.sync = true;
+                pending.batch.put(&keys::INCARNATIONS_KEY, value);
+                pending.waiting.push(Waiter::Record(saved));
+                pending.sync = true;
             }
-            LogJob::Truncate { from } => gathered.batch.truncate(from),
+            LogJob::Truncate { from } => pending.batch.truncate(from),
             LogJob::Purge { upto } => {
-                gathered.batch.put(&keys::PURGED_KEY, convert::encode_log_id(&upto).encode_to_vec());
-                gathered.batch.purge(upto.index() + 1);
+                pending.batch.put(&keys::PURGED_KEY, convert::encode_log_id(&upto).encode_to_vec());
+                pending.batch.purge(upto.index() + 1);
                 // Without a durable purge point, the next start would find a gap.
-                gathered.sync = true;
-                gathered.purged = true;
+                pending.sync = true;
+                pending.purged = true;
             }
             LogJob::Stop { committed } => {
-                gathered.set_committed(committed);
-                gathered.sync = true;
-                gathered.stop = true;
+                pending.set_committed(committed);
+                pending.sync = true;
+                pending.stop = true;
             }
         }
     }
 
     /// Writes the jobs and notifies their callers.
-    pub(super) fn write(&mut self, gathered: PendingWrite) -> Result<(), Fault> {
-        let PendingWrite { batch, waiting, appended, sync, purged, entries, .. } = gathered;
+    pub(super) fn write(&mut self, pending: PendingWrite) -> Result<(), Fault> {
+        let PendingWrite { batch, waiting, appended, sync, purged, entries, .. } = pending;
         let started = Instant::now();
         if let Err(fault) = self.disk.write(batch, sync) {
             for waiting in waiting {

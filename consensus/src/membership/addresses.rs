@@ -148,7 +148,7 @@ mod tests {
     /// The membership in the log entry at this index.
     fn membership_at(index: u64, log: &[(u64, &str)]) -> StoredMembership {
         let nodes: BTreeMap<u64, BasicNode> =
-            log.iter().map(|(id, said)| (*id, BasicNode::new(said))).collect();
+            log.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect();
         let voters: BTreeSet<u64> = nodes.keys().copied().collect();
         let sets = if voters.is_empty() { Vec::new() } else { vec![voters] };
         let by = Some(LogId::new_term_index(1, index));

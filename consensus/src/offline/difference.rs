@@ -148,9 +148,8 @@ mod tests {
 
     fn state_with_session(timeout_ms: u32) -> Machine {
         let mut machine = Machine::new();
-        let home = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
-        let act =
-            Action::Open { connection: home, password: [1; 16], timeout_ms, address: Text::from("::1") };
+        let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
+        let act = Action::Open { connection, password: [1; 16], timeout_ms, address: Text::from("::1") };
         machine.apply(&Command { time: 1, flags: EntryFlags::default(), action: act });
         machine
     }

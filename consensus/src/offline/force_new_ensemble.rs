@@ -165,7 +165,7 @@ fn load(folders: &DataDirs) -> Result<LoadedSurvivor, Fault> {
     let Some(last) = last else {
         return Err(Fault::Other(format!("member {} has never belonged to an ensemble", folders.member)));
     };
-    let census = machine.stats();
+    let stats = machine.stats();
     let survivor = Survivor {
         member: folders.member,
         cluster: log.cluster()?.or(machine.cluster()),
@@ -173,8 +173,8 @@ fn load(folders: &DataDirs) -> Result<LoadedSurvivor, Fault> {
         last: LogPosition::of(last),
         committed: summary.committed.max(progress.applied).map(LogPosition::of),
         zxid: machine.last_zxid(),
-        znodes: census.znodes,
-        sessions: census.sessions,
+        znodes: stats.znodes,
+        sessions: stats.sessions,
     };
     Ok(LoadedSurvivor { survivor, machine, last, vote: summary.vote })
 }

@@ -78,7 +78,7 @@ pub struct StateDescription {
     /// The voters and observers with their addresses.
     pub members: String,
     /// Numbers of znodes, sessions and watches.
-    pub census: StateStats,
+    pub stats: StateStats,
     /// The state itself.
     pub machine: Machine,
 }
@@ -119,7 +119,7 @@ pub fn inspect_state(root: &Path) -> Result<StateDescription, Fault> {
         zxid: machine.last_zxid(),
         digest: machine.digest(),
         members: members(&progress.membership),
-        census: machine.stats(),
+        stats: machine.stats(),
         machine,
     })
 }
@@ -140,11 +140,13 @@ fn describe_entry(entry: &Entry) -> Result<EntryDescription, Fault> {
 
 fn describe_command(act: &Action) -> String {
     match act {
-        Action::Open { connection: home, timeout_ms, address, .. } => {
-            format!("open a session with a timeout of {timeout_ms} ms for {address} on connection {home}")
+        Action::Open { connection, timeout_ms, address, .. } => {
+            format!(
+                "open a session with a timeout of {timeout_ms} ms for {address} on connection {connection}"
+            )
         }
-        Action::Attach { session, connection: home, seen, .. } => {
-            format!("attach session {session} to connection {home}; last zxid of the client: {seen}")
+        Action::Attach { session, connection, seen, .. } => {
+            format!("attach session {session} to connection {connection}; last zxid of the client: {seen}")
         }
         Action::Write { session, attachment, seq, operation, .. } => match &operation.write {
             Some(write) => {

@@ -89,17 +89,17 @@ pub fn check_backup(path: &Path) -> Result<BackupDescription, Fault> {
 /// # Errors
 /// A [`Fault`] if the backup is damaged, the member runs, it has data that may not be replaced, or
 /// the new zxids would be lower than those that clients have seen.
-pub fn restore(path: &Path, config: &Config, manner: RestoreOptions) -> Result<Restored, Fault> {
-    if manner.zxids_above.get() >> 32 >= EPOCH_MAX {
+pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<Restored, Fault> {
+    if options.zxids_above.get() >> 32 >= EPOCH_MAX {
         return Err(Fault::Other(format!(
             "no zxids are left above {}, because clients read zxids as signed numbers",
-            manner.zxids_above
+            options.zxids_above
         )));
     }
     let folders = DataDirs::of(config);
     let _held = folders.lock()?;
     let is_there = folders.log.exists() || folders.state.exists();
-    if is_there && !manner.replace {
+    if is_there && !options.replace {
         return Err(Fault::Other(format!(
             "member {} has data in {}: to rename it and continue, add --replace",
             folders.member,
@@ -110,12 +110,12 @@ pub fn restore(path: &Path, config: &Config, manner: RestoreOptions) -> Result<R
     let backup = read(path, |record| records.push(record))?;
     let mut machine = Machine::restore(records).map_err(|error| invalid_state(path, &error))?;
     let sessions = machine.stats().sessions;
-    let base = machine.next_epoch(manner.zxids_above);
+    let base = machine.next_epoch(options.zxids_above);
     // All members that restore the same backup with the same options get the same cluster id. So
     // they reject a member that was restored from another backup.
     let name = backup.digest.wrapping_add(base.get()).max(1);
     let cluster = ClusterId::new(name).ok_or_else(|| Fault::Other("invalid cluster id".to_owned()))?;
-    machine.start_new_cluster(cluster, manner.zxids_above);
+    machine.start_new_cluster(cluster, options.zxids_above);
     if is_there {
         check_zxids_increase(&folders, base, &machine)?;
     }

@@ -68,8 +68,8 @@ enum AppendMode {
 }
 
 impl PeerClient {
-    fn new(peers: &Peers, target: u64, manner: AppendMode) -> Self {
-        Self { peers: peers.clone(), target: MemberId::new(target), append_mode: manner }
+    fn new(peers: &Peers, target: u64, append_mode: AppendMode) -> Self {
+        Self { peers: peers.clone(), target: MemberId::new(target), append_mode }
     }
 
     fn urgent_client(&self) -> Result<RaftClient<IdentifiedChannel>, RpcError> {

@@ -307,9 +307,9 @@ mod tests {
 
     #[test]
     fn entries_with_a_gap_are_rejected() {
-        let refused = |spoil: fn(&mut AppendEntriesRequest<TypeConfig>)| {
+        let refused = |damage: fn(&mut AppendEntriesRequest<TypeConfig>)| {
             let mut request = request();
-            spoil(&mut request);
+            damage(&mut request);
             assert_eq!(has_gap(&request), decode_append(encode_append(request.clone(), None)).is_err());
             has_gap(&request)
         };

@@ -79,9 +79,9 @@ pub(crate) struct NetworkFaults {
 }
 
 impl SimNetwork {
-    pub(crate) fn new(rng: SimRng, checker: Arc<InvariantChecker>, habits: NetworkFaults) -> Self {
+    pub(crate) fn new(rng: SimRng, checker: Arc<InvariantChecker>, faults: NetworkFaults) -> Self {
         let state = NetworkState {
-            faults: habits,
+            faults,
             listening: BTreeMap::new(),
             partitions: BTreeSet::new(),
             distances: BTreeMap::new(),
@@ -101,8 +101,8 @@ impl SimNetwork {
         Arc::new(SimTransport { network: self.clone(), member })
     }
 
-    pub(crate) fn set_faults(&self, habits: NetworkFaults) {
-        self.0.state.lock().faults = habits;
+    pub(crate) fn set_faults(&self, faults: NetworkFaults) {
+        self.0.state.lock().faults = faults;
     }
 
     /// Sets the round trip between two members.

@@ -46,8 +46,8 @@ impl AsyncRuntime for Runtime {
         T::Output: OptionalSend + 'static,
     {
         #[cfg(any(test, simulation))]
-        if let Some(life) = super::sim_process::current() {
-            return life.spawn(future);
+        if let Some(process) = super::sim_process::current() {
+            return process.spawn(future);
         }
         TokioRuntime::spawn(future)
     }
@@ -88,8 +88,8 @@ impl AsyncRuntime for Runtime {
 
     #[cfg(any(test, simulation))]
     fn thread_rng() -> Self::ThreadLocalRng {
-        let seed =
-            super::sim_process::current().map_or_else(|| rand::rng().next_u64(), |life| life.rng.next_u64());
+        let seed = super::sim_process::current()
+            .map_or_else(|| rand::rng().next_u64(), |process| process.rng.next_u64());
         Self::ThreadLocalRng::seed_from_u64(seed)
     }
 

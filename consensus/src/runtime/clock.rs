@@ -28,8 +28,8 @@ impl LogClock {
 #[expect(clippy::disallowed_methods, reason = "this is the one place where wall time is read")]
 pub fn wall() -> Millis {
     #[cfg(any(test, simulation))]
-    if let Some(life) = crate::runtime::sim_process::current() {
-        return life.wall_clock();
+    if let Some(process) = crate::runtime::sim_process::current() {
+        return process.wall_clock();
     }
     // A clock before 1970 counts as 0. Timestamps in the log then stand still.
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -44,22 +44,22 @@ impl ApplyRecorder {
     pub(crate) fn new(
         member: u64,
         checker: Arc<InvariantChecker>,
-        guest: Arc<dyn ApplyListener>,
+        workload: Arc<dyn ApplyListener>,
     ) -> Arc<Self> {
-        Arc::new(Self { member, checker, workload: guest, subscribers: Mutex::default() })
+        Arc::new(Self { member, checker, workload, subscribers: Mutex::default() })
     }
 
-    /// Subscribes to the outcomes for `whom`.
-    pub(crate) fn subscribe(&self, whom: Recipient) -> OutcomeReceiver {
+    /// Subscribes to the outcomes for `recipient`.
+    pub(crate) fn subscribe(&self, recipient: Recipient) -> OutcomeReceiver {
         let (sender, line) = mpsc::unbounded_channel();
-        self.subscribers.lock().insert(whom, sender);
+        self.subscribers.lock().insert(recipient, sender);
         line
     }
 
-    fn send(&self, whom: Recipient, zxid: Zxid, verdict: &Outcome) {
-        if let Some(line) = self.subscribers.lock().get(&whom) {
+    fn send(&self, recipient: Recipient, zxid: Zxid, outcome: &Outcome) {
+        if let Some(line) = self.subscribers.lock().get(&recipient) {
             // The receiver may be gone.
-            line.send((zxid, verdict.clone())).ok();
+            line.send((zxid, outcome.clone())).ok();
         }
     }
 }
@@ -67,9 +67,9 @@ impl ApplyRecorder {
 impl ApplyListener for ApplyRecorder {
     fn applied(&self, machine: &Machine, applied: &Applied) {
         self.workload.applied(machine, applied);
-        let Applied { zxid, outcome: verdict, .. } = applied;
+        let Applied { zxid, outcome, .. } = applied;
         if matches!(
-            verdict,
+            outcome,
             Outcome::Opened { .. }
                 | Outcome::Answered { .. }
                 | Outcome::Closed { .. }
@@ -77,17 +77,17 @@ impl ApplyListener for ApplyRecorder {
         ) {
             self.checker.check_outcome(self.member, applied);
         }
-        match verdict {
+        match outcome {
             Outcome::FeatureLevelRaised => self.checker.record(LEVELS_RAISED, &[self.member]),
-            Outcome::Opened { connection: home, .. }
-            | Outcome::Attached { connection: home, .. }
-            | Outcome::AttachRejected { connection: home, .. } => {
-                self.send(Recipient::Connection(home.number), *zxid, verdict);
+            Outcome::Opened { connection, .. }
+            | Outcome::Attached { connection, .. }
+            | Outcome::AttachRejected { connection, .. } => {
+                self.send(Recipient::Connection(connection.number), *zxid, outcome);
             }
             Outcome::Answered { session, .. }
             | Outcome::Closed { session, .. }
             | Outcome::Fenced { session, .. } => {
-                self.send(Recipient::Session(*session), *zxid, verdict);
+                self.send(Recipient::Session(*session), *zxid, outcome);
             }
             _ => {}
         }
@@ -108,10 +108,10 @@ pub(crate) fn state_check(
     own: Arc<OnceLock<Weak<Member>>>,
     checker: Arc<InvariantChecker>,
 ) -> state::simulated::ChecksumListener {
-    Arc::new(move |applied, state, is_in_world| {
+    Arc::new(move |applied, state, is_in_memory| {
         checker.check_applied(member, **applied.committed_leader_id(), applied.index(), state);
         // A digest takes long.
-        let is_due = is_in_world && applied.index().is_multiple_of(DIGEST_INTERVAL);
+        let is_due = is_in_memory && applied.index().is_multiple_of(DIGEST_INTERVAL);
         if let Some(running) = own.get().filter(|_| is_due).and_then(Weak::upgrade) {
             checker.check_digest(member, applied.index(), running.replica.read(Machine::digest));
         }

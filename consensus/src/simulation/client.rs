@@ -157,7 +157,7 @@ impl Client {
                 sleep(self.rng.millis(5..60)).await;
                 continue;
             };
-            let talked = match self.session_client.connect(&self.cluster, running).await {
+            let result = match self.session_client.connect(&self.cluster, running).await {
                 Ok(Some(connection)) => self.use_connection(connection).await,
                 Ok(None) => {
                     sleep(self.rng.millis(5..60)).await;
@@ -165,7 +165,7 @@ impl Client {
                 }
                 Err(violation) => Err(violation),
             };
-            if let Err(violation) = talked {
+            if let Err(violation) = result {
                 self.cluster
                     .checker
                     .report_violation(&format!("client {}: {violation}", self.session_client.number));
@@ -247,8 +247,8 @@ impl Client {
     fn propose(&mut self, connection: &mut ClientConnection) {
         self.last += 1;
         let number = self.last;
-        let home = format!("/c{}", self.session_client.number);
-        let mut body = multi_operation(5, &set(&home, number.to_string().as_bytes()));
+        let own_path = format!("/c{}", self.session_client.number);
+        let mut body = multi_operation(5, &set(&own_path, number.to_string().as_bytes()));
         let mut known = self.history.0.lock();
         let being_deleted: BTreeSet<u64> = known
             .in_flight
@@ -266,14 +266,14 @@ impl Client {
         match extra {
             ExtraOperation::Nothing => {}
             ExtraOperation::Create => {
-                body.extend(multi_operation(1, &create(&format!("{home}/p{number}"), b"", 0)));
+                body.extend(multi_operation(1, &create(&format!("{own_path}/p{number}"), b"", 0)));
             }
             ExtraOperation::Delete(child) => {
-                body.extend(multi_operation(2, &delete(&format!("{home}/p{child}"))));
+                body.extend(multi_operation(2, &delete(&format!("{own_path}/p{child}"))));
             }
             ExtraOperation::Ephemeral => body.extend(multi_operation(1, &create("/e/e-", b"", 3))),
             ExtraOperation::Sequential => {
-                body.extend(multi_operation(1, &create("/s/s-", home.as_bytes(), 2)));
+                body.extend(multi_operation(1, &create("/s/s-", own_path.as_bytes(), 2)));
             }
         }
         body.extend([0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]);
@@ -286,10 +286,10 @@ impl Client {
     async fn receive_replies(&mut self, connection: &mut ClientConnection) -> Result<bool, String> {
         let mut expected = None;
         loop {
-            let Ok(Some((zxid, verdict))) = timeout(REPLY_TIMEOUT, connection.outcomes.recv()).await else {
+            let Ok(Some((zxid, outcome))) = timeout(REPLY_TIMEOUT, connection.outcomes.recv()).await else {
                 return Ok(false);
             };
-            let (attachment, seq, result) = match verdict {
+            let (attachment, seq, result) = match outcome {
                 Outcome::Answered { attachment, seq, result, .. } => (attachment, seq, result),
                 Outcome::Fenced { attachment, .. } if attachment < connection.attachment => continue,
                 Outcome::Closed { seq: None, .. } => {

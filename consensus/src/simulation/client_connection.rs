@@ -53,15 +53,16 @@ impl SessionClient {
         self.connections += 1;
         let connection = (self.number + 1) << 32 | self.connections;
         let member = running.process.member;
-        let home = ConnectionId { member: MemberId::new(member), boot: running.boot, number: connection };
+        let connection_id =
+            ConnectionId { member: MemberId::new(member), boot: running.boot, number: connection };
         let mut line = running.recorder.subscribe(Recipient::Connection(connection));
         let timeout_ms = u32::try_from(self.timeout_ms).unwrap_or(1_000);
         let address = Text::from("10.0.0.1");
         let asked_at = cluster.checker.now();
         running.consensus.propose(match self.session {
-            None => Proposal::Open { connection: home, password: PASSWORD, timeout_ms, address },
+            None => Proposal::Open { connection: connection_id, password: PASSWORD, timeout_ms, address },
             Some(session) => Proposal::Attach {
-                connection: home,
+                connection: connection_id,
                 session,
                 password: Bytes::from_static(&PASSWORD),
                 timeout_ms,
@@ -69,14 +70,14 @@ impl SessionClient {
                 address,
             },
         });
-        let Ok(Some((zxid, verdict))) = timeout(REPLY_TIMEOUT, line.recv()).await else {
-            running.consensus.withdraw(home);
+        let Ok(Some((zxid, outcome))) = timeout(REPLY_TIMEOUT, line.recv()).await else {
+            running.consensus.withdraw(connection_id);
             return Ok(None);
         };
         if zxid < self.last_zxid {
             return Err(format!("connected at zxid {zxid} after it had seen {}", self.last_zxid));
         }
-        let (session, attachment) = match verdict {
+        let (session, attachment) = match outcome {
             Outcome::Opened { session, .. } => (session, Attachment::new(1)),
             Outcome::Attached { session, attachment, .. } => (session, attachment),
             _ => {

@@ -63,25 +63,25 @@ impl SimCluster {
         checker: Arc<InvariantChecker>,
         bug: Option<Bug>,
         with_reconfig: bool,
-        guests: Arc<dyn Workload>,
+        workload: Arc<dyn Workload>,
     ) -> Arc<Self> {
         let voters = rng.choose(&[3, 3, 3, 5, 4]);
         let observers = rng.choose(&[0, 0, 1]);
         let size = voters + observers + if with_reconfig { rng.in_range(1..3) } else { 0 };
-        let habits = NetworkFaults {
+        let faults = NetworkFaults {
             delay: 0..rng.choose(&[1, 2, 4, 8]),
             late: rng.choose(&[0, 2, 10]),
             lost: 0,
             duplicated: 20,
         };
-        let ether = SimNetwork::new(SimRng::new(rng.next_u64()), checker.clone(), habits);
+        let network = SimNetwork::new(SimRng::new(rng.next_u64()), checker.clone(), faults);
         let snapshot_every = rng.choose(&[4, 10, 25, 60, 1_000]);
         let retention = LogRetention {
             snapshot_every,
             keep: rng.in_range(1..snapshot_every),
             bytes_max: if rng.in_range(1..20) < 3 { 50_000 } else { u64::MAX },
         };
-        let seat = |id| SimMember {
+        let sim_member = |id| SimMember {
             id,
             log: log::simulated::SimLogDisk::new(bug == Some(Bug::AcknowledgedBeforeSync)),
             state: state::simulated::SimStateDisk::new(),
@@ -90,18 +90,18 @@ impl SimCluster {
             process: None,
             running: None,
         };
-        let seats = (1..=size).map(|member| (member, seat(member))).collect();
+        let sim_members = (1..=size).map(|member| (member, sim_member(member))).collect();
         Arc::new(Self {
             rng,
             checker,
-            network: ether,
+            network,
             bug,
             voters,
             observers,
             size,
             retention,
-            workload: guests,
-            sim_members: Mutex::new(seats),
+            workload,
+            sim_members: Mutex::new(sim_members),
             builds: BuildSchedule::default(),
             acknowledged: Mutex::new(0),
             is_over: AtomicBool::new(false),
@@ -112,16 +112,16 @@ impl SimCluster {
     pub(crate) async fn start(self: Arc<Self>, member: u64) {
         let boot = self.rng.next_u64();
         let (process, log, state) = {
-            let mut seats = self.sim_members.lock();
-            let seat = seats.get_mut(&member).expect("the member exists");
-            if seat.process.is_some() {
+            let mut sim_members = self.sim_members.lock();
+            let sim_member = sim_members.get_mut(&member).expect("the member exists");
+            if sim_member.process.is_some() {
                 return;
             }
             let process = SimProcess::new(member, self.checker.clone(), self.bug, self.rng.next_u64());
-            seat.process = Some(process.clone());
-            seat.build = self.builds.next_build(&self, member, seat.build);
-            seat.repair_disks();
-            (process, seat.log.clone(), seat.state.clone())
+            sim_member.process = Some(process.clone());
+            sim_member.build = self.builds.next_build(&self, member, sim_member.build);
+            sim_member.repair_disks();
+            (process, sim_member.log.clone(), sim_member.state.clone())
         };
         self.checker.record("starts", &[member]);
         let listener = self.workload.member_starts(MemberId::new(member), boot);
@@ -142,9 +142,9 @@ impl SimCluster {
                     closing.await;
                     closed.close();
                 });
-                let ground =
+                let resources =
                     Resources { log, store, machine, progress, network, disk_space, sync_time, close };
-                let started = Arc::new(Member::start_with(ground, config, recorder).await?);
+                let started = Arc::new(Member::start_with(resources, config, recorder).await?);
                 let _ = own.set(Arc::downgrade(&started));
                 Ok(Consensus { member: started })
             }
@@ -161,32 +161,32 @@ impl SimCluster {
     }
 
     fn on_started(&self, member: u64, running: RunningMember) {
-        let mut seats = self.sim_members.lock();
-        let seat = seats.get_mut(&member).expect("the member exists");
-        if !seat.process.as_ref().is_some_and(|current| Arc::ptr_eq(current, &running.process)) {
+        let mut sim_members = self.sim_members.lock();
+        let sim_member = sim_members.get_mut(&member).expect("the member exists");
+        if !sim_member.process.as_ref().is_some_and(|current| Arc::ptr_eq(current, &running.process)) {
             return;
         }
-        if seat.is_damaged {
+        if sim_member.is_damaged {
             self.checker.report_violation(&format!("member {member} starts with a damaged log"));
         }
         if let Some(raft) = running.consensus.member.raft() {
             drop(running.process.spawn(check_leaders(member, raft, self.checker.clone())));
         }
-        let (tenancy, consensus) =
+        let (handle, consensus) =
             (MemberHandle::new(running.process.clone(), running.boot), running.consensus.clone());
-        seat.running = Some(running);
-        drop(seats);
-        self.workload.member_joined(tenancy, consensus);
+        sim_member.running = Some(running);
+        drop(sim_members);
+        self.workload.member_joined(handle, consensus);
     }
 
     fn on_start_failed(self: &Arc<Self>, member: u64, process: &Arc<SimProcess>, fault: &Fault) {
         let (is_damaged, has_failed) = {
-            let seats = self.sim_members.lock();
-            let seat = &seats[&member];
-            if !seat.process.as_ref().is_some_and(|current| Arc::ptr_eq(current, process)) {
+            let sim_members = self.sim_members.lock();
+            let sim_member = &sim_members[&member];
+            if !sim_member.process.as_ref().is_some_and(|current| Arc::ptr_eq(current, process)) {
                 return;
             }
-            (seat.is_damaged, seat.has_failed())
+            (sim_member.is_damaged, sim_member.has_failed())
         };
         match fault {
             Fault::Damaged(_) if is_damaged => {
@@ -261,8 +261,11 @@ impl SimCluster {
 
     /// Returns all members that run.
     pub(crate) fn all_running(&self) -> BTreeMap<u64, RunningMember> {
-        let seats = self.sim_members.lock();
-        seats.iter().filter_map(|(member, seat)| Some((*member, seat.running.clone()?))).collect()
+        let sim_members = self.sim_members.lock();
+        sim_members
+            .iter()
+            .filter_map(|(member, sim_member)| Some((*member, sim_member.running.clone()?)))
+            .collect()
     }
 
     /// Returns a member that considers itself the leader.
@@ -291,15 +294,15 @@ impl SimCluster {
 
     /// Simulates a power failure of a member.
     pub(crate) fn crash(&self, member: u64) {
-        let mut seats = self.sim_members.lock();
-        let seat = seats.get_mut(&member).expect("the member exists");
-        let Some(process) = seat.process.take() else { return };
-        seat.running = None;
+        let mut sim_members = self.sim_members.lock();
+        let sim_member = sim_members.get_mut(&member).expect("the member exists");
+        let Some(process) = sim_member.process.take() else { return };
+        sim_member.running = None;
         process.kill();
         self.workload.member_stopped(MemberId::new(member));
-        seat.log.crash(&self.rng);
-        seat.state.crash(&self.rng, self.bug);
-        drop(seats);
+        sim_member.log.crash(&self.rng);
+        sim_member.state.crash(&self.rng, self.bug);
+        drop(sim_members);
         self.network.crash(member);
     }
 
@@ -317,14 +320,14 @@ impl SimCluster {
         };
         // A crash may interrupt the shutdown.
         let _ = running.process.spawn(leaving).await;
-        let mut seats = self.sim_members.lock();
-        let seat = seats.get_mut(&member).expect("the member exists");
-        if let Some(process) = seat.process.take_if(|process| Arc::ptr_eq(process, &running.process)) {
+        let mut sim_members = self.sim_members.lock();
+        let sim_member = sim_members.get_mut(&member).expect("the member exists");
+        if let Some(process) = sim_member.process.take_if(|process| Arc::ptr_eq(process, &running.process)) {
             process.kill();
             self.workload.member_stopped(MemberId::new(member));
             // Changes that were not written at shutdown were only in memory.
-            seat.state.crash(&self.rng, self.bug);
-            drop(seats);
+            sim_member.state.crash(&self.rng, self.bug);
+            drop(sim_members);
             self.network.crash(member);
         }
     }

@@ -8,11 +8,12 @@ impl SimCluster {
     /// Whether the ensemble tolerates that this member loses its disk: the members that must catch
     /// up first are at most those that a quorum can do without.
     fn tolerates_disk_loss(&self, member: u64) -> bool {
-        let seats = self.sim_members.lock();
-        let is_new =
-            |other: u64, seat: &SimMember| other == member || seat.is_damaged || seat.log.is_recovering();
-        let voters = seats.iter().filter(|(other, _)| **other <= self.voters);
-        let new = voters.filter(|(other, seat)| is_new(**other, seat)).count() as u64;
+        let sim_members = self.sim_members.lock();
+        let is_new = |other: u64, sim_member: &SimMember| {
+            other == member || sim_member.is_damaged || sim_member.log.is_recovering()
+        };
+        let voters = sim_members.iter().filter(|(other, _)| **other <= self.voters);
+        let new = voters.filter(|(other, sim_member)| is_new(**other, sim_member)).count() as u64;
         new <= self.voters - (self.voters / 2 + 1)
     }
 
@@ -34,10 +35,10 @@ impl SimCluster {
             return false;
         }
         self.crash(member);
-        let mut seats = self.sim_members.lock();
-        let seat = seats.get_mut(&member).expect("the member exists");
-        seat.is_damaged = seat.log.flip_bit(&self.rng);
-        self.checker.record_fault("disks damaged", &[member, u64::from(seat.is_damaged)]);
+        let mut sim_members = self.sim_members.lock();
+        let sim_member = sim_members.get_mut(&member).expect("the member exists");
+        sim_member.is_damaged = sim_member.log.flip_bit(&self.rng);
+        self.checker.record_fault("disks damaged", &[member, u64::from(sim_member.is_damaged)]);
         true
     }
 
@@ -52,18 +53,22 @@ impl SimCluster {
     }
 
     pub(super) fn wipe_disks(&self, member: u64) {
-        let mut seats = self.sim_members.lock();
-        let seat = seats.get_mut(&member).expect("the member exists");
-        seat.is_damaged = false;
-        seat.log.replace();
-        seat.state.replace();
+        let mut sim_members = self.sim_members.lock();
+        let sim_member = sim_members.get_mut(&member).expect("the member exists");
+        sim_member.is_damaged = false;
+        sim_member.log.replace();
+        sim_member.state.replace();
     }
 
     /// Lets all further writes to one of the disks of a member fail until it is restarted.
     pub(crate) fn fail_disk(&self, member: u64, is_log: bool) {
         self.checker.record_fault("disks failed", &[member, u64::from(is_log)]);
-        let seats = self.sim_members.lock();
-        if is_log { seats[&member].log.fail_next_write() } else { seats[&member].state.fail_next_write() }
+        let sim_members = self.sim_members.lock();
+        if is_log {
+            sim_members[&member].log.fail_next_write()
+        } else {
+            sim_members[&member].state.fail_next_write()
+        }
     }
 
     /// Repairs the disks of a member.
@@ -78,10 +83,10 @@ impl SimCluster {
         log: std::ops::Range<u64>,
         state: std::ops::Range<u64>,
     ) {
-        let seats = self.sim_members.lock();
-        let seat = &seats[&member];
-        seat.log.set_write_millis(log);
-        seat.state.set_write_millis(state);
+        let sim_members = self.sim_members.lock();
+        let sim_member = &sim_members[&member];
+        sim_member.log.set_write_millis(log);
+        sim_member.state.set_write_millis(state);
     }
 
     /// Whether a write to a disk of this member has failed since its start.

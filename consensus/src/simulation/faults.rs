@@ -71,9 +71,9 @@ impl FaultSchedule {
     /// Selects the faults. With `with_reconfig`, members are added and removed meanwhile. Then no
     /// disk is lost, because the change may depend on the member that loses it.
     pub(crate) fn new(rng: &SimRng, with_reconfig: bool) -> Self {
-        let forgetful = [FaultKind::LoseDisk, FaultKind::DamageDisk, FaultKind::LoseQuorumMember];
+        let disk_losses = [FaultKind::LoseDisk, FaultKind::DamageDisk, FaultKind::LoseQuorumMember];
         let possible =
-            FAULT_WEIGHTS.into_iter().filter(|(kind, _)| !with_reconfig || !forgetful.contains(kind));
+            FAULT_WEIGHTS.into_iter().filter(|(kind, _)| !with_reconfig || !disk_losses.contains(kind));
         let drawn = possible.filter(|_| rng.chance(600));
         let mut kinds: Vec<_> =
             drawn.map(|(kind, weight)| (kind, weight * rng.choose(&[1, 1, 2, 5]))).collect();
@@ -122,14 +122,14 @@ async fn inject_fault(cluster: &Arc<SimCluster>, kind: FaultKind, member: u64) {
         FaultKind::Partition => partition(cluster),
         FaultKind::HealPartition => cluster.network.partition([]),
         FaultKind::SlowNetwork => {
-            let habits = NetworkFaults {
+            let faults = NetworkFaults {
                 delay: 0..cluster.rng.choose(&[1, 2, 5, 20, 80]),
                 late: cluster.rng.choose(&[0, 5, 50]),
                 lost: cluster.rng.choose(&[0, 2, 20]),
                 duplicated: cluster.rng.choose(&[0, 20, 200]),
             };
-            cluster.checker.record_fault("networks slowed", &[habits.delay.end, habits.late, habits.lost]);
-            cluster.network.set_faults(habits);
+            cluster.checker.record_fault("networks slowed", &[faults.delay.end, faults.late, faults.lost]);
+            cluster.network.set_faults(faults);
         }
         FaultKind::TransferLeadership => transfer_leadership(cluster),
         FaultKind::ShutDown => {

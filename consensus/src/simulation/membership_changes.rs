@@ -24,14 +24,14 @@ pub(crate) async fn run(cluster: Arc<SimCluster>) {
         sleep(cluster.rng.millis(50..900)).await;
         let member = cluster.rng.in_range(1..cluster.size + 1);
         let Some(running) = cluster.running(member).filter(RunningMember::serves) else { continue };
-        let talked = match client.connect(&cluster, running).await {
+        let result = match client.connect(&cluster, running).await {
             Ok(Some(connection)) => {
                 reconfigure(&cluster, &mut client, connection, &draw_members(&cluster)).await
             }
             Ok(None) => Ok(()),
             Err(how) => Err(how),
         };
-        if let Err(how) = talked {
+        if let Err(how) = result {
             cluster.checker.report_violation(&format!("the operator {how}"));
         }
     }
@@ -50,9 +50,9 @@ pub(super) async fn reconfigure(
     connection.write(vec![superuser], OpCode::Reconfig, reconfig(&lines.join(",")));
     let voters: Vec<u64> = wanted.iter().filter(|(_, votes)| **votes).map(|(member, _)| *member).collect();
     cluster.checker.record_fault("reconfigurations started", &voters);
-    while let Ok(Some((zxid, verdict))) = timeout(REPLY_TIMEOUT, connection.outcomes.recv()).await {
+    while let Ok(Some((zxid, outcome))) = timeout(REPLY_TIMEOUT, connection.outcomes.recv()).await {
         connection.running.consensus.touch(connection.session);
-        match verdict {
+        match outcome {
             Outcome::Answered { attachment, result, .. } if attachment == connection.attachment => {
                 client.last_zxid = zxid;
                 let what =

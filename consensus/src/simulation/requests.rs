@@ -8,8 +8,10 @@ use proto::{Reply, SessionId, Text};
 
 fn read_znode(machine: &Machine, read: &Read) -> Result<Reply, String> {
     let address = Text::from("10.0.0.1");
-    let who = Identities { address: &address, authenticated: &[] };
-    machine.read(read, SessionId::from_wire(0), who).map_err(|code| format!("{read:?} failed with {code:?}"))
+    let identities = Identities { address: &address, authenticated: &[] };
+    machine
+        .read(read, SessionId::from_wire(0), identities)
+        .map_err(|code| format!("{read:?} failed with {code:?}"))
 }
 
 /// Reads the number in a znode, and the znode's version.

@@ -52,12 +52,12 @@ pub(crate) fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
 }
 
 /// Like `run`, with a workload on top of the members. `verbose` prints each event.
-pub fn run_with_workload(seed: u64, verbose: bool, guests: Arc<dyn Workload>) -> SimResult {
-    run_with(seed, None, verbose, guests)
+pub fn run_with_workload(seed: u64, verbose: bool, workload: Arc<dyn Workload>) -> SimResult {
+    run_with(seed, None, verbose, workload)
 }
 
-fn run_with(seed: u64, bug: Option<Bug>, verbose: bool, guests: Arc<dyn Workload>) -> SimResult {
-    record_run(verbose, async |checker| simulate(seed, checker, bug, guests).await)
+fn run_with(seed: u64, bug: Option<Bug>, verbose: bool, workload: Arc<dyn Workload>) -> SimResult {
+    record_run(verbose, async |checker| simulate(seed, checker, bug, workload).await)
 }
 
 /// Runs a simulation in simulated time, and collects what its checker has recorded.
@@ -74,11 +74,11 @@ pub(super) fn record_run(verbose: bool, simulation: impl AsyncFnOnce(Arc<Invaria
     SimResult { violation: broken, trace_hash: trace, millis, event_count: steps, faults, counts }
 }
 
-async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, guests: Arc<dyn Workload>) {
+async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, workload: Arc<dyn Workload>) {
     let rng = SimRng::new(seed);
     let with_reconfig = rng.chance(300);
     let faults = FaultSchedule::new(&rng, with_reconfig);
-    let cluster = SimCluster::new(rng.clone(), checker.clone(), bug, with_reconfig, guests);
+    let cluster = SimCluster::new(rng.clone(), checker.clone(), bug, with_reconfig, workload);
     cluster.builds.draw(&rng);
     supervise(cluster.clone());
     for member in 1..=cluster.size {

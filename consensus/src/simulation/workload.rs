@@ -32,7 +32,7 @@ pub trait Workload: Send + Sync {
     fn member_stopped(&self, member: MemberId);
 
     /// The ensemble starts, and clients may connect.
-    fn start(&self, surroundings: SimContext);
+    fn start(&self, context: SimContext);
 
     /// All faults have ended and every member serves. The future resolves when all clients have
     /// received everything that they must.

@@ -193,20 +193,20 @@ mod tests {
     async fn digest_covers_the_state_at_the_marker() {
         let dir = tempfile::tempdir().unwrap();
         let (store, machine, progress) = StateStore::open(dir.path()).unwrap();
-        let mut world = TestState::new(machine, progress);
+        let mut state = TestState::new(machine, progress);
         for number in 0..300 {
-            world.create(&store, &format!("/n{number}"), &Bytes::from(vec![7; 4_000])).await;
+            state.create(&store, &format!("/n{number}"), &Bytes::from(vec![7; 4_000])).await;
         }
         let digests = MarkerDigests::new(0);
-        let (digest, zxid) = (world.machine.digest(), world.machine.last_zxid());
-        let records = world.machine.records().count() as u64;
-        let index = world.progress.applied.unwrap().index();
+        let (digest, zxid) = (state.machine.digest(), state.machine.last_zxid());
+        let records = state.machine.records().count() as u64;
+        let index = state.progress.applied.unwrap().index();
         digests.marker_applied(marker(1), index, &store).await.unwrap();
         // This change comes after the marker.
-        world.create(&store, "/later", &Bytes::new()).await;
+        state.create(&store, "/later", &Bytes::new()).await;
         let found = digests.wait_for(marker(1)).await;
         assert_eq!(found, Ok(StateDigest { term: 1, index, zxid, digest, records }));
-        assert_ne!(world.machine.digest(), digest);
+        assert_ne!(state.machine.digest(), digest);
         close(store).await;
     }
 
@@ -214,8 +214,8 @@ mod tests {
     async fn stopping_member_computes_no_digest() {
         let dir = tempfile::tempdir().unwrap();
         let (store, machine, progress) = StateStore::open(dir.path()).unwrap();
-        let mut world = TestState::new(machine, progress);
-        world.create(&store, "/a", &Bytes::new()).await;
+        let mut state = TestState::new(machine, progress);
+        state.create(&store, "/a", &Bytes::new()).await;
         let digests = MarkerDigests::new(0);
         digests.stop();
         digests.marker_applied(marker(1), 7, &store).await.unwrap();
@@ -227,8 +227,8 @@ mod tests {
     async fn replayed_markers_are_skipped_and_old_digests_discarded() {
         let dir = tempfile::tempdir().unwrap();
         let (store, machine, progress) = StateStore::open(dir.path()).unwrap();
-        let mut world = TestState::new(machine, progress);
-        world.create(&store, "/a", &Bytes::new()).await;
+        let mut state = TestState::new(machine, progress);
+        state.create(&store, "/a", &Bytes::new()).await;
         let digests = MarkerDigests::new(7);
         digests.marker_applied(marker(99), 7, &store).await.unwrap();
         assert!(digests.results.borrow().is_empty());

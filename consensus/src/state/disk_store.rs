@@ -185,13 +185,13 @@ impl SnapshotWriter for DiskSnapshotWriter {
     }
 
     fn finish(self: Box<Self>) -> Result<Box<dyn ReceivedSnapshot>, Fault> {
-        let Self { database, mut files, builder: world, shared } = *self;
+        let Self { database, mut files, builder, shared } = *self;
         database.ingest(files.finish()?)?;
         database.check_format()?;
         let progress = database.view().progress()?;
         Ok(Box::new(ReceivedDiskState {
             database,
-            machine: DropInBackground(Some(world.finish()?)),
+            machine: DropInBackground(Some(builder.finish()?)),
             progress,
             shared,
         }))

@@ -39,13 +39,9 @@ impl TestState {
         let session = match self.session {
             Some(session) => session,
             None => {
-                let home = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
-                let open = Action::Open {
-                    connection: home,
-                    password: [1; 16],
-                    timeout_ms: 9,
-                    address: Text::from("::1"),
-                };
+                let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
+                let open =
+                    Action::Open { connection, password: [1; 16], timeout_ms: 9, address: Text::from("::1") };
                 let Outcome::Opened { session, .. } = self.apply(open).outcome else { panic!("not opened") };
                 *self.session.insert(session)
             }

@@ -93,7 +93,7 @@ pub struct Ensemble {
     pub tick: Duration,
     pub timing: ElectionTimeouts,
     pub rules: EntryFlags,
-    pub reaping: ContainerCleanup,
+    pub container_cleanup: ContainerCleanup,
     /// Pause after each applied entry, before the member does anything else.
     pub pause: Duration,
     /// Boot id of all members. The first leader also uses it as cluster id.
@@ -142,7 +142,7 @@ impl Ensemble {
             tick: Duration::from_secs(2),
             timing: FAST_ELECTIONS,
             rules: EntryFlags::default(),
-            reaping: ContainerCleanup::default(),
+            container_cleanup: ContainerCleanup::default(),
             pause: Duration::ZERO,
             boot: 1,
             members: BTreeMap::new(),
@@ -169,13 +169,13 @@ impl Ensemble {
     pub async fn try_start(&mut self, member: u64) -> Result<(), consensus::Fault> {
         let config = self.config(member);
         let (sender, heard) = mpsc::unbounded_channel();
-        let ear = Arc::new(OutcomeListener {
+        let listener = Arc::new(OutcomeListener {
             outcomes: sender,
             snapshots_installed: AtomicU64::new(0),
             pause: self.pause,
         });
-        let consensus = Consensus::start(config, ear.clone()).await?;
-        self.members.insert(member, TestMember { consensus, listener: ear, outcomes: heard });
+        let consensus = Consensus::start(config, listener.clone()).await?;
+        self.members.insert(member, TestMember { consensus, listener, outcomes: heard });
         Ok(())
     }
 
@@ -207,7 +207,7 @@ impl Ensemble {
                 ..FeatureLevelConfig::default()
             },
             entry_flags: self.rules,
-            container_cleanup: self.reaping,
+            container_cleanup: self.container_cleanup,
             state_bytes_max: None,
             disk_reserve: 0,
         }
@@ -320,18 +320,13 @@ impl Ensemble {
 
     /// Opens a session with this timeout on a member.
     pub async fn client_with_timeout(&mut self, member: u64, timeout_ms: u32) -> Client {
-        let home = self.connection(member);
+        let connection = self.connection(member);
         let address = Text::from("127.0.0.1");
         let running = self.member(member);
-        running.consensus.propose(Proposal::Open {
-            connection: home,
-            password: PASSWORD,
-            timeout_ms,
-            address,
-        });
+        running.consensus.propose(Proposal::Open { connection, password: PASSWORD, timeout_ms, address });
         loop {
             match running.next_outcome().await {
-                Outcome::Opened { session, connection: of, .. } if of == home => {
+                Outcome::Opened { session, connection: of, .. } if of == connection => {
                     return Client { member, session, attachment: Attachment::new(1), seq: Seq::new(0) };
                 }
                 _ => {}
@@ -341,10 +336,10 @@ impl Ensemble {
 
     /// Attaches the client's session to another member.
     pub async fn attach(&mut self, client: &mut Client, member: u64) {
-        let home = self.connection(member);
+        let connection = self.connection(member);
         let running = self.member(member);
         running.consensus.propose(Proposal::Attach {
-            connection: home,
+            connection,
             session: client.session,
             password: Bytes::from_static(&PASSWORD),
             timeout_ms: 60_000,
@@ -353,11 +348,11 @@ impl Ensemble {
         });
         loop {
             match running.next_outcome().await {
-                Outcome::Attached { attachment, connection: of, .. } if of == home => {
+                Outcome::Attached { attachment, connection: of, .. } if of == connection => {
                     *client = Client { member, session: client.session, attachment, seq: Seq::new(0) };
                     return;
                 }
-                Outcome::AttachRejected { connection: of, .. } if of == home => {
+                Outcome::AttachRejected { connection: of, .. } if of == connection => {
                     panic!("the session has ended")
                 }
                 _ => {}
@@ -457,14 +452,14 @@ impl Ensemble {
     /// leader change, and a second cluster id or member list.
     pub fn state_records(&self, member: u64) -> StateRecords {
         self.members[&member].consensus.read(|machine| {
-            let mut world = StateRecords { records: BTreeSet::new(), now: 0 };
+            let mut state = StateRecords { records: BTreeSet::new(), now: 0 };
             for mut record in machine.records() {
                 if let Record::Globals(of_all) = &mut record {
-                    world.now = std::mem::take(&mut of_all.now);
+                    state.now = std::mem::take(&mut of_all.now);
                 }
-                world.records.insert(format!("{record:?}"));
+                state.records.insert(format!("{record:?}"));
             }
-            world
+            state
         })
     }
 

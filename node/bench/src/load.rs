@@ -170,7 +170,7 @@ impl<'a> Driver<'a> {
     fn run(mut self, done: &AtomicU64) -> io::Result<LoadResult> {
         let mut events = Vec::with_capacity(self.slots.len().max(1));
         (0..self.slots.len()).for_each(|place| self.handle(place, done, false));
-        let mut attended = Instant::now();
+        let mut checked_at = Instant::now();
         loop {
             let now = Instant::now();
             let owes = |slot: &Slot| {
@@ -193,10 +193,12 @@ impl<'a> Driver<'a> {
                 self.handle(usize::try_from(data.u64()).unwrap_or_default(), done, true);
             }
             // Broken connections cause no events, and the others may never all be silent.
-            if self.parameters.rate.is_some() || events.is_empty() || attended.elapsed() >= RECONNECT_INTERVAL
+            if self.parameters.rate.is_some()
+                || events.is_empty()
+                || checked_at.elapsed() >= RECONNECT_INTERVAL
             {
                 (0..self.slots.len()).for_each(|place| self.handle(place, done, false));
-                attended = Instant::now();
+                checked_at = Instant::now();
             }
         }
         let left =

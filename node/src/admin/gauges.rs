@@ -41,7 +41,7 @@ pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
     let mut put =
         |name: &'static str, value: GaugeValue, help: &'static str| numbers.push(Gauge { name, help, value });
     let Latency { min, average, max } = report.latency;
-    let (census, host) = (&report.state_stats, &report.host);
+    let (stats, host) = (&report.state_stats, &report.host);
     put("avg_latency", GaugeValue::Float(average), "Mean request latency in milliseconds");
     put("max_latency", integer(max), "Largest request latency in milliseconds");
     put("min_latency", integer(min), "Smallest request latency in milliseconds");
@@ -49,14 +49,14 @@ pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
     put("packets_sent", integer(report.packets_sent), "Packets sent to clients");
     put("num_alive_connections", count(report.connections.len()), "Client connections");
     put("outstanding_requests", integer(report.outstanding), "Requests that are received but not answered");
-    put("znode_count", count(census.znodes), "Znodes");
+    put("znode_count", count(stats.znodes), "Znodes");
     put("watch_count", count(report.watches), "Watches of the clients of this member");
-    put("ephemerals_count", count(census.ephemerals), "Ephemeral znodes");
-    put("approximate_data_size", integer(census.data_bytes), "Bytes of paths and data");
+    put("ephemerals_count", count(stats.ephemerals), "Ephemeral znodes");
+    put("approximate_data_size", integer(stats.data_bytes), "Bytes of paths and data");
     put("open_file_descriptor_count", integer(host.open_files), "Open files and sockets");
     put("max_file_descriptor_count", integer(host.max_files), "Limit of open files and sockets");
     put("uptime", millis(report.uptime), "Milliseconds since the process started");
-    put("global_sessions", count(census.sessions), "Replicated sessions of the ensemble");
+    put("global_sessions", count(stats.sessions), "Replicated sessions of the ensemble");
     put("local_sessions", count(report.local_sessions), "Local read-only sessions of this member");
     let help = "Probability that a new connection is rejected, from 0 to 1";
     put("connection_drop_probability", GaugeValue::Float(report.drop_chance), help);

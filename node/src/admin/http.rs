@@ -77,7 +77,7 @@ async fn reject_trace(request: Request, next: Next) -> Response {
 async fn command(
     State(context): State<Arc<ServerContext>>,
     Extension(ClientIp(peer)): Extension<ClientIp>,
-    Extension(patience): Extension<LongRequest>,
+    Extension(long_request): Extension<LongRequest>,
     Path(name): Path<String>,
     RawQuery(arguments): RawQuery,
     method: Method,
@@ -123,7 +123,7 @@ async fn command(
             (200, Body::from(commands::feature_levels(name, reply)))
         }
         CommandAnswer::Snapshot(name, streaming, leaderless) => {
-            return snapshot(&context, name, streaming, leaderless, &patience).await;
+            return snapshot(&context, name, streaming, leaderless, &long_request).await;
         }
         CommandAnswer::MethodNotAllowed => return StatusCode::METHOD_NOT_ALLOWED.into_response(),
     };
@@ -137,7 +137,7 @@ async fn snapshot(
     name: &'static str,
     streaming: bool,
     leaderless: StaleBackup,
-    patience: &LongRequest,
+    long_request: &LongRequest,
 ) -> Response {
     let json =
         |status: StatusCode, text: String| (status, [(header::CONTENT_TYPE, "application/json")], text);
@@ -146,7 +146,7 @@ async fn snapshot(
         return json(StatusCode::TOO_MANY_REQUESTS, text).into_response();
     }
     // Reading and sending the whole state may take longer than the limit for other requests.
-    patience.0.store(true, Relaxed);
+    long_request.0.store(true, Relaxed);
     let backup = match context.consensus.backup(leaderless).await {
         Ok(backup) => backup,
         Err(why @ BackupError::NoLeader) => {
@@ -246,13 +246,13 @@ impl HttpServer {
                 }
             };
             let peer = ClientIp(peer.ip().to_canonical());
-            let patience = LongRequest::default();
-            let routes = self.routes.clone().layer(Extension(peer)).layer(Extension(patience.clone()));
+            let long_request = LongRequest::default();
+            let routes = self.routes.clone().layer(Extension(peer)).layer(Extension(long_request.clone()));
             let ending = ending.clone();
             tasks.spawn(async move {
                 let _place = permit;
                 tokio::select! {
-                    () = serve(stream, routes, &patience) => {}
+                    () = serve(stream, routes, &long_request) => {}
                     () = ending.cancelled() => {}
                 }
             });
@@ -262,12 +262,12 @@ impl HttpServer {
 
 /// Answers one request. Each connection has only one, so the connection's time limit also bounds
 /// how long an answer stays in memory when the client reads slowly.
-async fn serve(stream: TcpStream, routes: Router, patience: &LongRequest) {
+async fn serve(stream: TcpStream, routes: Router, long_request: &LongRequest) {
     let service = TowerToHyperService::new(routes);
     let connection = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     let mut served = timeout(ADMIN_REQUEST_TIMEOUT, connection.as_mut()).await;
-    if served.is_err() && patience.0.load(Relaxed) {
+    if served.is_err() && long_request.0.load(Relaxed) {
         served = timeout(BACKUP_TIMEOUT, connection).await;
     }
     match served {

@@ -52,27 +52,20 @@ impl consensus::ApplyListener for ApplyListener {
                 self.recent_writers.record(*session, zxid);
                 self.registry.write_applied(*session, *attachment, *seq, zxid, result);
             }
-            &Outcome::Opened { session, connection: home, password, timeout_ms } => {
+            &Outcome::Opened { session, connection, password, timeout_ms } => {
                 let attachment = Attachment::new(1);
                 self.registry.session_attached(
-                    home,
+                    connection,
                     ConnectResponse { session, attachment, password, timeout_ms, read_only: false },
                 );
             }
-            &Outcome::Attached {
-                session,
-                attachment,
-                connection: home,
-                password,
-                timeout_ms,
-                previous: _,
-            } => {
+            &Outcome::Attached { session, attachment, connection, password, timeout_ms, previous: _ } => {
                 self.registry.session_attached(
-                    home,
+                    connection,
                     ConnectResponse { session, attachment, password, timeout_ms, read_only: false },
                 );
             }
-            Outcome::AttachRejected { connection: home, .. } => self.registry.connect_rejected(*home),
+            Outcome::AttachRejected { connection, .. } => self.registry.connect_rejected(*connection),
             Outcome::Closed { session, attachment, seq, .. } => {
                 self.registry.session_closed(*session, *attachment, *seq, zxid);
             }
@@ -165,8 +158,10 @@ impl ApplyListener {
                 counts.stale_sessions_expired.inc_by(u64::from(seq.is_none()));
                 counts.commit_count.inc()
             }
-            Outcome::Attached { connection: home, .. } => {
-                counts.connection_revalidate_count.inc_by(u64::from(self.registry.is_of_this_member(*home)));
+            Outcome::Attached { connection, .. } => {
+                counts
+                    .connection_revalidate_count
+                    .inc_by(u64::from(self.registry.is_of_this_member(*connection)));
                 counts.revalidate_count.inc()
             }
             _ => 0,

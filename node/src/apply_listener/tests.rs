@@ -46,8 +46,8 @@ impl Fixture {
         applied
     }
 
-    fn open(&mut self, home: ConnectionId) -> SessionId {
-        match self.apply(open(home)).outcome {
+    fn open(&mut self, connection: ConnectionId) -> SessionId {
+        match self.apply(open(connection)).outcome {
             Outcome::Opened { session, .. } => session,
             other => panic!("the session was not opened: {other:?}"),
         }
@@ -70,18 +70,13 @@ impl Fixture {
     }
 }
 
-fn open(home: ConnectionId) -> Action {
-    Action::Open {
-        connection: home,
-        password: [1; 16],
-        timeout_ms: 4_000,
-        address: Text::from_static("10.0.0.1"),
-    }
+fn open(connection: ConnectionId) -> Action {
+    Action::Open { connection, password: [1; 16], timeout_ms: 4_000, address: Text::from_static("10.0.0.1") }
 }
 
-fn attach(home: ConnectionId, session: SessionId) -> Action {
+fn attach(connection: ConnectionId, session: SessionId) -> Action {
     let (password, address) = (bytes::Bytes::from_static(&[1; 16]), Text::from_static("10.0.0.1"));
-    Action::Attach { connection: home, session, password, timeout_ms: 4_000, seen: Zxid::ZERO, address }
+    Action::Attach { connection, session, password, timeout_ms: 4_000, seen: Zxid::ZERO, address }
 }
 
 fn write_action(session: SessionId, seq: u64, write: Write) -> Action {

@@ -44,7 +44,7 @@ pub(super) enum ConnectError {
 /// If the client must try another member: the connection is closed without a response.
 pub(super) async fn open_or_attach(
     context: &ServerContext,
-    home: ConnectionId,
+    connection: ConnectionId,
     request: &ConnectRequest,
     address: Text,
     mailbox: &Arc<Mailbox>,
@@ -60,7 +60,7 @@ pub(super) async fn open_or_attach(
         return if is_ahead() {
             Err(ConnectError::ClientAhead)
         } else {
-            open_read_only(context, home, request, timeout_ms)
+            open_read_only(context, connection, request, timeout_ms)
         };
     }
     if is_ahead() {
@@ -84,15 +84,15 @@ pub(super) async fn open_or_attach(
         return Err(ConnectError::Closed(CloseReason::Shutdown));
     }
     context.consensus.propose(if is_new {
-        Proposal::Open { connection: home, password: secret(), timeout_ms, address }
+        Proposal::Open { connection, password: secret(), timeout_ms, address }
     } else {
         let (session, password) = (request.session, request.password.clone());
-        Proposal::Attach { connection: home, session, password, timeout_ms, seen: request.last_zxid, address }
+        Proposal::Attach { connection, session, password, timeout_ms, seen: request.last_zxid, address }
     });
     loop {
         let reason = mailbox.take(taken);
         match (taken.pop_front(), reason) {
-            (Some(Delivery::Connected(welcome)), _) => return Ok(Some(welcome)),
+            (Some(Delivery::Connected(response)), _) => return Ok(Some(response)),
             (Some(Delivery::ConnectRejected), _) => return Ok(None),
             // A connection without a session receives no other deliveries.
             (Some(_), _) => {}
@@ -105,7 +105,7 @@ pub(super) async fn open_or_attach(
 /// Opens a read-only session if the client accepts one.
 fn open_read_only(
     context: &ServerContext,
-    home: ConnectionId,
+    connection: ConnectionId,
     request: &ConnectRequest,
     timeout_ms: u32,
 ) -> Result<Option<ConnectResponse>, ConnectError> {
@@ -117,8 +117,8 @@ fn open_read_only(
     if request.session != SessionId::NONE && !request.session.is_read_only() {
         return Err(ConnectError::NeedsLeader);
     }
-    match context.registry.open_read_only(home, request.session, &request.password, timeout_ms) {
-        ReadOnlyConnect::Opened(welcome) => Ok(Some(welcome)),
+    match context.registry.open_read_only(connection, request.session, &request.password, timeout_ms) {
+        ReadOnlyConnect::Opened(response) => Ok(Some(response)),
         ReadOnlyConnect::Rejected => Ok(None),
         ReadOnlyConnect::PeriodEnded => Err(ConnectError::Closed(CloseReason::LeavingReadOnlyMode)),
     }
@@ -128,10 +128,10 @@ fn open_read_only(
 pub(super) fn write_response(
     out: &mut BytesMut,
     request: &ConnectRequest,
-    welcome: Option<&ConnectResponse>,
+    response: Option<&ConnectResponse>,
 ) {
-    let read_only = request.read_only.map(|_| welcome.is_some_and(|welcome| welcome.read_only));
-    match welcome {
+    let read_only = request.read_only.map(|_| response.is_some_and(|response| response.read_only));
+    match response {
         Some(ConnectResponse { session, password, timeout_ms, .. }) => {
             let timeout_ms = i32::try_from(*timeout_ms).unwrap_or(i32::MAX);
             connect::write_connect_response(out, *session, password, timeout_ms, read_only);
@@ -176,16 +176,16 @@ mod tests {
 
     #[test]
     fn response_has_a_read_only_flag_only_if_the_request_has_one() {
-        let welcome = ConnectResponse {
+        let response = ConnectResponse {
             session: SessionId::from_wire(0x1_0000),
             attachment: Attachment::new(1),
             password: [7; 16],
             timeout_ms: 4_000,
             read_only: false,
         };
-        for (read_only, welcome, bytes) in [
-            (None, Some(&welcome), 36),
-            (Some(true), Some(&welcome), 37),
+        for (read_only, response, bytes) in [
+            (None, Some(&response), 36),
+            (Some(true), Some(&response), 37),
             (None, None, 36),
             (Some(false), None, 37),
         ] {
@@ -197,9 +197,9 @@ mod tests {
                 read_only,
             };
             let mut out = BytesMut::new();
-            write_response(&mut out, &request, welcome);
+            write_response(&mut out, &request, response);
             assert_eq!(out.len(), 4 + bytes);
-            let timeout = if welcome.is_some() { [0, 0, 15, 160] } else { [0; 4] };
+            let timeout = if response.is_some() { [0, 0, 15, 160] } else { [0; 4] };
             assert_eq!(out[8..12], timeout);
         }
     }

@@ -92,10 +92,10 @@ impl RequestPermits {
             (self.stalled_since, self.retry_at) = (None, None);
             return Ok(true);
         };
-        let has_room = self.throttle.in_flight.load(Relaxed) < limit.max;
+        let has_capacity = self.throttle.in_flight.load(Relaxed) < limit.max;
         let now = Instant::now();
         let stalled_since = match self.stalled_since {
-            None if has_room => return Ok(true),
+            None if has_capacity => return Ok(true),
             None => *self.stalled_since.insert(now),
             Some(stalled_since) => stalled_since,
         };
@@ -107,7 +107,7 @@ impl RequestPermits {
                 return Err(ConnectionEnd::StaleRequest);
             }
         }
-        if has_room {
+        if has_capacity {
             (self.stalled_since, self.retry_at) = (None, None);
             metrics.summaries.request_throttle_queue_time_ms.record_duration(waited(front.arrived.arrived));
             if let Some(max) = limit.wait_max {
@@ -118,7 +118,7 @@ impl RequestPermits {
             self.retry_at = Some(now + limit.stall);
             metrics.counts.request_throttle_wait_count.inc();
         }
-        Ok(has_room)
+        Ok(has_capacity)
     }
 
     /// Returns when to check again whether the next request may start.

@@ -20,7 +20,7 @@ pub(crate) struct Distribution {
     pub(crate) count: u64,
     /// Their sum.
     pub(crate) sum: u64,
-    /// The smallest amount, or `u64::MEMORY_MAX` without any.
+    /// The smallest amount, or `u64::MAX` without any.
     pub(crate) min: u64,
     /// The largest amount.
     pub(crate) max: u64,

@@ -78,8 +78,8 @@ impl ServerBuilder {
             serving: serving_sender,
         };
         let monitoring = monitor.run(consensus.status());
-        let reign = Arc::new(LeadershipMetrics::default());
-        let measuring_leadership = reign.clone().run(consensus.status(), metrics.clone());
+        let leadership = Arc::new(LeadershipMetrics::default());
+        let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
         let ending = CancellationToken::new();
         let context = Arc::new(ServerContext {
             throttle: Arc::new(RequestThrottle::new(config.throttle)),
@@ -90,7 +90,7 @@ impl ServerBuilder {
             recent_writers: writers,
             stats,
             metrics,
-            leadership: reign,
+            leadership,
             trace_mask: AtomicI64::new(TRACE_MASK),
             serving,
             listing_permits: Arc::new(Semaphore::new(CONCURRENT_LISTINGS_MAX)),

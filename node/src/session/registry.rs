@@ -116,9 +116,9 @@ impl Registry {
     /// Records that a session was attached to a connection, on any member. A connection of this
     /// member receives the session while the replica is still locked, so it misses no event. The
     /// session's previous connection here is closed.
-    pub(crate) fn session_attached(&self, home: ConnectionId, welcome: ConnectResponse) {
+    pub(crate) fn session_attached(&self, connection_id: ConnectionId, response: ConnectResponse) {
         let mut state = self.state.lock();
-        if let Some(old) = state.sessions.remove(&welcome.session) {
+        if let Some(old) = state.sessions.remove(&response.session) {
             old.mailbox.close(CloseReason::SessionMoved);
             if let Some(connection) = state.connections.get_mut(&old.connection) {
                 connection.session = None;
@@ -126,12 +126,12 @@ impl Registry {
         }
         // If the client has disconnected meanwhile, the session stays without a connection until
         // the client returns or the session expires.
-        if let Some(connection) = self.connection_mut(&mut state, home) {
-            connection.session = Some(welcome.session);
+        if let Some(connection) = self.connection_mut(&mut state, connection_id) {
+            connection.session = Some(response.session);
             let mailbox = connection.mailbox.clone();
-            mailbox.push(Delivery::Connected(welcome));
-            let ConnectResponse { session, attachment, timeout_ms, .. } = welcome;
-            let bound = AttachedSession { attachment, connection: home.number, timeout_ms, mailbox };
+            mailbox.push(Delivery::Connected(response));
+            let ConnectResponse { session, attachment, timeout_ms, .. } = response;
+            let bound = AttachedSession { attachment, connection: connection_id.number, timeout_ms, mailbox };
             state.sessions.insert(session, bound);
         }
     }
@@ -160,14 +160,14 @@ impl Registry {
     /// [`SessionId::NONE`].
     pub(crate) fn open_read_only(
         &self,
-        home: ConnectionId,
+        connection_id: ConnectionId,
         named: SessionId,
         password: &[u8],
         timeout_ms: u32,
     ) -> ReadOnlyConnect {
         let mut state = self.state.lock();
         let State { read_only_period: read_only, connections, .. } = &mut *state;
-        let (Some(reads), Some(connection)) = (read_only, connections.get_mut(&home.number)) else {
+        let (Some(reads), Some(connection)) = (read_only, connections.get_mut(&connection_id.number)) else {
             return ReadOnlyConnect::PeriodEnded;
         };
         let session = match named {
@@ -192,22 +192,26 @@ impl Registry {
     }
 
     /// Records that a connect request was rejected.
-    pub(crate) fn connect_rejected(&self, home: ConnectionId) {
-        if let Some(connection) = self.connection_mut(&mut self.state.lock(), home) {
+    pub(crate) fn connect_rejected(&self, connection_id: ConnectionId) {
+        if let Some(connection) = self.connection_mut(&mut self.state.lock(), connection_id) {
             connection.mailbox.push(Delivery::ConnectRejected);
         }
     }
 
     /// Returns whether a connection belongs to this member and to this run of it.
-    pub(crate) fn is_of_this_member(&self, home: ConnectionId) -> bool {
-        (home.member, home.boot) == (self.member, self.boot)
+    pub(crate) fn is_of_this_member(&self, connection_id: ConnectionId) -> bool {
+        (connection_id.member, connection_id.boot) == (self.member, self.boot)
     }
 
-    fn connection_mut<'a>(&self, state: &'a mut State, home: ConnectionId) -> Option<&'a mut Connection> {
-        if !self.is_of_this_member(home) {
+    fn connection_mut<'a>(
+        &self,
+        state: &'a mut State,
+        connection_id: ConnectionId,
+    ) -> Option<&'a mut Connection> {
+        if !self.is_of_this_member(connection_id) {
             return None;
         }
-        state.connections.get_mut(&home.number)
+        state.connections.get_mut(&connection_id.number)
     }
 
     /// Delivers the result of a write.
@@ -363,7 +367,7 @@ mod tests {
     const ME: MemberId = MemberId::new(1);
     const SESSION: SessionId = SessionId::from_wire(0x17);
 
-    fn welcome(attachment: u64) -> ConnectResponse {
+    fn response(attachment: u64) -> ConnectResponse {
         let attachment = Attachment::new(attachment);
         ConnectResponse {
             session: SESSION,
@@ -390,10 +394,10 @@ mod tests {
     #[test]
     fn session_is_attached_to_the_connection_that_requested_it() {
         let (registry, mailbox, slot) = registry_with_connection();
-        registry.session_attached(slot.id(), welcome(1));
+        registry.session_attached(slot.id(), response(1));
         registry.write_applied(SESSION, Attachment::new(1), Seq::new(1), Zxid::new(5), &Ok(Reply::Empty));
         let written = Delivery::WriteReply { seq: Seq::new(1), zxid: Zxid::new(5), result: Ok(Reply::Empty) };
-        assert_eq!(take(&mailbox), (vec![Delivery::Connected(welcome(1)), written], None));
+        assert_eq!(take(&mailbox), (vec![Delivery::Connected(response(1)), written], None));
         assert_eq!(registry.shortest_timeout(), Some(Duration::from_secs(4)));
         drop(slot);
         assert_eq!((registry.len(), registry.shortest_timeout()), (0, None));
@@ -402,7 +406,7 @@ mod tests {
     #[test]
     fn connections_of_an_earlier_boot_are_ignored() {
         let (registry, mailbox, slot) = registry_with_connection();
-        registry.session_attached(ConnectionId { boot: 8, ..slot.id() }, welcome(1));
+        registry.session_attached(ConnectionId { boot: 8, ..slot.id() }, response(1));
         registry.connect_rejected(ConnectionId { member: MemberId::new(2), ..slot.id() });
         assert_eq!(take(&mailbox), (vec![], None));
         registry.connect_rejected(slot.id());
@@ -412,15 +416,15 @@ mod tests {
     #[test]
     fn moved_session_closes_its_old_connection() {
         let (registry, first, slot) = registry_with_connection();
-        registry.session_attached(slot.id(), welcome(1));
+        registry.session_attached(slot.id(), response(1));
         let second = Arc::new(Mailbox::default());
         let next = registry.add_connection(second.clone(), false);
-        registry.session_attached(next.id(), welcome(2));
+        registry.session_attached(next.id(), response(2));
         assert_eq!(take(&first).1, Some(CloseReason::SessionMoved));
         drop(slot);
         registry.write_applied(SESSION, Attachment::new(1), Seq::new(1), Zxid::new(5), &Ok(Reply::Empty));
-        assert_eq!(take(&second), (vec![Delivery::Connected(welcome(2))], None));
-        registry.session_attached(ConnectionId { member: MemberId::new(2), boot: 1, number: 1 }, welcome(3));
+        assert_eq!(take(&second), (vec![Delivery::Connected(response(2))], None));
+        registry.session_attached(ConnectionId { member: MemberId::new(2), boot: 1, number: 1 }, response(3));
         assert_eq!(take(&second).1, Some(CloseReason::SessionMoved));
         assert_eq!(registry.shortest_timeout(), None);
     }
@@ -441,13 +445,13 @@ mod tests {
 
         let reader = Arc::new(Mailbox::default());
         let reader_slot = registry.add_connection(reader.clone(), true);
-        let ReadOnlyConnect::Opened(welcome) = enter(&reader_slot, SessionId::NONE) else {
+        let ReadOnlyConnect::Opened(response) = enter(&reader_slot, SessionId::NONE) else {
             panic!("connect request rejected")
         };
-        assert!(welcome.read_only && welcome.session.is_read_only());
-        assert_eq!(enter(&reader_slot, welcome.session), ReadOnlyConnect::Rejected, "the password is wrong");
-        let again = registry.open_read_only(reader_slot.id(), welcome.session, &welcome.password, 4_000);
-        assert_eq!((again, registry.read_only_sessions()), (ReadOnlyConnect::Opened(welcome), 1));
+        assert!(response.read_only && response.session.is_read_only());
+        assert_eq!(enter(&reader_slot, response.session), ReadOnlyConnect::Rejected, "the password is wrong");
+        let again = registry.open_read_only(reader_slot.id(), response.session, &response.password, 4_000);
+        assert_eq!((again, registry.read_only_sessions()), (ReadOnlyConnect::Opened(response), 1));
 
         assert_eq!(registry.close_all_replicated(CloseReason::NoLeader), 1);
         assert_eq!((take(&mailbox).1, take(&reader).1), (Some(CloseReason::NoLeader), None));
@@ -459,7 +463,7 @@ mod tests {
     #[test]
     fn session_end_affects_only_the_named_attachment() {
         let (registry, mailbox, slot) = registry_with_connection();
-        registry.session_attached(slot.id(), welcome(2));
+        registry.session_attached(slot.id(), response(2));
         registry.session_closed(SESSION, Attachment::new(1), None, Zxid::new(5));
         registry.write_fenced(SESSION, Attachment::new(1));
         assert_eq!(take(&mailbox).1, None);

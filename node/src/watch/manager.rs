@@ -60,8 +60,8 @@ pub(crate) struct Watcher {
 impl WatchManager {
     /// Creates an empty table. Its memory limit is a fixed share of the limit for the replicated
     /// state.
-    pub(crate) fn new(world_bytes_max: Option<u64>, metrics: Arc<Metrics>) -> Self {
-        let bytes_max = world_bytes_max.map(|max| max / CLIENT_WATCHES_DIVISOR);
+    pub(crate) fn new(state_bytes_max: Option<u64>, metrics: Arc<Metrics>) -> Self {
+        let bytes_max = state_bytes_max.map(|max| max / CLIENT_WATCHES_DIVISOR);
         Self { state: Mutex::default(), bytes_max, metrics }
     }
 
@@ -103,9 +103,9 @@ impl WatchManager {
         if state.table.len() == 0 {
             return;
         }
-        let (mut all, mut verdicts) = (0, AclCheckCache::default());
+        let (mut all, mut acl_checks) = (0, AclCheckCache::default());
         for change in changes {
-            let [own, children] = state.trigger_change(zxid, change, &mut verdicts);
+            let [own, children] = state.trigger_change(zxid, change, &mut acl_checks);
             all += own + children;
             self.count_fired(change.kind, own, children);
         }
@@ -165,14 +165,14 @@ impl WatchManager {
 impl State {
     /// Triggers the watches of one change, as PROTOCOL, section "Transactions and events" defines
     /// it. Returns the number of events for the znode itself and for its parent's children.
-    fn trigger_change(&mut self, zxid: Zxid, change: &Change, verdicts: &mut PermissionCache) -> [u64; 2] {
+    fn trigger_change(&mut self, zxid: Zxid, change: &Change, acl_checks: &mut PermissionCache) -> [u64; 2] {
         let path = &change.path;
         self.trigger_number += 1;
-        let mut sent = self.notify(zxid, Side::Data, change.kind.event(), path, &change.acl, verdicts);
+        let mut sent = self.notify(zxid, Side::Data, change.kind.event(), path, &change.acl, acl_checks);
         if change.kind == ChangeKind::Deleted {
             // The trigger number stays the same: a watcher receives the deletion only once. Its
             // one-shot child watch is removed all the same.
-            sent += self.notify(zxid, Side::Child, EventKind::Deleted, path, &change.acl, verdicts);
+            sent += self.notify(zxid, Side::Child, EventKind::Deleted, path, &change.acl, acl_checks);
         }
         if change.kind == ChangeKind::DataChanged {
             return [sent, 0];
@@ -180,7 +180,7 @@ impl State {
         let Some(parent) = path.parent() else { return [sent, 0] };
         self.trigger_number += 1;
         let kind = EventKind::ChildrenChanged;
-        [sent, self.notify(zxid, Side::Child, kind, parent, &change.parent_acl, verdicts)]
+        [sent, self.notify(zxid, Side::Child, kind, parent, &change.parent_acl, acl_checks)]
     }
 
     fn notify(
@@ -190,13 +190,13 @@ impl State {
         kind: EventKind,
         path: &str,
         acl: &ArcSlice<Acl>,
-        verdicts: &mut PermissionCache,
+        acl_checks: &mut PermissionCache,
     ) -> u64 {
         let Self { table, watchers: listeners, trigger_number: turn, .. } = self;
         // Encoded when the first watcher is found, and shared by all.
         let mut frame = None;
         // Most znodes are readable by all clients, and then no identity is checked.
-        let open = verdicts.get_or_check(acl, None, || is_readable(acl));
+        let open = acl_checks.get_or_check(acl, None, || is_readable(acl));
         let mut sent = 0;
         table.trigger(side, path, |id| {
             let Some(Some(watcher)) = listeners.get_mut(id as usize) else { return };
@@ -206,7 +206,7 @@ impl State {
             watcher.last_trigger = *turn;
             let identities = Identities { address: &watcher.address, authenticated: &watcher.identities };
             if open
-                || verdicts
+                || acl_checks
                     .get_or_check(acl, Some(id), || machine::permits(acl, identities, Permissions::READ))
             {
                 let frame = frame.get_or_insert_with(|| encode_event(zxid, kind, path));
@@ -225,13 +225,13 @@ fn encode_event(zxid: Zxid, kind: EventKind, path: &str) -> bytes::Bytes {
 }
 
 /// Lists the watches of one connection, as its client would list them after a reconnect.
-fn watches_of(table: &Table, id: WatcherId, world: &Machine) -> SetWatches {
-    let mut watches = SetWatches { relative_zxid: world.last_zxid(), ..SetWatches::default() };
+fn watches_of(table: &Table, id: WatcherId, machine: &Machine) -> SetWatches {
+    let mut watches = SetWatches { relative_zxid: machine.last_zxid(), ..SetWatches::default() };
     for (path, kind) in table.watches_of(id) {
         let list = match kind {
             // A data watch that has not been triggered waits for a change of the znode, or for its
             // creation.
-            Kind::Data if world.contains(path) => &mut watches.data,
+            Kind::Data if machine.contains(path) => &mut watches.data,
             Kind::Data => &mut watches.exist,
             Kind::Child => &mut watches.child,
             Kind::Persistent => &mut watches.persistent,

@@ -364,13 +364,13 @@ fn watches_are_removed_in_several_steps() {
 fn watches_stay_within_the_memory_limit() {
     // 64 KiB for all connections, and half of it for one. Each watch takes 128 bytes plus its path.
     let watches = Arc::new(WatchManager::new(Some(256 << 10), Arc::default()));
-    let enlist = || watches.add_watcher(Arc::default(), "10.0.0.1".into(), Arc::from([]));
+    let add_watcher = || watches.add_watcher(Arc::default(), "10.0.0.1".into(), Arc::from([]));
     let path = |n: usize| format!("/{n:01023}");
     let fill = |watcher: &Watcher| {
         let set = |n: &usize| watcher.register(&mut vec![(path(*n).as_str().into(), WatchKind::Data)]);
         (1..100).find(|n| !set(n))
     };
-    let (first, second, third) = (enlist(), enlist(), enlist());
+    let (first, second, third) = (add_watcher(), add_watcher(), add_watcher());
     assert_eq!(fill(&first), Some(29), "half of the limit");
     assert!(
         !first.may_add(false) && second.may_add(false),

@@ -391,9 +391,9 @@ fn decodes_text_and_counts_as_java_does() {
     assert_eq!(read(vec![0, 0, 0, 2, b'/', 0xff]), Ok("/\u{fffd}".to_owned()));
     // A null scheme or id becomes an identity that no client has.
     let list = concat([text("/a"), int(1), int(31), null(), null(), int(-1)]);
-    let nobody = Acl { permissions: Permissions::ALL, id: Id::new("", "") };
+    let anonymous = Acl { permissions: Permissions::ALL, id: Id::new("", "") };
     let set_acl =
-        Write::SetAcl { path: Text::from_static("/a"), acl: Some(vec![nobody]), version: Version::ANY };
+        Write::SetAcl { path: Text::from_static("/a"), acl: Some(vec![anonymous]), version: Version::ANY };
     assert_eq!(read_write(OpCode::SetAcl, list.into()), Ok(set_acl));
     // A negative count other than -1 is an empty list.
     let lists = concat([long(-1), int(-2), int(0), int(0)]);
@@ -441,39 +441,39 @@ fn decodes_connect_requests_with_and_without_read_only() {
     let password = [7; 16];
     let old = concat([int(0), long(9), int(30_000), long(5), int(16), password.to_vec()]);
     assert_eq!(old.len(), 44);
-    let greeting = ConnectRequest {
+    let request = ConnectRequest {
         last_zxid: Zxid::new(9),
         timeout_ms: 30_000,
         session: SessionId::from_wire(5),
         password: Bytes::copy_from_slice(&password),
         read_only: None,
     };
-    assert_eq!(connect::read_connect_request(old.clone().into()), Ok(greeting.clone()));
+    assert_eq!(connect::read_connect_request(old.clone().into()), Ok(request.clone()));
     for (byte, read_only) in [(0, false), (1, true)] {
         let new = Bytes::from([&old[..], &[byte]].concat());
-        let greeting = ConnectRequest { read_only: Some(read_only), ..greeting.clone() };
-        assert_eq!(connect::read_connect_request(new), Ok(greeting));
+        let request = ConnectRequest { read_only: Some(read_only), ..request.clone() };
+        assert_eq!(connect::read_connect_request(new), Ok(request));
     }
     let whole = Bytes::from(old);
     for length in 0..whole.len() {
         assert_eq!(connect::read_connect_request(whole.slice(..length)), Err(Malformed), "cut to {length}");
     }
     let no_password = concat([int(0), long(-1), int(-5), long(0), null()]);
-    let greeting = connect::read_connect_request(no_password.into()).unwrap();
-    assert_eq!((greeting.last_zxid, greeting.timeout_ms, greeting.password.len()), (Zxid::ZERO, -5, 0));
+    let request = connect::read_connect_request(no_password.into()).unwrap();
+    assert_eq!((request.last_zxid, request.timeout_ms, request.password.len()), (Zxid::ZERO, -5, 0));
 }
 
 #[test]
 fn connect_response_has_the_length_that_the_client_expects() {
-    let welcome = |read_only| {
+    let response = |read_only| {
         let mut out = BytesMut::new();
         connect::write_connect_response(&mut out, SessionId::from_wire(5), &[7; 16], 30_000, read_only);
         out.to_vec()
     };
     let body = concat([int(0), int(30_000), long(5), int(16), vec![7; 16]]);
-    assert_eq!(welcome(None), concat([int(36), body.clone()]));
-    assert_eq!(welcome(Some(false)), concat([int(37), body.clone(), byte(0)]));
-    assert_eq!(welcome(Some(true)), concat([int(37), body, byte(1)]));
+    assert_eq!(response(None), concat([int(36), body.clone()]));
+    assert_eq!(response(Some(false)), concat([int(37), body.clone(), byte(0)]));
+    assert_eq!(response(Some(true)), concat([int(37), body, byte(1)]));
 
     let refusal = |read_only| {
         let mut out = BytesMut::new();

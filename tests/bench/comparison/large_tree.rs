@@ -24,9 +24,9 @@ pub(crate) fn measure(ensemble: &mut Ensemble, znodes: u32, scale: Scale) -> Res
     let observed = ensemble::member_processes(ensemble);
     let mut log = UsageLog::start(&observed)?;
     let initial = log.total();
-    let planting = Instant::now();
+    let creation_started = Instant::now();
     create_znodes(ensemble, znodes)?;
-    let planting = planting.elapsed();
+    let creation_started = creation_started.elapsed();
     std::thread::sleep(scale.settle_time());
     log.sample()?;
     let members = log.total();
@@ -52,7 +52,7 @@ pub(crate) fn measure(ensemble: &mut Ensemble, znodes: u32, scale: Scale) -> Res
     ]);
     let raw = json!({
         "znodes": znodes,
-        "planting_ms": planting.as_millis() as u64,
+        "planting_ms": creation_started.as_millis() as u64,
         "resident_bytes_before": initial.iter().map(|member| member.resident_bytes).collect::<Vec<_>>(),
     });
     Ok(Measured { figures, members, syncs: syncs.count, sync_mean_ms: syncs.mean_ms(), raw })

@@ -86,11 +86,11 @@ impl ServerPair {
         let ensembles = plans.each_ref().map(Ensemble::start);
         std::thread::sleep(if enforces { SETTLE_TIME_WITH_AUTH } else { SETTLE_TIME });
         let sides = ensembles.each_ref().map(|ensemble| ServerClients::new(ensemble.addresses()));
-        let brooms = sides.each_ref().map(|side| SuperUser::new(side.address()));
+        let super_users = sides.each_ref().map(|side| SuperUser::new(side.address()));
         Self {
             _ensembles: ensembles,
             servers: sides,
-            super_users: brooms,
+            super_users,
             watches: Vec::new(),
             sessions: 0,
             has_diverged: false,
@@ -112,8 +112,8 @@ impl ServerPair {
         self.reset(client_count(steps));
         for (number, step) in steps.iter().enumerate() {
             if number % 64 == 0 {
-                self.super_users.iter_mut().for_each(|broom| {
-                    broom.ping();
+                self.super_users.iter_mut().for_each(|super_user| {
+                    super_user.ping();
                 });
             }
             let exchanges = self.run_step(step);
@@ -182,11 +182,11 @@ impl ServerPair {
                 self.servers.iter_mut().for_each(|side| side.disconnect(*client));
                 Vec::new()
             }
-            Step::Reconnect(client, manner) => {
+            Step::Reconnect(client, mode) => {
                 if self.is_connected(*client) || !self.servers.iter().all(|side| side.has_session(*client)) {
                     return Vec::new();
                 }
-                self.connect(*client, *manner, TIMEOUT_MS)
+                self.connect(*client, *mode, TIMEOUT_MS)
             }
             Step::OpenAndClose(timeout) => {
                 let visitor = self.one_step_client();
@@ -304,11 +304,11 @@ impl ServerPair {
     }
 
     /// Connects a client, which then authenticates if it must, and sends its watches.
-    fn connect(&mut self, client: usize, manner: ReconnectMode, timeout_ms: i32) -> Vec<Exchange> {
+    fn connect(&mut self, client: usize, mode: ReconnectMode, timeout_ms: i32) -> Vec<Exchange> {
         if self.is_connected(client) {
             return Vec::new();
         }
-        let mut exchanges = self.open_connection(client, manner, timeout_ms);
+        let mut exchanges = self.open_connection(client, mode, timeout_ms);
         if self.is_connected(client) && self.requires_auth {
             // Send the credentials alone: Corral sends missed events before the reply to any other
             // request.
@@ -326,16 +326,16 @@ impl ServerPair {
     }
 
     /// Connects a client and reads the connect response.
-    fn open_connection(&mut self, client: usize, manner: ReconnectMode, timeout_ms: i32) -> Vec<Exchange> {
+    fn open_connection(&mut self, client: usize, mode: ReconnectMode, timeout_ms: i32) -> Vec<Exchange> {
         let has_session = self.servers[0].has_session(client);
         self.sessions += 1;
         let number = self.sessions;
         let messages =
-            self.servers.each_mut().map(|side| vec![side.connect(client, manner, timeout_ms, number)]);
+            self.servers.each_mut().map(|side| vec![side.connect(client, mode, timeout_ms, number)]);
         if !has_session {
             self.watches[client] = ClientWatches::default();
         }
-        if manner == ReconnectMode::Correct && has_session {
+        if mode == ReconnectMode::Correct && has_session {
             for side in &mut self.servers {
                 if !side.is_connected(client) {
                     side.forget_session(client);

@@ -135,12 +135,9 @@ impl Ensemble {
             }
             let observer = options.has_reference_observer.then_some(options.members + 1);
             let keeps_all = observer == Some(member.id);
-            for port_kind in options
-                .config_lines
-                .iter()
-                .filter(|port_kind| !(keeps_all && port_kind.starts_with(LOG_KEEP)))
+            for line in options.config_lines.iter().filter(|line| !(keeps_all && line.starts_with(LOG_KEEP)))
             {
-                writeln!(cfg, "{port_kind}")?;
+                writeln!(cfg, "{line}")?;
             }
             if keeps_all {
                 writeln!(cfg, "{LOG_KEEP}=1000000000")?;
@@ -248,10 +245,10 @@ impl Ensemble {
     /// # Panics
     /// If the file cannot be read or written.
     #[track_caller]
-    pub fn append_config_line(&self, id: usize, port_kind: &str) {
+    pub fn append_config_line(&self, id: usize, line: &str) {
         let path = self.members[id - 1].directory.join("zoo.cfg");
         let text = std::fs::read_to_string(&path).expect("a member has a zoo.cfg");
-        std::fs::write(&path, format!("{}\n{port_kind}\n", text.trim_end()))
+        std::fs::write(&path, format!("{}\n{line}\n", text.trim_end()))
             .expect("a member's zoo.cfg can be written");
     }
 
@@ -387,7 +384,7 @@ impl Ensemble {
             return None;
         }
         let answer = self.four_letter(id, "srvr").ok()?;
-        answer.lines().find_map(|port_kind| port_kind.strip_prefix("Mode: ")).map(str::to_owned)
+        answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
     }
 
     /// Waits until there is one leader and every running member accepts new sessions.
@@ -419,12 +416,12 @@ impl Ensemble {
 
     /// Mode and last log lines of every member.
     fn describe_members(&self) -> String {
-        let mut story = String::new();
+        let mut description = String::new();
         for id in self.ids() {
             let mode = self.mode(id).unwrap_or_else(|| "no answer".into());
-            let _written = write!(story, "\n--- member {id} ({mode}):\n{}", self.log_tail(id));
+            let _written = write!(description, "\n--- member {id} ({mode}):\n{}", self.log_tail(id));
         }
-        story
+        description
     }
 
     fn log_tail(&self, id: usize) -> String {

@@ -101,7 +101,7 @@ impl Client {
     pub(crate) async fn run(mut self) -> Vec<SessionLog> {
         let mut logs = Vec::new();
         loop {
-            let habit = self.rng.choose(&[
+            let behavior = self.rng.choose(&[
                 ReconnectBehavior::SetWatches2,
                 ReconnectBehavior::SetWatches2,
                 ReconnectBehavior::SetWatches,
@@ -109,7 +109,7 @@ impl Client {
             ]);
             let new_log = SessionLog {
                 session: 0,
-                reconnect_behavior: habit,
+                reconnect_behavior: behavior,
                 observations: Vec::new(),
                 violations: Vec::new(),
             };
@@ -125,7 +125,7 @@ impl Client {
                 &mut self.log,
                 SessionLog {
                     session: 0,
-                    reconnect_behavior: habit,
+                    reconnect_behavior: behavior,
                     observations: Vec::new(),
                     violations: Vec::new(),
                 },

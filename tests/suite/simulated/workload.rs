@@ -97,9 +97,9 @@ impl Workload for SessionWorkload {
         };
         let last = self.applied.changes().last().map_or(1, |last| last.zxid);
         let applied = self.applied.clone();
-        let calm = Millis::try_from(sim.now()).unwrap();
+        let faults_ended_at = Millis::try_from(sim.now()).unwrap();
         // Until now, members may have been frozen or partitioned without a crash.
-        let freezes = FaultRecord { member: 0, is_kill: false, from: 0, until: calm };
+        let freezes = FaultRecord { member: 0, is_kill: false, from: 0, until: faults_ended_at };
         self.end.send_replace(last);
         Box::pin(async move {
             let mut history = History { faults: vec![freezes], ..History::default() };

@@ -78,10 +78,10 @@ pub(crate) struct Client {
 
 impl Client {
     /// Opens a client with a new session.
-    pub(crate) fn open(address: SocketAddr, manner: ReconnectStyle, timeout_ms: i32) -> Self {
+    pub(crate) fn open(address: SocketAddr, style: ReconnectStyle, timeout_ms: i32) -> Self {
         let (connection, response) = Connection::open(address, timeout_ms);
         Self {
-            style: manner,
+            style,
             connection: Some(connection),
             response,
             last_zxid: 0,

@@ -144,10 +144,10 @@ impl TraceRunner {
             if verb == "opens" {
                 let address = self.member(&words.next()?)?;
                 let address = self.ensemble()?.address(address);
-                let manner = words.next_or("nothing");
+                let style = words.next_or("nothing");
                 let timeout_ms = words.number("timeout")?.unwrap_or(60_000);
                 self.clients
-                    .insert(name.clone(), Client::open(address, ReconnectStyle::parse(&manner)?, timeout_ms));
+                    .insert(name.clone(), Client::open(address, ReconnectStyle::parse(&style)?, timeout_ms));
                 continue;
             }
             self.run_client(name, &verb, words)?;

@@ -18,14 +18,14 @@ pub(super) struct HistoryBuilder {
 }
 
 impl HistoryBuilder {
-    pub(super) fn new(habit: ReconnectBehavior) -> Self {
+    pub(super) fn new(behavior: ReconnectBehavior) -> Self {
         let mut paths = Paths::default();
         for path in ["/a", "/a/b", "/a/c"] {
             paths.add(path);
         }
         let log = SessionLog {
             session: 1,
-            reconnect_behavior: habit,
+            reconnect_behavior: behavior,
             observations: Vec::new(),
             violations: Vec::new(),
         };
@@ -36,8 +36,8 @@ impl HistoryBuilder {
         self.paths.find(path).unwrap()
     }
 
-    fn change(mut self, zxid: i64, path: &str, deed: ChangeKind) -> Self {
-        self.history.changes.push(Change { zxid, path: self.path(path), kind: deed });
+    fn change(mut self, zxid: i64, path: &str, change: ChangeKind) -> Self {
+        self.history.changes.push(Change { zxid, path: self.path(path), kind: change });
         self
     }
 

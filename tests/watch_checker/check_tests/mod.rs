@@ -50,8 +50,8 @@ fn exists_watch_requires_the_creation_of_a_deleted_znode() {
 
 #[test]
 fn child_watch_requires_changes_of_children_and_deletion_of_the_parent() {
-    let history = |deed: fn(HistoryBuilder) -> HistoryBuilder| {
-        deed(history_with_resent_watches()).set_watch(5, Watch::Child, "/a")
+    let history = |change: fn(HistoryBuilder) -> HistoryBuilder| {
+        change(history_with_resent_watches()).set_watch(5, Watch::Child, "/a")
     };
     history(|it| it.write(6, "/a").write(7, "/a/b")).reply(9).check(0, NO_VIOLATIONS);
     history(|it| it.create(6, "/a/b")).receive(6, ChildrenChanged, "/a").reply(9).check(1, NO_VIOLATIONS);
@@ -220,7 +220,7 @@ fn events_of_an_uncertain_watch_are_optional() {
 
 #[test]
 fn unreplicated_watch_of_a_killed_member_may_miss_events() {
-    let history = |habit| HistoryBuilder::new(habit).write(6, "/a").set_watch(5, Watch::Data, "/a");
+    let history = |behavior| HistoryBuilder::new(behavior).write(6, "/a").set_watch(5, Watch::Data, "/a");
     let lost = |history: HistoryBuilder| history.kill_member().wait(100).disconnect().connect(5).reply(9);
     let verdict = lost(history(ReconnectBehavior::Nothing).wait(200)).check(1, NO_VIOLATIONS);
     assert_eq!((verdict.counts.total().unreplicated, verdict.counts.total().missing), (1, 0));
@@ -243,9 +243,9 @@ fn unreplicated_watch_of_a_killed_member_may_miss_events() {
 
 #[test]
 fn event_may_be_repeated_for_a_late_replicated_watch() {
-    let history = |habit| {
+    let history = |behavior| {
         let history =
-            HistoryBuilder::new(habit).write(6, "/a").set_watch(3, Watch::Recursive, "/a").wait(2_000);
+            HistoryBuilder::new(behavior).write(6, "/a").set_watch(3, Watch::Recursive, "/a").wait(2_000);
         let history = history
             .set_watch(5, Watch::Data, "/a")
             .disconnect()

@@ -40,9 +40,9 @@ pub fn permits(acl: &[Acl], identities: Identities<'_>, permission: Permissions)
 
 /// Whether everyone may read. True for most znodes.
 pub fn is_readable(acl: &[Acl]) -> bool {
-    let everybody = |id: &Id| id.scheme == "world" && id.id == "anyone";
+    let is_anyone = |id: &Id| id.scheme == "world" && id.id == "anyone";
     acl.is_empty()
-        || acl.iter().any(|entry| entry.permissions.intersects(Permissions::READ) && everybody(&entry.id))
+        || acl.iter().any(|entry| entry.permissions.intersects(Permissions::READ) && is_anyone(&entry.id))
 }
 
 /// Validates the ACL of a request: removes duplicates, and replaces the scheme `auth` with the

@@ -119,8 +119,8 @@ pub(crate) fn first_event(
     kind: WatchKind,
     armed: Zxid,
 ) -> Option<FiredEvent> {
-    let nobody = Identities { address: &Text::new(), authenticated: &[] };
-    match EventSearch::new(tree, history, armed, nobody).first_since(path, kind) {
+    let anonymous = Identities { address: &Text::new(), authenticated: &[] };
+    match EventSearch::new(tree, history, armed, anonymous).first_since(path, kind) {
         FirstEvent::Waiting => None,
         FirstEvent::Recorded(_, kind, change) => Some(FiredEvent { zxid: change.zxid, kind }),
         // The exact zxid is unknown. This is an upper bound.

@@ -149,14 +149,14 @@ pub enum RestoreError {
 
 /// All records of a state, in no particular order.
 pub(crate) fn records(
-    world: GlobalsRecord,
+    globals: GlobalsRecord,
     tree: &Tree,
     sessions: &Sessions,
     history: &History,
     watches: &Watches,
     reconfiguration: &PendingReconfig,
 ) -> impl Iterator<Item = Record> {
-    std::iter::once(Record::Globals(world))
+    std::iter::once(Record::Globals(globals))
         .chain(sessions.iter().map(|session| Record::Session(session.clone())))
         .chain(tree.iter().map(|(_, znode)| Record::Znode(to_record(znode))))
         .chain(history.records().map(Record::History))

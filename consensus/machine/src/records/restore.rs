@@ -34,7 +34,7 @@ pub(crate) fn restore(
     portions: impl IntoIterator<Item = Vec<Record>>,
     znodes: usize,
 ) -> Result<(GlobalsRecord, Tree, Sessions, History, Watches, PendingReconfig), RestoreError> {
-    let (mut world, mut tree, mut sessions) = (None, Tree::empty(), Sessions::default());
+    let (mut globals, mut tree, mut sessions) = (None, Tree::empty(), Sessions::default());
     let (mut watch_records, mut reconfiguration, mut pending_children) =
         (Vec::new(), None, PendingChildren::default());
     tree.reserve(znodes.min(RESERVE_MAX));
@@ -47,7 +47,7 @@ pub(crate) fn restore(
                 transaction = Some(first);
                 break;
             }
-            Record::Globals(record) => match world.replace(record) {
+            Record::Globals(record) => match globals.replace(record) {
                 None => {}
                 Some(_) => return Err(RestoreError::Duplicate(RecordKey::Globals)),
             },
@@ -74,13 +74,13 @@ pub(crate) fn restore(
         }
     }
     tree.shrink_to_fit();
-    let world = world.ok_or(RestoreError::Missing(RecordKey::Globals))?;
+    let globals = globals.ok_or(RestoreError::Missing(RecordKey::Globals))?;
     if let Some(orphan) = pending_children.finish(&mut tree) {
         return Err(RestoreError::MissingParent(orphan));
     }
-    check_invariants(world, newest, &tree, &sessions)?;
+    check_invariants(globals, newest, &tree, &sessions)?;
     sessions.take_changed();
-    let mut builder = HistoryBuilder::new(world);
+    let mut builder = HistoryBuilder::new(globals);
     if let Some(first) = transaction {
         builder.add(&mut tree, first)?;
     }
@@ -90,8 +90,8 @@ pub(crate) fn restore(
             other => keep_unordered(other, &mut watch_records, &mut reconfiguration)?,
         }
     }
-    let watches = restore_watches(world, &tree, &sessions, watch_records)?;
-    Ok((world, tree, sessions, builder.history, watches, PendingReconfig::from_record(reconfiguration)))
+    let watches = restore_watches(globals, &tree, &sessions, watch_records)?;
+    Ok((globals, tree, sessions, builder.history, watches, PendingReconfig::from_record(reconfiguration)))
 }
 
 /// The records that are still to be read.
@@ -191,7 +191,7 @@ impl PendingChildren {
 
 /// Builds the watch table. It shares the texts of its paths with the tree.
 fn restore_watches(
-    world: GlobalsRecord,
+    globals: GlobalsRecord,
     tree: &Tree,
     sessions: &Sessions,
     records: Vec<WatchRecord>,
@@ -199,8 +199,10 @@ fn restore_watches(
     let mut watches = Watches::default();
     for record in records {
         let is_valid = |watch: &ArmedWatch| {
-            watch.set_at <= world.last_zxid
-                && watch.fired.is_none_or(|spent| watch.set_at < spent.zxid && spent.zxid <= world.last_zxid)
+            watch.set_at <= globals.last_zxid
+                && watch
+                    .fired
+                    .is_none_or(|spent| watch.set_at < spent.zxid && spent.zxid <= globals.last_zxid)
         };
         let session = sessions.get(record.session);
         let is_past = |removed: &WatchTombstone| {
@@ -228,7 +230,7 @@ fn record_key(record: WatchRecord) -> RecordKey {
 /// Builds the history from transactions in order. It shares the texts of paths and ACLs with the
 /// tree.
 struct HistoryBuilder {
-    world: GlobalsRecord,
+    globals: GlobalsRecord,
     history: History,
     /// Paths that have no znode.
     deleted_paths: HashSet<ZnodePath, RandomState>,
@@ -236,17 +238,17 @@ struct HistoryBuilder {
 }
 
 impl HistoryBuilder {
-    fn new(world: GlobalsRecord) -> Self {
-        let history = History::new(HistoryLimits::default(), world.pruned_to);
-        Self { world, history, deleted_paths: HashSet::default(), last: world.pruned_to }
+    fn new(globals: GlobalsRecord) -> Self {
+        let history = History::new(HistoryLimits::default(), globals.pruned_to);
+        Self { globals, history, deleted_paths: HashSet::default(), last: globals.pruned_to }
     }
 
     fn add(&mut self, tree: &mut Tree, mut record: HistoryRecord) -> Result<(), RestoreError> {
         let zxid = record.zxid;
-        if zxid == self.last && zxid > self.world.pruned_to {
+        if zxid == self.last && zxid > self.globals.pruned_to {
             return Err(RestoreError::Duplicate(RecordKey::History(zxid)));
         }
-        if zxid <= self.last || zxid > self.world.last_zxid || record.changes.is_empty() {
+        if zxid <= self.last || zxid > self.globals.last_zxid || record.changes.is_empty() {
             return Err(RestoreError::InvalidHistory(zxid));
         }
         self.last = zxid;
@@ -268,7 +270,7 @@ impl HistoryBuilder {
 /// Checks invariants that incomplete or mixed records may violate. `newest` is the newest
 /// transaction that a znode refers to.
 fn check_invariants(
-    world: GlobalsRecord,
+    globals: GlobalsRecord,
     newest: Zxid,
     tree: &Tree,
     sessions: &Sessions,
@@ -279,9 +281,9 @@ fn check_invariants(
             return Err(RestoreError::Missing(RecordKey::Znode(path)));
         }
     }
-    if newest > world.last_zxid {
+    if newest > globals.last_zxid {
         let newer_znodes =
-            tree.iter().filter(|(_, znode)| znode.newest_zxid() > world.last_zxid).map(|(path, _)| path);
+            tree.iter().filter(|(_, znode)| znode.newest_zxid() > globals.last_zxid).map(|(path, _)| path);
         return Err(RestoreError::NewerThanState(
             newer_znodes.min().cloned().unwrap_or_else(ZnodePath::root),
         ));

@@ -4,7 +4,7 @@
 //! before and lost its disk. In the second case three things could lose acknowledged writes: its
 //! vote could elect a candidate that lacks such an entry, it could win an election itself, and its
 //! acknowledgements could complete a quorum for a deposed leader. So it first asks its peers for
-//! their terms and logs (`recollection`), as a recovering replica does in Viewstamped Replication.
+//! their terms and logs (`recovery_survey`), like a recovering replica in Viewstamped Replication.
 //! Until it has caught up with a leader, it may do only what follows from their answers.
 //! `docs/voter-recovery.md` has the proof.
 
@@ -99,12 +99,12 @@ pub(crate) struct RecoveryAssessment {
 }
 
 /// Assesses the answers for member `own`. `configs` are the sets of voters: one, or two during a
-/// joint membership. `forgetful` tells that `own` is known to have voted before.
+/// joint membership. `may_have_lost_votes` tells that `own` is known to have voted before.
 pub(crate) fn assess(
     own: u64,
     configs: &[BTreeSet<u64>],
     answers: &BTreeMap<u64, PeerLogState>,
-    forgetful: bool,
+    may_have_lost_votes: bool,
 ) -> RecoveryAssessment {
     let voters: BTreeSet<u64> = configs.iter().flatten().copied().filter(|id| *id != own).collect();
     let from_voters: Vec<&PeerLogState> =
@@ -123,13 +123,13 @@ pub(crate) fn assess(
         .iter()
         .all(|peer| peer.is_recovering && !peer.had_leader && is_bootstrap_log(peer.last_log_id));
     let begins = voters_known
-        && !forgetful
+        && !may_have_lost_votes
         && all_empty
         && configs.iter().all(|config| count(config, &|_| true) + 1 >= quorum(config));
     let most_complete = from_voters.iter().map(|peer| peer.last_log_id).max().flatten();
     // If no log has any entries, a member that has voted before must not help to bootstrap a new
     // ensemble.
-    let floor = (all && !(forgetful && is_bootstrap_log(most_complete))).then_some(most_complete);
+    let floor = (all && !(may_have_lost_votes && is_bootstrap_log(most_complete))).then_some(most_complete);
     let knows_terms = floor.is_some() || (voters_known && configs.iter().all(enough));
     RecoveryAssessment { term, covers_terms: knows_terms, may_bootstrap: begins, required_log: floor }
 }
@@ -144,10 +144,10 @@ impl VoterRecovery {
             peer_answered: false,
             first_called: None,
         };
-        let forgetful = log.may_have_lost_votes();
+        let may_have_lost_votes = log.may_have_lost_votes();
         let (restrictions, log, started_at) =
             (Arc::new(Mutex::new(restrictions)), log.clone(), Instant::now());
-        Self { restrictions, log, eligibility, may_have_lost_votes: forgetful, started_at, timeouts }
+        Self { restrictions, log, eligibility, may_have_lost_votes, started_at, timeouts }
     }
 
     /// How complete the log is when the member starts.

@@ -27,19 +27,19 @@ pub(super) fn five_members() -> Arc<SimCluster> {
     members_with(5, None, 0, |_| true)
 }
 
-/// Creates three members, and `guests` further ones with the next ids that may be added.
+/// Creates three members, and `spares` further ones with the next ids that may be added.
 pub(super) fn three_and_spare_members(
     bug: Option<Bug>,
-    guests: u64,
+    spares: u64,
     is_wanted: impl Fn(&LogRetention) -> bool,
 ) -> Arc<SimCluster> {
-    members_with(3, bug, guests, is_wanted)
+    members_with(3, bug, spares, is_wanted)
 }
 
 fn members_with(
     voters: u64,
     bug: Option<Bug>,
-    guests: u64,
+    spares: u64,
     is_wanted: impl Fn(&LogRetention) -> bool,
 ) -> Arc<SimCluster> {
     let candidates = (0..).map(|seed| {
@@ -47,13 +47,13 @@ fn members_with(
             SimRng::new(seed),
             Arc::new(InvariantChecker::new(std::env::var_os("CORRAL_ALOUD").is_some())),
             bug,
-            guests > 0,
+            spares > 0,
             Arc::new(NoWorkload),
         )
     });
     let fits = |cluster: &Arc<SimCluster>| {
         cluster.members().len() as u64 == voters
-            && (cluster.voters, cluster.size) == (voters, voters + guests)
+            && (cluster.voters, cluster.size) == (voters, voters + spares)
             && is_wanted(&cluster.retention)
     };
     candidates.into_iter().find(fits).unwrap()
@@ -84,8 +84,8 @@ pub(super) async fn all_serve(cluster: &SimCluster, members: &[u64]) {
     wait_for(cluster, "all serve", || members.iter().all(serves).then_some(())).await;
     let applied = |member: &u64| cluster.running(*member).unwrap().consensus.read(machine::Machine::digest);
     wait_for(cluster, "all have the same state", || {
-        let worlds: BTreeSet<u64> = members.iter().map(applied).collect();
-        (worlds.len() == 1).then_some(())
+        let digests: BTreeSet<u64> = members.iter().map(applied).collect();
+        (digests.len() == 1).then_some(())
     })
     .await;
 }
@@ -105,8 +105,8 @@ pub(super) async fn leader(cluster: &SimCluster, members: &[u64]) -> u64 {
 
 /// Waits until all voters have recovered their votes.
 pub(super) async fn all_votes_recovered(cluster: &SimCluster) {
-    let are_grown = || (1..=cluster.voters).all(|member| !cluster.log(member).is_recovering());
-    wait_for(cluster, "all have recovered their votes", || are_grown().then_some(())).await;
+    let are_recovered = || (1..=cluster.voters).all(|member| !cluster.log(member).is_recovering());
+    wait_for(cluster, "all have recovered their votes", || are_recovered().then_some(())).await;
 }
 
 /// Commits a few transactions through this member.

@@ -25,9 +25,9 @@ impl WatchedState {
 
     fn open(&mut self, member: u64) -> SessionId {
         self.connections += 1;
-        let home = ConnectionId { member: MemberId::new(member), boot: 1, number: self.connections };
+        let connection = ConnectionId { member: MemberId::new(member), boot: 1, number: self.connections };
         let address = Text::from_static("10.0.0.1");
-        match self.apply(Action::Open { connection: home, password: [9; 16], timeout_ms: 1_000, address }) {
+        match self.apply(Action::Open { connection, password: [9; 16], timeout_ms: 1_000, address }) {
             Outcome::Opened { session, .. } => session,
             other => panic!("{other:?} instead of a session"),
         }
@@ -35,17 +35,17 @@ impl WatchedState {
 
     fn attach(&mut self, session: SessionId, member: u64) {
         self.connections += 1;
-        let home = ConnectionId { member: MemberId::new(member), boot: 1, number: self.connections };
+        let connection = ConnectionId { member: MemberId::new(member), boot: 1, number: self.connections };
         let (password, address) = (vec![9; 16].into(), Text::from_static("10.0.0.1"));
-        let verdict = self.apply(Action::Attach {
-            connection: home,
+        let outcome = self.apply(Action::Attach {
+            connection,
             session,
             password,
             timeout_ms: 1_000,
             seen: Zxid::ZERO,
             address,
         });
-        assert!(matches!(verdict, Outcome::Attached { .. }), "{verdict:?}");
+        assert!(matches!(outcome, Outcome::Attached { .. }), "{outcome:?}");
     }
 
     fn watch(&mut self, session: SessionId, watches: &[(&str, WatchKind)]) {
@@ -57,14 +57,14 @@ impl WatchedState {
         let notes = watches.iter().map(note).collect();
         let attachment = Attachment::new(1);
         let number = self.machine.session(session).map_or(1, |session| session.last_watch_report + 1);
-        let verdict = self.apply(Action::UpdateWatches {
+        let outcome = self.apply(Action::UpdateWatches {
             session,
             attachment,
             number,
             changes: notes,
             seen: Zxid::ZERO,
         });
-        assert!(matches!(verdict, Outcome::WatchesUpdated { rejected: 0, .. }), "{verdict:?}");
+        assert!(matches!(outcome, Outcome::WatchesUpdated { rejected: 0, .. }), "{outcome:?}");
     }
 
     fn create(&mut self, session: SessionId, path: &str) {
@@ -74,9 +74,9 @@ impl WatchedState {
         let operation = Operation { op: OpCode::Create, write: Some(Write::Create(create)) };
         let (attachment, seq) = (Attachment::new(1), self.writes);
         self.writes = seq.next();
-        let verdict =
+        let outcome =
             self.apply(Action::Write { session, attachment, seq, identities: Vec::new(), operation });
-        assert!(matches!(verdict, Outcome::Answered { result: Ok(_), .. }), "{verdict:?}");
+        assert!(matches!(outcome, Outcome::Answered { result: Ok(_), .. }), "{outcome:?}");
     }
 
     fn gather(&self) -> WatchListing {
@@ -96,16 +96,16 @@ impl WatchedState {
 /// Watches of sessions on two members. One session has moved from the first to the second. One
 /// session's only watch has fired.
 fn watched_state() -> WatchedState {
-    let mut world = WatchedState::new();
-    let (one, two, fired) = (world.open(1), world.open(2), world.open(2));
-    world.watch(one, &[("/b", WatchKind::Exist), ("/a", WatchKind::Child), ("/a", WatchKind::Exist)]);
-    world.watch(two, &[("/a", WatchKind::Recursive), ("/\"c\"", WatchKind::Persistent)]);
-    world.watch(fired, &[("/gone", WatchKind::Exist)]);
-    let moved = world.open(1);
-    world.watch(moved, &[("/gone", WatchKind::Exist), ("/b", WatchKind::Data)]);
-    world.attach(moved, 2);
-    world.create(one, "/gone");
-    world
+    let mut state = WatchedState::new();
+    let (one, two, fired) = (state.open(1), state.open(2), state.open(2));
+    state.watch(one, &[("/b", WatchKind::Exist), ("/a", WatchKind::Child), ("/a", WatchKind::Exist)]);
+    state.watch(two, &[("/a", WatchKind::Recursive), ("/\"c\"", WatchKind::Persistent)]);
+    state.watch(fired, &[("/gone", WatchKind::Exist)]);
+    let moved = state.open(1);
+    state.watch(moved, &[("/gone", WatchKind::Exist), ("/b", WatchKind::Data)]);
+    state.attach(moved, 2);
+    state.create(one, "/gone");
+    state
 }
 
 #[test]
@@ -138,34 +138,34 @@ fn watch_commands_answer_json() {
 
 #[test]
 fn listings_without_watches_are_valid() {
-    let mut world = WatchedState::new();
-    world.open(1);
-    assert_eq!(world.text(WatchFormat::Summary), "0 connections watching 0 paths\nTotal watches:0\n");
-    assert_eq!(world.text(WatchFormat::BySession), "\n");
-    assert_eq!(world.text(WatchFormat::ByPath), "\n");
-    assert_eq!(world.json(WatchFormat::BySession)["session_id_to_watched_paths"], json!({}));
-    assert_eq!(world.json(WatchFormat::ByPath)["path_to_session_ids"], json!({}));
-    assert_eq!(world.json(WatchFormat::Summary)["num_total_watches"], 0);
+    let mut state = WatchedState::new();
+    state.open(1);
+    assert_eq!(state.text(WatchFormat::Summary), "0 connections watching 0 paths\nTotal watches:0\n");
+    assert_eq!(state.text(WatchFormat::BySession), "\n");
+    assert_eq!(state.text(WatchFormat::ByPath), "\n");
+    assert_eq!(state.json(WatchFormat::BySession)["session_id_to_watched_paths"], json!({}));
+    assert_eq!(state.json(WatchFormat::ByPath)["path_to_session_ids"], json!({}));
+    assert_eq!(state.json(WatchFormat::Summary)["num_total_watches"], 0);
 }
 
 #[test]
 fn each_lock_covers_a_limited_number_of_watches() {
-    let mut world = WatchedState::new();
+    let mut state = WatchedState::new();
     let each = limits::LISTING_WATCHES_PER_LOCK_MAX / 4;
     let paths: Vec<String> = (0..each).map(|n| format!("/{n}")).collect();
     let watches: Vec<_> = paths.iter().map(|path| (path.as_str(), WatchKind::Persistent)).collect();
-    let sessions: Vec<SessionId> = (0..10).map(|_| world.open(1)).collect();
+    let sessions: Vec<SessionId> = (0..10).map(|_| state.open(1)).collect();
     for &session in &sessions {
-        world.watch(session, &watches);
+        state.watch(session, &watches);
     }
     // Sessions without watches count too.
     for _ in 0..limits::LISTING_WATCHES_PER_LOCK_MAX + 1 {
-        world.open(1);
+        state.open(1);
     }
     let holds = Cell::new(0);
     let watching = WatchListing::collect(|look| {
         holds.set(holds.get() + 1);
-        look(&world.machine);
+        look(&state.machine);
     });
     assert_eq!((watching.sessions.len(), watching.summary().2), (10, 10 * each));
     // One step for the ids, then steps for the watches and for the lookup of each session.
@@ -175,21 +175,21 @@ fn each_lock_covers_a_limited_number_of_watches() {
 
 #[test]
 fn session_with_many_watches_takes_several_locks() {
-    let mut world = WatchedState::new();
-    let session = world.open(1);
+    let mut state = WatchedState::new();
+    let session = state.open(1);
     let paths: Vec<String> =
         (0..3 * limits::LISTING_WATCHES_PER_LOCK_MAX).map(|n| format!("/many/{n:04}")).collect();
     let stays: Vec<_> = paths.iter().map(|path| (path.as_str(), WatchKind::Persistent)).collect();
-    world.watch(session, &stays);
-    world.watch(session, &[("/many/0000", WatchKind::Child), ("/many/1023", WatchKind::Child)]);
-    let world = RefCell::new(world);
+    state.watch(session, &stays);
+    state.watch(session, &[("/many/0000", WatchKind::Child), ("/many/1023", WatchKind::Child)]);
+    let state = RefCell::new(state);
     let holds = Cell::new(0);
     let watching = WatchListing::collect(|look| {
-        look(&world.borrow().machine);
+        look(&state.borrow().machine);
         // Changes before the position do not affect where the next step continues.
         holds.set(holds.get() + 1);
         let path = format!("/a/{}", holds.get());
-        world.borrow_mut().watch(session, &[(&path, WatchKind::Data)]);
+        state.borrow_mut().watch(session, &[(&path, WatchKind::Data)]);
     });
     assert_eq!(holds.get(), 1 + 4);
     let found = &watching.sessions[0];
@@ -200,27 +200,27 @@ fn session_with_many_watches_takes_several_locks() {
 
 #[test]
 fn sessions_that_end_meanwhile_are_left_out() {
-    let mut world = WatchedState::new();
-    let (stays, ends) = (world.open(1), world.open(1));
-    world.watch(stays, &[("/a", WatchKind::Data)]);
-    world.watch(ends, &[("/a", WatchKind::Data)]);
-    let world = RefCell::new(world);
+    let mut state = WatchedState::new();
+    let (stays, ends) = (state.open(1), state.open(1));
+    state.watch(stays, &[("/a", WatchKind::Data)]);
+    state.watch(ends, &[("/a", WatchKind::Data)]);
+    let state = RefCell::new(state);
     let watching = WatchListing::collect(|look| {
-        look(&world.borrow().machine);
+        look(&state.borrow().machine);
         let attachment = Attachment::new(1);
-        world.borrow_mut().apply(Action::ExpireSession { session: ends, attachment });
+        state.borrow_mut().apply(Action::ExpireSession { session: ends, attachment });
     });
     assert_eq!(watching.sessions.iter().map(|it| it.session).collect::<Vec<_>>(), [stays]);
 }
 
 #[test]
 fn listings_are_sent_in_chunks() {
-    let mut world = WatchedState::new();
-    let session = world.open(1);
+    let mut state = WatchedState::new();
+    let session = state.open(1);
     let long = "x".repeat(limits::LISTING_CHUNK_BYTES / 4);
     let paths: Vec<String> = (0..10).map(|n| format!("/{long}{n}")).collect();
-    world.watch(session, &paths.iter().map(|path| (path.as_str(), WatchKind::Data)).collect::<Vec<_>>());
-    let pieces: Vec<String> = world.gather().text(WatchFormat::BySession).collect();
+    state.watch(session, &paths.iter().map(|path| (path.as_str(), WatchKind::Data)).collect::<Vec<_>>());
+    let pieces: Vec<String> = state.gather().text(WatchFormat::BySession).collect();
     assert_eq!(pieces.len(), 3);
     assert!(pieces.iter().all(|piece| piece.len() < 2 * limits::LISTING_CHUNK_BYTES));
     assert_eq!(pieces.concat(), format!("{session}\n\t{}\n\n", paths.join("\n\t")));

@@ -149,7 +149,7 @@ fn state(place: &DirectoryOptions) -> Result<(), Fault> {
             print_record(record, place.json);
         }
     }
-    let StateDescription { cluster, applied, zxid, digest, members, census, .. } = &found;
+    let StateDescription { cluster, applied, zxid, digest, members, stats, .. } = &found;
     if place.json {
         print(json!({
             "ensemble": cluster.map(|cluster| cluster.to_string()),
@@ -157,12 +157,12 @@ fn state(place: &DirectoryOptions) -> Result<(), Fault> {
             "zxid": zxid.to_string(),
             "digest": format!("{digest:016x}"),
             "members": members,
-            "znodes": census.znodes,
-            "ephemerals": census.ephemerals,
-            "data_bytes": census.data_bytes,
-            "sessions": census.sessions,
-            "watches": census.watches,
-            "history_changes": census.history_changes,
+            "znodes": stats.znodes,
+            "ephemerals": stats.ephemerals,
+            "data_bytes": stats.data_bytes,
+            "sessions": stats.sessions,
+            "watches": stats.watches,
+            "history_changes": stats.history_changes,
         }));
         return Ok(());
     }
@@ -179,11 +179,11 @@ fn state(place: &DirectoryOptions) -> Result<(), Fault> {
     print(format_args!("members     {members}"));
     print(format_args!(
         "znodes      {}, {} of them ephemeral; {} bytes of paths and data",
-        census.znodes, census.ephemerals, census.data_bytes
+        stats.znodes, stats.ephemerals, stats.data_bytes
     ));
-    print(format_args!("sessions    {}", census.sessions));
-    print(format_args!("watches     {} on {} paths", census.watches, census.watched_paths));
-    print(format_args!("history     {} changes", census.history_changes));
+    print(format_args!("sessions    {}", stats.sessions));
+    print(format_args!("watches     {} on {} paths", stats.watches, stats.watched_paths));
+    print(format_args!("history     {} changes", stats.history_changes));
     Ok(())
 }
 

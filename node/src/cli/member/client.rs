@@ -112,9 +112,9 @@ impl MemberClient {
     ///
     /// # Errors
     /// Network errors and error codes of the member.
-    pub(super) fn reconfigure(&mut self, wish: &ReconfigRequest, version: i64) -> anyhow::Result<String> {
+    pub(super) fn reconfigure(&mut self, request: &ReconfigRequest, version: i64) -> anyhow::Result<String> {
         text(self.request(OpCode::Reconfig, |out| {
-            for list in [&wish.joining, &wish.leaving] {
+            for list in [&request.joining, &request.leaving] {
                 out.buffer(Some(list.as_bytes()).filter(|list| !list.is_empty()));
             }
             out.buffer(None);

@@ -98,10 +98,10 @@ pub(super) fn run(members: &MemberOptions) -> ExitCode {
         match reconfig_request(&members.command, &members_text)? {
             // The new line is based on the list that was just read. The version check keeps it from
             // undoing a concurrent change.
-            Some(wish) if version == -1 && changes_role(&members.command) => {
-                call.reconfigure(&wish, list_version(&members_text)?)
+            Some(request) if version == -1 && changes_role(&members.command) => {
+                call.reconfigure(&request, list_version(&members_text)?)
             }
-            Some(wish) => call.reconfigure(&wish, version),
+            Some(request) => call.reconfigure(&request, version),
             None => Ok(members_text),
         }
     });

@@ -168,13 +168,13 @@ impl<'a> Connection<'a> {
                 if outbox_has_space { self.pipeline.len() } else { self.pipeline.in_flight_count() };
             self.traffic.publish(self.reported_requests);
             self.permits.release_completed(&self.pipeline);
-            let has_room = self.may_accept_requests();
-            let more = more || (pipeline_was_full && has_room);
+            let has_capacity = self.may_accept_requests();
+            let more = more || (pipeline_was_full && has_capacity);
             if shutting_down && self.pipeline.len() == 0 && self.is_all_sent() {
                 return Err(ConnectionEnd::ClosedByServer(CloseReason::Shutdown));
             }
 
-            let reading = accepts_requests && !shutting_down && has_room;
+            let reading = accepts_requests && !shutting_down && has_capacity;
             if reading {
                 reserve_inbox(inbox, read_bytes);
             }
@@ -244,8 +244,8 @@ impl<'a> Connection<'a> {
 /// Reserves memory for the next read, and frees the memory of a large request.
 fn reserve_inbox(inbox: &mut BytesMut, read_bytes: usize) {
     let is_short = inbox.capacity() - inbox.len() < SMALL_READ_BYTES / 4;
-    let says_little = read_bytes == SMALL_READ_BYTES;
-    if inbox.is_empty() && says_little && (is_short || inbox.capacity() > SOCKET_READ_BYTES_MAX) {
+    let reads_little = read_bytes == SMALL_READ_BYTES;
+    if inbox.is_empty() && reads_little && (is_short || inbox.capacity() > SOCKET_READ_BYTES_MAX) {
         // `reserve` would keep the whole old allocation, however large it is.
         *inbox = BytesMut::with_capacity(read_bytes);
     } else if is_short {
