@@ -138,15 +138,10 @@ impl Machine {
         id >= self.features().member_id_min
     }
 
-    /// Whether a leader has to publish the member list `lines`, which has the form of
-    /// [`Action::SetMemberList`]. With `is_certain`, the leader may replace a different list;
-    /// otherwise it only publishes the first one.
-    pub fn member_list_differs(&self, lines: &[Text], is_certain: bool) -> bool {
-        if is_certain {
-            !config_znode::equals(&self.tree, lines)
-        } else {
-            config_znode::is_unpublished(&self.tree)
-        }
+    /// Whether the published member list consists of `lines`, which have the form of
+    /// [`Action::SetMemberList`].
+    pub fn has_member_list(&self, lines: &[Text]) -> bool {
+        config_znode::equals(&self.tree, lines)
     }
 
     /// The pending reconfiguration, if there is one.

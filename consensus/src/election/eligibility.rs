@@ -9,14 +9,11 @@ use crate::raft::types::LogId;
 #[cfg(any(test, simulation))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
-/// The elections in which this member's log allows it to stand.
+/// Whether this member's log allows it to stand for election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogCompleteness {
     /// The log has every entry that this member may ever have acknowledged.
     Complete,
-    /// The log is new, and so is the ensemble. The member may stand with nothing but the bootstrap
-    /// entry.
-    Bootstrap,
     /// The log may lack entries that this member has acknowledged.
     Incomplete,
 }
@@ -58,13 +55,11 @@ impl Eligibility {
         self.0.lock().may_stand()
     }
 
-    /// Whether votes may be requested with a log that ends at `last`. This is checked again before
-    /// each request leaves the member, because openraft stands for election without asking in two
-    /// cases: when it writes the first entry of a log, and on a leadership transfer.
-    pub(crate) fn may_request_votes(&self, last: Option<LogId>) -> bool {
-        let reasons = *self.0.lock();
-        reasons.log_completeness == LogCompleteness::Complete
-            || (reasons.log_completeness == LogCompleteness::Bootstrap && is_bootstrap_log(last))
+    /// Whether votes may be requested. This is checked again before each request leaves the member,
+    /// because openraft stands for election without asking in two cases: when it writes the first
+    /// entry of a log, and on a leadership transfer.
+    pub(crate) fn may_request_votes(&self) -> bool {
+        self.0.lock().log_completeness == LogCompleteness::Complete
     }
 
     /// Records whether the peers have a leader and do not know this member.
@@ -81,13 +76,10 @@ impl Eligibility {
         raft.runtime_config().elect(reasons.may_stand());
     }
 
-    /// Records how complete this member's log is.
-    pub(crate) fn set_log_completeness(&self, raft: &Raft, completeness: LogCompleteness) {
-        #[cfg(any(test, simulation))]
-        let completeness =
-            if is_injected(Bug::EmptyDiskCampaigns) { LogCompleteness::Complete } else { completeness };
+    /// Records that this member's log is complete.
+    pub(crate) fn set_log_complete(&self, raft: &Raft) {
         let mut reasons = self.0.lock();
-        reasons.log_completeness = completeness;
+        reasons.log_completeness = LogCompleteness::Complete;
         raft.runtime_config().elect(reasons.may_stand());
     }
 }
@@ -110,19 +102,12 @@ mod tests {
     }
 
     #[test]
-    fn member_requests_votes_only_with_a_qualifying_log() {
-        let first = Some(LogId::new_term_index(0, 0));
-        let more = Some(LogId::new_term_index(1, 1));
-        let asks = |completeness| {
+    fn member_requests_votes_only_with_a_complete_log() {
+        for (completeness, expected) in
+            [(LogCompleteness::Incomplete, false), (LogCompleteness::Complete, true)]
+        {
             let eligibility = Eligibility::new(completeness);
-            (
-                eligibility.may_stand(),
-                eligibility.may_request_votes(first),
-                eligibility.may_request_votes(more),
-            )
-        };
-        assert_eq!(asks(LogCompleteness::Incomplete), (false, false, false));
-        assert_eq!(asks(LogCompleteness::Bootstrap), (true, true, false));
-        assert_eq!(asks(LogCompleteness::Complete), (true, true, true));
+            assert_eq!((eligibility.may_stand(), eligibility.may_request_votes()), (expected, expected));
+        }
     }
 }

@@ -8,7 +8,6 @@ pub(crate) mod disk_limit;
 mod expiry_queue;
 mod feature_level;
 pub(crate) mod memory_limit;
-mod publish_members;
 mod reaper;
 mod reconfig_requested;
 mod reconfigure;

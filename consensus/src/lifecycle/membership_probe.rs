@@ -4,6 +4,7 @@
 //! and no leader will ever correct that. A member that is to be added starts with an empty log, and
 //! must not bootstrap an ensemble of its own.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -39,26 +40,21 @@ pub(crate) struct MembershipProbe {
 }
 
 impl MembershipProbe {
-    /// Whether any peer has ever had a leader. A peer that does not answer at once may simply not
-    /// be started yet.
-    pub(crate) async fn ensemble_exists(&self) -> bool {
-        self.query_peers().await.iter().any(|reply| reply.begun)
-    }
-
     /// Whether a member answers at this address, `host:port`.
     pub(crate) async fn answers_at(self, member: MemberId, address: String) -> bool {
         let Some(mut peer) = self.peers.ensemble_client_at(member, &address) else { return false };
         matches!(timeout(PEER_REPLY_TIMEOUT, peer.standing(StandingRequest {})).await, Ok(Ok(_)))
     }
 
-    async fn query_peers(&self) -> Vec<StandingReply> {
+    /// Asks all peers, and returns the replies of those that answer in time.
+    pub(super) async fn query_peers(&self) -> BTreeMap<MemberId, StandingReply> {
         let requests = self.addresses.other_members(self.own).into_iter().map(|member| async move {
             let mut peer = self.peers.ensemble_client(member)?;
             match timeout(PEER_REPLY_TIMEOUT, peer.standing(StandingRequest {})).await.ok()? {
-                Ok(reply) => Some(reply.into_inner()),
+                Ok(reply) => Some((member, reply.into_inner())),
                 // Members that know their cluster id refuse callers that do not.
                 Err(status) if status.code() == Code::PermissionDenied => {
-                    Some(StandingReply { begun: true, led: true, decided: None, member: false })
+                    Some((member, StandingReply { begun: true, led: true, ..StandingReply::default() }))
                 }
                 Err(_) => None,
             }
@@ -114,14 +110,18 @@ impl MembershipProbe {
                 // Before anything is committed, no peer can know who the members are.
                 reply.begun && reply.led && !reply.member && (is_newer || !is_listed)
             };
-            let is_excluded = self.query_peers().await.iter().any(excludes);
+            let is_excluded = self.query_peers().await.values().any(excludes);
             if is_excluded && !excluded.swap(true, Ordering::AcqRel) {
                 // It could not win, but its vote requests would disturb the others.
                 self.eligibility.set_excluded(raft, true);
                 if is_listed || membership_index > Some(0) {
                     warn!("this member was removed from the ensemble: it serves no clients");
                 } else {
-                    info!("not part of the ensemble yet: serving no clients until a leader calls");
+                    info!(
+                        "not part of the ensemble yet: serving no clients until a leader calls. If only this \
+                         member has its server line, add it to the other files and restart those members one \
+                         by one, or use `corral member add`"
+                    );
                 }
             }
         }

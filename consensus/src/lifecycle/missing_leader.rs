@@ -28,6 +28,7 @@ pub(super) struct MissingLeaderReport {
 impl MissingLeaderReport {
     /// Runs until this member stops.
     pub(super) async fn run(self, mut status: watch_channel::Receiver<Status>) {
+        let current = status.clone();
         loop {
             if status.wait_for(|status| status.leader.is_none()).await.is_err() {
                 return;
@@ -35,14 +36,24 @@ impl MissingLeaderReport {
             tokio::select! {
                 biased;
                 found = status.wait_for(|status| status.leader.is_some()) => if found.is_err() { return },
-                () = self.report_repeatedly() => {}
+                () = self.report_repeatedly(&current) => {}
             }
         }
     }
 
-    async fn report_repeatedly(&self) {
+    async fn report_repeatedly(&self, status: &watch_channel::Receiver<Status>) {
         sleep(FIRST_REPORT_AFTER).await;
         loop {
+            let members = status.borrow().members.clone();
+            let voters: Vec<u64> =
+                members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id.get()).collect();
+            if !voters.is_empty() {
+                warn!(
+                    ?voters,
+                    needed = voters.len() / 2 + 1,
+                    "no leader: a majority of the voters in the log is needed"
+                );
+            }
             self.report();
             sleep(REPORT_INTERVAL).await;
         }

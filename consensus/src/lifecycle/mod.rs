@@ -1,5 +1,6 @@
 //! Connects, starts and stops the parts of a running member.
 
+mod announce;
 mod bootstrap;
 pub(crate) mod compare_digests;
 mod follower_duties;
@@ -29,7 +30,8 @@ use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::SessionTouches;
 use crate::leader::disk_limit::DiskLimit;
 use crate::leader::{self, FeatureLevelRaise, Sequencer, SessionTracker};
-use crate::lifecycle::bootstrap::listen_and_bootstrap;
+use crate::lifecycle::announce::Announcer;
+use crate::lifecycle::bootstrap::Bootstrap;
 use crate::lifecycle::compare_digests::DigestComparison;
 use crate::lifecycle::follower_duties::FollowerDuties;
 use crate::lifecycle::incarnation_claim::IncarnationClaim;
@@ -41,7 +43,7 @@ use crate::lifecycle::recovery_survey::RecoverySurvey;
 use crate::lifecycle::resources::Resources;
 use crate::lifecycle::shutdown::Engine;
 use crate::membership::feature_levels::FeatureLevels;
-use crate::peer::PeerServiceParts;
+use crate::peer::{self, PeerServiceParts, Transport};
 use crate::replica::{ApplyHook, Replica};
 use crate::runtime::dedicated::DedicatedRuntime;
 use crate::runtime::tasks::Tasks;
@@ -231,12 +233,47 @@ async fn build(
         round_trips: node.peers.timeouts().round_trips().clone(),
         engine: Mutex::new(Some(engine)),
     };
-    if let Err(fault) = listen_and_bootstrap(&config, &tasks, &node, &*network, service).await {
+    if let Err(fault) = listen(&config, &tasks, &node, &*network, service).await {
         // The log is closed after its last user.
         drop(node);
         member.stop().await;
         return Err(fault);
     }
+    start_recovery(&config, &tasks, node);
+    Ok(member)
+}
+
+/// Serves the peers. A standalone server must have none in its log.
+async fn listen(
+    config: &Config,
+    tasks: &Tasks,
+    node: &RaftNode,
+    network: &dyn Transport,
+    service: PeerServiceParts,
+) -> Result<(), Fault> {
+    if let Some(address) = &config.listen {
+        return network.listen(tasks, address, peer::services(tasks, service)).await;
+    }
+    let voters = node.raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect());
+    let voters: Vec<u64> = voters.await.map_err(|error| Fault::Other(error.to_string()))?;
+    if voters.iter().all(|voter| *voter == config.member.get()) {
+        return Ok(());
+    }
+    Err(Fault::Other(format!(
+        "the configuration is that of a single server, but the log belongs to an ensemble with the voters \
+         {voters:?}. They may have acknowledged writes that are missing here. Restore the server lines, or \
+         make this member a single server: `corral recover --force-new-ensemble`"
+    )))
+}
+
+/// Starts the task with which a member with a new log founds or joins an ensemble.
+fn start_recovery(config: &Config, tasks: &Tasks, node: RaftNode) {
+    let bootstrap = Bootstrap {
+        voters: config.members.clone(),
+        probe: node.membership_probe(),
+        raft: node.raft.clone(),
+        voter_recovery: node.voter_recovery.clone(),
+    };
     let survey = RecoverySurvey {
         own: config.member,
         claim: IncarnationClaim::new(config.member, config.boot, node.log.incarnations().clone()),
@@ -247,12 +284,14 @@ async fn build(
         log: node.log,
         voter_recovery: node.voter_recovery,
     };
-    // After the bootstrap, which may write the first log entry. Raft writes none once it has voted.
-    tasks.spawn("survey the peers", survey.run());
-    Ok(member)
+    tasks.spawn("join the ensemble", async move {
+        // In this order, because Raft writes no first entry once it has voted.
+        bootstrap.run().await;
+        survey.run().await;
+    });
 }
 
-/// Starts the tasks that publish the status and detect that this member was removed.
+/// Starts the tasks that publish the status, and those that follow it.
 fn start_status(
     config: &Config,
     tasks: &Tasks,
@@ -277,6 +316,9 @@ fn start_status(
     tasks.spawn("publish the status", reporter.run());
     let probe = node.membership_probe().run(node.raft.clone(), status.clone(), excluded);
     tasks.spawn("probe the membership", probe);
+    let announcer =
+        Announcer { own: node.member, configured: node.announcements.own.clone(), peers: node.peers.clone() };
+    tasks.spawn("announce the server lines", announcer.run(status.clone()));
     let report = MissingLeaderReport {
         own: node.member,
         addresses: node.addresses.clone(),
@@ -306,6 +348,7 @@ fn peer_service(
         leader_lease: node.peers.leader_lease().clone(),
         election_timer: node.election_timer.clone(),
         recovering_peers: node.recovering_peers.clone(),
+        announcements: node.announcements.clone(),
         store: node.store.clone(),
         sequencer,
         expiry,

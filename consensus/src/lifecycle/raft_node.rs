@@ -18,7 +18,9 @@ use crate::lifecycle::membership_probe::MembershipProbe;
 use crate::lifecycle::resources::Resources;
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
+use crate::membership::announcements::Announcements;
 use crate::membership::feature_levels::FeatureLevels;
+use crate::membership::server_list::ServerList;
 use crate::peer::{self, Peers};
 use crate::replica::{ApplyHook, Replica};
 #[cfg(any(test, simulation))]
@@ -39,6 +41,7 @@ pub(super) struct RaftNode {
     pub(super) replica: Arc<Replica>,
     pub(super) digests: MarkerDigests,
     pub(super) addresses: PeerAddresses,
+    pub(super) announcements: Arc<Announcements>,
     pub(super) peers: Peers,
     pub(super) leadership: watch_channel::Receiver<Leadership>,
     pub(super) election_timer: ElectionTimer,
@@ -91,9 +94,15 @@ impl RaftNode {
         let raft_config = Arc::new(raft_config(config, &eligibility)?);
         let raft = Raft::new(config.member.get(), raft_config, peers.clone(), log.clone(), applier)
             .await
-            .map_err(|error| Fault::Other(format!("log and state on disk do not match: {error}")))?;
+            .map_err(|error| {
+                Fault::Other(format!(
+                    "log and state on disk do not match: {error}. Check that `dataDir` is mounted. If it is \
+                     lost, run `corral recover` to receive the data from the other members"
+                ))
+            })?;
         let leadership = leadership::publish(tasks, &raft);
         let election_timer = ElectionTimer::new(timeouts, peers.leader_lease().clone(), eligibility.clone());
+        let server_lines = config.published_members.as_ref().map(|members| ServerList::parse(&members.lines));
         let node = Self {
             member: config.member,
             raft,
@@ -102,6 +111,7 @@ impl RaftNode {
             replica,
             digests,
             addresses,
+            announcements: Arc::new(Announcements::new(server_lines.unwrap_or_default())),
             peers,
             leadership,
             election_timer,

@@ -14,7 +14,7 @@ use proto::MemberId;
 use proto::limits::RECOVERY_SURVEY_TIMEOUT;
 use proto::peer::RecallReply;
 use tokio::time::{sleep, timeout};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::apply::Raft;
 use crate::election::voter_recovery::{PeerLogState, VotePolicy, VoterRecovery, assess};
@@ -60,6 +60,8 @@ struct PeerAnswers {
     required_log: Option<Option<LogId>>,
     /// Whether all answers were given after this member's old votes had expired.
     old_votes_expired: bool,
+    /// Whether the operator knows that all logs are lost.
+    loss_is_logged: bool,
 }
 
 impl PeerAnswers {
@@ -111,24 +113,20 @@ impl RecoverySurvey {
             self.close_terms(assessment.term).await?;
             answers.covers_terms = true;
         }
-        if assessment.may_bootstrap && !self.voter_recovery.may_promise() {
-            self.close_terms(assessment.term).await?;
+        if assessment.all_logs_lost && !std::mem::replace(&mut answers.loss_is_logged, true) {
+            error!(
+                "all voters have lost their logs, and not all were stopped cleanly: acknowledged writes may be \
+                 missing. Restore the logs, or run `corral recover --force-new-ensemble` on one member"
+            );
         }
         // If a peer has not answered, it may still win an election with a vote that this member
         // gave before it lost its disk. That leader may lack entries that this member would
         // acknowledge now. So it waits until such a vote has expired, and then asks again.
-        if answers.required_log.is_some()
-            || assessment.may_bootstrap
-            || (answers.covers_terms && answers.old_votes_expired)
-        {
+        if answers.required_log.is_some() || (answers.covers_terms && answers.old_votes_expired) {
             self.voter_recovery.allow_following().await.map_err(|error| error.to_string())?;
         }
-        let vote_policy = match answers.required_log {
-            Some(floor) => VotePolicy::AtLeast(floor),
-            None if assessment.may_bootstrap => VotePolicy::Bootstrapping,
-            None => VotePolicy::Nobody,
-        };
-        self.voter_recovery.set_vote_policy(&self.raft, vote_policy);
+        self.voter_recovery
+            .set_vote_policy(answers.required_log.map_or(VotePolicy::Nobody, VotePolicy::AtLeast));
         if answers.required_log.is_some_and(|floor| self.log.last() >= floor)
             && self.voter_recovery.is_recovering()
         {
@@ -175,7 +173,7 @@ impl RecoverySurvey {
             let log_state = PeerLogState {
                 term: reply.term,
                 last_log_id: reply.last.map(convert::decode_log_id),
-                had_leader: reply.begun,
+                lost_entries: reply.lost_entries,
                 is_recovering: reply.new,
             };
             answers.log_states.insert(member, log_state);
@@ -232,7 +230,8 @@ mod tests {
 
     #[test]
     fn peers_are_asked_again_after_old_votes_expired() {
-        let log_state = PeerLogState { term: 1, last_log_id: None, had_leader: true, is_recovering: false };
+        let log_state =
+            PeerLogState { term: 1, last_log_id: None, lost_entries: false, is_recovering: false };
         let answered = || PeerAnswers {
             log_states: BTreeMap::from([(2, log_state)]),
             covers_terms: true,

@@ -2,6 +2,8 @@
 //! members.
 
 pub(crate) mod addresses;
+pub(crate) mod announcements;
 pub(crate) mod cluster_id;
 pub(crate) mod feature_levels;
 pub(crate) mod incarnations;
+pub(crate) mod server_list;

@@ -77,8 +77,8 @@ impl PeerClient {
     }
 
     /// Checks that this member may stand for election, before it requests a vote.
-    fn check_eligibility(&self, request: &VoteRequest<TypeConfig>) -> Result<(), RpcError> {
-        if self.peers.eligibility().may_request_votes(request.last_log_id) {
+    fn check_eligibility(&self) -> Result<(), RpcError> {
+        if self.peers.eligibility().may_request_votes() {
             return Ok(());
         }
         Err(unreachable("no vote requested: this member is recovering its vote".to_owned()))
@@ -296,7 +296,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.check_eligibility(&rpc)?;
+        self.check_eligibility()?;
         let limit = self.peers.vote_timeout().get().max(option.hard_ttl());
         let mut client = self.urgent_client()?;
         let reply =
@@ -311,7 +311,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.check_eligibility(&rpc)?;
+        self.check_eligibility()?;
         let pending = self.peers.tiebreak().request_started(self.target, rpc.last_log_id);
         let mut client = self.urgent_client()?;
         let request = with_deadline(message::encode_vote_request(&rpc), PEER_REPLY_TIMEOUT);

@@ -229,8 +229,7 @@ impl Peers {
         self.connect(peer, address, KEEP_ALIVE).map(new_ensemble_client)
     }
 
-    /// A client for the queries of a recovering voter. `None` if the member's address is
-    /// unknown.
+    /// A client for the calls that need no cluster id. `None` if the member's address is unknown.
     pub(crate) fn recovery_client(&self, peer: MemberId) -> Option<RecollectionClient<IdentifiedChannel>> {
         self.connections(peer).map(|lines| RecollectionClient::new(lines.urgent))
     }

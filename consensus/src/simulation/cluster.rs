@@ -83,6 +83,7 @@ impl SimCluster {
         };
         let sim_member = |id| SimMember {
             id,
+            edited_file: None,
             log: log::simulated::SimLogDisk::new(bug == Some(Bug::AcknowledgedBeforeSync)),
             state: state::simulated::SimStateDisk::new(),
             is_damaged: false,
@@ -201,22 +202,23 @@ impl SimCluster {
     }
 
     fn config(&self, machine: u64, boot: u64) -> Config {
-        let (member, sync_time, build) = {
+        let (member, edited_file, sync_time, build) = {
             let member = &self.sim_members.lock()[&machine];
-            (member.id, member.log.sync_time(), member.build)
+            (member.id, member.edited_file.clone(), member.log.sync_time(), member.build)
         };
         let address = |member: u64| (MemberId::new(member), format!("member{member}:1"));
-        let observer_ids = self.voters + 1..=self.voters + self.observers;
+        let file = edited_file.unwrap_or_else(|| self.first_members());
+        let with_vote = |votes| file.iter().filter(move |(_, it)| **it == votes).map(|(id, _)| *id);
         // A member that is to be added later has the others in its configuration, and itself as an
         // observer.
-        let added = Some(member).filter(|member| *member > *observer_ids.end());
-        let lines = (1..=*observer_ids.end()).map(|id| server_line(id, id > self.voters)).collect();
+        let added = Some(member).filter(|member| !file.contains_key(member));
+        let lines = file.iter().map(|(id, votes)| server_line(*id, !votes)).collect();
         Config {
             member: MemberId::new(member),
             boot,
-            members: (1..=self.voters).map(address).collect(),
+            members: with_vote(true).map(address).collect(),
             published_members: Some(PublishedMembers { lines, is_authoritative: true }),
-            observers: observer_ids.chain(added).map(address).collect(),
+            observers: with_vote(false).chain(added).map(address).collect(),
             listen: Some(format!("member{member}:1")),
             data_dir: PathBuf::new(),
             log_dir: PathBuf::new(),
@@ -284,12 +286,12 @@ impl SimCluster {
             .filter_map(|line| addresses::parse_member_line(&line))
             .map(|(id, line)| (id, !line.observer))
             .collect();
-        if published.is_empty() {
-            return (1..=self.voters + self.observers)
-                .map(|member| (member, member <= self.voters))
-                .collect();
-        }
-        published
+        if published.is_empty() { self.first_members() } else { published }
+    }
+
+    /// The members at the start, and whether each votes.
+    fn first_members(&self) -> BTreeMap<u64, bool> {
+        (1..=self.voters + self.observers).map(|member| (member, member <= self.voters)).collect()
     }
 
     /// Simulates a power failure of a member.

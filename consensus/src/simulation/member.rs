@@ -1,5 +1,6 @@
 //! Holds the disks of a simulated member, and its process while it runs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::apply_recorder::ApplyRecorder;
@@ -11,6 +12,8 @@ use crate::{Consensus, log, state};
 pub(super) struct SimMember {
     /// The id in its configuration. It is the number of its machine, unless it replaces another.
     pub(super) id: u64,
+    /// The members in its edited configuration file, and whether each votes.
+    pub(super) edited_file: Option<BTreeMap<u64, bool>>,
     pub(super) log: log::simulated::SimLogDisk,
     pub(super) state: state::simulated::SimStateDisk,
     /// Whether a bit of its log was flipped. Such a member must not start.

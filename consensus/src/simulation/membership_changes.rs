@@ -68,7 +68,7 @@ pub(super) async fn reconfigure(
 }
 
 /// Draws one or two changes to the current members. At least two voters remain.
-fn draw_members(cluster: &SimCluster) -> BTreeMap<u64, bool> {
+pub(super) fn draw_members(cluster: &SimCluster) -> BTreeMap<u64, bool> {
     let mut members = cluster.members();
     for _ in 0..cluster.rng.in_range(1..3) {
         let member = cluster.rng.in_range(1..cluster.size + 1);

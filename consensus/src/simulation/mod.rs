@@ -20,6 +20,7 @@ mod client;
 mod client_connection;
 mod cluster;
 mod disks;
+mod edited_files;
 mod faults;
 mod member;
 mod membership_changes;

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::client::{Client, ClientHistory};
 use super::cluster::{RunningMember, SimCluster};
+use super::edited_files;
 use super::faults;
 use super::faults::FaultSchedule;
 use super::membership_changes;
@@ -87,10 +88,18 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     let clients = start_clients(&cluster);
     cluster.workload.start(SimContext::new(cluster.clone()));
     sleep(rng.millis(0..1_500)).await;
-    let operator = with_reconfig.then(|| tokio::spawn(membership_changes::run(cluster.clone())));
+    let edits = (with_reconfig && rng.chance(400)).then(|| tokio::spawn(edited_files::run(cluster.clone())));
+    let operator =
+        (with_reconfig && edits.is_none()).then(|| tokio::spawn(membership_changes::run(cluster.clone())));
     faults.inject(&cluster, rng.millis(500..4_000)).await;
     faults::end_faults(&cluster);
     operator.inspect(tokio::task::JoinHandle::abort);
+    if let Some(edits) = edits
+        && timeout(RECOVERY_MAX, edits).await.is_err()
+    {
+        let known: Vec<_> = cluster.all_running().values().filter_map(raft_view).collect();
+        cluster.checker.report_violation(&format!("the edited files have no effect; Raft's view: {known:?}"));
+    }
     wait_until_recovered(&cluster, &clients).await;
     cluster.finish();
     if timeout(RECOVERY_MAX, cluster.workload.finish()).await.is_err() {

@@ -64,8 +64,6 @@ struct Restrictions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VotePolicy {
     Nobody,
-    /// Candidates of a new ensemble, whose logs hold nothing but the bootstrap entry.
-    Bootstrapping,
     /// Candidates whose log ends at this position or after it.
     AtLeast(Option<LogId>),
 }
@@ -77,8 +75,8 @@ pub(crate) struct PeerLogState {
     pub(crate) term: u64,
     /// The last entry of the peer's log.
     pub(crate) last_log_id: Option<LogId>,
-    /// Whether the peer knows that the ensemble has ever had a leader.
-    pub(crate) had_leader: bool,
+    /// Whether the peer is known to have lost entries that it had acknowledged.
+    pub(crate) lost_entries: bool,
     /// Whether the peer's own log is new too.
     pub(crate) is_recovering: bool,
 }
@@ -91,8 +89,8 @@ pub(crate) struct RecoveryAssessment {
     /// Whether enough peers have answered to cover every term in which this member may have voted
     /// or acknowledged.
     pub(crate) covers_terms: bool,
-    /// Whether this looks like a new ensemble, and enough peers have answered to bootstrap it.
-    pub(crate) may_bootstrap: bool,
+    /// Whether no voter has its log any more, and acknowledged entries may be lost with them.
+    pub(crate) all_logs_lost: bool,
     /// The last position of the most complete log, if all peers have answered. That log has every
     /// committed entry that this member has ever acknowledged.
     pub(crate) required_log: Option<Option<LogId>>,
@@ -119,19 +117,16 @@ pub(crate) fn assess(
     // A peer whose own log is new may have lost the same terms.
     let enough =
         |config: &BTreeSet<u64>| count(config, &|peer| !peer.is_recovering) > config.len() - quorum(config);
-    let all_empty = from_voters
-        .iter()
-        .all(|peer| peer.is_recovering && !peer.had_leader && is_bootstrap_log(peer.last_log_id));
-    let begins = voters_known
-        && !may_have_lost_votes
-        && all_empty
-        && configs.iter().all(|config| count(config, &|_| true) + 1 >= quorum(config));
+    let all_logs_lost = all
+        && from_voters.iter().all(|peer| peer.is_recovering)
+        && (may_have_lost_votes || from_voters.iter().any(|peer| peer.lost_entries));
     let most_complete = from_voters.iter().map(|peer| peer.last_log_id).max().flatten();
     // If no log has any entries, a member that has voted before must not help to bootstrap a new
     // ensemble.
-    let floor = (all && !(may_have_lost_votes && is_bootstrap_log(most_complete))).then_some(most_complete);
+    let floor = (all && !all_logs_lost && !(may_have_lost_votes && is_bootstrap_log(most_complete)))
+        .then_some(most_complete);
     let knows_terms = floor.is_some() || (voters_known && configs.iter().all(enough));
-    RecoveryAssessment { term, covers_terms: knows_terms, may_bootstrap: begins, required_log: floor }
+    RecoveryAssessment { term, covers_terms: knows_terms, all_logs_lost, required_log: floor }
 }
 
 impl VoterRecovery {
@@ -172,7 +167,6 @@ impl VoterRecovery {
         !restrictions.is_recovering
             || match restrictions.vote_policy {
                 VotePolicy::Nobody => false,
-                VotePolicy::Bootstrapping => is_bootstrap_log(candidate) && self.may_bootstrap(),
                 VotePolicy::AtLeast(floor) => candidate >= floor,
             }
     }
@@ -210,19 +204,7 @@ impl VoterRecovery {
     /// Whether a vote from before the data loss can no longer elect a leader, however slow the
     /// disks of the other voters are.
     pub(crate) fn old_votes_expired(&self) -> bool {
-        self.started_at.elapsed() >= self.vote_timeout().max(VOTE_TIMEOUT_MAX)
-    }
-
-    /// The same for a new ensemble, which has no acknowledged writes yet.
-    fn may_bootstrap(&self) -> bool {
-        self.started_at.elapsed() >= self.vote_timeout()
-    }
-
-    /// How long a candidate waits for votes while a new ensemble is bootstrapped, if all disks are
-    /// as fast as this member's. It receives an outstanding vote within one election timeout, even
-    /// if the voter has crashed since.
-    fn vote_timeout(&self) -> Duration {
-        2 * self.timeouts.for_quorum().election_max
+        self.started_at.elapsed() >= VOTE_TIMEOUT_MAX.max(2 * self.timeouts.for_quorum().election_max)
     }
 
     /// Allows this member to follow a leader. This is recorded on disk. The term that belongs to it
@@ -236,24 +218,15 @@ impl VoterRecovery {
     }
 
     /// Sets the candidates for which this member may vote.
-    pub(crate) fn set_vote_policy(&self, raft: &Raft, vote_policy: VotePolicy) {
-        let mut restrictions = self.restrictions.lock();
-        if !restrictions.is_recovering {
-            return;
-        }
-        restrictions.vote_policy = vote_policy;
-        let may_stand = vote_policy == VotePolicy::Bootstrapping && self.may_bootstrap();
-        self.eligibility.set_log_completeness(
-            raft,
-            if may_stand { LogCompleteness::Bootstrap } else { LogCompleteness::Incomplete },
-        );
+    pub(crate) fn set_vote_policy(&self, vote_policy: VotePolicy) {
+        self.restrictions.lock().vote_policy = vote_policy;
     }
 
     /// Ends all restrictions: the log has every entry that this member may have acknowledged.
     pub(crate) async fn finish(&self, raft: &Raft) -> std::io::Result<()> {
         self.log.finish_recovery().await?;
         self.restrictions.lock().is_recovering = false;
-        self.eligibility.set_log_completeness(raft, LogCompleteness::Complete);
+        self.eligibility.set_log_complete(raft);
         Ok(())
     }
 

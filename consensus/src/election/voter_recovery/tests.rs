@@ -7,12 +7,12 @@ fn log_id(term: u64, index: u64) -> Option<LogId> {
 }
 
 fn peer_with_log(term: u64, last: Option<LogId>) -> PeerLogState {
-    PeerLogState { term, last_log_id: last, had_leader: true, is_recovering: false }
+    PeerLogState { term, last_log_id: last, lost_entries: false, is_recovering: false }
 }
 
 /// The answer of a peer that is about to bootstrap an ensemble.
 fn bootstrapping_peer(term: u64) -> PeerLogState {
-    PeerLogState { term, last_log_id: log_id(0, 0), had_leader: false, is_recovering: true }
+    PeerLogState { term, last_log_id: log_id(0, 0), lost_entries: false, is_recovering: true }
 }
 
 /// The conclusions of member 1, in an ensemble of `size` members, from these answers.
@@ -23,10 +23,7 @@ fn assess_answers(size: u64, answers: impl IntoIterator<Item = (u64, PeerLogStat
 #[test]
 fn member_of_three_needs_both_peers() {
     let assessment = assess_answers(3, [(2, peer_with_log(7, log_id(7, 90)))]);
-    assert_eq!(
-        (assessment.covers_terms, assessment.may_bootstrap, assessment.required_log),
-        (false, false, None)
-    );
+    assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
     let assessment =
         assess_answers(3, [(2, peer_with_log(7, log_id(7, 90))), (3, peer_with_log(9, log_id(6, 80)))]);
     assert!(assessment.covers_terms);
@@ -53,37 +50,27 @@ fn member_of_five_needs_three_peers_to_follow_and_all_to_vote() {
 }
 
 #[test]
-fn majority_with_empty_logs_may_bootstrap() {
-    assert!(!assess_answers(3, []).may_bootstrap);
-    assert!(assess_answers(3, [(2, bootstrapping_peer(1))]).may_bootstrap);
-    assert!(!assess_answers(5, [(2, bootstrapping_peer(1))]).may_bootstrap);
-    assert!(assess_answers(5, [(2, bootstrapping_peer(1)), (3, bootstrapping_peer(0))]).may_bootstrap);
-    assert!(
-        !assess_answers(3, [(2, PeerLogState { last_log_id: log_id(1, 1), ..bootstrapping_peer(1) })])
-            .may_bootstrap
-    );
-    assert!(
-        !assess_answers(3, [(2, PeerLogState { had_leader: true, ..bootstrapping_peer(1) })]).may_bootstrap
-    );
-    assert!(
-        !assess_answers(3, [(2, PeerLogState { is_recovering: false, ..bootstrapping_peer(1) })])
-            .may_bootstrap
-    );
+fn member_of_a_new_ensemble_needs_all_peers() {
+    let assessment = assess_answers(3, [(2, bootstrapping_peer(1))]);
+    assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
     let assessment = assess_answers(3, [(2, bootstrapping_peer(1)), (3, bootstrapping_peer(2))]);
-    assert_eq!(
-        (assessment.may_bootstrap, assessment.term, assessment.required_log),
-        (true, 2, Some(log_id(0, 0)))
-    );
+    assert_eq!((assessment.term, assessment.required_log), (2, Some(log_id(0, 0))));
+}
+
+#[test]
+fn states_without_logs_suffice_only_if_all_are_complete() {
+    let complete = PeerLogState { last_log_id: log_id(3, 9), ..bootstrapping_peer(3) };
+    let crashed = PeerLogState { lost_entries: true, ..complete };
+    assert_eq!(assess_answers(3, [(2, complete), (3, complete)]).required_log, Some(log_id(3, 9)));
+    let assessment = assess_answers(3, [(2, complete), (3, crashed)]);
+    assert_eq!((assessment.all_logs_lost, assessment.required_log), (true, None));
 }
 
 #[test]
 fn member_that_voted_before_does_not_bootstrap() {
     let answers = BTreeMap::from([(2, bootstrapping_peer(1)), (3, bootstrapping_peer(1))]);
     let assessment = assess(1, &[(1..=3).collect()], &answers, true);
-    assert_eq!(
-        (assessment.covers_terms, assessment.may_bootstrap, assessment.required_log),
-        (false, false, None)
-    );
+    assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
     let answers = BTreeMap::from([(2, bootstrapping_peer(1)), (3, peer_with_log(1, log_id(1, 4)))]);
     let assessment = assess(1, &[(1..=3).collect()], &answers, true);
     assert_eq!((assessment.covers_terms, assessment.required_log), (true, Some(log_id(1, 4))));
@@ -95,10 +82,7 @@ fn single_member_recovers_without_peers() {
     assert_eq!((assessment.covers_terms, assessment.term, assessment.required_log), (true, 0, Some(None)));
     // A member that does not know the voters cannot conclude anything.
     let assessment = assess(1, &[], &BTreeMap::new(), false);
-    assert_eq!(
-        (assessment.covers_terms, assessment.may_bootstrap, assessment.required_log),
-        (false, false, None)
-    );
+    assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
 }
 
 #[test]

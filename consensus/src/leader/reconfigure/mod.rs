@@ -5,6 +5,9 @@
 //! (`machine::Reconfiguration`). A new leader finds it there and continues, because each step below
 //! does nothing if it is already done.
 
+mod from_files;
+mod plan;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,16 +24,17 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
 use crate::apply::Raft;
-use crate::config::PublishedMembers;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::election::leader_lease::LeaderLease;
 use crate::election::leadership::Leadership;
 use crate::election::recovering_peers::RecoveringPeers;
 use crate::entry;
 use crate::leader::reconfig_requested::ReconfigRequested;
-use crate::leader::{FeatureLevelRaise, Sequencer, publish_members, transfer};
+use crate::leader::{FeatureLevelRaise, Sequencer, transfer};
 use crate::membership::addresses;
 use crate::membership::addresses::PeerAddresses;
+use crate::membership::announcements::Announcements;
+use crate::membership::server_list::ServerList;
 use crate::raft::progress::{is_in_sync, is_responding};
 use crate::raft::types::{LogId, Membership, TypeConfig};
 use crate::replica::Replica;
@@ -47,11 +51,10 @@ pub(crate) type AddressProbe = Box<dyn Fn(MemberId, String) -> BoxFuture<'static
 /// The task that changes the membership.
 pub(crate) struct Reconfigurer {
     pub(crate) own_id: MemberId,
-    /// The member list from this member's configuration file, used until the log has one. `None`
-    /// for a standalone server.
-    pub(crate) published_members: Option<PublishedMembers>,
-    /// Addresses of the observers in the configuration file, used until the log has them.
-    pub(crate) observers: BTreeMap<MemberId, String>,
+    /// The server lines of the configuration files, which count until the log has its own.
+    pub(crate) announcements: Arc<Announcements>,
+    /// Whether all members would publish the same lines as this one.
+    pub(crate) has_authoritative_lines: bool,
     pub(crate) raft: Raft,
     pub(crate) replica: Arc<Replica>,
     pub(crate) sequencer: Sequencer,
@@ -105,6 +108,7 @@ impl Reconfigurer {
         // Together, because the first clients of a new ensemble may read the member list at once.
         let founding = try_join(self.assign_cluster_id(), self.reconcile_membership(term));
         let Ok((is_new_ensemble, ())) = founding.await else { return };
+        let leads_since = Instant::now();
         loop {
             while let Some(request) = self.replica.read(|machine| machine.pending_reconfiguration().cloned())
             {
@@ -115,6 +119,11 @@ impl Reconfigurer {
             tokio::select! {
                 biased;
                 () = self.requested.wait() => {}
+                step = self.wait_for_step(term, leads_since) => {
+                    if self.take_step(term, step).await.is_err() {
+                        return;
+                    }
+                }
                 to = self.feature_level.wait_until_due(is_new_ensemble) => {
                     if let Err(error) = self.feature_level.raise(term, to).await {
                         warn!(%error, level = %to, "feature level not raised");
@@ -155,38 +164,11 @@ impl Reconfigurer {
         if self.replica.read(|machine| machine.pending_reconfiguration().is_some()) {
             return Ok(());
         }
-        let membership = self.membership();
-        if self.log_has_server_lines() {
-            let members = parse_server_lines(&self.replica.read(Machine::member_list));
-            return if members.is_empty() { Ok(()) } else { self.remove_others(term, &members).await };
+        if !self.log_has_server_lines() {
+            return self.publish_own_lines(term).await;
         }
-        let missing: BTreeMap<u64, BasicNode> = self
-            .observers
-            .iter()
-            .map(|(id, address)| (id.get(), BasicNode::new(address)))
-            .filter(|(id, _)| membership.get_node(id).is_none())
-            .collect();
-        if !missing.is_empty() {
-            self.change_membership(term, &ChangeMembers::AddNodes(missing)).await?;
-        }
-        let Some(description) = &self.published_members else { return Ok(()) };
-        let membership = self.membership();
-        let known = |line: &&String| {
-            addresses::parse_member_line(line).is_some_and(|(id, _)| membership.get_node(&id).is_some())
-        };
-        let (lines, unknown): (Vec<_>, Vec<_>) = description.lines.iter().partition(known);
-        for line in unknown {
-            warn!(
-                server = line,
-                "configured server is not a member of the running ensemble; add it with reconfig"
-            );
-        }
-        let description = PublishedMembers {
-            lines: lines.into_iter().cloned().collect(),
-            is_authoritative: description.is_authoritative,
-        };
-        publish_members::publish_members(&description, &self.replica, &self.sequencer).await;
-        Ok(())
+        let members = parse_server_lines(&self.replica.read(Machine::member_list));
+        if members.is_empty() { Ok(()) } else { self.remove_others(term, &members).await }
     }
 
     /// Executes a requested reconfiguration and proposes its result.
@@ -212,13 +194,7 @@ impl Reconfigurer {
         self.notify_removed_members(&wanted).await;
         self.remove_others(term, &wanted).await?;
         if wanted.get(&self.own_id.get()).is_some_and(|line| line.observer) {
-            // Raft lets a learner lead, but no member could then take over from it in order.
-            transfer::transfer_leadership(
-                &self.raft,
-                &self.recovering_peers,
-                self.timeouts.quorum_silence_max(),
-            )
-            .await;
+            self.step_down().await;
         }
         Ok(())
     }
@@ -255,6 +231,18 @@ impl Reconfigurer {
             return Ok(());
         }
         self.wait_until_in_sync(&voters, |id| membership.voter_ids().any(|voter| voter == id)).await?;
+        self.replace_voters(term, voters).await
+    }
+
+    /// Transfers the leadership of a member that has lost its vote. Raft lets a learner lead, but
+    /// no member could then take over from it in order.
+    async fn step_down(&self) {
+        transfer::transfer_leadership(&self.raft, &self.recovering_peers, self.timeouts.quorum_silence_max())
+            .await;
+    }
+
+    /// Makes these members the voters. The others remain as learners.
+    async fn replace_voters(&self, term: u64, voters: BTreeSet<u64>) -> Result<(), ReconfigError> {
         if !voters.contains(&self.own_id.get()) {
             // The next leader does the rest. If no member can take over now, this one leads until
             // it is done.
@@ -438,5 +426,5 @@ impl Reconfigurer {
 }
 
 fn parse_server_lines(lines: &[Text]) -> BTreeMap<u64, ServerLine> {
-    lines.iter().filter_map(|line| addresses::parse_member_line(line)).collect()
+    ServerList::parse(lines).0
 }

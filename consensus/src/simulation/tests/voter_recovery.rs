@@ -166,36 +166,35 @@ fn new_ensemble_starts_with_any_number_of_first_entries() {
 }
 
 #[test]
-fn two_of_three_start_an_ensemble_and_the_third_joins() {
+fn new_ensemble_waits_for_all_voters() {
     runtime().block_on(async {
         let cluster = three(None);
         start(&cluster, [1, 2]);
-        all_serve(&cluster, &[1, 2]).await;
-        write(&cluster, 1).await;
-        // Neither recovers its vote while a forgotten vote may be in flight. The next write makes
-        // the recovery durable.
-        sleep(VOTE_TIMEOUT_MAX).await;
-        write(&cluster, 2).await;
-        wait_for(&cluster, "both have recovered their votes", || {
-            [1, 2].iter().all(|member| !cluster.log(*member).is_recovering()).then_some(())
-        })
-        .await;
+        sleep(OBSERVATION_TIME).await;
+        assert_eq!((cluster.leader(), cluster.log(1).first()), (None, None));
         start(&cluster, [3]);
         all_serve(&cluster, &[1, 2, 3]).await;
-        // The next write makes durable that the third member has caught up.
-        write(&cluster, 3).await;
-        all_votes_recovered(&cluster).await;
     });
 }
 
 #[test]
-fn one_of_three_does_not_start_an_ensemble() {
+fn two_emptied_members_wait_for_the_data_of_the_third() {
     runtime().block_on(async {
         let cluster = three(None);
-        start(&cluster, [1]);
+        start(&cluster, 1..=3);
+        all_serve(&cluster, &[1, 2, 3]).await;
+        write(&cluster, 3).await;
+        cluster.shut_down(3).await;
+        for member in [1, 2] {
+            cluster.crash(member);
+            cluster.wipe_disks(member);
+        }
+        start(&cluster, [1, 2]);
         sleep(OBSERVATION_TIME).await;
         assert_eq!(cluster.leader(), None);
-        assert!(cluster.log(1).is_recovering());
+        start(&cluster, [3]);
+        all_serve(&cluster, &[1, 2, 3]).await;
+        assert_eq!(cluster.running(1).unwrap().consensus.read(|machine| machine.stats().sessions), 4);
     });
 }
 

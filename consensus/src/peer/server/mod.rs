@@ -1,5 +1,7 @@
 //! Serves the calls of the other members.
 
+mod recovery;
+
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +13,14 @@ use proto::limits::PEER_MESSAGE_BYTES_MAX;
 use proto::peer;
 use proto::peer::ensemble_server::{Ensemble, EnsembleServer};
 use proto::peer::raft_server::{Raft as RaftService, RaftServer};
-use proto::peer::recollection_server::{Recollection, RecollectionServer};
+use proto::peer::recollection_server::RecollectionServer;
 use proto::{ClusterId, MemberId, SessionId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
-use tracing::{debug, info};
+use tracing::debug;
 
 use crate::apply::Raft;
 use crate::election::eligibility::Eligibility;
@@ -32,7 +34,7 @@ use crate::election::vote_timeout::VoteTimeout;
 use crate::election::voter_recovery::{VoterRecovery, had_leader};
 use crate::leader::{self, DiskLimit, FeatureLevelRaise, Sequencer, SessionTracker};
 use crate::log::LogStore;
-use crate::membership::incarnations::Incarnation;
+use crate::membership::announcements::Announcements;
 use crate::peer::coalesce::{coalesce, skip_repeated};
 use crate::peer::identity::{IdentityCheck, MemberIdentity, RecoveryIdentityCheck, caller_id};
 use crate::peer::message;
@@ -61,6 +63,7 @@ pub(crate) struct PeerServiceParts {
     pub(crate) election_timer: ElectionTimer,
     /// Records which peers are recovering their votes.
     pub(crate) recovering_peers: RecoveringPeers,
+    pub(crate) announcements: Arc<Announcements>,
     /// Receives snapshots.
     pub(crate) store: StateStore,
     pub(crate) sequencer: Sequencer,
@@ -267,47 +270,6 @@ impl RaftService for PeerService {
 }
 
 #[tonic::async_trait]
-impl Recollection for PeerService {
-    async fn recall(
-        &self,
-        request: Request<peer::RecallRequest>,
-    ) -> Result<Response<peer::RecallReply>, Status> {
-        let (from, claim) = (caller_id(&request)?, request.into_inner());
-        self.parts.recovering_peers.record_request(from);
-        let MemberIdentity { cluster_id, feature_levels, incarnations, .. } = &*self.parts.identity;
-        let is_for_this_ensemble = cluster_id.get().is_none_or(|own| own.get() == claim.cluster);
-        if is_for_this_ensemble && incarnations.raise(MemberId::new(from), Incarnation(claim.incarnation)) {
-            info!(peer = from, "a member has started with a new log: its earlier logs are rejected");
-        }
-        // Before term and log, which then include everything that the old machine has taken part
-        // in. The caller asks again until its claim is durable here.
-        let durable = incarnations.durable();
-        let (term, committed, membership) = self
-            .parts
-            .raft
-            .with_raft_state(|state| {
-                let membership = (**state.membership_state.effective()).clone();
-                let term = state.vote_ref().leader_id.term;
-                (term, state.cluster_committed().copied(), membership)
-            })
-            .await
-            .map_err(raft_stopped)?;
-        Ok(Response::new(peer::RecallReply {
-            term,
-            // The end of the log, because it holds everything that this member may have sent to
-            // others.
-            last: self.parts.log.last().as_ref().map(convert::encode_log_id),
-            begun: had_leader(committed) || self.parts.voter_recovery.may_have_lost_votes(),
-            new: self.parts.voter_recovery.is_recovering(),
-            membership: Some(convert::encode_stored_membership(&membership)),
-            incarnations: durable.iter().map(|(member, newest)| (member.get(), newest.0)).collect(),
-            // The first release neither sends nor checks incarnations.
-            requires_incarnation: feature_levels.excludes_first_release() || !durable.is_empty(),
-        }))
-    }
-}
-
-#[tonic::async_trait]
 impl Ensemble for PeerService {
     async fn forward(
         &self,
@@ -362,13 +324,14 @@ impl Ensemble for PeerService {
         request: Request<peer::StandingRequest>,
     ) -> Result<Response<peer::StandingReply>, Status> {
         let from = caller_id(&request)?;
-        let (decided, member, committed) = self
+        let (decided, member, committed, voters) = self
             .parts
             .raft
             .with_raft_state(move |state| {
                 let membership = state.membership_state.committed();
                 let member = membership.membership().get_node(&from).is_some();
-                (*membership.log_id(), member, state.cluster_committed().copied())
+                let voters: Vec<u64> = state.membership_state.effective().voter_ids().collect();
+                (*membership.log_id(), member, state.cluster_committed().copied(), voters)
             })
             .await
             .map_err(raft_stopped)?;
@@ -377,6 +340,11 @@ impl Ensemble for PeerService {
             led: self.parts.status.borrow().leader.is_some(),
             decided: decided.as_ref().map(convert::encode_log_id),
             member,
+            voters: if voters.is_empty() {
+                Vec::from_iter(self.parts.announcements.own.voters())
+            } else {
+                voters
+            },
         }))
     }
 

@@ -1,0 +1,156 @@
+//! Changes the membership as the configuration files request, until the first `reconfig`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use machine::Machine;
+use openraft::{BasicNode, ChangeMembers};
+use proto::limits::UNLISTED_OBSERVER_TIMEOUT;
+use proto::{MemberId, Text};
+use tokio::time::{Instant, timeout};
+use tracing::{info, warn};
+
+use super::plan::{MemberView, Obstacle, Step};
+use super::{ReconfigError, Reconfigurer};
+use crate::entry;
+use crate::membership::server_list::ServerList;
+use crate::raft::progress::{is_in_sync, is_responding};
+use crate::runtime::log_limiter::LogLimiter;
+
+/// How often the leader plans again while new voters catch up.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a step must have been missing before the reason is logged. The leader also plans again
+/// after this time.
+const REPORT_AFTER: Duration = Duration::from_secs(5);
+
+impl Reconfigurer {
+    /// Publishes the first member list, or new addresses of the same members.
+    pub(super) async fn publish_own_lines(&self, term: u64) -> Result<(), ReconfigError> {
+        let (mut own, published) = (self.announcements.own.clone(), self.published());
+        if published.0.is_empty() {
+            let membership = self.membership();
+            let is_new = |id: &u64| own.is_observer(*id) && membership.get_node(id).is_none();
+            let observers = own.0.keys().copied().filter(is_new);
+            self.add_learners(term, observers.filter_map(|id| Some((id, own.address(id)?))).collect())
+                .await?;
+            // The file of a server that becomes an ensemble names members that do not vote yet.
+            own.0.retain(|id, line| line.observer || membership.voter_ids().any(|voter| voter == *id));
+        } else if !(self.has_authoritative_lines && own.has_same_members(&published)) {
+            return Ok(());
+        }
+        if own.0.is_empty() { Ok(()) } else { self.publish(&own).await }
+    }
+
+    /// Waits until the files request a step that can be taken.
+    pub(super) async fn wait_for_step(&self, term: u64, leads_since: Instant) -> Step {
+        if self.log_has_server_lines() || self.announcements.own.0.is_empty() {
+            return std::future::pending().await;
+        }
+        let membership = self.membership();
+        // An earlier leader has failed halfway, or this one has lost its vote and still leads.
+        if let [earlier @ .., voters] = membership.get_joint_config().as_slice()
+            && !(earlier.is_empty() && voters.contains(&self.own_id.get()))
+        {
+            return Step::ReplaceVoters(voters.clone());
+        }
+        let (started_at, log_limiter) = (Instant::now(), LogLimiter::default());
+        loop {
+            let view = self.view(term, leads_since);
+            let obstacle = match view.next_step() {
+                // At feature level 0, the published list is read without member 0.
+                Ok(Some(Step::Publish(list))) if self.is_published(&list) => None,
+                Ok(Some(step)) => return step,
+                Ok(None) => None,
+                Err(obstacle) => Some(obstacle),
+            };
+            if started_at.elapsed() >= REPORT_AFTER {
+                self.report(&view, obstacle.as_ref(), &log_limiter);
+            }
+            let pause = if obstacle.is_some() { CATCH_UP_INTERVAL } else { REPORT_AFTER };
+            let _ = timeout(pause, self.announcements.wait()).await;
+        }
+    }
+
+    /// Takes a step, and returns when it is committed.
+    pub(super) async fn take_step(&self, term: u64, step: Step) -> Result<(), ReconfigError> {
+        match step {
+            Step::AddLearners(addresses) => self.add_learners(term, addresses).await,
+            Step::ReplaceVoters(voters) => {
+                info!(?voters, "changing the voters, as the server lines request");
+                self.replace_voters(term, voters).await
+            }
+            Step::RemoveLearners(members) => {
+                info!(?members, "removing members that the server lines no longer name");
+                self.change_membership(term, &ChangeMembers::RemoveNodes(members)).await
+            }
+            Step::Publish(list) => self.publish(&list).await,
+        }
+    }
+
+    /// The log gets plain addresses. With complete server lines the files would no longer count.
+    async fn add_learners(&self, term: u64, addresses: BTreeMap<u64, String>) -> Result<(), ReconfigError> {
+        if addresses.is_empty() {
+            return Ok(());
+        }
+        info!(members = ?addresses, "adding members without a vote, as the server lines request");
+        let nodes = addresses.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
+        self.change_membership(term, &ChangeMembers::AddNodes(nodes)).await
+    }
+
+    async fn publish(&self, list: &ServerList) -> Result<(), ReconfigError> {
+        let transaction = entry::encode_member_list(&list.lines());
+        let published = self.sequencer.propose_until(transaction, || self.is_published(list)).await;
+        published.map_err(|_| ReconfigError::NotLeader)
+    }
+
+    fn is_published(&self, list: &ServerList) -> bool {
+        let lines: Vec<Text> = list.lines().into_iter().map(Text::from).collect();
+        self.replica.read(|machine| machine.has_member_list(&lines))
+    }
+
+    fn published(&self) -> ServerList {
+        ServerList::parse(&self.replica.read(Machine::member_list))
+    }
+
+    fn view(&self, term: u64, leads_since: Instant) -> MemberView {
+        let metrics = self.metrics();
+        let membership = metrics.membership_config.membership();
+        let members = || membership.nodes().map(|(id, _)| *id);
+        let is_gone = |id: &u64| {
+            leads_since.elapsed() > UNLISTED_OBSERVER_TIMEOUT
+                && !is_responding(&metrics, *id, UNLISTED_OBSERVER_TIMEOUT)
+        };
+        let mut files = self.announcements.of_followers(term);
+        files.insert(self.own_id.get(), self.announcements.own.clone());
+        MemberView {
+            voters: membership.voter_ids().collect(),
+            learners: membership.learner_ids().collect(),
+            in_sync: members().filter(|id| is_in_sync(&metrics, *id, self.silence_max(*id))).collect(),
+            gone: members().filter(is_gone).collect(),
+            files,
+            requests: self.announcements.observer_requests(),
+            published: self.published(),
+        }
+    }
+
+    /// Logs each reason why a file has no effect, once a minute.
+    fn report(&self, view: &MemberView, obstacle: Option<&Obstacle>, log_limiter: &LogLimiter<&str>) {
+        if let Some(reason) = obstacle.filter(|_| log_limiter.allows(&"obstacle")) {
+            warn!(%reason, "the server lines request other voters; the change waits");
+        }
+        let files = || view.files.iter().filter(|(id, _)| view.voters.contains(id));
+        if files().any(|(_, file)| !file.has_same_members(&self.announcements.own))
+            && log_limiter.allows(&"files")
+        {
+            let files: Vec<String> = files().map(|(id, file)| format!("{id} has {file}")).collect();
+            warn!(files = files.join("; "), "server lines differ; they count when a majority has the same");
+        }
+        for (observer, address) in &view.requests {
+            let owner = self.addresses.address(MemberId::new(*observer));
+            if owner.as_ref() != Some(address) && log_limiter.allows(&"observer") {
+                warn!(observer, address, owner, "observer not added: its id belongs to another address");
+            }
+        }
+    }
+}

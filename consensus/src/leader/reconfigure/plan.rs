@@ -1,0 +1,184 @@
+//! Decides the next step from the current membership towards the one in the configuration files.
+//!
+//! The log alone decides which members vote. Server lines are a request, which counts when a
+//! majority of the current voters and a majority of the new voters were started with them. So one
+//! wrong file changes nothing, and files that were forgotten cannot revert a change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::membership::server_list::ServerList;
+
+/// The leader's view of the members.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MemberView {
+    pub(super) voters: BTreeSet<u64>,
+    pub(super) learners: BTreeSet<u64>,
+    pub(super) in_sync: BTreeSet<u64>,
+    /// Learners that have not answered for so long that they are taken to be gone.
+    pub(super) gone: BTreeSet<u64>,
+    /// The server lines of each member that has announced them, and those of the leader.
+    pub(super) files: BTreeMap<u64, ServerList>,
+    /// Observers that ask to be added, with their addresses.
+    pub(super) requests: BTreeMap<u64, String>,
+    /// The list in `/zookeeper/config`.
+    pub(super) published: ServerList,
+}
+
+/// One change, after which the leader plans again. A new leader needs no other state to continue.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    AddLearners(BTreeMap<u64, String>),
+    ReplaceVoters(BTreeSet<u64>),
+    RemoveLearners(BTreeSet<u64>),
+    Publish(ServerList),
+}
+
+/// Why the voters are not replaced, although a majority of them has other server lines.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Obstacle {
+    #[error("an ensemble keeps at least two voters")]
+    TooFewVoters,
+    #[error("the new voters {0:?} are not in sync")]
+    NotInSync(Vec<u64>),
+    #[error("no majority of the new voters was started with the same server lines")]
+    NewVotersDisagree,
+}
+
+impl MemberView {
+    /// The next step; `None` if nothing is requested.
+    pub(super) fn next_step(&self) -> Result<Option<Step>, Obstacle> {
+        let wanted = self.files.values().find(|list| self.has_majority(&self.voters, list));
+        let listed = wanted.iter().flat_map(|list| list.0.keys());
+        let listed = listed.filter_map(|id| Some((*id, self.address(*id, wanted?)?)));
+        let mut added: BTreeMap<u64, String> = self.requests.clone().into_iter().chain(listed).collect();
+        added.retain(|id, _| !self.voters.contains(id) && !self.learners.contains(id));
+        if !added.is_empty() {
+            return Ok(Some(Step::AddLearners(added)));
+        }
+        let Some(wanted) = wanted else { return Ok(None) };
+        if wanted.voters() != self.voters {
+            return self.check_new_voters(wanted).map(|()| Some(Step::ReplaceVoters(wanted.voters())));
+        }
+        let unlisted = self.learners.iter().copied().filter(|id| !wanted.contains(*id));
+        let removed: BTreeSet<u64> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
+        if !removed.is_empty() {
+            return Ok(Some(Step::RemoveLearners(removed)));
+        }
+        Ok((!self.published.has_same_members(wanted)).then(|| Step::Publish(self.without_wildcards(wanted))))
+    }
+
+    fn check_new_voters(&self, wanted: &ServerList) -> Result<(), Obstacle> {
+        let voters = wanted.voters();
+        if voters.len() < 2 {
+            return Err(Obstacle::TooFewVoters);
+        }
+        let lagging: Vec<u64> = voters.difference(&self.in_sync).copied().collect();
+        if 2 * lagging.len() >= voters.len() || lagging.iter().any(|id| !self.voters.contains(id)) {
+            return Err(Obstacle::NotInSync(lagging));
+        }
+        if self.has_majority(&voters, wanted) { Ok(()) } else { Err(Obstacle::NewVotersDisagree) }
+    }
+
+    fn has_majority(&self, voters: &BTreeSet<u64>, list: &ServerList) -> bool {
+        let files = voters.iter().filter_map(|id| self.files.get(id));
+        2 * files.filter(|file| file.has_same_members(list)).count() > voters.len()
+    }
+
+    /// Whether a learner stays as an observer that only its own file names. Such an observer is not
+    /// published, and may not have reached a new leader yet.
+    fn may_be_observer(&self, id: u64) -> bool {
+        let by_own_file = self.files.get(&id).map(|file| file.is_observer(id));
+        self.requests.contains_key(&id)
+            || !self.gone.contains(&id) && by_own_file.unwrap_or(!self.published.contains(id))
+    }
+
+    /// A file with the wanted members that has a real address for this one. In containers each
+    /// member often knows itself as `0.0.0.0`.
+    fn file_with_address(&self, id: u64, wanted: &ServerList) -> Option<&ServerList> {
+        self.files.values().find(|file| file.has_same_members(wanted) && file.address(id).is_some())
+    }
+
+    fn address(&self, id: u64, wanted: &ServerList) -> Option<String> {
+        self.file_with_address(id, wanted)?.address(id)
+    }
+
+    fn without_wildcards(&self, wanted: &ServerList) -> ServerList {
+        let line = |id: &u64| self.file_with_address(*id, wanted).unwrap_or(wanted).0[id].clone();
+        ServerList(wanted.0.keys().map(|id| (*id, line(id))).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses `1 2 3o`, where `o` marks an observer.
+    fn list(members: &str) -> ServerList {
+        let line = |member: &str| match member.strip_suffix('o') {
+            Some(id) => format!("server.{id}=zoo{id}:1:2:observer"),
+            None => format!("server.{member}=zoo{member}:1:2"),
+        };
+        ServerList::parse(&members.split(' ').map(line).collect::<Vec<_>>())
+    }
+
+    /// These members, all in sync. `files` are those of the members 1, 2 and so on.
+    fn view(members: &str, files: &[&str]) -> MemberView {
+        let published = list(members);
+        let (all, voters): (BTreeSet<u64>, _) = (published.0.keys().copied().collect(), published.voters());
+        let files = (1..).zip(files.iter().map(|file| list(file))).collect();
+        MemberView {
+            learners: &all - &voters,
+            voters,
+            in_sync: all,
+            files,
+            published,
+            ..MemberView::default()
+        }
+    }
+
+    #[test]
+    fn minority_of_files_changes_nothing() {
+        assert_eq!(view("1 2 3", &["1 2 3 4 5", "1 2 3", "1 2 3"]).next_step(), Ok(None));
+        assert_eq!(view("1 2 3", &["1 2", "1 2 4", "1 2 3"]).next_step(), Ok(None));
+        assert_eq!(view("1 2 3 4 5", &["1 2", "1 2"]).next_step(), Ok(None));
+    }
+
+    #[test]
+    fn new_voters_are_learners_until_they_are_in_sync_and_agree() {
+        let five = "1 2 3 4 5";
+        let added = BTreeMap::from([(4, "zoo4:1".to_owned()), (5, "zoo5:1".to_owned())]);
+        assert_eq!(view("1 2 3", &[five, five]).next_step(), Ok(Some(Step::AddLearners(added))));
+        assert_eq!(view("1 2 3 4o 5o", &[five, five]).next_step(), Err(Obstacle::NewVotersDisagree));
+        let mut ready = view("1 2 3 4o 5o", &[five, five, "1 2 3", five]);
+        assert_eq!(ready.next_step(), Ok(Some(Step::ReplaceVoters((1..=5).collect()))));
+        ready.in_sync.remove(&5);
+        assert_eq!(ready.next_step(), Err(Obstacle::NotInSync(vec![5])));
+    }
+
+    #[test]
+    fn ensemble_does_not_shrink_to_one_voter() {
+        assert_eq!(view("1 2", &["1 2o", "1 2o"]).next_step(), Err(Obstacle::TooFewVoters));
+    }
+
+    #[test]
+    fn observer_that_only_its_own_file_names_stays_until_it_is_gone() {
+        let removed = Ok(Some(Step::RemoveLearners([3].into())));
+        let mut view = view("1 2 3o", &["1 2", "1 2"]);
+        assert_eq!(view.next_step(), removed, "it was taken from the files");
+        view.published = list("1 2");
+        assert_eq!(view.next_step(), Ok(None), "it has not reached this leader yet");
+        view.files.insert(3, list("1 2 3"));
+        assert_eq!(view.next_step(), removed, "it is a former voter");
+        view.files.insert(3, list("1 2 3o"));
+        assert_eq!(view.next_step(), Ok(None));
+        view.gone.insert(3);
+        assert_eq!(view.next_step(), removed);
+    }
+
+    #[test]
+    fn published_list_has_no_wildcard() {
+        let mut view = MemberView { published: list("1 2 3"), ..view("1 2", &["1 2", "1 2"]) };
+        view.files.insert(1, ServerList::parse(&["server.1=0.0.0.0:1:2", "server.2=zoo2:1:2"]));
+        assert_eq!(view.next_step(), Ok(Some(Step::Publish(list("1 2")))));
+    }
+}

@@ -1,0 +1,60 @@
+//! Holds the `server.N` lines of one configuration file, or of the published member list.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use proto::server_line::ServerLine;
+
+use super::addresses::parse_member_line;
+
+/// Server lines by member id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ServerList(pub(crate) BTreeMap<u64, ServerLine>);
+
+impl ServerList {
+    /// Parses lines of the form `server.1=…`, and skips all others.
+    pub(crate) fn parse(lines: &[impl AsRef<str>]) -> Self {
+        Self(lines.iter().filter_map(|line| parse_member_line(line.as_ref())).collect())
+    }
+
+    /// The lines, ordered by member id.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        self.0.iter().map(|(id, line)| format!("server.{id}={line}")).collect()
+    }
+
+    /// Whether a member has a line.
+    pub(crate) fn contains(&self, id: u64) -> bool {
+        self.0.contains_key(&id)
+    }
+
+    /// The members with a vote.
+    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+        self.0.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect()
+    }
+
+    /// Whether a member is listed without a vote.
+    pub(crate) fn is_observer(&self, id: u64) -> bool {
+        self.0.get(&id).is_some_and(|line| line.observer)
+    }
+
+    /// The `host:port` at which others reach a member. `None` for a wildcard.
+    pub(crate) fn address(&self, id: u64) -> Option<String> {
+        let address = self.0.get(&id)?.address();
+        (!address.is_wildcard()).then(|| address.host_and_port())
+    }
+
+    /// Whether both lists have the same ids and roles. Addresses do not count, because members may
+    /// know each other by different names.
+    pub(crate) fn has_same_members(&self, other: &Self) -> bool {
+        self.0.keys().eq(other.0.keys()) && self.voters() == other.voters()
+    }
+}
+
+impl fmt::Display for ServerList {
+    /// Writes ids and roles: `1,2,3,4:observer`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let role = |line: &ServerLine| if line.observer { ":observer" } else { "" };
+        let members: Vec<String> = self.0.iter().map(|(id, line)| format!("{id}{}", role(line))).collect();
+        f.write_str(&members.join(","))
+    }
+}

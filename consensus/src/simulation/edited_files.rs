@@ -1,0 +1,53 @@
+//! Changes the membership of a simulated ensemble by edited files and restarts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::Machine;
+use openraft::async_runtime::WatchReceiver;
+use tokio::time::sleep;
+
+use super::cluster::{RunningMember, SimCluster};
+use super::membership_changes::draw_members;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Restarts the new members with their server lines, in any order. Members that leave keep their
+/// old files. Returns when the change is complete.
+pub(super) async fn run(cluster: Arc<SimCluster>) {
+    let is_founded = |member: &RunningMember| !member.consensus.read(Machine::member_list).is_empty();
+    while !cluster.all_running().values().any(is_founded) {
+        sleep(CHECK_INTERVAL).await;
+    }
+    let wanted = loop {
+        let drawn = draw_members(&cluster);
+        if 2 * drawn.range(..=cluster.voters).count() as u64 > cluster.voters {
+            break drawn;
+        }
+    };
+    let mut order: Vec<u64> = wanted.keys().copied().collect();
+    order.sort_by_cached_key(|_| cluster.rng.next_u64());
+    for member in order {
+        cluster.checker.record_fault("files edited", &[member]);
+        cluster.sim_members.lock().get_mut(&member).expect("the member exists").edited_file =
+            Some(wanted.clone());
+        if cluster.rng.chance(500) {
+            cluster.shut_down(member).await;
+        }
+        cluster.crash(member);
+        cluster.start_after(member, cluster.rng.millis(0..100));
+        sleep(cluster.rng.millis(0..600)).await;
+    }
+    while !is_complete(&cluster, &wanted) && !cluster.is_over() {
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Whether the published list and the leader's voters are the wanted ones.
+fn is_complete(cluster: &SimCluster, wanted: &BTreeMap<u64, bool>) -> bool {
+    let raft = cluster.leader().and_then(|leader| cluster.running(leader)?.consensus.member.raft());
+    let voters = wanted.iter().filter(|(_, votes)| **votes).map(|(member, _)| *member);
+    cluster.members() == *wanted
+        && raft.is_some_and(|raft| raft.metrics().borrow_watched().membership_config.voter_ids().eq(voters))
+}
