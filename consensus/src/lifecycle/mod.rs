@@ -3,9 +3,11 @@
 mod announce;
 mod bootstrap;
 pub(crate) mod compare_digests;
+mod first_id;
 mod follower_duties;
 mod incarnation_claim;
 mod leader_duties;
+mod log_link;
 mod membership_probe;
 mod missing_leader;
 pub(crate) mod query_feature_levels;
@@ -77,10 +79,7 @@ impl Member {
         // Raft spawns all its tasks on the runtime on which it is created.
         let starting = runtime::spawn_on(&handle, async move {
             let started_at = Instant::now();
-            let resources = {
-                let config = config.clone();
-                runtime::blocking(move || resources::open(&config)).await?
-            };
+            let resources = first_id::open_or_renumber(&config).await?;
             let config = Config { timeouts: config.timeouts.for_disk(resources.sync_time), ..config };
             listener.measured(Measurement::Opened(started_at.elapsed()));
             build_or_close(config, listener, resources, runtime).await

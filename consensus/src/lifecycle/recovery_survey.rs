@@ -23,7 +23,7 @@ use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 use crate::peer::Peers;
 use crate::raft::convert;
-use crate::raft::types::{LogId, StoredMembership, Vote};
+use crate::raft::types::{LogId, StoredMembership, Vote, term_of};
 
 /// Pause between two rounds while this member can neither vote nor follow, and soon after its
 /// start. A new ensemble whose first leader fails stalls if this member has not asked that leader
@@ -202,6 +202,8 @@ impl RecoverySurvey {
     /// Promises not to vote in any term up to `term` and not to follow an older leader. The promise
     /// is durable on return.
     async fn close_terms(&self, term: u64) -> Result<(), String> {
+        // The state may have outlived the log, and with it the vote.
+        let term = term.max(term_of(self.log.last()));
         let now = self.raft.with_raft_state(|state| state.vote_ref().leader_id.term).await;
         if now.map_err(|error| error.to_string())? >= term {
             return Ok(());

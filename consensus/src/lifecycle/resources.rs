@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +13,12 @@ use machine::Machine;
 use tracing::warn;
 
 use crate::disk_space::DiskSpace;
+use crate::lifecycle::log_link;
 use crate::log::{Log, LogStore};
 use crate::membership::cluster_id::check_same_cluster;
+use crate::offline::DataDirs;
 use crate::peer::{TcpTransport, Transport};
-use crate::state::{AppliedPosition, StateStore};
+use crate::state::{self, AppliedPosition, StateStore};
 use crate::{Config, Fault, runtime};
 
 /// The opened resources of a member.
@@ -52,26 +55,55 @@ pub(crate) fn close_future(work: impl Future<Output = ()> + Send + 'static) -> C
     work.boxed().shared()
 }
 
-/// Creates the directory `name` in `parent`. It is durable on return.
-fn create_dir(parent: &Path, name: &str) -> Result<PathBuf, Fault> {
-    let path = parent.join(name);
-    let created = fs::create_dir_all(&path).and_then(|()| fs::File::open(parent)?.sync_all());
-    match created {
-        Ok(()) => Ok(path),
-        Err(error) => Err(Fault::disk(format!("create the directory {}", path.display()), error)),
+/// Creates a directory. It is durable on return.
+fn create_dir(path: &Path) -> Result<(), Fault> {
+    let parent = path.parent().unwrap_or(path);
+    let created = fs::create_dir_all(path).and_then(|()| fs::File::open(parent)?.sync_all());
+    created.map_err(|error| Fault::disk(format!("create the directory {}", path.display()), error))
+}
+
+/// Refuses to begin with an empty tree where ZooKeeper has left data. Applications would take their
+/// znodes for deleted.
+fn check_no_zookeeper_data(dir: &Path) -> Result<(), Fault> {
+    let folder = dir.join("version-2");
+    let is_data = |name: &str| name.starts_with("snapshot.") || name.starts_with("log.");
+    let has_data = match fs::read_dir(&folder) {
+        Ok(files) => files.flatten().any(|file| is_data(&file.file_name().to_string_lossy())),
+        Err(error) => error.kind() == ErrorKind::PermissionDenied,
+    };
+    if !has_data {
+        return Ok(());
     }
+    Err(Fault::Other(format!(
+        "{} holds data of ZooKeeper, which Corral cannot read. To begin with an empty tree, move that folder away",
+        folder.display()
+    )))
 }
 
 /// Opens log and state on disk.
 pub(crate) fn open(config: &Config) -> Result<Resources, Fault> {
-    let log_dir = create_dir(&config.log_dir, "log")?;
-    let state_dir = create_dir(&config.data_dir, "state")?;
-    // In parallel: each reads all its files, and neither needs the other.
-    let (log, state) = std::thread::scope(|scope| {
-        let state = scope.spawn(|| StateStore::open(&state_dir));
-        let log = Log::open(&log_dir, config.member, config.sync_delay, config.retention.bytes_max);
-        (log, state.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-    });
+    let dirs = DataDirs::of(config);
+    let (has_log, has_state) = (Log::exists_in(&dirs.log), state::exists_in(&dirs.state));
+    if !has_log && !has_state {
+        check_no_zookeeper_data(&config.data_dir)?;
+        check_no_zookeeper_data(&config.log_dir)?;
+    }
+    if !has_log && has_state {
+        log_link::handle_missing_log(config, &dirs)?;
+    }
+    create_dir(&dirs.log)?;
+    create_dir(&dirs.state)?;
+    let open_log = || Log::open(&dirs.log, config.member, config.sync_delay, config.retention.bytes_max);
+    let (log, state) = if has_state {
+        // In parallel: each reads all its files, and neither needs the other.
+        std::thread::scope(|scope| {
+            let state = scope.spawn(|| StateStore::open(&dirs.state));
+            (open_log(), state.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        })
+    } else {
+        // The log first, because a state without a log means that the log is lost.
+        (Ok(open_log()?), StateStore::open(&dirs.state))
+    };
     let (log, (store, machine, progress)) = match (log, state) {
         (Ok(log), Ok(state)) => (log, state),
         (Ok(log), Err(fault)) => {
@@ -87,19 +119,23 @@ pub(crate) fn open(config: &Config) -> Result<Resources, Fault> {
     };
     // Not inside the `if let`: the log would still be borrowed there.
     let agreed = check_same_cluster(log.store().known_cluster_id(), &machine);
-    if let Err(fault) = agreed {
+    if let Err(fault) = agreed.and_then(|()| log_link::link(&dirs, config.boot)) {
         store.close();
         log.close();
         return Err(fault);
     }
     let (log_store, state, sync_time) = (log.store(), store.clone(), log.sync_time());
-    let close = close_future(async {
+    let last_at_open = log_store.last();
+    let close = close_future(async move {
         let closed = runtime::blocking(move || {
+            let lacks_entries = log.store().may_have_lost_votes();
             // The log first. The state may then be ahead of the log, but only by committed entries
             // that the other members have, and no applied entry is missing from it.
             log.close();
-            state.close();
-            Ok(())
+            let durable = state.close();
+            // A member that stops early has not yet applied all that it answered in its last run.
+            let is_complete = durable.is_some() && durable >= last_at_open && !lacks_entries;
+            if is_complete { log_link::mark_complete(&dirs) } else { Ok(()) }
         });
         if let Err(fault) = closed.await {
             warn!(%fault, "log and state not closed cleanly");

@@ -22,7 +22,7 @@ pub(crate) struct OfflineLog {
 }
 
 /// The metadata records of a log.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogSummary {
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,

@@ -28,6 +28,11 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    /// Whether `dir` holds a log, even a damaged one.
+    pub(crate) fn exists_in(dir: &Path) -> bool {
+        dir.join(CURRENT).exists() || Journal::exists_in(dir).is_ok_and(|exists| exists)
+    }
+
     /// Opens the log in `dir` or creates one, and reads all of it. The log keeps at most
     /// `bytes_max` of entries.
     ///

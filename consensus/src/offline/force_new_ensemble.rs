@@ -9,8 +9,8 @@ use proto::{ClusterId, MemberId, Zxid};
 
 use super::data_dirs::DataDirs;
 use super::inspect::LogPosition;
-use crate::log::{self, InitialLog, OfflineLog};
-use crate::raft::types::{Batch, LogId, Membership, StoredMembership, Vote};
+use crate::log::{self, InitialLog, Log, LogSummary, OfflineLog};
+use crate::raft::types::{Batch, LogId, Membership, StoredMembership, Vote, term_of};
 use crate::state::{self, AppliedPosition};
 use crate::{Config, Fault, entry};
 
@@ -50,11 +50,11 @@ pub struct NewEnsemble {
 }
 
 /// The surviving member with its state in memory.
-struct LoadedSurvivor {
-    survivor: Survivor,
-    machine: Machine,
-    last: LogId,
-    vote: Option<Vote>,
+pub(super) struct LoadedSurvivor {
+    pub(super) survivor: Survivor,
+    pub(super) machine: Machine,
+    pub(super) last: LogId,
+    pub(super) term: u64,
 }
 
 /// Reads the data of the member. Changes nothing.
@@ -75,15 +75,15 @@ pub fn inspect_survivor(config: &Config) -> Result<Survivor, Fault> {
 pub fn force_new_ensemble(config: &Config, cluster: ClusterId) -> Result<NewEnsemble, Fault> {
     let folders = DataDirs::of(config);
     let _held = folders.lock()?;
-    let LoadedSurvivor { survivor, mut machine, last, vote } = load(&folders)?;
+    let LoadedSurvivor { survivor, mut machine, last, term } = load(&folders)?;
     machine.start_new_cluster(cluster, Zxid::ZERO);
     let zxid = machine.last_zxid();
-    let aside = replace_data(&folders, single_member(config)?, &machine, (last, vote), cluster)?;
+    let aside = replace_data(&folders, single_member(config)?, &machine, (last, term), cluster)?;
     Ok(NewEnsemble { survivor, cluster, zxid, old_dirs: aside })
 }
 
 /// A membership with this member only.
-fn single_member(config: &Config) -> Result<Membership, Fault> {
+pub(super) fn single_member(config: &Config) -> Result<Membership, Fault> {
     let member = config.member.get();
     let address = config.members.get(&config.member).cloned().unwrap_or_default();
     let nodes = BTreeMap::from([(member, BasicNode::new(address))]);
@@ -92,12 +92,12 @@ fn single_member(config: &Config) -> Result<Membership, Fault> {
 }
 
 /// Replaces the data of a member by this state, with this membership. Reads the new state back
-/// before it replaces the old one. The log continues after `last`, in a later term than `vote`.
+/// before it replaces the old one. The log continues after `last`, in a later term than `term`.
 pub(super) fn replace_data(
     folders: &DataDirs,
     membership: Membership,
     machine: &Machine,
-    (last, vote): (LogId, Option<Vote>),
+    (last, term): (LogId, u64),
     cluster: ClusterId,
 ) -> Result<Vec<PathBuf>, Fault> {
     let progress =
@@ -111,6 +111,7 @@ pub(super) fn replace_data(
             new_state.display()
         )));
     }
+    let vote = Some(Vote::new(term, folders.member.get()));
     let beginning = InitialLog { member: folders.member, cluster: Some(cluster), after: Some((last, vote)) };
     log::create(&new_log, &beginning)?;
     // After a failure between these steps, log and state have different cluster ids. The member
@@ -120,9 +121,42 @@ pub(super) fn replace_data(
     Ok(log.into_iter().chain(state).collect())
 }
 
-/// Loads the state and applies the rest of the log.
-fn load(folders: &DataDirs) -> Result<LoadedSurvivor, Fault> {
-    let log = OfflineLog::open(&folders.log)?;
+/// Loads the state and applies the rest of the log, if there is one.
+pub(super) fn load(folders: &DataDirs) -> Result<LoadedSurvivor, Fault> {
+    let (mut machine, mut progress) = state::read(&folders.state)?.unwrap_or_default();
+    let log = Log::exists_in(&folders.log).then(|| OfflineLog::open(&folders.log)).transpose()?;
+    let (summary, cluster) = match &log {
+        Some(log) => (apply_log(folders, log, &mut machine, &mut progress)?, log.cluster()?),
+        None => (LogSummary::default(), None),
+    };
+    let last = summary.last.max(progress.applied);
+    let Some(last) = last else {
+        return Err(Fault::Other(format!("member {} has no data of an ensemble", folders.member)));
+    };
+    let stats = machine.stats();
+    let survivor = Survivor {
+        member: folders.member,
+        cluster: cluster.or(machine.cluster()),
+        voters: progress.membership.membership().voter_ids().map(MemberId::new).collect(),
+        last: LogPosition::of(last),
+        committed: summary.committed.max(progress.applied).map(LogPosition::of),
+        zxid: machine.last_zxid(),
+        znodes: stats.znodes,
+        sessions: stats.sessions,
+    };
+    // The vote is lost with the log, and the next term must follow that of the last entry.
+    let term = summary.vote.map_or(0, |vote| vote.leader_id.term).max(term_of(Some(last)));
+    Ok(LoadedSurvivor { survivor, machine, last, term })
+}
+
+/// Applies the entries that follow the state, committed or not. Only the membership in `progress`
+/// changes.
+fn apply_log(
+    folders: &DataDirs,
+    log: &OfflineLog,
+    machine: &mut Machine,
+    progress: &mut AppliedPosition,
+) -> Result<LogSummary, Fault> {
     match log.member()? {
         Some(found) if found == folders.member => {}
         found => {
@@ -131,7 +165,6 @@ fn load(folders: &DataDirs) -> Result<LoadedSurvivor, Fault> {
         }
     }
     let summary = log.verify()?;
-    let (mut machine, mut progress) = state::read(&folders.state)?.unwrap_or_default();
     if progress.applied < summary.purged {
         return Err(Fault::Damaged(
             "entries between the state and the log are missing: this member alone cannot start an ensemble"
@@ -161,20 +194,5 @@ fn load(folders: &DataDirs) -> Result<LoadedSurvivor, Fault> {
             }
         }
     }
-    let last = summary.last.max(progress.applied);
-    let Some(last) = last else {
-        return Err(Fault::Other(format!("member {} has never belonged to an ensemble", folders.member)));
-    };
-    let stats = machine.stats();
-    let survivor = Survivor {
-        member: folders.member,
-        cluster: log.cluster()?.or(machine.cluster()),
-        voters: progress.membership.membership().voter_ids().map(MemberId::new).collect(),
-        last: LogPosition::of(last),
-        committed: summary.committed.max(progress.applied).map(LogPosition::of),
-        zxid: machine.last_zxid(),
-        znodes: stats.znodes,
-        sessions: stats.sessions,
-    };
-    Ok(LoadedSurvivor { survivor, machine, last, vote: summary.vote })
+    Ok(summary)
 }

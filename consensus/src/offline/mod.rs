@@ -6,6 +6,7 @@ mod difference;
 mod force_new_ensemble;
 mod inspect;
 mod recover;
+mod renumber;
 mod replay;
 mod restore;
 
@@ -17,5 +18,6 @@ pub use inspect::{
     EntryDescription, LogDescription, LogPosition, StateDescription, inspect_log, inspect_state,
 };
 pub use recover::{Recovered, recover};
+pub(crate) use renumber::UnnumberedServer;
 pub use replay::replay_log;
 pub use restore::{BackupDescription, RestoreOptions, Restored, check_backup, restore};

@@ -17,7 +17,7 @@ use proto::{ClusterId, MemberId, Zxid};
 use super::data_dirs::DataDirs;
 use super::force_new_ensemble::replace_data;
 use super::inspect::LogPosition;
-use crate::raft::types::{LogId, Membership, Vote};
+use crate::raft::types::{LogId, Membership};
 use crate::snapshot::Checksum;
 use crate::snapshot::backup::{FORMATS, MAGIC, records_of};
 use crate::{Config, Fault, state};
@@ -120,13 +120,12 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
         check_zxids_increase(&folders, base, &machine)?;
     }
     let last = LogId::new_term_index(1, backup.position.index);
-    let vote = Vote::new(1, folders.member.get());
     for folder in [&folders.log, &folders.state] {
         let parent = folder.parent().unwrap_or(folder);
         std::fs::create_dir_all(parent)
             .map_err(|error| super::data_dirs::io_fault("create", parent, error))?;
     }
-    let aside = replace_data(&folders, membership(config)?, &machine, (last, Some(vote)), cluster)?;
+    let aside = replace_data(&folders, membership(config)?, &machine, (last, 1), cluster)?;
     Ok(Restored {
         backup,
         cluster,

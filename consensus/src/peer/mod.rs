@@ -3,6 +3,7 @@
 mod client;
 mod coalesce;
 mod connections;
+mod data_probe;
 mod fence;
 mod identity;
 mod log_holds;
@@ -16,6 +17,7 @@ pub(crate) mod simulated;
 mod transport;
 
 pub(crate) use connections::Peers;
+pub(crate) use data_probe::has_data;
 pub(crate) use round_trip::measure as measure_round_trips;
 pub(crate) use server::{PeerServiceParts, services};
 pub(crate) use transport::{TcpTransport, Transport};

@@ -59,3 +59,8 @@ pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, BasicNode>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
+
+/// The term of an entry; 0 if there is none.
+pub(crate) fn term_of(entry: Option<LogId>) -> u64 {
+    entry.map_or(0, |entry| **entry.committed_leader_id())
+}

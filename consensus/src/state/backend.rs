@@ -68,7 +68,8 @@ pub(crate) trait StateBackend: Send + Sync + 'static {
     fn receive_snapshot(&self) -> Result<Box<dyn SnapshotWriter>, Fault>;
 
     /// Writes and syncs everything, and closes the state after its last user. Waits for the disk.
-    fn close(&self);
+    /// Returns the position of the state, if everything is known to be durable.
+    fn close(&self) -> Option<LogId>;
 }
 
 /// A view that will be open soon. The sender is dropped if the store closes first.

@@ -35,7 +35,7 @@ struct DiskStoreState {
     write_buffer: AsyncMutex<WriteBuffer>,
     jobs: mpsc::Sender<StateJob>,
     written: watch::Receiver<Option<LogId>>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    thread: Mutex<Option<JoinHandle<Option<LogId>>>>,
 }
 
 /// The current database; `None` after `close`, even if the store still exists.
@@ -79,11 +79,11 @@ impl DiskStore {
 
 impl DiskStoreState {
     /// Sends the collected changes to the thread.
-    async fn submit_buffer(&self, behind: &mut WriteBuffer) -> Result<(), Fault> {
+    async fn submit_buffer(&self, buffer: &mut WriteBuffer) -> Result<(), Fault> {
         // Reserve before taking the changes: if the caller is cancelled while it waits, they must
         // not be lost.
         let permit = self.jobs.reserve().await.map_err(|_| stopped())?;
-        if let Some((changes, progress)) = behind.take() {
+        if let Some((changes, progress)) = buffer.take() {
             permit.send(StateJob::Write { changes, progress });
         }
         Ok(())
@@ -97,10 +97,10 @@ impl DiskStoreState {
 impl StateBackend for DiskStore {
     fn write(&self, changes: Changes, progress: AppliedPosition) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            let mut behind = self.shared.write_buffer.lock().await;
-            behind.add(changes, progress);
-            if behind.is_due() {
-                self.shared.submit_buffer(&mut behind).await?;
+            let mut buffer = self.shared.write_buffer.lock().await;
+            buffer.add(changes, progress);
+            if buffer.is_due() {
+                self.shared.submit_buffer(&mut buffer).await?;
             }
             Ok(())
         })
@@ -125,8 +125,8 @@ impl StateBackend for DiskStore {
     fn view_after_queued(&self) -> BoxFuture<'_, Result<PendingView, Fault>> {
         Box::pin(async move {
             let (pinned, promise) = oneshot::channel();
-            let mut behind = self.shared.write_buffer.lock().await;
-            self.shared.submit_buffer(&mut behind).await?;
+            let mut buffer = self.shared.write_buffer.lock().await;
+            self.shared.submit_buffer(&mut buffer).await?;
             self.shared.send(StateJob::OpenView(pinned)).await?;
             Ok(promise)
         })
@@ -143,22 +143,21 @@ impl StateBackend for DiskStore {
         }))
     }
 
-    fn close(&self) {
+    fn close(&self) -> Option<LogId> {
         // The thread stops by itself after an error, which it has logged.
         if let Some((changes, progress)) = self.shared.write_buffer.blocking_lock().take() {
             self.shared.jobs.blocking_send(StateJob::Write { changes, progress }).ok();
         }
         self.shared.jobs.blocking_send(StateJob::Stop).ok();
-        if let Some(thread) = self.shared.thread.lock().take()
-            && thread.join().is_err()
-        {
-            error!("the state thread panicked");
-        }
+        let thread = self.shared.thread.lock().take();
+        let durable = thread
+            .and_then(|thread| thread.join().inspect_err(|_| error!("the state thread panicked")).ok()?);
         if let Some(database) = self.shared.current.write().take() {
             let in_use = database.in_use();
             drop(database);
             super::wait_until_closed(&in_use, "state");
         }
+        durable
     }
 }
 
@@ -236,11 +235,11 @@ impl ReceivedSnapshot for ReceivedDiskState {
         database.cancel_delete();
         shared.directory.set_current(&database)?;
         // The collected changes belong to the old state.
-        let mut behind = shared.write_buffer.blocking_lock();
-        *behind = WriteBuffer::default();
+        let mut buffer = shared.write_buffer.blocking_lock();
+        *buffer = WriteBuffer::default();
         let job = StateJob::Replace { database, applied: progress.applied };
         shared.jobs.blocking_send(job).map_err(|_| stopped())?;
-        drop(behind);
+        drop(buffer);
         Ok((machine.take(), progress))
     }
 }
@@ -253,7 +252,8 @@ struct StateWriter {
 
 impl StateWriter {
     /// Runs until a [`StateJob::Stop`], until the queue is closed, or until the first error.
-    fn run(mut self) {
+    /// Returns the durable position after a stop.
+    fn run(mut self) -> Option<LogId> {
         let mut next = self.jobs.blocking_recv();
         while let Some(job) = next {
             next = match job {
@@ -263,7 +263,7 @@ impl StateWriter {
                         // The log keeps applied entries until they are in the state, so nothing is
                         // lost.
                         error!(%fault, "the state cannot be written: stopping this member");
-                        return;
+                        return None;
                     }
                 },
                 StateJob::Replace { database, applied } => {
@@ -279,6 +279,7 @@ impl StateWriter {
             }
             .or_else(|| self.jobs.blocking_recv());
         }
+        None
     }
 
     /// Writes these changes and those that wait after them, atomically. Returns the first job of
@@ -329,11 +330,13 @@ impl StateWriter {
         Ok(Arc::new(DiskView::new_blocking(current)?))
     }
 
-    fn flush(&self) {
+    fn flush(&self) -> Option<LogId> {
         let flushed = self.current.read().as_ref().map_or(Ok(()), |database| database.flush());
         if let Err(fault) = flushed {
             error!(%fault, "the state was not synced; the next start recovers it from the log");
+            return None;
         }
+        *self.written.borrow()
     }
 }
 

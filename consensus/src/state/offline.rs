@@ -8,6 +8,11 @@ use super::database::{AppliedPosition, Database};
 use super::directory::DatabaseDirs;
 use crate::Fault;
 
+/// Whether `root` holds a state, even a damaged one.
+pub(crate) fn exists_in(root: &Path) -> bool {
+    !matches!(DatabaseDirs::current_dir(root), Ok(None))
+}
+
 /// Reads the whole state in `root` and its position in the log; `None` if there is none. Changes
 /// nothing. While the member runs, this is what it has synced.
 ///

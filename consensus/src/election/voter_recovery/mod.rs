@@ -23,7 +23,7 @@ use crate::apply::Raft;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::election::eligibility::{Eligibility, LogCompleteness, is_bootstrap_log};
 use crate::log::LogStore;
-use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::types::{LogId, TypeConfig, term_of};
 #[cfg(any(test, simulation))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
@@ -107,7 +107,8 @@ pub(crate) fn assess(
     let voters: BTreeSet<u64> = configs.iter().flatten().copied().filter(|id| *id != own).collect();
     let from_voters: Vec<&PeerLogState> =
         answers.iter().filter(|(id, _)| voters.contains(id)).map(|(_, peer)| peer).collect();
-    let term = from_voters.iter().map(|peer| peer.term).max().unwrap_or(0);
+    // A peer that has lost only its log knows a term from its state alone.
+    let term = from_voters.iter().map(|peer| peer.term.max(term_of(peer.last_log_id))).max().unwrap_or(0);
     let voters_known = !configs.is_empty();
     let count = |config: &BTreeSet<u64>, counts: &dyn Fn(&PeerLogState) -> bool| {
         config.iter().filter(|id| **id != own && answers.get(id).is_some_and(counts)).count()

@@ -161,8 +161,9 @@ impl StateBackend for SimStateStore {
         })))
     }
 
-    fn close(&self) {
+    fn close(&self) -> Option<LogId> {
         // The next start recovers the rest from the log.
         self.disk.flush().ok();
+        None
     }
 }

@@ -1,0 +1,104 @@
+//! Ties a state to its log, so that a missing or exchanged log folder is noticed.
+//!
+//! The state is written in the background, so the newest acknowledged writes are only in the log.
+//! The link consists of small files, which older builds ignore. Data without them is accepted.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+use tracing::warn;
+
+use crate::log::{self, InitialLog};
+use crate::offline::DataDirs;
+use crate::{Config, Fault};
+
+/// In the log folder: a random number. It moves with the folder.
+const ID_FILE: &str = "ID";
+/// In the state folder: that number, and in a second line the last path of the log.
+const LINK_FILE: &str = "LOG_ID";
+/// In the state folder, after a clean stop: the state has all writes that this member has answered.
+const COMPLETE_FILE: &str = "COMPLETE";
+
+/// Decides how a member continues that has a state and no log.
+///
+/// # Errors
+/// A [`Fault`] if acknowledged writes may be missing, and no other member can have them.
+pub(super) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(), Fault> {
+    let (log, previous) = (dirs.log.display(), previous_path(dirs)?);
+    if dirs.state.join(COMPLETE_FILE).exists() {
+        warn!(%log, previous, "the log is missing; continuing with the state, which is complete after a clean stop");
+        return Ok(());
+    }
+    if config.members.len() + config.observers.len() > 1 {
+        warn!(%log, previous, "the log is missing; this member has no vote until the others have filled it");
+        return log::create(&dirs.log, &InitialLog { member: dirs.member, cluster: None, after: None });
+    }
+    Err(Fault::Other(format!(
+        "there is no log in {log}, and the state alone may lack acknowledged writes. The log was in \
+         {previous}: correct `dataLogDir`, mount its disk, or move that folder here. If it is lost, run \
+         `corral recover --force-new-ensemble`"
+    )))
+}
+
+/// Records that the open log and state belong together. The link is durable on return.
+///
+/// # Errors
+/// A [`Fault`] if the state was last used with another log.
+pub(super) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
+    let (found, old_link) = (read(&dirs.log, ID_FILE)?, read(&dirs.state, LINK_FILE)?);
+    let expected = old_link.as_deref().and_then(|link| link.lines().next());
+    if found.as_deref().zip(expected).is_some_and(|(found, expected)| found != expected) {
+        return Err(Fault::Other(format!(
+            "the log in {} is not the one that the state was last used with, which was in {}. Correct \
+             `dataLogDir`, or move this log away if the other one is lost",
+            dirs.log.display(),
+            previous_path(dirs)?
+        )));
+    }
+    let id = found.clone().unwrap_or_else(|| format!("{random:016x}"));
+    let link = format!("{id}\n{}\n", dirs.log.display());
+    // The state first: after a crash in between, a log without a number is accepted.
+    if old_link.as_ref() != Some(&link) {
+        write(&dirs.state, LINK_FILE, &link)?;
+    }
+    if found.is_none() {
+        write(&dirs.log, ID_FILE, &id)?;
+    }
+    let mark = dirs.state.join(COMPLETE_FILE);
+    if mark.exists() {
+        let removed = fs::remove_file(&mark).and_then(|()| File::open(&dirs.state)?.sync_all());
+        removed.map_err(|error| Fault::disk(format!("remove {}", mark.display()), error))?;
+    }
+    Ok(())
+}
+
+/// Records that the closed state needs nothing from the log.
+pub(super) fn mark_complete(dirs: &DataDirs) -> Result<(), Fault> {
+    write(&dirs.state, COMPLETE_FILE, "")
+}
+
+fn previous_path(dirs: &DataDirs) -> Result<String, Fault> {
+    let link = read(&dirs.state, LINK_FILE)?.unwrap_or_default();
+    Ok(link.lines().nth(1).unwrap_or("the folder `log` of the previous `dataLogDir`").to_owned())
+}
+
+fn read(dir: &Path, name: &str) -> Result<Option<String>, Fault> {
+    match fs::read(dir.join(name)) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Fault::disk(format!("read {name} in {}", dir.display()), error)),
+    }
+}
+
+/// Replaces a file atomically. It is durable on return.
+fn write(dir: &Path, name: &str, text: &str) -> Result<(), Fault> {
+    let draft = dir.join(format!("{name}.new"));
+    let written = File::create(&draft).and_then(|mut file| {
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&draft, dir.join(name))?;
+        File::open(dir)?.sync_all()
+    });
+    written.map_err(|error| Fault::disk(format!("write {name} in {}", dir.display()), error))
+}

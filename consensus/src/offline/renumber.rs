@@ -1,0 +1,44 @@
+//! Gives the data of a single server without `myid` the id that it has in its new configuration.
+
+use std::path::PathBuf;
+
+use proto::MemberId;
+
+use super::data_dirs::{DataDirLocks, DataDirs};
+use super::force_new_ensemble::{LoadedSurvivor, load, replace_data, single_member};
+use crate::log::OfflineLog;
+use crate::{Config, Fault};
+
+/// The id of a single server without `myid`.
+const UNNUMBERED: MemberId = MemberId::new(0);
+
+/// The locked data of such a server.
+pub(crate) struct UnnumberedServer {
+    loaded: LoadedSurvivor,
+    _locks: DataDirLocks,
+}
+
+impl UnnumberedServer {
+    /// Loads the data, if it is that of a single server and this member can take it over.
+    pub(crate) fn find(config: &Config) -> Option<Self> {
+        let dirs = DataDirs { member: UNNUMBERED, ..DataDirs::of(config) };
+        let is_new_voter = config.member != UNNUMBERED && config.members.contains_key(&config.member);
+        if !is_new_voter || OfflineLog::open(&dirs.log).ok()?.member().ok()? != Some(UNNUMBERED) {
+            return None;
+        }
+        let (locks, loaded) = (dirs.lock().ok()?, load(&dirs).ok()?);
+        // An interrupted run may have replaced the state already.
+        let is_single = [[UNNUMBERED], [config.member]].iter().any(|only| loaded.survivor.voters == only);
+        is_single.then_some(Self { loaded, _locks: locks })
+    }
+
+    /// Writes log and state again under the new id. Cluster id, sessions and zxids stay. Returns
+    /// the new paths of the old directories.
+    pub(crate) fn renumber(self, config: &Config) -> Result<Vec<PathBuf>, Fault> {
+        let LoadedSurvivor { survivor, machine, last, term } = &self.loaded;
+        let cluster = survivor.cluster.ok_or_else(|| {
+            Fault::Other("this server has never served: empty its `dataDir` before it gets an id".to_owned())
+        })?;
+        replace_data(&DataDirs::of(config), single_member(config)?, machine, (*last, *term), cluster)
+    }
+}
