@@ -156,6 +156,11 @@ impl RaftStateMachine<TypeConfig> for Applier {
                 self.apply_decoded(&mut decoded).await?;
             }
         }
+        // The leader lets its streams send the commit index before it answers a lone write.
+        // Otherwise the client's next read at another member would often miss that write.
+        if decoded.responders.len() == 1 && decoded.commands.len() == 1 {
+            tokio::task::yield_now().await;
+        }
         Ok(self.apply_decoded(&mut decoded).await?)
     }
 
