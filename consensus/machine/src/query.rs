@@ -94,7 +94,8 @@ fn find<'a>(
     permissions: &PermissionCheck<'_>,
     permission: Permissions,
 ) -> Result<&'a Znode, Code> {
-    let znode = tree.get(path).ok_or(Code::NoNode)?;
+    // ZooKeeper stores the root under both names.
+    let znode = tree.get(if path.is_empty() { "/" } else { path }).ok_or(Code::NoNode)?;
     permissions.require(&znode.acl, permission)?;
     Ok(znode)
 }
@@ -124,8 +125,11 @@ fn effective_prefix(prefix: &str) -> &str {
 }
 
 fn descendants(tree: &Tree, path: &str) -> usize {
-    if path == "/" {
-        return tree.len() - 1;
+    match path {
+        "/" => return tree.len() - 1,
+        // ZooKeeper counts `/` as a descendant of the root's other name.
+        "" => return tree.len(),
+        _ => {}
     }
     let mut count = 0;
     let mut to_visit: Vec<&Znode> = tree.get(path).into_iter().collect();

@@ -80,3 +80,22 @@ fn digest_credentials_and_acls_are_enforced() {
     assert_eq!((reply.xid, reply.err), (-4, -115));
     stranger.expect_disconnect();
 }
+
+#[test]
+fn empty_path_is_the_root_in_reads_only() {
+    let ensemble = start_standalone();
+    let mut client = open(&ensemble, 1);
+    let reads = |path| {
+        [
+            Op::exists(path, false),
+            Op::get_data(path, false),
+            Op::get_children2(path, false),
+            Op::get_acl(path),
+        ]
+    };
+    for (empty, root) in reads("").iter().zip(reads("/")) {
+        let reply = client.call(empty);
+        assert_eq!((reply.err, reply.body), (0, client.call(&root).body), "{empty:?}");
+    }
+    assert_eq!(client.call(&Op::set_data("", b"", -1)).err, -8);
+}
