@@ -48,6 +48,7 @@ pub use log::BenchLog;
 pub use replica::{ApplyListener, Measurement};
 pub use runtime::clock::wall;
 pub use runtime::log_limiter::LogLimiter;
+pub use runtime::socket::listen;
 pub use runtime::watch_channel;
 pub use snapshot::backup::{Backup, BackupError, StaleBackup};
 pub use state::digest::StateDigest;

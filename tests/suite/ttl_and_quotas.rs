@@ -135,6 +135,7 @@ fn quota_is_enforced_on_every_member_and_after_a_leader_change() {
     assert_eq!(client.call(&Op::create("/a/d", b"", PERSISTENT)).err, QUOTA_EXCEEDED);
     assert_eq!(client.call(&Op::set_data("/a/c", b"12345", -1)).err, QUOTA_EXCEEDED);
     if ServerKind::under_test() == ServerKind::Corral {
+        assert_eq!(ensemble.metric(survivor, "a_quota_exceeded_error_per_namespace"), 3);
         // Quotas count the earlier operations of the same multi, including deletions.
         let swap = [Op::delete("/a/c"), Op::create("/a/e", b"1234", PERSISTENT)];
         assert_eq!(client.call(&Op::multi(&swap)).multi_errors(), [0, 0]);

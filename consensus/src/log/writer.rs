@@ -254,7 +254,7 @@ impl LogJob {
         match self {
             Self::Append { flushed, .. } => flushed.io_completed(error),
             Self::Vote { saved, .. } | Self::SaveIncarnations { saved, .. } => {
-                Waiter::Record(saved).notify(error)
+                Waiter::Record(saved).notify(error);
             }
             Self::MayPromise { .. }
             | Self::RecoveryFinished

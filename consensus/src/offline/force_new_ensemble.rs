@@ -7,7 +7,7 @@ use machine::Machine;
 use openraft::{BasicNode, EntryPayload};
 use proto::{ClusterId, MemberId, Zxid};
 
-use super::data_dirs::DataDirs;
+use super::data_dirs::{DataDirs, io_fault};
 use super::inspect::LogPosition;
 use crate::log::{self, InitialLog, Log, LogSummary, OfflineLog};
 use crate::raft::types::{Batch, LogId, Membership, StoredMembership, Vote, term_of};
@@ -102,6 +102,9 @@ pub(super) fn replace_data(
 ) -> Result<Vec<PathBuf>, Fault> {
     let progress =
         AppliedPosition { applied: Some(last), membership: StoredMembership::new(Some(last), membership) };
+    for parent in [&folders.log, &folders.state].into_iter().filter_map(|folder| folder.parent()) {
+        std::fs::create_dir_all(parent).map_err(|error| io_fault("create", parent, error))?;
+    }
     let (new_state, new_log) = (DataDirs::new_sibling(&folders.state)?, DataDirs::new_sibling(&folders.log)?);
     state::create(&new_state, machine, &progress)?;
     let written = state::read(&new_state)?.map(|(written, _)| written.digest());

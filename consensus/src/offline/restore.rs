@@ -120,11 +120,6 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
         check_zxids_increase(&folders, base, &machine)?;
     }
     let last = LogId::new_term_index(1, backup.position.index);
-    for folder in [&folders.log, &folders.state] {
-        let parent = folder.parent().unwrap_or(folder);
-        std::fs::create_dir_all(parent)
-            .map_err(|error| super::data_dirs::io_fault("create", parent, error))?;
-    }
     let aside = replace_data(&folders, membership(config)?, &machine, (last, 1), cluster)?;
     Ok(Restored {
         backup,

@@ -9,8 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use proto::MemberId;
-use proto::limits::{ACCEPT_RETRY_DELAY, PEER_RESET_STREAMS_MAX};
-use tokio::net::TcpListener;
+use proto::limits::{ACCEPT_RETRY_DELAY, LISTEN_BACKLOG, PEER_RESET_STREAMS_MAX};
 use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
@@ -20,6 +19,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tracing::{error, warn};
 
 use crate::Fault;
+use crate::runtime::socket;
 use crate::runtime::tasks::Tasks;
 
 /// Time limit for opening a connection. Linux repeats a lost request after a second.
@@ -110,7 +110,7 @@ impl Transport for TcpTransport {
         routes: Routes,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let listener = TcpListener::bind(listen)
+            let listener = socket::listen(listen, LISTEN_BACKLOG)
                 .await
                 .map_err(|error| Fault::Other(format!("listen for peers on {listen}: {error}")))?;
             let server = Server::builder()

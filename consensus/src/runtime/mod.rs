@@ -15,6 +15,7 @@ pub(crate) mod low_priority;
 pub(crate) mod rng;
 #[cfg(any(test, simulation))]
 pub(crate) mod sim_process;
+pub(crate) mod socket;
 pub(crate) mod tasks;
 #[cfg(any(test, simulation))]
 pub mod watch_channel;

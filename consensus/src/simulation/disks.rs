@@ -65,9 +65,9 @@ impl SimCluster {
         self.checker.record_fault("disks failed", &[member, u64::from(is_log)]);
         let sim_members = self.sim_members.lock();
         if is_log {
-            sim_members[&member].log.fail_next_write()
+            sim_members[&member].log.fail_next_write();
         } else {
-            sim_members[&member].state.fail_next_write()
+            sim_members[&member].state.fail_next_write();
         }
     }
 

@@ -49,7 +49,7 @@ pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
     put("packets_sent", integer(report.packets_sent), "Packets sent to clients");
     put("num_alive_connections", count(report.connections.len()), "Client connections");
     put("outstanding_requests", integer(report.outstanding), "Requests that are received but not answered");
-    put("znode_count", count(stats.znodes), "Znodes");
+    put("znode_count", count(report.znode_count()), "Znodes, with the root counted twice");
     put("watch_count", count(report.watches), "Watches of the clients of this member");
     put("ephemerals_count", count(stats.ephemerals), "Ephemeral znodes");
     put("approximate_data_size", integer(stats.data_bytes), "Bytes of paths and data");

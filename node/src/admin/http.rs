@@ -1,7 +1,7 @@
 //! Serves the AdminServer and the metrics over HTTP.
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -17,7 +17,9 @@ use consensus::{BackupError, StaleBackup};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
-use proto::limits::{ACCEPT_RETRY_DELAY, ADMIN_CONNECTIONS_MAX, ADMIN_REQUEST_TIMEOUT, BACKUP_TIMEOUT};
+use proto::limits::{
+    ACCEPT_RETRY_DELAY, ADMIN_CONNECTIONS_MAX, ADMIN_REQUEST_TIMEOUT, BACKUP_TIMEOUT, LISTEN_BACKLOG,
+};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -31,7 +33,7 @@ use super::prometheus;
 use super::report::Report;
 use super::streamed_listing::{StreamedListing, stream_listing};
 use super::watch_listing::{Chunks, WatchListing};
-use crate::config::ListenAddress;
+use crate::config::{AdminConfig, ListenAddress};
 use crate::context::ServerContext;
 
 /// A listening socket with its HTTP routes.
@@ -44,12 +46,20 @@ pub(crate) struct HttpServer {
 #[derive(Clone, Copy, Debug)]
 struct ClientIp(IpAddr);
 
+const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+
+/// Whether the caller has connected to `localhost`. Its own address says less: a service mesh
+/// forwards the requests of other hosts from a loopback address.
+#[derive(Clone, Copy, Debug)]
+struct IsLocal(bool);
+
 /// Whether a request may take as long as a backup. The handler sets it.
 #[derive(Clone, Debug, Default)]
 struct LongRequest(Arc<AtomicBool>);
 
 /// The routes of the AdminServer: commands below `commands_url`, and the metrics.
-pub(crate) fn admin_routes(context: Arc<ServerContext>, commands_url: &str) -> Router {
+pub(crate) fn admin_routes(context: Arc<ServerContext>, config: &AdminConfig) -> Router {
+    let commands_url = &config.commands_url;
     let links = commands::links(commands_url);
     let index = get(async move || Html(links));
     Router::new()
@@ -58,6 +68,7 @@ pub(crate) fn admin_routes(context: Arc<ServerContext>, commands_url: &str) -> R
         .route(&format!("{commands_url}/{{*name}}"), get(command).post(command))
         .with_state(context.clone())
         .merge(metrics_routes(context))
+        .layer(middleware::from_fn_with_state(Arc::new(config.clone()), restrict_other_hosts))
         .layer(middleware::from_fn(reject_trace))
 }
 
@@ -72,6 +83,22 @@ async fn reject_trace(request: Request, next: Next) -> Response {
         return StatusCode::FORBIDDEN.into_response();
     }
     next.run(request).await
+}
+
+/// Answers only the probes of other hosts, unless the operator has configured an address. The other
+/// commands reveal data, and need no login.
+async fn restrict_other_hosts(
+    State(config): State<Arc<AdminConfig>>,
+    Extension(IsLocal(is_local)): Extension<IsLocal>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_probe = request.uri().path().strip_prefix(&config.commands_url) == Some("/ruok");
+    if is_local || is_probe || config.serves_other_hosts {
+        return next.run(request).await;
+    }
+    (StatusCode::FORBIDDEN, "other hosts may only use `ruok`, unless `admin.serverAddress` is set\n")
+        .into_response()
 }
 
 async fn command(
@@ -211,7 +238,7 @@ impl HttpServer {
     /// # Errors
     /// Errors of name resolution and of the socket.
     pub(crate) async fn bind(listen: &ListenAddress, routes: Router) -> io::Result<Self> {
-        let listener = TcpListener::bind((listen.host.as_str(), listen.port)).await?;
+        let listener = consensus::listen((listen.host.as_str(), listen.port), LISTEN_BACKLOG).await?;
         Ok(Self { listener, routes })
     }
 
@@ -246,8 +273,14 @@ impl HttpServer {
                 }
             };
             let peer = ClientIp(peer.ip().to_canonical());
+            let is_local = stream.local_addr().is_ok_and(|own| LOCALHOST.contains(&own.ip().to_canonical()));
             let long_request = LongRequest::default();
-            let routes = self.routes.clone().layer(Extension(peer)).layer(Extension(long_request.clone()));
+            let routes = self
+                .routes
+                .clone()
+                .layer(Extension(peer))
+                .layer(Extension(IsLocal(is_local)))
+                .layer(Extension(long_request.clone()));
             let ending = ending.clone();
             tasks.spawn(async move {
                 let _place = permit;

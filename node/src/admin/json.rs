@@ -13,7 +13,7 @@ use crate::stats::{ConnectionStats, Flush, Sizes};
 
 pub(super) fn configuration(config: &Config) -> Value {
     json!({
-        "client_port": config.client_listen.port,
+        "client_port": config.client_port(),
         "data_dir": config.consensus.data_dir.display().to_string(),
         "data_log_dir": config.consensus.log_dir.display().to_string(),
         "tick_time": millis(config.session.tick),
@@ -91,7 +91,7 @@ pub(super) fn server_stats(report: &Report<'_>) -> Value {
             "provider_null": false,
         },
         "client_response": replies,
-        "node_count": report.state_stats.znodes,
+        "node_count": report.znode_count(),
     });
     if report.is_leader() {
         body["proposal_stats"] = sizes(report.proposals);
@@ -248,7 +248,7 @@ fn election_address(address: &PeerAddress) -> String {
 }
 
 fn client_address(report: &Report<'_>) -> String {
-    let listen = &report.config.client_listen;
+    let Some(listen) = &report.config.client_listen else { return String::new() };
     format!("{}:{}", with_brackets(&listen.host), listen.port)
 }
 

@@ -10,6 +10,10 @@ pub(super) fn all_metrics(report: &Report<'_>) -> Vec<(String, GaugeValue)> {
     let named = |Gauge { name, value, .. }| (name.to_owned(), value);
     all.extend(zookeeper_gauges(report).into_iter().map(named));
     report.samples.iter().for_each(|sample| put_sample(&mut all, sample));
+    // ZooKeeper has only these names with that provider. Monitors of Corral may read the others.
+    if report.config.metrics.is_some() {
+        all.extend(report.samples.iter().flat_map(with_prometheus_names));
+    }
     all.extend(corral_gauges(report).into_iter().map(named));
     // In ZooKeeper's form, the name of a keyed metric begins with the key and not with `corral_`.
     let corral_samples =
@@ -24,6 +28,9 @@ fn put_sample(all: &mut Vec<(String, GaugeValue)>, sample: &Sample) {
         Value::Count(count) => all.push((name.to_owned(), integer(*count))),
         Value::LabelledCount { counts, .. } => {
             all.push((name.to_owned(), integer(counts.iter().map(|(_, count)| count).sum())));
+        }
+        Value::KeyedCount(counts) => {
+            all.extend(counts.iter().map(|(key, count)| (format!("{key}_{name}"), integer(*count))));
         }
         Value::Level(level) => all.push((name.to_owned(), GaugeValue::Integer(*level))),
         Value::KeyedLevel(levels) => {
@@ -43,6 +50,48 @@ fn put_sample(all: &mut Vec<(String, GaugeValue)>, sample: &Sample) {
             }
         }
     }
+}
+
+/// The values that have other names with the Prometheus provider.
+fn with_prometheus_names(Sample { name, value, .. }: &Sample) -> Vec<(String, GaugeValue)> {
+    let label = |key: &str| format!("{{key=\"{}\"}}", escaped(key));
+    let totals = |label: &str, unit: Unit, all: &Distribution| {
+        [("count", all.count), ("sum", all.sum / divisor(unit))]
+            .map(|(form, amount)| (format!("{name}_{form}{label}"), integer(amount)))
+    };
+    let keyed = |key: &str, value| (format!("{name}{}", label(key)), value);
+    match value {
+        Value::Count(_) | Value::LabelledCount { .. } | Value::Level(_) => Vec::new(),
+        Value::KeyedCount(counts) => counts.iter().map(|(key, count)| keyed(key, integer(*count))).collect(),
+        Value::KeyedLevel(levels) => {
+            levels.iter().map(|(key, level)| keyed(key, GaugeValue::Integer(*level))).collect()
+        }
+        Value::Summary { unit, detail, distribution: (all, quantiles) } => {
+            prometheus_quantiles(quantiles, *detail)
+                .map(|(quantile, amount)| {
+                    (format!("{name}{{quantile=\"{quantile}\"}}"), integer(amount / divisor(*unit)))
+                })
+                .chain(totals("", *unit, all))
+                .collect()
+        }
+        Value::KeyedSummary { unit, distributions } => {
+            distributions.iter().flat_map(|(key, all)| totals(&label(key), *unit, all)).collect()
+        }
+    }
+}
+
+/// The quantiles of the Prometheus provider. As in ZooKeeper, a basic summary has only the median.
+pub(super) fn prometheus_quantiles(
+    quantiles: &Quantiles,
+    detail: Detail,
+) -> impl Iterator<Item = (&str, u64)> {
+    let all = [("0.5", quantiles.p50), ("0.9", quantiles.p90), ("0.99", quantiles.p99)];
+    all.into_iter().take(if detail == Detail::Advanced { all.len() } else { 1 })
+}
+
+/// Escapes a label value. Names of znodes may contain any character.
+pub(super) fn escaped(value: &str) -> String {
+    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 fn put_distribution(all: &mut Vec<(String, GaugeValue)>, name: &str, unit: Unit, spread: &Distribution) {

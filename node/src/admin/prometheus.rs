@@ -13,7 +13,7 @@ use prometheus_client::metrics::gauge::{self, ConstGauge};
 use prometheus_client::registry::Registry;
 
 use super::gauges::{Gauge, GaugeValue, corral_gauges, prometheus_gauges, zookeeper_gauges};
-use super::monitor::divisor;
+use super::monitor::{divisor, escaped, prometheus_quantiles};
 use super::report::Report;
 use crate::metrics::{Detail, Distribution, Quantiles, Sample, Unit, Value};
 
@@ -81,11 +81,18 @@ fn put_sample(registry: &mut Registry, summaries: &mut String, sample: &Sample, 
             }
             registry.register(name, help, family);
         }
+        Value::KeyedCount(counts) => {
+            let total = if suffix { "_total" } else { "" };
+            let _ = writeln!(summaries, "# HELP {name} {help}.\n# TYPE {name} counter");
+            for (key, count) in counts {
+                let _ = writeln!(summaries, "{name}{total}{{key=\"{}\"}} {count}", escaped(key));
+            }
+        }
         Value::Level(level) => registry.register(name, help, ConstGauge::new(*level)),
         Value::KeyedLevel(levels) => {
             let family = Family::<[(&'static str, String); 1], gauge::Gauge>::default();
             for (key, level) in levels {
-                family.get_or_create(&[("key", key.clone())]).set(*level);
+                family.get_or_create(&[("key", escaped(key))]).set(*level);
             }
             registry.register(name, help, family);
         }
@@ -132,8 +139,7 @@ impl EncodeMetric for UnsuffixedCounter {
     }
 }
 
-/// Writes count, sum and quantiles of one summary, or count and sum for each key of a keyed one. As
-/// in ZooKeeper, a basic summary has only the median.
+/// Writes count, sum and quantiles of one summary, or count and sum for each key of a keyed one.
 fn write_summary(
     out: &mut String,
     name: &str,
@@ -146,13 +152,9 @@ fn write_summary(
     let shown = |amount: u64| in_unit(amount, unit);
     for (key, (spread, quantiles)) in spreads {
         let Some(key) = key else {
-            let Quantiles { p50, p90, p99, .. } = *quantiles;
-            let quantile_values = [("0.5", p50), ("0.9", p90), ("0.99", p99)];
-            let shown_quantiles =
-                if detail == Detail::Advanced { &quantile_values[..] } else { &quantile_values[..1] };
-            for (quantile, amount) in shown_quantiles {
+            for (quantile, amount) in prometheus_quantiles(quantiles, detail) {
                 // There is no median without values.
-                let amount = if spread.count == 0 { "NaN".to_owned() } else { shown(*amount) };
+                let amount = if spread.count == 0 { "NaN".to_owned() } else { shown(amount) };
                 writeln!(out, "{name}{{quantile=\"{quantile}\"}} {amount}")?;
             }
             writeln!(out, "{name}_count {}\n{name}_sum {}", spread.count, shown(spread.sum))?;
@@ -172,11 +174,6 @@ fn in_unit(amount: u64, unit: Unit) -> String {
         Unit::Plain => amount.to_string(),
         Unit::Micros => (amount as f64 / divisor(unit) as f64).to_string(),
     }
-}
-
-/// Escapes a label value. Names of znodes may contain any character.
-fn escaped(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 #[cfg(test)]

@@ -128,6 +128,11 @@ impl<'a> Report<'a> {
         }
     }
 
+    /// The number of znodes as ZooKeeper counts them: the root twice, as `/` and as the empty path.
+    pub(super) const fn znode_count(&self) -> usize {
+        self.state_stats.znodes + 1
+    }
+
     /// ZooKeeper's name for the mode of this member.
     pub(super) fn mode(&self) -> &'static str {
         match self.status.role {

@@ -11,7 +11,9 @@ pub fn short() -> String {
     format!("{ZOOKEEPER}-corral-{CORRAL}")
 }
 
-/// The same with the build date, if `CORRAL_BUILT_ON` was set during the build.
+/// The same with the date in `CORRAL_BUILT_ON` during the build. Monitors parse it, so a build
+/// without one names the epoch.
 pub fn long() -> String {
-    format!("{}, built on {}", short(), option_env!("CORRAL_BUILT_ON").unwrap_or("an unknown day"))
+    let date = option_env!("CORRAL_BUILT_ON").filter(|date| !date.is_empty());
+    format!("{}, built on {}", short(), date.unwrap_or("1970-01-01 00:00 UTC"))
 }

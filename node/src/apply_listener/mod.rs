@@ -42,6 +42,7 @@ impl consensus::ApplyListener for ApplyListener {
         self.watches.trigger(zxid, &applied.changes);
         if let Some(over) = applied.over_quota.as_deref() {
             self.watches.metrics().watches.over_quota(over.limit.hard).inc();
+            self.watches.metrics().quota_errors.record(over);
             self.quota_log.exceeded(over);
         }
         match &applied.outcome {
@@ -107,7 +108,10 @@ impl consensus::ApplyListener for ApplyListener {
     fn measured(&self, amount: Measurement) {
         let (counts, summaries) = (&self.watches.metrics().counts, &self.watches.metrics().summaries);
         match amount {
-            Measurement::Opened(took) => summaries.dbinittime.record_duration(took),
+            Measurement::Opened(took) => {
+                summaries.dbinittime.record_duration(took);
+                summaries.startup_snap_load_time.record_duration(took);
+            }
             Measurement::LogSynced { took, entries } => {
                 summaries.fsynctime.record_duration(took);
                 if took > self.slow_sync_threshold {
@@ -121,7 +125,10 @@ impl consensus::ApplyListener for ApplyListener {
                 self.stats.record_proposal(bytes);
             }
             Measurement::Committed(took) => summaries.quorum_ack_latency.record_duration(took),
-            Measurement::Propagated(took) => summaries.propagation_latency.record_duration(took),
+            Measurement::Propagated(took) => {
+                summaries.propagation_latency.record_duration(took);
+                summaries.commit_propagation_latency.record_duration(took);
+            }
             Measurement::Applied { took, zxid } => {
                 self.watches.metrics().record_apply(took);
                 if took > APPLY_WARNING_THRESHOLD {

@@ -1,11 +1,11 @@
 //! Checks that a member serves clients, for the health check of a container.
+use std::net::TcpStream;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use node::config::{self, LocalHost, with_brackets};
-
 use super::four_letter::{send_word, with_client_port};
 use super::output::{print, print_error};
+use super::own_address::{OwnAddress, own_address};
 use super::{EXIT_FAILURE, small_runtime};
 
 /// Longest wait for one answer. Health checks have short timeouts.
@@ -26,7 +26,11 @@ enum Health {
 
 /// Prints whether the member serves clients, and returns the same as exit code.
 pub(super) fn run(address: Option<String>) -> ExitCode {
-    let address = address.map_or_else(container_address, |address| with_client_port(&address));
+    let address =
+        match address.map_or_else(own_address, |address| OwnAddress::Plain(with_client_port(&address))) {
+            OwnAddress::Plain(address) => address,
+            OwnAddress::Secure(address) => return check_secure_port(&address),
+        };
     let runtime = match small_runtime() {
         Ok(runtime) => runtime,
         Err(code) => return code,
@@ -58,17 +62,14 @@ pub(super) fn run(address: Option<String>) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// The address at which `corral serve` listens in the same environment.
-fn container_address() -> String {
-    let listen = match config::container::load(&|name| std::env::var(name).ok(), &LocalHost) {
-        Ok(loaded) => loaded.config.client_listen,
-        Err(_) => return "127.0.0.1:2181".to_owned(),
-    };
-    match listen.host.as_str() {
-        "0.0.0.0" => format!("127.0.0.1:{}", listen.port),
-        "::" => format!("[::1]:{}", listen.port),
-        host => format!("{}:{}", with_brackets(host), listen.port),
+/// Checks a member that has only a TLS port. A question would need a client certificate.
+fn check_secure_port(address: &str) -> ExitCode {
+    if let Err(error) = TcpStream::connect(address) {
+        print_error(format_args!("{address}: {error}"));
+        return ExitCode::from(EXIT_FAILURE);
     }
+    print("running, but only TLS clients can ask whether it serves them");
+    ExitCode::SUCCESS
 }
 
 fn health_of(word: &str, answer: &str) -> Health {

@@ -1,7 +1,10 @@
 //! Loads the configuration of a member from a file or from the container environment.
+use std::fs;
 use std::path::Path;
 
 use node::config::{self, ConfigError, LoadedConfig, LocalHost};
+
+use super::data_dir::check_writable;
 
 /// Loads `zoo_cfg`, or without it the configuration of the container. In a container a missing
 /// `myid` is written first. Later starts then find the same member id, whatever the environment
@@ -13,18 +16,21 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
     if let Some(file) = zoo_cfg {
         return config::load(file, &LocalHost);
     }
-    let environment = |name: &str| std::env::var(name).ok();
-    let (myid, number) = config::container::myid(&environment);
-    if !myid.exists() {
-        write_new(&myid, &number)
-            .map_err(|error| ConfigError::general(format!("cannot write {}: {error}", myid.display())))?;
+    let (myid, number) = config::container::myid(&LocalHost);
+    if myid.exists() {
+        return config::container::load(&LocalHost);
     }
-    config::container::load(&environment, &LocalHost)
-}
-
-fn write_new(file: &Path, text: &str) -> std::io::Result<()> {
-    if let Some(folder) = file.parent() {
-        std::fs::create_dir_all(folder)?;
+    let folder = myid.parent().unwrap_or(&myid);
+    // Before the folder exists, so that `datadir.autocreate=false` finds it missing.
+    if let Err(error) = config::container::load(&LocalHost)
+        && !error.is_about(&myid)
+    {
+        return Err(error);
     }
-    std::fs::write(file, text)
+    check_writable(folder).map_err(ConfigError::general)?;
+    fs::create_dir_all(folder)
+        .and_then(|()| fs::write(&myid, number))
+        .map_err(|error| ConfigError::general(format!("cannot write {}: {error}", myid.display())))?;
+    // A wrong id must not outlive the correction of its variable.
+    config::container::load(&LocalHost).inspect_err(|_| drop(fs::remove_file(&myid)))
 }

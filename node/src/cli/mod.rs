@@ -3,6 +3,7 @@
 mod admin_client;
 mod backup;
 mod bench;
+mod data_dir;
 mod digest;
 mod ensemble;
 mod four_letter;
@@ -12,6 +13,7 @@ mod level;
 mod load_config;
 mod member;
 mod output;
+mod own_address;
 mod recover;
 mod serve;
 
@@ -24,6 +26,7 @@ use node::admin::version;
 use ensemble::EnsembleOptions;
 use member::MemberOptions;
 use output::print_error;
+use own_address::{OwnAddress, own_address};
 
 /// Exit code of a failure that a changed configuration or command line does not fix.
 const EXIT_FAILURE: u8 = 1;
@@ -83,9 +86,9 @@ as healthy if it answers at all.")]
         /// The four-letter word
         word: String,
 
-        /// Client address of the member
-        #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:2181")]
-        address: String,
+        /// Client address of the member [default: as `corral serve` in this container]
+        #[arg(value_name = "HOST:PORT")]
+        address: Option<String>,
     },
     /// List or change the members of a running ensemble
     Member(MemberOptions),
@@ -120,7 +123,11 @@ pub(crate) fn run() -> ExitCode {
         Command::Ensemble(plan) => ensemble::run(&plan),
         Command::Health { address } => health::run(address),
         Command::Member(members) => member::run(&members),
-        Command::Word { word, address } => four_letter::run(&word, &address),
+        Command::Word { word, address } => {
+            let (OwnAddress::Plain(address) | OwnAddress::Secure(address)) =
+                address.map_or_else(own_address, OwnAddress::Plain);
+            four_letter::run(&word, &address)
+        }
         Command::Bench(options) => bench::run(&options),
         Command::Recover(wanted) => recover::run(&wanted),
         Command::Inspect(wanted) => inspect::run(&wanted),

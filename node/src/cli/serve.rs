@@ -3,12 +3,14 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use node::config::{Config, LoadedConfig};
+use consensus::offline::DataDirs;
+use node::config::{Config, LoadedConfig, Note, NoteKind};
 use node::server::Server;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::data_dir::{PidFile, check_writable};
 use super::load_config::load_config;
 use super::output::print_error;
 use super::{EXIT_FAILURE, EXIT_USAGE};
@@ -31,11 +33,17 @@ pub(super) fn run(zoo_cfg: Option<&Path>, until_stdin_ends: bool) -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
-    for note in notes {
-        if note.is_unknown {
-            tracing::warn!(key = note.key, reason = note.text, "unknown configuration key ignored");
-        } else {
-            tracing::info!(key = note.key, reason = note.text, "configuration key has no effect");
+    for Note { key, text: reason, kind } in notes {
+        match kind {
+            NoteKind::Ignored => tracing::info!(key, reason, "configuration key has no effect"),
+            NoteKind::Unknown => tracing::warn!(key, reason, "unknown configuration key ignored"),
+            NoteKind::Warning => tracing::warn!(key, reason, "check the configuration"),
+        }
+    }
+    let DataDirs { log, state, .. } = DataDirs::of(&config.consensus);
+    for (dir, parent) in [(&log, &config.consensus.log_dir), (&state, &config.consensus.data_dir)] {
+        if let Err(advice) = check_writable(if dir.exists() { dir } else { parent }) {
+            return print_failure(advice);
         }
     }
     if config.auth.skip_acl {
@@ -72,7 +80,7 @@ async fn serve(config: Config, until_stdin_ends: bool) -> ExitCode {
         return print_failure("cannot install signal handlers");
     };
 
-    let member = config.member;
+    let (member, data_dir) = (config.member, config.consensus.data_dir.clone());
     // A start can take long, for example while a disk or a name lookup is slow. A signal ends it
     // too.
     let server = tokio::select! {
@@ -83,6 +91,7 @@ async fn serve(config: Config, until_stdin_ends: bool) -> ExitCode {
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => return ExitCode::SUCCESS,
     };
 
+    let _pid_file = PidFile::create(&data_dir);
     let faulty = tokio::select! {
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => false,
         () = server.wait_for_fault() => true,

@@ -91,14 +91,19 @@ async fn connect(
     };
     // The client may already be connecting to another member. A proposal that is sent later would
     // take the session away from there.
-    let response = response.await.inspect_err(|_: &ConnectionEnd| context.consensus.withdraw(slot.id()))?;
+    let response = response.await.inspect_err(|_: &ConnectionEnd| context.consensus.withdraw(slot.id()));
     let mut outbox = BytesMut::new();
-    handshake::write_response(&mut outbox, &request, response.as_ref());
-    let Some(session) = response else {
-        stream.write_all_buf(&mut outbox).await?;
-        stream.flush().await?;
-        return Err(ConnectionEnd::SessionRejected);
+    let session = match response.and_then(|session| session.ok_or(ConnectionEnd::SessionRejected)) {
+        Ok(session) => session,
+        Err(end) if end.rejects_session() => {
+            handshake::write_response(&mut outbox, &request, None);
+            stream.write_all_buf(&mut outbox).await?;
+            stream.flush().await?;
+            return Err(end);
+        }
+        Err(end) => return Err(end),
     };
+    handshake::write_response(&mut outbox, &request, Some(&session));
     tracing::debug!(session = %session.session, attachment = %session.attachment, %peer, "session attached");
     let mut identities = auth::initial_identities(&context.config.auth);
     identities.extend(proved.iter().cloned());

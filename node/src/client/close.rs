@@ -54,9 +54,14 @@ pub(super) enum ConnectionEnd {
 }
 
 impl ConnectionEnd {
+    /// Returns whether the client receives the response for an expired session.
+    pub(super) const fn rejects_session(&self) -> bool {
+        matches!(self, Self::SessionRejected | Self::ConnectFailed(ConnectError::ForeignZxid(_)))
+    }
+
     /// Returns whether the last reply must reach the client. The socket is then closed gracefully.
     pub(super) const fn needs_graceful_close(&self) -> bool {
-        matches!(self, Self::SessionRejected | Self::ClosedByServer(_))
+        (self.rejects_session() || matches!(self, Self::ClosedByServer(_)))
             && !matches!(self, Self::ClosedByServer(CloseReason::SlowReader))
     }
 }

@@ -8,7 +8,7 @@ use consensus::{Proposal, Unavailable};
 use machine::{ConnectionId, PASSWORD_BYTES};
 use proto::jute::connect;
 use proto::request::ConnectRequest;
-use proto::{SessionId, Text};
+use proto::{SessionId, Text, Zxid};
 
 use crate::config::SessionConfig;
 use crate::context::ServerContext;
@@ -17,12 +17,16 @@ use crate::serving::Serving;
 use crate::session::ReadOnlyConnect;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
 
-/// Why a connect request gets no response.
+/// Why a connect request gets no session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ConnectError {
-    /// The client has seen a zxid that this ensemble does not have.
-    #[error("client has seen a newer zxid than this ensemble has")]
+    /// The client has seen a zxid that this member lacks, and no leader can be asked.
+    #[error("client has seen a newer zxid than this member has")]
     ClientAhead,
+    /// The client comes from an ensemble that was replaced or restored. It would retry for ever, so
+    /// it receives the response for an expired session.
+    #[error("client has seen zxid {0}, which this ensemble never had: its session counts as expired")]
+    ForeignZxid(Zxid),
     /// No leader answered.
     #[error(transparent)]
     NoLeader(#[from] Unavailable),
@@ -41,7 +45,7 @@ pub(super) enum ConnectError {
 /// or the password is wrong.
 ///
 /// # Errors
-/// If the client must try another member: the connection is closed without a response.
+/// If the client must try another member, or belongs to another ensemble.
 pub(super) async fn open_or_attach(
     context: &ServerContext,
     connection: ConnectionId,
@@ -67,10 +71,10 @@ pub(super) async fn open_or_attach(
         tokio::select! {
             biased;
             passed = context.consensus.barrier() => passed?,
-            () = context.shutdown.cancelled() => {}
+            () = context.shutdown.cancelled() => return Err(ConnectError::Closed(CloseReason::Shutdown)),
         }
         if is_ahead() {
-            return Err(ConnectError::ClientAhead);
+            return Err(ConnectError::ForeignZxid(request.last_zxid));
         }
     }
     // The member that held a read-only session has forgotten it. A password of the wrong length is
@@ -150,7 +154,7 @@ fn negotiate_timeout(requested_ms: i32, config: &SessionConfig) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use proto::{Attachment, Zxid};
+    use proto::Attachment;
 
     use super::*;
 

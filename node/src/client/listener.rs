@@ -1,6 +1,6 @@
 //! Accepts client sockets, limits their number, and tells four-letter words from sessions.
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -10,10 +10,9 @@ use parking_lot::Mutex;
 use proto::limits::{
     ACCEPT_RETRY_DELAY, ADMIN_REQUEST_TIMEOUT, CONNECT_TIMEOUT, LEADER_WAIT_TIMEOUT, RESERVED_FILES,
 };
-use rustix::net::sockopt::set_ipv6_v6only;
 use rustix::process::{Resource, getrlimit};
 use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
@@ -21,6 +20,7 @@ use tokio_util::task::TaskTracker;
 use super::accept::IncomingConnection;
 use super::close::{ConnectionEnd, close_socket};
 use super::connection::SMALL_READ_BYTES;
+use super::refusal_log::RefusalLog;
 use super::stream::{ClientStream, starts_with_tls};
 use super::{accept, tls_handshake};
 use crate::admin::{FourLetterWord, answer_four_letter_word};
@@ -54,36 +54,8 @@ impl ClientListener {
     /// # Errors
     /// If the name cannot be resolved, or none of its addresses can be bound.
     pub(crate) async fn bind(listen: &ListenAddress, backlog: u32) -> io::Result<Self> {
-        let mut last = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host name has no address");
-        for address in lookup_host((listen.host.as_str(), listen.port)).await? {
-            match Self::bind_address(address, backlog) {
-                Ok(listener) => return Ok(Self { listener, mode: ListenMode::Plain }),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
-    }
-
-    /// The IPv4 wildcard also covers IPv6 if the host supports it, as in Java.
-    fn bind_address(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
-        let dual_stack = SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()));
-        if address.ip() == Ipv4Addr::UNSPECIFIED
-            && let Ok(listener) = Self::bind_socket(dual_stack, backlog)
-        {
-            return Ok(listener);
-        }
-        Self::bind_socket(address, backlog)
-    }
-
-    fn bind_socket(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        // After a restart, connections of the previous process may still occupy the address.
-        socket.set_reuseaddr(true)?;
-        if address.ip() == Ipv6Addr::UNSPECIFIED {
-            set_ipv6_v6only(&socket, false)?;
-        }
-        socket.bind(address)?;
-        socket.listen(backlog)
+        let listener = consensus::listen((listen.host.as_str(), listen.port), backlog).await?;
+        Ok(Self { listener, mode: ListenMode::Plain })
     }
 
     /// Accepts connections with and without TLS.
@@ -108,7 +80,7 @@ impl ClientListener {
     /// `tasks`.
     pub(crate) async fn run(self, context: Arc<ServerContext>, tasks: TaskTracker) {
         let admissions = Arc::new(ConnectionLimits::new(&context.config.clients));
-        let (tls_failure_log, file_limit_log) = (LogLimiter::default(), LogLimiter::default());
+        let (refusal_log, file_limit_log) = (RefusalLog::default(), LogLimiter::default());
         loop {
             let accepted = tokio::select! {
                 accepted = self.listener.accept() => accepted,
@@ -127,7 +99,7 @@ impl ClientListener {
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
             let Some(admission) = ConnectionLimits::admit(&admissions, peer.ip()) else {
                 context.metrics.counts.connection_rejected.inc();
-                tracing::debug!(%peer, "connection rejected: too many connections");
+                refusal_log.too_many_connections(peer, admissions.reached_limit());
                 continue;
             };
             let Ok(file_permit) = context.connection_permits.clone().try_acquire_owned() else {
@@ -141,8 +113,7 @@ impl ClientListener {
                 }
                 continue;
             };
-            let (context, mode, tls_failure_log) =
-                (context.clone(), self.mode.clone(), tls_failure_log.clone());
+            let (context, mode, refusal_log) = (context.clone(), self.mode.clone(), refusal_log.clone());
             tasks.spawn(async move {
                 let _permits = (admission, file_permit);
                 if let Err(error) = stream.set_nodelay(true) {
@@ -150,18 +121,19 @@ impl ClientListener {
                 }
                 let end = accept_tls(&context, stream, peer, mode).await;
                 match &end {
-                    Err(ConnectionEnd::ConnectTimeout) => context.metrics.counts.sessionless_connections_expired.inc(),
-                    Err(ConnectionEnd::ClosedByServer(CloseReason::AuthFailed)) => context.metrics.levels.auth_failed_count.inc(),
-                    Err(ConnectionEnd::ClientDisconnected) => context.metrics.counts.connection_drop_count.inc(),
+                    Err(ConnectionEnd::ConnectTimeout) => {
+                        context.metrics.counts.sessionless_connections_expired.inc()
+                    }
+                    Err(ConnectionEnd::ClosedByServer(CloseReason::AuthFailed)) => {
+                        context.metrics.levels.auth_failed_count.inc()
+                    }
+                    Err(ConnectionEnd::ClientDisconnected) => {
+                        context.metrics.counts.connection_drop_count.inc()
+                    }
                     _ => 0,
                 };
-                match end {
-                    Ok(()) => {}
-                    Err(end @ ConnectionEnd::ReplyOutOfOrder) => tracing::error!(%peer, reason = %end, "connection ended"),
-                    Err(end @ ConnectionEnd::TlsHandshakeFailed(_)) if tls_failure_log.allows(&()) => {
-                        tracing::warn!(%peer, reason = %end, "TLS connection failed; further failures are not logged for a minute");
-                    }
-                    Err(end) => tracing::debug!(%peer, reason = %end, "connection ended"),
+                if let Err(end) = end {
+                    refusal_log.connection_ended(peer, &end);
                 }
             });
         }
@@ -313,6 +285,12 @@ impl ConnectionLimits {
         Self { per_address: limits.per_address, total: limits.total, counts: Mutex::default() }
     }
 
+    /// The key and the value of the limit that has just rejected a connection.
+    fn reached_limit(&self) -> (&'static str, usize) {
+        let is_full = self.total > 0 && self.counts.lock().total >= self.total;
+        if is_full { ("maxCnxns", self.total) } else { ("maxClientCnxns", self.per_address) }
+    }
+
     fn admit(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
         let within = |count: usize, limit: usize| limit == 0 || count < limit;
         let mut counts = self.counts.lock();
@@ -341,6 +319,8 @@ impl Drop for ConnectionPermit {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);

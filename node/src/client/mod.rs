@@ -14,6 +14,7 @@ mod handshake;
 mod listener;
 mod pipeline;
 mod read;
+mod refusal_log;
 mod request_permits;
 mod stream;
 mod tls_handshake;

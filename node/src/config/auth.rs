@@ -1,13 +1,13 @@
 //! Reads the keys for authentication: schemes, super users and required authentication.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::PathBuf;
 
 use machine::EntryFlags;
 
-use super::error::ConfigError;
+use super::error::{ConfigError, SettingLocation};
 use super::host::HostEnvironment;
 use super::jaas;
+use super::java_flags::JavaFlags;
 use super::settings::Settings;
 
 /// Authentication schemes, super users and required authentication.
@@ -92,7 +92,8 @@ impl AuthConfig {
 
 /// Reads the keys. A TLS port enables certificate subjects in ACLs without a further key.
 pub(super) fn validate(
-    settings: &mut Settings,
+    settings: &Settings,
+    flags: &JavaFlags,
     host: &dyn HostEnvironment,
     has_secure_port: bool,
 ) -> Result<AuthConfig, ConfigError> {
@@ -104,7 +105,7 @@ pub(super) fn validate(
             _ => Some(algorithm(settings)?),
         },
         super_digest: settings.text("DigestAuthenticationProvider.superDigest").map(str::to_owned),
-        sasl: sasl(settings, host)?,
+        sasl: sasl(settings, flags, host)?,
         x509_super: settings.text("X509AuthenticationProvider.superUser").map(str::to_owned),
         ensemble: schemes.contains("ensemble").then(|| names(settings.text("ensembleAuthName"))),
         required_schemes: Vec::new(),
@@ -117,7 +118,7 @@ pub(super) fn validate(
 
 /// Whether ACL checks are disabled. As in ZooKeeper, only `yes` does that. With `true` the checks
 /// were enforced in ZooKeeper and must stay so.
-fn skips_acl_checks(settings: &mut Settings) -> Result<bool, ConfigError> {
+fn skips_acl_checks(settings: &Settings) -> Result<bool, ConfigError> {
     let is_requested = settings.flag("skipACL")?.unwrap_or(false);
     let skips = settings.text("skipACL") == Some("yes");
     if is_requested && !skips {
@@ -127,7 +128,7 @@ fn skips_acl_checks(settings: &mut Settings) -> Result<bool, ConfigError> {
 }
 
 /// The schemes of the configured provider classes. As in ZooKeeper, unknown classes are ignored.
-fn provider_schemes(settings: &mut Settings) -> BTreeSet<&'static str> {
+fn provider_schemes(settings: &Settings) -> BTreeSet<&'static str> {
     let mut schemes = BTreeSet::new();
     let mut unknown = Vec::new();
     for (name, property) in settings.with_prefix("authProvider.") {
@@ -171,9 +172,13 @@ fn names(text: Option<&str>) -> BTreeSet<String> {
 }
 
 /// The SASL users of one section of the JAAS file.
-fn sasl(settings: &mut Settings, host: &dyn HostEnvironment) -> Result<Option<SaslConfig>, ConfigError> {
+fn sasl(
+    settings: &Settings,
+    flags: &JavaFlags,
+    host: &dyn HostEnvironment,
+) -> Result<Option<SaslConfig>, ConfigError> {
     let key = "java.security.auth.login.config";
-    let Some(file) = settings.text(key).map(PathBuf::from) else { return Ok(None) };
+    let Some(file) = settings.text(key).map(jaas::path) else { return Ok(None) };
     let section = settings.text("sasl.serverconfig").unwrap_or("Server").to_owned();
     let text = host.read(&file).map_err(|error| {
         ConfigError::at(settings.location(key), format!("`{key}`: cannot read {} ({error})", file.display()))
@@ -191,7 +196,12 @@ fn sasl(settings: &mut Settings, host: &dyn HostEnvironment) -> Result<Option<Sa
     let mut users: BTreeMap<String, Secret> = BTreeMap::new();
     for (name, value) in modules.iter().flat_map(|module| &module.options) {
         if let Some(user) = name.strip_prefix("user_") {
-            users.insert(user.to_owned(), Secret(value.clone()));
+            let password = jaas::expand(value, flags).ok_or_else(|| {
+                let message =
+                    format!("`{name}` contains a `${{…}}` without a value: set it with `-D` in JVMFLAGS");
+                ConfigError::at(&SettingLocation::File(file.clone()), message)
+            })?;
+            users.insert(user.to_owned(), Secret(password));
         }
     }
     if modules.iter().any(|module| module.class.ends_with("Krb5LoginModule")) {

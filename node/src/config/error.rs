@@ -1,5 +1,5 @@
 //! Describes why a configuration is invalid, and where.
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// An invalid setting, with the place where it was made.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -13,6 +13,11 @@ impl ConfigError {
     /// An error in a single setting.
     pub fn at(location: &SettingLocation, message: impl Into<String>) -> Self {
         Self { location: location.clone(), message: message.into() }
+    }
+
+    /// Whether the error concerns this file as a whole.
+    pub fn is_about(&self, file: &Path) -> bool {
+        matches!(&self.location, SettingLocation::File(own) if own == file)
     }
 
     /// An error of the whole configuration, such as a missing key.

@@ -1,7 +1,13 @@
 //! Gives access to the files, environment variables and addresses of the host.
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io;
 use std::net::{IpAddr, TcpListener, ToSocketAddrs};
 use std::path::Path;
+
+use encoding_rs::Encoding;
+use encoding_rs::mem::decode_latin1;
 
 /// The parts of the host that the configuration depends on. Tests replace them.
 pub trait HostEnvironment {
@@ -11,12 +17,24 @@ pub trait HostEnvironment {
     /// Errors of the file system.
     fn read(&self, file: &Path) -> io::Result<String>;
 
-    /// Reads an environment variable.
-    fn variable(&self, name: &str) -> Option<String>;
+    /// The environment variables. By default there are none.
+    fn variables(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
 
     /// Whether this host can listen on this host name or address, so that peers on other hosts
     /// reach it.
     fn is_local_address(&self, host: &str) -> bool;
+
+    /// The addresses of a host name. By default only addresses resolve.
+    fn resolve(&self, host: &str) -> Vec<IpAddr> {
+        host.parse().into_iter().collect()
+    }
+
+    /// Whether a directory exists. By default none does.
+    fn has_directory(&self, _path: &Path) -> bool {
+        false
+    }
 }
 
 /// The host that the process runs on.
@@ -25,11 +43,12 @@ pub struct LocalHost;
 
 impl HostEnvironment for LocalHost {
     fn read(&self, file: &Path) -> io::Result<String> {
-        std::fs::read_to_string(file)
+        std::fs::read(file).map(|bytes| decode(&bytes))
     }
 
-    fn variable(&self, name: &str) -> Option<String> {
-        std::env::var(name).ok()
+    fn variables(&self) -> BTreeMap<String, String> {
+        let text = |bytes: OsString| bytes.to_string_lossy().into_owned();
+        std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
     }
 
     fn is_local_address(&self, host: &str) -> bool {
@@ -49,11 +68,37 @@ impl HostEnvironment for LocalHost {
         }
         is_resolved
     }
+
+    fn resolve(&self, host: &str) -> Vec<IpAddr> {
+        (host, 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip()).collect()
+    }
+
+    fn has_directory(&self, path: &Path) -> bool {
+        path.is_dir()
+    }
+}
+
+/// Decodes a text file by its byte order mark, or as UTF-8. A line that is not UTF-8 is read as
+/// ISO-8859-1, as by Java, so that comments may have any encoding.
+fn decode(bytes: &[u8]) -> String {
+    if let Some((encoding, _)) = Encoding::for_bom(bytes) {
+        return encoding.decode_with_bom_removal(bytes).0.into_owned();
+    }
+    let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+    lines.map(|line| str::from_utf8(line).map_or_else(|_| decode_latin1(line), Cow::Borrowed)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_may_have_any_encoding() {
+        assert_eq!(decode(b"# Gr\xf6\xdfe\ndataDir=/gr\xc3\xb6\n"), "# Größe\ndataDir=/grö\n");
+        assert!(decode(b"# \xd0\xc4\xcc\xf8\na=1").ends_with("\na=1"));
+        assert_eq!(decode(b"\xef\xbb\xbfa=1"), "a=1");
+        assert_eq!(decode(b"\xff\xfea\0=\x001\0"), "a=1");
+    }
 
     #[test]
     fn loopback_is_a_local_address() {

@@ -7,9 +7,10 @@
 //! };
 //! ```
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, SettingLocation};
+use super::java_flags::JavaFlags;
 
 /// A login module of a section.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,27 @@ pub(super) struct LoginModule {
     pub class: String,
     /// Its options in file order.
     pub options: Vec<(String, String)>,
+}
+
+/// The path in a value of `java.security.auth.login.config`. It may be a `file:` URL, and a leading
+/// `=` tells Java to read no other file.
+pub(super) fn path(value: &str) -> PathBuf {
+    let value = value.strip_prefix('=').unwrap_or(value);
+    let Some(url) = value.strip_prefix("file:") else { return value.into() };
+    let path = url.strip_prefix("//localhost").or_else(|| url.strip_prefix("//")).unwrap_or(url);
+    path.replace("%20", " ").into()
+}
+
+/// Replaces each `${name}` in a value by that system property. `None` if one is not set.
+pub(super) fn expand(mut value: &str, flags: &JavaFlags) -> Option<String> {
+    let mut expanded = String::new();
+    while let Some((before, rest)) = value.split_once("${")
+        && let Some((name, after)) = rest.split_once('}')
+    {
+        expanded.extend([before, flags.get(name)?]);
+        value = after;
+    }
+    Some(expanded + value)
 }
 
 /// Parses the sections of a JAAS file, by name. Errors call the file `file`.
@@ -102,6 +124,9 @@ impl Tokenizer<'_> {
         }
         if first == '"' {
             return self.quoted().map(Some);
+        }
+        if first == '\'' {
+            return Err(self.error("expected double quotes: Java does not accept single ones"));
         }
         let ends = |c: char| c.is_whitespace() || "{};=\"".contains(c);
         let end = self.rest.find(ends).unwrap_or(self.rest.len());
@@ -208,6 +233,10 @@ mod tests {
             ("Server {\n a.D required user_bob=\"secret;\n};", "jaas.conf:2: unterminated quote"),
             ("Server {\n}\nClient {};", "jaas.conf:3: expected `;`"),
             ("Server {};\nServer {};", "jaas.conf:2: duplicate section name"),
+            (
+                "Server {\n a.D required user_bob='secret';\n};",
+                "jaas.conf:2: expected double quotes: Java does not accept single ones",
+            ),
             ("/* no end", "jaas.conf:1: unterminated comment"),
             ("Server", "jaas.conf:1: expected `{`"),
             ("Server {", "jaas.conf:1: expected the class of a login module or `}`"),

@@ -23,6 +23,7 @@ use KeySupport::{Converted, Ignored, Rejected, Supported, TrueRejected};
 const ADMIN: KeySupport = Ignored("the AdminServer serves plain HTTP, with one request per connection");
 const AUDIT: KeySupport = Ignored("Corral writes no audit log");
 const CACHE: KeySupport = Ignored("responses are not cached, because encoding them is cheap");
+const CLIENT: KeySupport = Ignored("these keys configure only clients");
 const DISK: KeySupport = Ignored("Corral has its own file formats");
 const ELECTION: KeySupport = Ignored("Corral elects leaders and replicates by Raft over gRPC");
 const SESSIONS: KeySupport = Ignored("all sessions are global, except in read-only mode");
@@ -34,6 +35,7 @@ const PEER_TLS: KeySupport = Ignored("encryption between members is not supporte
 const PURGE: KeySupport = Ignored("old log entries and snapshots are always removed");
 const STALE: KeySupport = Ignored("waiting requests are always dropped when their connection closes");
 const SYNCED: KeySupport = Ignored("the log is always synced before a write is acknowledged");
+const TESTS: KeySupport = Ignored("these keys serve only ZooKeeper's own tests");
 const OBSERVERS: KeySupport = Ignored("observers replicate and sync the log as followers do");
 const WATCHES: KeySupport = Ignored("Corral has one watch manager, which supports all kinds of watches");
 
@@ -62,8 +64,11 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("authProvider.*", Supported),
     ("autopurge.purgeInterval", PURGE),
     ("autopurge.snapRetainCount", PURGE),
+    ("bitHashCacheSize", WATCHES),
     ("client.certReload", Ignored("certificates are read only when the member starts")),
     ("client.portUnification", Supported),
+    ("client.secure", CLIENT),
+    ("clientCnxnSocket", CLIENT),
     ("clientPort", Supported),
     ("clientPortAddress", Supported),
     ("clientPortListenBacklog", Supported),
@@ -98,6 +103,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("connection_throttle_tokens", Supported),
     ("connection_throttle_weight_enabled", Supported),
     ("console.threshold", LOGS),
+    ("controllerPort", TESTS),
     ("corral.diskReserveMiB", Supported),
     ("corral.electionTimeoutMaxMs", Supported),
     ("corral.electionTimeoutMinMs", Supported),
@@ -111,8 +117,10 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("corral.syncDelayMs", Supported),
     ("dataDir", Supported),
     ("dataLogDir", Supported),
+    ("datadir.autocreate", Supported),
     ("db.autocreate", Ignored("a member with an empty disk recovers from the other members before it votes")),
     ("digest.enabled", Ignored("`corral digest` compares the states of the members on request")),
+    ("disableAutoWatchReset", CLIENT),
     ("dynamicConfigFile", Supported),
     ("electionAlg", ELECTION),
     ("electionPortBindRetry", ELECTION),
@@ -127,23 +135,30 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("fips-mode", Ignored("users in the JAAS file authenticate by DIGEST-MD5, as in ZooKeeper 3.9")),
     ("flushDelay", Ignored("waiting log entries are written in one batch, without a delay")),
     ("follower.nodelay", ELECTION),
+    ("follower.skipLearnerRequestToNextProcessor", OBSERVERS),
+    ("forceSnapshotSync", ELECTION),
     ("forceSync", SYNCED),
+    ("forward_learner_requests_to_commit_processor_disabled", OBSERVERS),
     ("fsync.warningthresholdms", Supported),
     ("globalOutstandingLimit", Supported),
-    ("group.*", Rejected("every member has one vote; groups are not supported")),
+    ("group.*", Supported),
     ("initLimit", Supported),
+    ("intBufferStartingSizeBytes", JAVA),
+    ("jaasLoginRenew", KERBEROS),
     ("java.security.auth.login.config", Supported),
     ("java.*", JAVA),
     ("jmx.*", JAVA),
     ("jute.maxbuffer", Supported),
     ("jute.maxbuffer.extrasize", DISK),
-    ("jvm.pause.monitor*", JAVA),
+    ("jvm.pause.*", JAVA),
     ("kerberos.removeHostFromPrincipal", Supported),
     ("kerberos.removeRealmFromPrincipal", Supported),
     ("kerberos.*", KERBEROS),
+    ("kinit", KERBEROS),
     ("largeRequestMaxBytes", Supported),
     ("largeRequestThreshold", Supported),
     ("leader.*", ELECTION),
+    ("leaderConnectDelayDuringRetryMs", ELECTION),
     ("leaderServes", Ignored("the leader always serves clients")),
     ("learner.*", ELECTION),
     ("letAnySaslUserDoX", Supported),
@@ -154,6 +169,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("maxClientCnxns", Supported),
     ("maxCnxns", Supported),
     ("maxGetChildrenResponseCacheSize", CACHE),
+    ("maxInProcessingDeadWatchers", WATCHES),
     ("maxResponseCacheSize", CACHE),
     ("maxSessionTimeout", Supported),
     ("maxTimeToWaitForEpoch", ELECTION),
@@ -169,8 +185,10 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("netty.*", JAVA),
     ("nio.*", JAVA),
     ("observer.*", OBSERVERS),
+    ("observerMaster.sizeLimit", OBSERVERS),
     ("observerMasterPort", OBSERVERS),
     ("oraclePath", Rejected("a quorum of two members and an oracle is not supported")),
+    ("pathStats.*", Ignored("the metrics count requests by top-level znode")),
     ("peerType", Supported),
     ("portUnification", PEER_TLS),
     ("preAllocSize", DISK),
@@ -183,6 +201,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("quorumListenOnAllIPs", Supported),
     ("readonlymode.enabled", Supported),
     ("reconfigEnabled", Supported),
+    ("request.timeout", CLIENT),
     ("requestStaleConnectionCheck", STALE),
     ("requestStaleLatencyCheck", Supported),
     ("requestThrottleDropStale", Supported),
@@ -197,11 +216,17 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         "request_throttler.shutdownTimeout",
         Ignored("a member that shuts down answers pending requests, within a fixed time"),
     ),
+    (
+        "requireClientAuthScheme",
+        Ignored("ZooKeeper ignores it too: `sessionRequireClientSASLAuth=true` requires a login"),
+    ),
+    ("requireKerberosConfig", KERBEROS),
     ("root.logger", LOGS),
     ("sasl.serverconfig", Supported),
-    ("sasl.*", Ignored("these keys configure only clients")),
+    ("sasl.*", CLIENT),
     ("secureClientPort", Supported),
     ("secureClientPortAddress", Supported),
+    ("security.auth_to_local", KERBEROS),
     ("serializeLastProcessedZxid.enabled", DISK),
     ("server.*", Supported),
     ("serverCnxnFactory", JAVA),
@@ -210,6 +235,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("snapCount", Converted("corral.snapshotEvery")),
     ("snapSizeLimitInKb", DISK),
     ("snapshot.*", DISK),
+    ("snapshotSizeFactor", DISK),
     ("ssl.authProvider", Supported),
     ("ssl.ciphersuites", Supported),
     ("ssl.clientAuth", Supported),
@@ -239,17 +265,55 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("syncEnabled", OBSERVERS),
     ("syncLimit", Supported),
     ("tcpKeepAlive", ELECTION),
+    ("test.*", TESTS),
+    ("testingonly.initialZxid", TESTS),
     ("throttledOpWaitTime", Supported),
     ("throttled_op_wait_time", Supported),
     ("tickTime", Supported),
+    ("traceFile", LOGS),
     ("txnLogSizeLimitInKb", DISK),
     ("watchManagerName", WATCHES),
     ("watcherClean*", WATCHES),
-    ("weight.*", Rejected("every member has one vote; weights are not supported")),
+    ("weight.*", Supported),
     ("znode.container.checkIntervalMs", Supported),
     ("znode.container.maxNeverUsedIntervalMs", Supported),
     ("znode.container.maxPerMinute", Supported),
 ];
+
+/// Keys whose invalid values ZooKeeper refuses, and those whose default would open access. All
+/// others are Java system properties, for which an invalid value means the default.
+const STRICT: [&str; 15] = [
+    "clientPort",
+    "clientPortListenBacklog",
+    "enforce.auth.enabled",
+    "initLimit",
+    "maxClientCnxns",
+    "maxSessionTimeout",
+    "metricsProvider.httpPort",
+    "minSessionTimeout",
+    "quorumListenOnAllIPs",
+    "reconfigEnabled",
+    "secureClientPort",
+    "sessionRequireClientSASLAuth",
+    "standaloneEnabled",
+    "syncLimit",
+    "tickTime",
+];
+
+/// Whether an invalid value of this key ends the start.
+pub(super) fn is_strict(key: &str) -> bool {
+    key.starts_with("corral.") || STRICT.contains(&key)
+}
+
+/// Whether this key weakens access control. It then counts only where ZooKeeper reads it.
+pub(super) fn opens_access(key: &str) -> bool {
+    ["allowSaslFailedClients", "letAnySaslUserDoX", "skipACL"].contains(&key)
+}
+
+/// Whether the value of this key, with or without prefix, changes what the server does.
+pub(super) fn has_effect(key: &str) -> bool {
+    !matches!(look_up(unprefixed(key)), None | Some(Ignored(_)))
+}
 
 /// The key without the prefix of ZooKeeper's system properties.
 pub(super) fn unprefixed(key: &str) -> &str {

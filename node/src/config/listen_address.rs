@@ -1,5 +1,8 @@
 //! Combines the keys of a client port with the client address in the member's server line.
+use proto::server_line::is_wildcard;
+
 use super::error::ConfigError;
+use super::host::HostEnvironment;
 use super::settings::Settings;
 use super::{ClientAddress, ListenAddress};
 
@@ -15,9 +18,16 @@ pub(super) fn listen_address(
     settings: &Settings,
     [port_key, address_key]: PortAndAddressKeys,
     line: Option<&ClientAddress>,
+    environment: &dyn HostEnvironment,
 ) -> Result<Option<ListenAddress>, ConfigError> {
     let port = settings.number(port_key, 0..=u16::MAX)?;
-    let host = settings.text(address_key);
+    let host = settings.host(address_key);
+    let is_same = |one: &str, other: &str| {
+        one == other || {
+            let addresses = environment.resolve(one);
+            environment.resolve(other).iter().any(|address| addresses.contains(address))
+        }
+    };
     let conflict = |key: &str, configured_there: &str| {
         let configured_here = settings.text(key).unwrap_or("");
         let message =
@@ -32,8 +42,12 @@ pub(super) fn listen_address(
         (None, None) => Ok(None),
         (Some(port), None) => Ok(Some(ListenAddress { host: host.unwrap_or("0.0.0.0").to_owned(), port })),
         (Some(port), Some(line)) if port != line.port => Err(conflict(port_key, &line.port.to_string())),
-        (_, Some(line)) => match host {
-            Some(host) if host != line.host => Err(conflict(address_key, &line.host)),
+        (_, Some(line)) => match host.filter(|host| !is_wildcard(host)) {
+            // A wildcard agrees with every address, and the narrower one counts.
+            Some(host) if is_wildcard(&line.host) => {
+                Ok(Some(ListenAddress { host: host.to_owned(), port: line.port }))
+            }
+            Some(host) if !is_same(host, &line.host) => Err(conflict(address_key, &line.host)),
             _ => Ok(Some(ListenAddress { host: line.host.clone(), port: line.port })),
         },
     }

@@ -88,10 +88,6 @@ mod tests {
             found.map(|(_, text)| (*text).to_owned()).ok_or_else(|| io::ErrorKind::NotFound.into())
         }
 
-        fn variable(&self, _: &str) -> Option<String> {
-            None
-        }
-
         fn is_local_address(&self, _: &str) -> bool {
             false
         }

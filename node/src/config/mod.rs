@@ -8,11 +8,14 @@ mod dynamic;
 mod error;
 mod host;
 mod jaas;
+mod java_flags;
 mod keys;
 mod listen_address;
+mod members;
 mod memory;
 mod properties;
 mod settings;
+mod shell_file;
 mod throttle;
 mod tls;
 mod validate;
@@ -29,11 +32,12 @@ pub use auth::{AuthConfig, DigestAlgorithm, SaslConfig, Secret};
 pub use error::{ConfigError, SettingLocation};
 pub use host::{HostEnvironment, LocalHost};
 pub use proto::server_line::{ClientAddress, PeerAddress, ServerLine, with_brackets};
-pub use settings::Note;
+pub use settings::{Note, NoteKind};
 pub use throttle::{ConnectionThrottleConfig, LargeRequestLimit, RequestThrottleConfig, ThrottleConfig};
-pub use tls::{ClientAuth, KeyStoreConfig, KeyStoreFormat, TlsConfig};
+pub use tls::{ClientAuth, KeyStoreConfig, TlsConfig};
 pub use whitelist::Whitelist;
 
+use java_flags::JavaFlags;
 use properties::Property;
 use settings::Settings;
 
@@ -42,33 +46,22 @@ use settings::Settings;
 pub struct LoadedConfig {
     /// The configuration.
     pub config: Config,
-    /// Keys without effect, each with the reason.
+    /// Keys without effect or with an unexpected one, each with the reason.
     pub notes: Vec<Note>,
 }
 
-/// Reads a `zoo.cfg`, the files that it names, and the Java flags in the environment. Keys in the
-/// file take precedence over the flags.
+/// Reads a `zoo.cfg`, the files that it names, and the Java flags in the environment and in
+/// scripts such as `java.env`. Keys in the file take precedence over the flags.
 ///
 /// # Errors
 /// Names the file and line of an invalid or unreadable setting.
 pub fn load(file: &Path, host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
     let text = host.read(file).map_err(|error| read_error(file, &error))?;
-    load_text(&text, file, java_flags(&|name| host.variable(name)), host)
+    load_text(&text, file, JavaFlags::read(file, host)?, host)
 }
 
 fn read_error(file: &Path, error: &io::Error) -> ConfigError {
     ConfigError::at(&SettingLocation::File(file.to_owned()), format!("cannot read the file ({error})"))
-}
-
-/// The configuration keys among the Java flags, which ZooKeeper's scripts read from these
-/// variables. Other flags and other system properties are ignored. `JVMFLAGS` takes precedence,
-/// because ZooKeeper's scripts put it last.
-fn java_flags(environment: &dyn Fn(&str) -> Option<String>) -> Vec<Property> {
-    ["SERVER_JVMFLAGS", "JVMFLAGS"]
-        .into_iter()
-        .flat_map(|name| properties::parse_java_flags(&environment(name).unwrap_or_default(), name))
-        .filter(|flag| flag.key.starts_with("zookeeper.") || keys::look_up(&flag.key).is_some())
-        .collect()
 }
 
 /// Reads the text of a `zoo.cfg`. Errors call it `file`. `flags` apply to keys that the text
@@ -76,14 +69,38 @@ fn java_flags(environment: &dyn Fn(&str) -> Option<String>) -> Vec<Property> {
 fn load_text(
     text: &str,
     file: &Path,
-    flags: Vec<Property>,
+    mut flags: JavaFlags,
     host: &dyn HostEnvironment,
 ) -> Result<LoadedConfig, ConfigError> {
-    let mut settings = Settings::from_properties(properties::parse(text, file)?)?;
-    settings.add_defaults(Settings::from_properties(flags)?);
-    let mut config = validate::validate(&mut settings, host)?;
+    let mut notes = std::mem::take(&mut flags.notes);
+    let has_prefix = |property: &Property| keys::unprefixed(&property.key) != property.key;
+    // ZooKeeper adds the prefix to the keys of the file, and expects it in the flags.
+    let (prefixed, lines): (Vec<_>, Vec<_>) =
+        properties::parse(text, file)?.into_iter().partition(has_prefix);
+    let mut settings = Settings::from_properties(lines)?;
+    let prefixed = prefixed.into_iter().filter(|line| accept_misplaced(line, &mut notes));
+    settings.add_defaults(Settings::from_properties(prefixed)?);
+    let known_flags = flags.properties.iter().filter(|flag| match flag.key.as_str() {
+        key if keys::opens_access(key) => accept_misplaced(flag, &mut notes),
+        key => has_prefix(flag) || keys::look_up(key).is_some(),
+    });
+    settings.add_defaults(Settings::from_properties(known_flags.cloned())?);
+    let mut config = validate::validate(&mut settings, &flags, host)?;
     config.text = properties::redact_passwords(text);
-    Ok(LoadedConfig { config, notes: settings.into_notes() })
+    notes.extend(settings.into_notes());
+    Ok(LoadedConfig { config, notes })
+}
+
+/// Decides whether a key counts that ZooKeeper ignores because of its prefix. Ignoring all of them
+/// would turn off a protection that an operator of Corral has configured in this way.
+fn accept_misplaced(Property { key, location, .. }: &Property, notes: &mut Vec<Note>) -> bool {
+    let is_accepted = !keys::opens_access(keys::unprefixed(key));
+    let effect = if is_accepted { "used, although ZooKeeper ignores it" } else { "ignored, as by ZooKeeper" };
+    if keys::has_effect(key) {
+        let text = format!("{location}{effect}: the prefix `zookeeper.` belongs in flags, not in the file");
+        notes.push(Note::new(NoteKind::Warning, key, text));
+    }
+    is_accepted
 }
 
 /// The configuration of a member. Each part is moved to the component that needs it.
@@ -96,8 +113,8 @@ pub struct Config {
     pub member: MemberId,
     /// Whether this is a standalone server, which is no member of an ensemble.
     pub standalone: bool,
-    /// Address for client connections.
-    pub client_listen: ListenAddress,
+    /// Address for client connections; `None` if there is only a TLS port.
+    pub client_listen: Option<ListenAddress>,
     /// TLS for clients; `None` if it is disabled.
     pub tls: Option<TlsConfig>,
     /// Bounds of session timeouts.
@@ -126,6 +143,13 @@ pub struct Config {
     pub consensus: consensus::Config,
     /// The ensemble as configured in ZooKeeper's terms; `None` for a standalone server.
     pub ensemble: Option<EnsembleConfig>,
+}
+
+impl Config {
+    /// The port for clients without TLS, as ZooKeeper reports it: -1 if there is none.
+    pub fn client_port(&self) -> i32 {
+        self.client_listen.as_ref().map_or(-1, |listen| listen.port.into())
+    }
 }
 
 /// An address to listen on.
@@ -166,6 +190,8 @@ pub struct ClientLimits {
 pub struct AdminConfig {
     /// Address for HTTP connections.
     pub listen: ListenAddress,
+    /// Whether other hosts may use more than `ruok`: only with a configured address.
+    pub serves_other_hosts: bool,
     /// Path of its commands, such as `/commands`.
     pub commands_url: String,
     /// Whether it serves backups.

@@ -1,4 +1,5 @@
 //! Collects the configured keys and gives typed access to their values.
+use std::cell::RefCell;
 use std::collections::{BTreeMap, HashSet};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -15,15 +16,34 @@ pub struct Note {
     pub key: String,
     /// The hint.
     pub text: String,
-    /// Whether the key is unknown, and so possibly misspelled.
-    pub is_unknown: bool,
+    /// How the key was treated.
+    pub kind: NoteKind,
+}
+
+/// How a key was treated that did not simply take effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum NoteKind {
+    /// The key is known, and has no effect.
+    Ignored,
+    /// The key is unknown, and so possibly misspelled.
+    Unknown,
+    /// The effect may not be the one that the operator expects.
+    Warning,
+}
+
+impl Note {
+    /// Creates a note about a key.
+    pub(super) fn new(kind: NoteKind, key: &str, text: impl Into<String>) -> Self {
+        Self { key: key.to_owned(), text: text.into(), kind }
+    }
 }
 
 /// The keys that were set and are supported, without prefix.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
     values: BTreeMap<String, Property>,
-    notes: Vec<Note>,
+    /// Reading a value may add one.
+    notes: RefCell<Vec<Note>>,
 }
 
 impl Settings {
@@ -49,7 +69,7 @@ impl Settings {
                     ));
                 }
                 Some(KeySupport::TrueRejected(reason)) => {
-                    if property.value.eq_ignore_ascii_case("true") {
+                    if ["true", "yes"].iter().any(|on| property.value.to_ascii_lowercase().starts_with(on)) {
                         return Err(ConfigError::at(
                             &property.location,
                             format!("`{}=true` is not supported: {reason}", property.key),
@@ -73,22 +93,27 @@ impl Settings {
         for (key, property) in other.values {
             self.values.entry(key).or_insert(property);
         }
-        self.notes.extend(other.notes);
+        self.notes.get_mut().extend(other.notes.into_inner());
     }
 
-    /// Adds a hint about a key.
-    pub(super) fn add_hint(&mut self, key: &str, text: &str) {
-        self.add_note(Note { key: key.to_owned(), text: text.to_owned(), is_unknown: false });
+    /// Adds the hint that a key has no effect.
+    pub(super) fn add_hint(&self, key: &str, text: &str) {
+        self.add_note(Note::new(NoteKind::Ignored, key, text));
     }
 
-    fn add_note(&mut self, note: Note) {
-        self.notes.push(note);
+    /// Adds a warning about the value of a key, with the place where it was set.
+    pub(super) fn warn(&self, key: &str, text: &str) {
+        self.add_note(Note::new(NoteKind::Warning, key, format!("{}{text}", self.location(key))));
+    }
+
+    fn add_note(&self, note: Note) {
+        self.notes.borrow_mut().push(note);
     }
 
     /// All hints without duplicates.
     pub(super) fn into_notes(self) -> Vec<Note> {
         let mut seen = HashSet::new();
-        self.notes.into_iter().filter(|note| seen.insert(note.clone())).collect()
+        self.notes.into_inner().into_iter().filter(|note| seen.insert(note.clone())).collect()
     }
 
     /// The place where a key was set.
@@ -101,21 +126,38 @@ impl Settings {
         self.values.get(key).map(|property| property.value.as_str()).filter(|value| !value.is_empty())
     }
 
-    /// The value of a key as a number within bounds.
+    /// The value of a key as a host name or address. IPv6 may be written in brackets.
+    pub(super) fn host(&self, key: &str) -> Option<&str> {
+        self.text(key)
+            .map(|host| host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host))
+    }
+
+    /// The value of a key as a number within bounds. A system property gets the nearest valid
+    /// number instead, or `None`, with a warning.
     ///
     /// # Errors
-    /// The value is no number, or out of bounds.
+    /// The value of a [strict](keys::is_strict) key is no number, or out of bounds.
     pub(super) fn number<T>(&self, key: &str, range: RangeInclusive<T>) -> Result<Option<T>, ConfigError>
     where
-        T: FromStr + PartialOrd + std::fmt::Display,
+        T: FromStr + PartialOrd + Copy + std::fmt::Display,
     {
         let Some(text) = self.text(key) else { return Ok(None) };
-        match text.parse() {
-            Ok(number) if range.contains(&number) => Ok(Some(number)),
-            _ => {
-                Err(self.invalid(key, &format!("must be a number from {} to {}", range.start(), range.end())))
-            }
+        if let Some(number) = parse_number(text).filter(|number| range.contains(number)) {
+            return Ok(Some(number));
         }
+        let (min, max) = range.into_inner();
+        if keys::is_strict(key) {
+            return Err(self.invalid(key, &format!("must be a number from {min} to {max}")));
+        }
+        let before_comment = text.split('#').next().unwrap_or(text).trim_end();
+        let nearest = parse_number(before_comment).map(|number: T| match number {
+            _ if number > max => max,
+            _ if number >= min => number,
+            _ => min,
+        });
+        let used = nearest.map_or_else(|| "the default".to_owned(), |number| number.to_string());
+        self.warn(key, &format!("`{text}` is not a number from {min} to {max}: {used} is used"));
+        Ok(nearest)
     }
 
     /// The value of a key in milliseconds, with up to three decimals and at most `max`.
@@ -133,16 +175,23 @@ impl Settings {
         }
     }
 
-    /// The value of a switch. ZooKeeper's keys use `true` and `false`, or `yes` and `no`.
+    /// The value of a switch. ZooKeeper's keys use `true` and `false`, or `yes` and `no`. Any other
+    /// value of a system property counts as in ZooKeeper, with a warning.
     ///
     /// # Errors
-    /// The value is none of these.
+    /// A [strict](keys::is_strict) key has another value.
     pub(super) fn flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
         match self.text(key).map(str::to_ascii_lowercase).as_deref() {
             None => Ok(None),
             Some("true" | "yes") => Ok(Some(true)),
             Some("false" | "no") => Ok(Some(false)),
-            Some(_) => Err(self.invalid(key, "must be `true` or `false`")),
+            Some(_) if keys::is_strict(key) => Err(self.invalid(key, "must be `true` or `false`")),
+            Some(text) => {
+                // ZooKeeper compares this key with `false`, and all others with `true`.
+                let is_on = key == "admin.enableServer";
+                self.warn(key, &format!("`{text}` is neither `true` nor `false`: it counts as `{is_on}`"));
+                Ok(Some(is_on))
+            }
         }
     }
 
@@ -161,6 +210,14 @@ impl Settings {
     }
 }
 
+/// Parses a decimal number, or a hexadecimal one such as `0x9fffff`, as Java does.
+fn parse_number<T: FromStr>(text: &str) -> Option<T> {
+    match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+        Some(hex) => u64::from_str_radix(hex, 16).ok()?.to_string().parse().ok(),
+        None => text.parse().ok(),
+    }
+}
+
 /// Converts a decimal number of milliseconds to microseconds.
 fn parse_millis(millis: &str) -> Option<u64> {
     let (whole, part) = millis.split_once('.').unwrap_or((millis, "0"));
@@ -176,5 +233,5 @@ fn unknown_key(key: &str) -> Note {
         Some(nearest) => format!("did you mean `{nearest}`?"),
         None => "no known key has a similar name".to_owned(),
     };
-    Note { key: key.to_owned(), text, is_unknown: true }
+    Note::new(NoteKind::Unknown, key, text)
 }

@@ -39,21 +39,10 @@ pub struct TlsConfig {
 /// A key store or trust store file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyStoreConfig {
-    /// Path of the file.
+    /// Path of the file. Its first bytes decide the format, whatever its name and type say.
     pub file: PathBuf,
-    /// Its format.
-    pub format: KeyStoreFormat,
     /// Its password.
     pub password: Secret,
-}
-
-/// File format of a key store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyStoreFormat {
-    /// PEM. The key is in PKCS#8 format and may be encrypted.
-    Pem,
-    /// An encrypted PKCS#12 archive.
-    Pkcs12,
 }
 
 /// Whether clients are asked for a certificate.
@@ -70,11 +59,11 @@ pub enum ClientAuth {
 /// Reads the keys. `line` is the TLS part of the member's own server line. `None` if TLS is
 /// disabled.
 pub(super) fn validate(
-    settings: &mut Settings,
+    settings: &Settings,
     host: &dyn HostEnvironment,
     line: Option<&ClientAddress>,
 ) -> Result<Option<TlsConfig>, ConfigError> {
-    let listen = listen_address(settings, ["secureClientPort", "secureClientPortAddress"], line)?;
+    let listen = listen_address(settings, ["secureClientPort", "secureClientPortAddress"], line, host)?;
     let unified = settings.flag("client.portUnification")?.unwrap_or(false);
     if listen.is_none() && !unified {
         return Ok(None);
@@ -132,10 +121,6 @@ fn store(
     let key = |part: &str| format!("ssl.{kind}.{part}");
     let location = key("location");
     let Some(file) = settings.text(&location).map(PathBuf::from) else { return Ok(None) };
-    let format = match settings.text(&key("type")) {
-        Some(name) => format_by_name(name).map_err(|problem| settings.invalid(&key("type"), problem))?,
-        None => format_by_extension(&file).map_err(|problem| settings.invalid(&location, problem))?,
-    };
     let password = match settings.text(&key("passwordPath")) {
         Some(path) => {
             host.read(Path::new(path)).map(|text| text.trim_end_matches(['\n', '\r']).to_owned()).map_err(
@@ -144,29 +129,7 @@ fn store(
         }
         None => settings.text(&key("password")).unwrap_or_default().to_owned(),
     };
-    Ok(Some(KeyStoreConfig { file, format, password: Secret(password) }))
-}
-
-const JAVA_ONLY_FORMAT: &str = "has a format that only Java supports. Convert it with \
-    `keytool -importkeystore -srckeystore OLD -destkeystore NEW.p12 -deststoretype PKCS12`";
-
-fn format_by_name(name: &str) -> Result<KeyStoreFormat, &'static str> {
-    match name.to_ascii_uppercase().as_str() {
-        "PEM" => Ok(KeyStoreFormat::Pem),
-        "PKCS12" => Ok(KeyStoreFormat::Pkcs12),
-        "JKS" | "BCFKS" => Err(JAVA_ONLY_FORMAT),
-        _ => Err("must be `PEM` or `PKCS12`"),
-    }
-}
-
-fn format_by_extension(file: &Path) -> Result<KeyStoreFormat, &'static str> {
-    let extension = file.extension().map(|extension| extension.to_string_lossy().to_ascii_lowercase());
-    match extension.as_deref() {
-        Some("pem") => Ok(KeyStoreFormat::Pem),
-        Some("p12" | "pfx") => Ok(KeyStoreFormat::Pkcs12),
-        Some("jks" | "bcfks") => Err(JAVA_ONLY_FORMAT),
-        _ => Err("must end in `.pem` or `.p12`, or the type must be set to `PEM` or `PKCS12`"),
-    }
+    Ok(Some(KeyStoreConfig { file, password: Secret(password) }))
 }
 
 /// Whether TLS 1.2 and TLS 1.3 are enabled. The default is both. Older versions are not supported.

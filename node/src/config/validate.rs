@@ -8,40 +8,46 @@ use machine::EntryFlags;
 use proto::server_line::{ServerLine, with_brackets};
 use proto::{MemberId, limits};
 
-use super::error::{ConfigError, SettingLocation};
+use super::error::ConfigError;
 use super::host::HostEnvironment;
+use super::java_flags::JavaFlags;
 use super::listen_address::listen_address;
+use super::members::{check_peer_type, member, servers};
 use super::settings::Settings;
 use super::throttle::throttle;
 use super::{
-    AdminConfig, ClientLimits, Config, EnsembleConfig, ListenAddress, SessionConfig, Whitelist, auth,
-    dynamic, memory, tls,
+    AdminConfig, ClientLimits, Config, EnsembleConfig, ListenAddress, SessionConfig, Whitelist, auth, memory,
+    tls,
 };
-
-/// Connections that wait to be accepted. Java's default of 50 is too small when all clients of a
-/// failed member reconnect at once.
-const BACKLOG: u32 = 1024;
 
 /// Shortest time between two backups. ZooKeeper's documentation says five minutes, but its code
 /// uses the value as microseconds. This is the resulting time.
 const BACKUP_INTERVAL_MS: u64 = 300;
 
 /// Validates all keys, and reads the files that they name from `host`.
-pub(super) fn validate(settings: &mut Settings, host: &dyn HostEnvironment) -> Result<Config, ConfigError> {
-    let data_dir = directory(settings, "dataDir")?
+pub(super) fn validate(
+    settings: &mut Settings,
+    flags: &JavaFlags,
+    host: &dyn HostEnvironment,
+) -> Result<Config, ConfigError> {
+    let data_dir = directory(settings, "dataDir", host)?
         .ok_or_else(|| ConfigError::general("`dataDir` is missing: set the directory for the state"))?;
-    let log_dir = directory(settings, "dataLogDir")?.unwrap_or_else(|| data_dir.clone());
+    let log_dir = directory(settings, "dataLogDir", host)?.unwrap_or_else(|| data_dir.clone());
     let tick_ms = settings.number("tickTime", 1..=3_600_000)?.unwrap_or(3000);
     let tick = Duration::from_millis(tick_ms);
 
     let servers = servers(settings, host)?;
     let standalone_enabled = settings.flag("standaloneEnabled")?.unwrap_or(true);
+    if servers.is_empty() && !standalone_enabled {
+        return Err(settings.invalid("standaloneEnabled", "needs `server.N` lines, and there are none"));
+    }
     let standalone = servers.is_empty() || servers.len() == 1 && standalone_enabled;
     let member = member(&servers, standalone, &data_dir, host)?;
     // As in ZooKeeper, a standalone server uses its only server line, whatever `myid` contains.
     let own = servers.get(&member).or_else(|| servers.values().next().filter(|_| standalone));
 
-    let client_listen = client_address(settings, own)?;
+    let client_line = own.and_then(|line| line.client.as_ref());
+    let client_listen = listen_address(settings, ["clientPort", "clientPortAddress"], client_line, host)?;
     if !standalone {
         check_peer_type(settings)?;
     }
@@ -60,7 +66,12 @@ pub(super) fn validate(settings: &mut Settings, host: &dyn HostEnvironment) -> R
     let secure_line = own.and_then(|line| line.secure.clone());
     let tls = tls::validate(settings, host, secure_line.as_ref())?;
     let has_secure_port = tls.as_ref().is_some_and(|tls| tls.listen.is_some());
-    let auth = auth::validate(settings, host, has_secure_port)?;
+    if client_listen.is_none() && !has_secure_port {
+        return Err(ConfigError::general(
+            "`clientPort` is missing, and this member's server line has no client port",
+        ));
+    }
+    let auth = auth::validate(settings, flags, host, has_secure_port)?;
     let auth_rules = auth.entry_flags();
     let slow_sync_ms = settings.number("fsync.warningthresholdms", 0..=u64::from(u32::MAX))?;
     let read_only_mode = settings.flag("readonlymode.enabled")?.unwrap_or(false);
@@ -148,94 +159,20 @@ fn published_members(
     }
 }
 
-fn directory(settings: &Settings, key: &str) -> Result<Option<PathBuf>, ConfigError> {
+fn directory(
+    settings: &Settings,
+    key: &str,
+    host: &dyn HostEnvironment,
+) -> Result<Option<PathBuf>, ConfigError> {
+    let must_exist = settings.flag("datadir.autocreate")? == Some(false);
     match settings.text(key) {
         Some(text) if text.contains('\0') => Err(settings.invalid(key, "must be a path")),
+        Some(text) if must_exist && !host.has_directory(Path::new(text)) => Err(settings.invalid(
+            key,
+            "must exist, because `datadir.autocreate` is false: mount the disk, or create the directory",
+        )),
         text => Ok(text.map(PathBuf::from)),
     }
-}
-
-/// The `server.N` lines of this file or of the dynamic configuration file.
-fn servers(
-    settings: &mut Settings,
-    host: &dyn HostEnvironment,
-) -> Result<BTreeMap<MemberId, ServerLine>, ConfigError> {
-    if let Some(file) = settings.text("dynamicConfigFile").map(PathBuf::from) {
-        if let Some((_, property)) = settings.with_prefix("server.").next() {
-            let message =
-                format!("`{}` is not allowed here: `dynamicConfigFile` contains the members", property.key);
-            return Err(ConfigError::at(&property.location, message));
-        }
-        let place = settings.location("dynamicConfigFile").clone();
-        settings.add_defaults(dynamic::read(&file, &place, host)?);
-    }
-
-    let mut servers = BTreeMap::new();
-    let mut used_addresses: BTreeMap<String, MemberId> = BTreeMap::new();
-    for (number, property) in settings.with_prefix("server.") {
-        let refuse =
-            |message: String| ConfigError::at(&property.location, format!("server.{number}: {message}"));
-        let id = match number.parse::<u64>() {
-            Ok(id @ 0..=255) => MemberId::new(id),
-            _ => return Err(refuse("the member id must be a number from 0 to 255".to_owned())),
-        };
-        let line = ServerLine::parse(&property.value).map_err(refuse)?;
-        for address in line.addresses() {
-            for port in [address.peer_port, address.election_port] {
-                let at = format!("{}:{port}", with_brackets(&address.host));
-                if let Some(other) = used_addresses.insert(at.clone(), id) {
-                    return Err(refuse(format!("{at} is already used by server.{other}")));
-                }
-            }
-        }
-        servers.insert(id, line);
-    }
-    Ok(servers)
-}
-
-/// The id of this member, from `myid`.
-fn member(
-    servers: &BTreeMap<MemberId, ServerLine>,
-    standalone: bool,
-    data_dir: &Path,
-    host: &dyn HostEnvironment,
-) -> Result<MemberId, ConfigError> {
-    let file = data_dir.join("myid");
-    let text = match host.read(&file) {
-        Ok(text) => text,
-        Err(_) if standalone => return Ok(servers.keys().next().copied().unwrap_or_default()),
-        Err(error) => {
-            let message = format!(
-                "cannot read the file ({error}): it must contain the number of this member's server line"
-            );
-            return Err(ConfigError::at(&SettingLocation::File(file), message));
-        }
-    };
-    let id = text.trim().parse().map(MemberId::new).map_err(|_| {
-        ConfigError::at(&SettingLocation::File(file.clone()), format!("`{}` is not a member id", text.trim()))
-    })?;
-    if !standalone && !servers.contains_key(&id) {
-        let known: Vec<String> = servers.keys().map(|id| format!("server.{id}")).collect();
-        let message = format!("the member id is {id}, but the configured members are {}", known.join(", "));
-        return Err(ConfigError::at(&SettingLocation::File(file), message));
-    }
-    Ok(id)
-}
-
-/// Validates `peerType`. As in ZooKeeper, the role in the server line takes precedence.
-fn check_peer_type(settings: &Settings) -> Result<(), ConfigError> {
-    match settings.text("peerType").map(str::to_ascii_lowercase).as_deref() {
-        None | Some("participant" | "observer") => Ok(()),
-        Some(_) => Err(settings.invalid("peerType", "must be `participant` or `observer`")),
-    }
-}
-
-/// The address for clients: `clientPort`, or the client part of the member's own server line.
-fn client_address(settings: &Settings, own: Option<&ServerLine>) -> Result<ListenAddress, ConfigError> {
-    let line = own.and_then(|line| line.client.as_ref());
-    listen_address(settings, ["clientPort", "clientPortAddress"], line)?.ok_or_else(|| {
-        ConfigError::general("`clientPort` is missing, and this member's server line has no client port")
-    })
 }
 
 /// The address for other members. This host cannot always listen on its own host name. In a
@@ -279,10 +216,10 @@ fn session(settings: &Settings, tick_ms: u64) -> Result<SessionConfig, ConfigErr
     Ok(SessionConfig { tick: Duration::from_millis(tick_ms), timeout_min, timeout_max })
 }
 
-/// The AdminServer. ZooKeeper's listens on all interfaces. This one answers every caller, so it
-/// listens only on loopback by default.
+/// The AdminServer. It listens on all interfaces by default, because probes rely on that.
 fn admin(settings: &Settings) -> Result<Option<AdminConfig>, ConfigError> {
-    let host = settings.text("admin.serverAddress").unwrap_or("127.0.0.1").to_owned();
+    let configured_host = settings.host("admin.serverAddress");
+    let host = configured_host.unwrap_or("0.0.0.0").to_owned();
     let port = settings.number("admin.serverPort", 0..=u16::MAX)?.unwrap_or(8080);
     let commands_url = settings.text("admin.commandURL").unwrap_or("/commands").to_owned();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~/".contains(c);
@@ -297,6 +234,7 @@ fn admin(settings: &Settings) -> Result<Option<AdminConfig>, ConfigError> {
     let listen = ListenAddress { host, port };
     Ok(is_enabled.then_some(AdminConfig {
         listen,
+        serves_other_hosts: configured_host.is_some(),
         commands_url,
         backups_enabled: gives_snapshots,
         backup_interval: snapshot_interval,
@@ -304,8 +242,8 @@ fn admin(settings: &Settings) -> Result<Option<AdminConfig>, ConfigError> {
 }
 
 /// The address of the metrics server, if the Prometheus provider is configured.
-fn metrics(settings: &mut Settings) -> Result<Option<ListenAddress>, ConfigError> {
-    let host = settings.text("metricsProvider.httpHost").unwrap_or("0.0.0.0").to_owned();
+fn metrics(settings: &Settings) -> Result<Option<ListenAddress>, ConfigError> {
+    let host = settings.host("metricsProvider.httpHost").unwrap_or("0.0.0.0").to_owned();
     let port = settings.number("metricsProvider.httpPort", 0..=u16::MAX)?.unwrap_or(7000);
     let Some(class) = settings.text("metricsProvider.className") else { return Ok(None) };
     match class.rsplit('.').next() {
@@ -336,22 +274,17 @@ fn clients(settings: &Settings) -> Result<ClientLimits, ConfigError> {
             .number("clientPortListenBacklog", -1..=i64::from(u16::MAX))?
             .and_then(|backlog| u32::try_from(backlog).ok())
             .filter(|backlog| *backlog > 0)
-            .unwrap_or(BACKLOG),
+            .unwrap_or(limits::LISTEN_BACKLOG),
     })
 }
 
-/// `jute.maxbuffer` may be written in hexadecimal, such as `0x9fffff`, as in Java.
 fn frame_bytes(settings: &Settings, max: usize) -> Result<Option<usize>, ConfigError> {
     let key = "jute.maxbuffer";
-    let Some(hex) =
-        settings.text(key).and_then(|text| text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")))
-    else {
-        return settings.number(key, 1..=max);
-    };
-    match usize::from_str_radix(hex, 16) {
-        Ok(bytes) if (1..=max).contains(&bytes) => Ok(Some(bytes)),
-        _ => Err(settings.invalid(key, &format!("must be a number from 1 to {max}"))),
+    let bytes = settings.number(key, 0..=max)?;
+    if bytes == Some(0) {
+        settings.warn(key, "no request would fit into 0 bytes: the default is used");
     }
+    Ok(bytes.filter(|bytes| *bytes > 0))
 }
 
 fn container_cleanup(settings: &Settings) -> Result<ContainerCleanup, ConfigError> {

@@ -1,6 +1,7 @@
 //! Defines the metrics of this member. Each is declared once.
 
 mod distribution;
+mod quota_errors;
 mod round_trips;
 mod sample;
 mod watches;
@@ -32,6 +33,8 @@ pub(crate) struct Metrics {
     pub(crate) levels: Levels,
     /// Distributions.
     pub(crate) summaries: Summaries,
+    /// Writes rejected by quotas.
+    pub(crate) quota_errors: quota_errors::QuotaErrors,
     /// Replies above `jute.maxbuffer`. The name is our own.
     pub(crate) large_replies: Counter,
     /// Writes rejected because memory or disk space is short. The name is our own. All members
@@ -48,6 +51,7 @@ impl Metrics {
         let mut samples = self.levels.samples();
         samples.extend(self.counts.samples());
         samples.extend(self.summaries.samples());
+        samples.push(self.quota_errors.sample());
         samples
     }
 
@@ -56,6 +60,7 @@ impl Metrics {
         self.levels.reset();
         self.counts.reset();
         self.summaries.reset();
+        self.quota_errors.reset();
     }
 
     /// Records how long the state was locked to apply transactions.

@@ -34,6 +34,8 @@ pub(crate) enum Value {
         /// would otherwise miss its first event.
         counts: Vec<(&'static str, u64)>,
     },
+    /// A counter for each key.
+    KeyedCount(Vec<(String, u64)>),
     /// A gauge.
     Level(i64),
     /// A gauge for each key.

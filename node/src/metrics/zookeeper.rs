@@ -51,6 +51,8 @@ counters! {
     connection_request_count,
     /// Sessions resumed on a connection to this member
     connection_revalidate_count,
+    /// Followers that were synchronized by a diff: always 0, Raft has no such step
+    diff_count,
     /// Digest mismatches between members: always 0, none are compared
     digest_mismatches_count,
     /// Clients that expected another ensemble name
@@ -163,6 +165,8 @@ macro_rules! summaries {
 }
 
 summaries! {
+    /// Milliseconds from the leader's timestamp to the commit here: as propagation_latency
+    commit_propagation_latency: Micros Advanced,
     /// Connection throttle tokens that were missing at a connect request
     connection_token_deficit: Plain Basic,
     /// Milliseconds to open the state and the log at the start
@@ -185,8 +189,12 @@ summaries! {
     node_created_watch_count: Plain Basic,
     /// Watches fired by one deletion
     node_deleted_watch_count: Plain Basic,
+    /// Milliseconds for an observer to synchronize: always empty, see follower_sync_time
+    observer_sync_time: Micros Basic,
     /// Milliseconds from the leader's timestamp to the apply here, by both clocks
     propagation_latency: Micros Advanced,
+    /// Milliseconds until a follower receives a proposal: always empty, it is not measured
+    proposal_latency: Micros Advanced,
     /// Milliseconds from proposing an entry to applying it on the leader
     quorum_ack_latency: Micros Advanced,
     /// Milliseconds that requests waited for the request throttle
@@ -195,6 +203,12 @@ summaries! {
     restore_time: Micros Basic,
     /// Milliseconds to flush the state before log compaction
     snapshottime: Micros Basic,
+    /// Milliseconds to close a socket to a peer: always empty, it does not block
+    socket_closing_time: Micros Basic,
+    /// Milliseconds to load the state at the start: as dbinittime
+    startup_snap_load_time: Micros Basic,
+    /// Milliseconds to read the log at the start: always empty, it is read beside the state
+    startup_txns_load_time: Micros Basic,
     /// Log entries in one write with its sync
     sync_processor_batch_size: Plain Basic,
     /// Milliseconds in which clients were not served because no leader was known

@@ -4,7 +4,6 @@ pub(crate) mod builder;
 #[cfg(simulation)]
 pub mod simulated;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -17,7 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::admin::{HttpServer, admin_routes, metrics_routes};
 use crate::client::ClientListener;
-use crate::config::{AdminConfig, Config, ListenAddress};
+use crate::config::{Config, ListenAddress, with_brackets};
 use crate::context::ServerContext;
 use crate::server::builder::ServerBuilder;
 use crate::session::mailbox::CloseReason;
@@ -26,7 +25,6 @@ use crate::tls::ClientTls;
 /// A running member.
 pub struct Server {
     context: Arc<ServerContext>,
-    client_address: SocketAddr,
     tasks: TaskTracker,
 }
 
@@ -38,30 +36,7 @@ impl Server {
     /// If an address cannot be bound, TLS cannot be configured, or the data on disk cannot be
     /// opened.
     pub async fn start(config: Config) -> anyhow::Result<Self> {
-        let listen = &config.client_listen;
-        let backlog = config.clients.backlog;
-        let mut listening = ClientListener::bind(listen, backlog)
-            .await
-            .with_context(|| format!("cannot listen for clients on {} port {}", listen.host, listen.port))?;
-        let clients = listening.address().context("cannot read the address of the client port")?;
-
-        let mut sockets = Vec::new();
-        if let Some(config) = &config.tls {
-            let tls = Arc::new(ClientTls::load(config).context("cannot configure TLS")?);
-            if config.unified {
-                listening = listening.with_optional_tls(tls.clone());
-            }
-            if let Some(listen) = &config.listen {
-                let tls_listening = ClientListener::bind(listen, backlog).await.with_context(|| {
-                    format!("cannot listen for TLS clients on {} port {}", listen.host, listen.port)
-                })?;
-                let address =
-                    tls_listening.address().context("cannot read the address of the TLS client port")?;
-                sockets.push((tls_listening.with_tls(tls), address));
-            }
-        }
-        sockets.push((listening, clients));
-
+        let sockets = bind_client_ports(&config).await?;
         let consensus = config.consensus.clone();
         let builder = ServerBuilder::new(config);
         let filling = heap::BulkAllocation::begin();
@@ -72,11 +47,11 @@ impl Server {
         let (context, background_tasks) = builder.build(consensus);
         let tasks = TaskTracker::new();
         tasks.spawn(background_tasks);
-        if let Some(AdminConfig { listen, commands_url, .. }) = &context.config.admin {
+        if let Some(admin) = &context.config.admin {
             open_port(
                 "AdminServer",
-                listen,
-                admin_routes(context.clone(), commands_url),
+                &admin.listen,
+                admin_routes(context.clone(), admin),
                 &tasks,
                 &context.shutdown,
             )
@@ -87,14 +62,10 @@ impl Server {
         }
         for (listening, address) in sockets {
             tasks.spawn(listening.run(context.clone(), tasks.clone()));
-            tracing::info!(%address, "listening for clients");
+            // Test containers wait for these words of ZooKeeper.
+            tracing::info!("binding to port {address}: listening for clients");
         }
-        Ok(Self { context, client_address: clients, tasks })
-    }
-
-    /// Returns the address of the client port.
-    pub const fn client_address(&self) -> SocketAddr {
-        self.client_address
+        Ok(Self { context, tasks })
     }
 
     /// Returns the consensus status of this member, as a channel that shows each change.
@@ -125,6 +96,28 @@ impl Server {
         }
         self.context.consensus.shutdown().await;
     }
+}
+
+/// Binds the TLS port and the plain port, as far as they are configured.
+async fn bind_client_ports(config: &Config) -> anyhow::Result<Vec<(ClientListener, String)>> {
+    let tls = config.tls.as_ref().map(ClientTls::load).transpose().context("cannot configure TLS")?;
+    let tls = tls.map(Arc::new).zip(config.tls.as_ref());
+    let secure = tls.as_ref().and_then(|(_, config)| config.listen.as_ref());
+    let mut sockets = Vec::new();
+    for (listen, is_secure) in [(secure, true), (config.client_listen.as_ref(), false)] {
+        let Some(listen @ ListenAddress { host, port }) = listen else { continue };
+        let socket = ClientListener::bind(listen, config.clients.backlog).await;
+        let socket = socket.with_context(|| format!("cannot listen for clients on {host} port {port}"))?;
+        let port = socket.address().context("cannot read the address of a client port")?.port();
+        let socket = match &tls {
+            Some((tls, _)) if is_secure => socket.with_tls(tls.clone()),
+            Some((tls, config)) if config.unified => socket.with_optional_tls(tls.clone()),
+            _ => socket,
+        };
+        // As Java prints an address.
+        sockets.push((socket, format!("{host}/{}:{port}", with_brackets(host))));
+    }
+    Ok(sockets)
 }
 
 /// Opens a port for operators. The member also starts without it: the ensemble needs the member

@@ -130,8 +130,8 @@ pub(crate) enum CloseReason {
     /// The client's credentials were rejected.
     #[error("authentication failed: credentials were rejected")]
     AuthFailed,
-    /// The client sent an operation that ZooKeeper reserves for servers.
-    #[error("client sent an operation that is reserved for servers")]
+    /// The client sent an unknown operation, or one that ZooKeeper reserves for servers.
+    #[error("client sent an operation that is unknown or reserved for servers")]
     Forbidden,
     /// The client expects to talk to another ensemble.
     #[error("client expects another ensemble")]

@@ -350,3 +350,12 @@ pub const FEATURE_LEVEL_RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for another member to report its term and log to a member with an empty log.
 /// On timeout: the member goes on without that report, and asks again later.
 pub const RECOVERY_SURVEY_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// Bytes that the variables in one script such as `java.env` may expand to.
+/// Above it: the member does not start, and names the line.
+pub const SHELL_EXPANSION_BYTES_MAX: usize = 4 << 20;
+
+/// Connections that wait to be accepted at one port. Java's default of 50 is too small when all
+/// clients of a failed member reconnect at once.
+/// Above it: the kernel drops the request, and the caller repeats it after a second.
+pub const LISTEN_BACKLOG: u32 = 1_024;

@@ -54,7 +54,7 @@ pub const INTENDED: &[IntendedDifference] = &[
     IntendedDifference {
         name: "unknown operation",
         section: "4.6",
-        reason: "a client can test whether an operation is supported without losing its connection",
+        reason: "the reply has the last zxid like any other, and no later request is answered",
         remove: unknown_operation,
     },
     IntendedDifference {
@@ -62,12 +62,6 @@ pub const INTENDED: &[IntendedDifference] = &[
         section: "4.6",
         reason: "createSession and deleteContainer are rejected as unknown, because clients may not send them",
         remove: server_only_operation,
-    },
-    IntendedDifference {
-        name: "empty path",
-        section: "7.1",
-        reason: "an empty path does not mean the root; no client library accepts it",
-        remove: empty_path,
     },
     IntendedDifference {
         name: "record after an error",
@@ -316,64 +310,24 @@ fn null_in_acl(exchange: &mut Exchange) -> Option<Repair> {
     Some(if is_refused { Repair::Nothing } else { Repair::EndSequence })
 }
 
-/// ZooKeeper closes the connection after error -6 with zxid -1. Corral answers with its zxid and
-/// keeps the connection.
+/// Both servers reject the request and close the connection. ZooKeeper replies with the zxid -1.
 fn unknown_operation(exchange: &mut Exchange) -> Option<Repair> {
     let [request] = &exchange.requests[..] else { return None };
     if is_client_operation(request.op) || matches!(request.op, -10 | 20) {
         return None;
     }
     let [theirs, ours] = &mut exchange.messages;
-    let ([reply, end], [our_reply, barrier]) = (&theirs[..], &ours[..]) else { return None };
+    let ([reply, end], [our_reply, our_end]) = (&theirs[..], &ours[..]) else { return None };
     let matches = reply.is_reply_with_code(-6)
         && reply.field("zxid") == "-1"
         // The reply to a ping may arrive before the end.
         && matches!(end.kind, MessageKind::Disconnected | MessageKind::Barrier)
         && our_reply.is_reply_with_code(-6)
-        && barrier.kind == MessageKind::Barrier;
+        && our_end.kind == MessageKind::Disconnected;
     matches.then(|| {
         ours.clone_from(theirs);
         Repair::Disconnect
     })
-}
-
-/// ZooKeeper answers for the root, and Corral that there is no znode.
-fn empty_path(exchange: &mut Exchange) -> Option<Repair> {
-    let [theirs, ours] = &mut exchange.messages;
-    let mut found = None;
-    for (one, other) in theirs.iter_mut().zip(ours) {
-        let MessageKind::Reply(index) = one.kind else { continue };
-        let Some(request) = exchange.requests.get(index) else { continue };
-        if one.kind != other.kind || one == other {
-            continue;
-        }
-        let Ok(fields) = schema::read_request(request.op, request.body.clone()) else { continue };
-        let is_empty = |value: &FieldValue| *value == FieldValue::Text("\"\"".into());
-        match request.op {
-            // A watch request on an empty path can be followed by a check of that watch.
-            3 | 4 | 6 | 8 | 12 | 17 | 18 | 104 => {
-                let has_empty_path = fields.iter().any(|(name, value)| name == "path" && is_empty(value));
-                if has_empty_path && (other.is_reply_with_code(-101) || other.is_reply_with_code(-121)) {
-                    other.clone_from(one);
-                    found = Some(Repair::Nothing);
-                }
-            }
-            22 => {
-                let empty = fields.iter().filter(|(name, value)| name.ends_with(".path") && is_empty(value));
-                for part in empty.filter_map(|(name, _)| name.strip_suffix(".path")) {
-                    if other.field(&format!("{part}.err")) == "-101" {
-                        let inner = format!("{part}.");
-                        for line in [&mut *one, &mut *other] {
-                            line.fields.retain(|(name, _)| name != part && !name.starts_with(&inner));
-                        }
-                        found = Some(Repair::Nothing);
-                    }
-                }
-            }
-            _ => {}
-        }
-    }
-    found
 }
 
 /// ZooKeeper appends the results up to the error of a multiRead.

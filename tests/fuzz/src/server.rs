@@ -1,4 +1,5 @@
 //! Fuzzes the decoders of log entries and configuration files.
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
@@ -17,22 +18,17 @@ pub fn entries(data: &[u8]) {
     assert_memory_limit(data.len(), || drop(consensus::count_transactions(&entry)));
 }
 
-/// Loads a configuration. The input is a `zoo.cfg`, the flags for Java and the file named by
-/// `dynamicConfigFile`, separated by NUL. Every input must give a configuration or an error
-/// message.
+/// Loads a configuration. The input is a `zoo.cfg`, the flags for Java, the file named by
+/// `dynamicConfigFile` and a `java.env`, separated by NUL. Every input must give a configuration or
+/// an error message.
 pub fn config(data: &[u8]) {
     let mut parts = data.split(|byte| *byte == 0).map(|part| String::from_utf8_lossy(part).into_owned());
     let mut next = || parts.next().unwrap_or_default();
-    let files = Files { zoo_cfg: next(), flags: next(), members: next() };
+    let files = Files { zoo_cfg: next(), flags: next(), members: next(), script: next() };
     if let Err(error) = config::load(Path::new("zoo.cfg"), &files) {
         assert!(!error.to_string().is_empty());
     }
-    let environment = |name: &str| match name {
-        "JVMFLAGS" => Some(files.flags.clone()),
-        "ZOO_SERVERS" => Some(files.members.clone()),
-        _ => None,
-    };
-    if let Err(error) = config::container::load(&environment, &files) {
+    if let Err(error) = config::container::load(&files) {
         assert!(!error.to_string().is_empty());
     }
 }
@@ -41,6 +37,7 @@ struct Files {
     zoo_cfg: String,
     flags: String,
     members: String,
+    script: String,
 }
 
 impl HostEnvironment for Files {
@@ -48,13 +45,16 @@ impl HostEnvironment for Files {
         match file.file_name().and_then(|name| name.to_str()) {
             Some("zoo.cfg") if !self.zoo_cfg.is_empty() => Ok(self.zoo_cfg.clone()),
             Some("myid") => Ok("1\n".to_owned()),
-            Some("zoo.cfg") | None => Err(io::ErrorKind::NotFound.into()),
+            Some("java.env") => Ok(self.script.clone()),
+            Some("zoo.cfg" | "environment" | "zookeeper-env.sh") | None => {
+                Err(io::ErrorKind::NotFound.into())
+            }
             Some(_) => Ok(self.members.clone()),
         }
     }
 
-    fn variable(&self, _: &str) -> Option<String> {
-        None
+    fn variables(&self) -> BTreeMap<String, String> {
+        [("JVMFLAGS".to_owned(), self.flags.clone()), ("ZOO_SERVERS".to_owned(), self.members.clone())].into()
     }
 
     fn is_local_address(&self, host: &str) -> bool {

@@ -115,21 +115,18 @@ fn connect_and_create(target: &Target) -> Connection {
 }
 
 #[test]
-fn unknown_operation_is_rejected_without_disconnecting() {
+fn unknown_operation_has_no_effect() {
     let mut target = Target::standalone();
-    if is_apache() {
-        return; // ZooKeeper closes the connection.
-    }
-    let mut attacker = connect_and_create(&target);
+    let mut reader = connect_and_create(&target);
     let numbers =
         [0, -1, 10, 13, 23, 99, 108, 200, 1_000, -2, -9, -12, i32::MIN, i32::MAX, 500, 507, 71, 0x7275_6f6b];
     for opcode in numbers {
         for body in [Bytes::new(), Op::set_data("/x", b"by the way", -1).body, vec![0xff; 64].into()] {
-            let reply = attacker.call(&Op { opcode, body });
+            let reply = target.open_session().call(&Op { opcode, body });
             assert_eq!(error_code(&reply), UNIMPLEMENTED, "operation {opcode}");
         }
     }
-    assert_eq!(attacker.call(&Op::get_data("/x", false)).data().0.unwrap().len(), 0);
+    assert_eq!(reader.call(&Op::get_data("/x", false)).data().0.unwrap().len(), 0);
     target.check("unknown operations");
 }
 

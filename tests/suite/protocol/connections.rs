@@ -66,17 +66,20 @@ fn requests_sent_with_the_connect_request_are_answered_after_it() {
 }
 
 #[test]
-fn unsupported_operation_is_rejected_without_disconnecting() {
+fn unknown_operation_ends_the_connection_after_earlier_replies() {
     if is_apache() {
-        return; // ZooKeeper closes the connection.
+        return; // ZooKeeper does not wait for the earlier request.
     }
     let ensemble = start_standalone();
-    let mut connection = open(&ensemble, 1);
     // Operations of other servers, and a check outside of a multi.
     for opcode in [71, 500, 507, 13, 9_999] {
-        let reply = connection.call(&Op::raw(opcode, |out| out.text("/nothing")));
+        let mut connection = open(&ensemble, 1);
+        connection.send(&Op::set_data("/", b"", -1)).unwrap();
+        connection.send(&Op::raw(opcode, |out| out.text("/nothing"))).unwrap();
+        assert_eq!(connection.expect_reply().err, 0);
+        let reply = connection.expect_reply();
         assert_eq!((reply.err, reply.body.len()), (-6, 0), "operation {opcode}");
-        assert!(connection.call(&Op::exists("/", false)).err == 0, "after operation {opcode}");
+        connection.expect_disconnect();
     }
 }
 

@@ -74,14 +74,16 @@ fn check_refused(address: SocketAddr, request: &ConnectRequest) {
 }
 
 #[test]
-fn client_with_a_newer_zxid_is_disconnected_without_effect() {
+fn client_of_a_replaced_ensemble_learns_that_its_session_expired() {
     let ensemble = start_standalone();
     let (mut owner, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let before = owner.call(&Op::ping()).zxid;
     for request in [ConnectRequest::new(TIMEOUT_MS), ConnectRequest::resume(&response, 0)] {
         let mut connection = Connection::dial(ensemble.address(1)).unwrap();
         let request = ConnectRequest { last_zxid: i64::MAX / 2, ..request };
-        assert!(connection.handshake(&request).is_err());
+        // ZooKeeper closes the connection without a response.
+        let timeout_ms = connection.handshake(&request).ok().map(|response| response.timeout_ms);
+        assert_eq!(timeout_ms, (!is_apache()).then_some(0));
     }
     // The session stays with its connection, and none was opened.
     assert_eq!(owner.call(&Op::ping()).zxid, before);

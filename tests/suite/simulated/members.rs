@@ -114,10 +114,6 @@ impl HostEnvironment for SimulatedHost {
         Ok(text)
     }
 
-    fn variable(&self, _: &str) -> Option<String> {
-        None
-    }
-
     fn is_local_address(&self, _: &str) -> bool {
         true
     }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::super::run::runtime;
 use super::scenario;
-use super::scenario::{all_serve, all_votes_recovered, leader, others, start, wait_for, write};
+use super::scenario::{all_serve, all_votes_recovered, leader, others, start, write};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
 

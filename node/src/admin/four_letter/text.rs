@@ -84,7 +84,7 @@ fn statistics(report: &Report<'_>) -> String {
     line(&mut text, format_args!("Outstanding: {}", report.outstanding));
     line(&mut text, format_args!("Zxid: {}", report.zxid));
     line(&mut text, format_args!("Mode: {}", report.mode()));
-    line(&mut text, format_args!("Node count: {}", report.state_stats.znodes));
+    line(&mut text, format_args!("Node count: {}", report.znode_count()));
     if report.is_leader() {
         let [last, min, max] = last_min_max(report.proposals);
         line(&mut text, format_args!("Proposal sizes last/min/max: {last}/{min}/{max}"));
@@ -112,7 +112,7 @@ pub(crate) fn conf(report: &Report<'_>) -> String {
     let config = report.config;
     let mut text = String::new();
     let mut put = |key: &str, value: &dyn Display| line(&mut text, format_args!("{key}={value}"));
-    put("clientPort", &config.client_listen.port);
+    put("clientPort", &config.client_port());
     let secure = config.tls.as_ref().and_then(|tls| tls.listen.as_ref());
     put("secureClientPort", &secure.map_or(-1, |listen| i32::from(listen.port)));
     put("dataDir", &config.consensus.data_dir.display());

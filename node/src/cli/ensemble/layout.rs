@@ -181,7 +181,7 @@ impl EnsembleOptions {
             self.client_port(number)
         );
         text.push_str(&match admin {
-            true => format!("admin.serverPort={}\n", self.admin_port(number)),
+            true => format!("admin.serverAddress=127.0.0.1\nadmin.serverPort={}\n", self.admin_port(number)),
             false => "admin.enableServer=false\n".to_owned(),
         });
         for number in 1..=self.members {
@@ -219,7 +219,7 @@ mod tests {
         let member = plan(&dir, 3).write_member(3, true).expect("must write the files");
         let config = config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config;
         assert_eq!(config.member.get(), 3);
-        assert_eq!(config.client_listen.port, 2183);
+        assert_eq!(config.client_listen.unwrap().port, 2183);
         assert_eq!(config.admin.map(|admin| admin.listen.port), Some(8082));
         assert_eq!(config.consensus.members.len(), 3);
         assert!(config.consensus.data_dir.ends_with("größe \\ 1/3/data"), "{:?}", config.consensus.data_dir);

@@ -41,7 +41,7 @@ pub(crate) enum LocalRequest {
     Close,
     /// A request that is rejected with this code. It keeps its place in the order of replies.
     Rejected(Code),
-    /// An operation that is reserved for servers. The connection closes after the reply.
+    /// An unknown operation, or one for servers only. The connection closes after the reply.
     Forbidden(Code),
 }
 

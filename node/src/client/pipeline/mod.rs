@@ -244,8 +244,7 @@ impl<N: Copy> Pipeline<N> {
                 RequestKind::Local(LocalRequest::FindWatches { path, kind, remove })
             }
             Ok(Request::WhoAmI) => RequestKind::Local(LocalRequest::WhoAmI),
-            Ok(Request::Unsupported(_)) => RequestKind::Local(LocalRequest::Rejected(Code::Unimplemented)),
-            Ok(Request::Internal) => {
+            Ok(Request::Unsupported(_) | Request::Internal) => {
                 self.closing = true;
                 RequestKind::Local(LocalRequest::Forbidden(Code::Unimplemented))
             }

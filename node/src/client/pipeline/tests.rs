@@ -300,12 +300,12 @@ fn credentials_are_processed_in_order() {
 #[test]
 fn rejections_are_sent_in_order() {
     check(
-        "? w ? ! +1",
-        "?: reject 1 -6
+        "! w ! ? +1",
+        "!: reject 1 -5
          w: propose 1 SetData
-         ?:
          !:
-         +1: answered 2, reject 3 -6, reject 4 -5",
+         ?:
+         +1: answered 2, reject 3 -5, forbid 4 -6",
     );
 }
 

@@ -1,144 +1,114 @@
-//! Converts the environment variables of ZooKeeper's container image to a `zoo.cfg`.
-use std::fmt::Write as _;
+//! Builds the configuration of a container from its environment variables.
+//!
+//! The variables are those of ZooKeeper's official image, or of Bitnami's or Confluent's.
+
+mod bitnami;
+mod confluent;
+mod official;
+#[cfg(test)]
+mod tests;
+mod variables;
+
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::{ConfigError, HostEnvironment, LoadedConfig, java_flags, load_text, read_error};
+use super::java_flags::JavaFlags;
+use super::{ConfigError, HostEnvironment, LoadedConfig, load_text, read_error};
+use variables::ContainerVariables;
 
-/// Looks up an environment variable.
-pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+/// Where other images read a mounted `zoo.cfg`.
+const OTHER_FILES: [&str; 2] = ["/opt/bitnami/zookeeper/conf/zoo.cfg", "/opt/zookeeper-3.4.13/conf/zoo.cfg"];
 
-/// Reads the configuration of a container: `zoo.cfg` in `ZOO_CONF_DIR`, or without that file the
-/// environment. The generated text is not written to `ZOO_CONF_DIR`, because the next start would
-/// prefer it over the environment.
+/// `dataDir` and `dataLogDir` of the images of Bitnami, Confluent and wurstmeister.
+const OTHER_DIRS: [[&str; 2]; 3] = [
+    ["/bitnami/zookeeper/data"; 2],
+    ["/var/lib/zookeeper/data", "/var/lib/zookeeper/log"],
+    ["/opt/zookeeper-3.4.13/data"; 2],
+];
+
+/// Reads the configuration of a container: a mounted `zoo.cfg`, or without one the environment. The
+/// generated text is not written to a file, because the next start would prefer that.
 ///
 /// # Errors
-/// Names the file and line of an invalid or unreadable setting.
-pub fn load(environment: Environment<'_>, host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
-    let file = Path::new(&variable(environment, "ZOO_CONF_DIR", "/conf")).join("zoo.cfg");
-    match host.read(&file) {
-        Ok(text) => load_text(&text, &file, java_flags(environment), host),
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            let text = zoo_cfg(environment);
-            load_text(&text, Path::new("zoo.cfg from the environment"), java_flags(environment), host)
+/// Names the variable, or the file and line, of an invalid or unreadable setting.
+pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
+    let variables = ContainerVariables::of(host);
+    bitnami::check_protection(&variables)?;
+    let folder = variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR"]).unwrap_or("/conf");
+    let named = variables.get("ZOOCFG");
+    let own_file = Path::new(folder).join(named.unwrap_or("zoo.cfg"));
+    for file in [own_file.as_path()].into_iter().chain(OTHER_FILES.map(Path::new)) {
+        match host.read(file) {
+            Ok(text) => return load_text(&text, file, JavaFlags::read(file, host)?, host),
+            Err(error) if error.kind() == ErrorKind::NotFound && named.is_none() => {}
+            // This file is intended. Falling back to the environment could start a standalone
+            // server where a member of an ensemble was configured.
+            Err(error) => return Err(read_error(file, &error)),
         }
-        // An existing file is intended. Falling back to the environment could start a standalone
-        // server where a member of an ensemble was configured.
-        Err(error) => Err(read_error(&file, &error)),
     }
+    let (text, flags) = (zoo_cfg(&variables, host)?, JavaFlags::read(&own_file, host)?);
+    let mut loaded = load_text(&text, Path::new("zoo.cfg from the environment"), flags, host)?;
+    loaded.notes.extend(variables.unread()?);
+    Ok(loaded)
 }
 
 /// The path of `myid` in a container, and its content if the file does not exist yet.
-pub fn myid(environment: Environment<'_>) -> (PathBuf, String) {
-    let folder = PathBuf::from(variable(environment, "ZOO_DATA_DIR", "/data"));
-    (folder.join("myid"), format!("{}\n", variable(environment, "ZOO_MY_ID", "1").trim()))
+pub fn myid(host: &dyn HostEnvironment) -> (PathBuf, String) {
+    let variables = ContainerVariables::of(host);
+    let [data_dir, _] = directories(&variables, host);
+    (Path::new(data_dir).join("myid"), format!("{}\n", member_id(&variables).unwrap_or("1")))
 }
 
-/// The `zoo.cfg` that corresponds to the environment.
-pub fn zoo_cfg(environment: Environment<'_>) -> String {
-    let mut text = String::new();
-    for (key, name, default) in [
-        ("dataDir", "ZOO_DATA_DIR", "/data"),
-        ("dataLogDir", "ZOO_DATA_LOG_DIR", "/datalog"),
-        ("tickTime", "ZOO_TICK_TIME", "2000"),
-        ("initLimit", "ZOO_INIT_LIMIT", "5"),
-        ("syncLimit", "ZOO_SYNC_LIMIT", "2"),
-        ("autopurge.snapRetainCount", "ZOO_AUTOPURGE_SNAPRETAINCOUNT", "3"),
-        ("autopurge.purgeInterval", "ZOO_AUTOPURGE_PURGEINTERVAL", "0"),
-        ("maxClientCnxns", "ZOO_MAX_CLIENT_CNXNS", "60"),
-        ("standaloneEnabled", "ZOO_STANDALONE_ENABLED", "true"),
-        ("admin.enableServer", "ZOO_ADMINSERVER_ENABLED", "true"),
-    ] {
-        line(&mut text, &format!("{key}={}", variable(environment, name, default)));
-    }
-    let servers = variable(environment, "ZOO_SERVERS", "server.1=localhost:2888:3888;2181");
-    let extra = variable(environment, "ZOO_CFG_EXTRA", "");
-    for server in servers.split_whitespace() {
-        line(&mut text, server);
-    }
-    if let Some(words) = environment("ZOO_4LW_COMMANDS_WHITELIST").filter(|words| !words.is_empty()) {
-        line(&mut text, &format!("4lw.commands.whitelist={words}"));
-    }
-    for entry in extra.split_whitespace() {
-        line(&mut text, entry);
-    }
-    // Server lines for images before 3.5 contain no client port. The port of those images is 2181.
-    if !servers.contains(';') && !extra.split_whitespace().any(|entry| entry.starts_with("clientPort=")) {
-        line(&mut text, "clientPort=2181");
-    }
-    text
+fn member_id(variables: &ContainerVariables) -> Option<&str> {
+    variables.first(&["ZOO_MY_ID", "ZOO_SERVER_ID", "ZOOKEEPER_SERVER_ID"])
 }
 
-fn variable(environment: Environment<'_>, name: &str, default: &str) -> String {
-    environment(name).filter(|value| !value.trim().is_empty()).unwrap_or_else(|| default.to_owned())
+/// The `zoo.cfg` that corresponds to the environment. Of two lines with one key, the later counts.
+fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result<String, ConfigError> {
+    let [data_dir, log_dir] = directories(variables, host);
+    let mut lines = vec![format!("dataDir={data_dir}"), format!("dataLogDir={log_dir}")];
+    lines.extend(official::lines(variables));
+    // It is read for `myid`.
+    member_id(variables);
+    // Files for the official image often carry variables of the others, which have no effect there.
+    if let Some(servers) = official::servers(variables)? {
+        lines.extend(servers);
+    } else {
+        lines.extend(bitnami::lines(variables)?);
+        lines.extend(confluent::lines(variables));
+    }
+    lines.extend(official::extra_lines(variables));
+
+    let is_server = |line: &String| line.starts_with("server.");
+    let has_port = |line: &String| line.starts_with("clientPort=") || is_server(line) && line.contains(';');
+    let is_secure = lines.iter().any(|line| line.starts_with("secureClientPort="));
+    let has_servers = lines.iter().any(is_server);
+    // The official image opens 2181 with its default server line, also beside a secure port.
+    let is_secure_only =
+        is_secure && (has_servers || variables.get("ZOOKEEPER_SECURE_CLIENT_PORT").is_some());
+    let needs_port = !is_secure_only && !lines.iter().any(has_port);
+    if !has_servers {
+        lines.push(format!("server.1=localhost:2888:3888{}", if needs_port { ";2181" } else { "" }));
+    } else if needs_port {
+        lines.push("clientPort=2181".to_owned());
+    }
+    Ok(lines.join("\n") + "\n")
 }
 
-fn line(text: &mut String, line: &str) {
-    // Writing to a String cannot fail.
-    let _ = writeln!(text, "{line}");
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(variables: &[(&str, &str)]) -> String {
-        zoo_cfg(&|name| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned()))
-    }
-
-    #[test]
-    fn standalone_without_variables() {
-        insta::assert_snapshot!(check(&[]));
-    }
-
-    #[test]
-    fn zookeeper_compose_file_configures_an_ensemble() {
-        insta::assert_snapshot!(check(&[
-            ("ZOO_MY_ID", "2"),
-            (
-                "ZOO_SERVERS",
-                "server.1=zoo1:2888:3888;2181 server.2=zoo2:2888:3888;2181 server.3=zoo3:2888:3888;2181"
-            ),
-            ("ZOO_TICK_TIME", "1000"),
-            ("ZOO_STANDALONE_ENABLED", "false"),
-            ("ZOO_4LW_COMMANDS_WHITELIST", "srvr, ruok"),
-            ("ZOO_CFG_EXTRA", "maxSessionTimeout=60000 skipACL=yes"),
-            ("ZOO_MAX_CLIENT_CNXNS", ""),
-        ]));
-    }
-
-    #[test]
-    fn unreadable_file_is_an_error() {
-        struct UnreadableHost;
-        impl HostEnvironment for UnreadableHost {
-            fn read(&self, _: &Path) -> std::io::Result<String> {
-                Err(ErrorKind::PermissionDenied.into())
-            }
-            fn variable(&self, _: &str) -> Option<String> {
-                None
-            }
-            fn is_local_address(&self, _: &str) -> bool {
-                true
-            }
-        }
-        let error = load(&|_| None, &UnreadableHost).unwrap_err().to_string();
-        assert!(error.starts_with("/conf/zoo.cfg: cannot read the file"), "{error}");
-    }
-
-    #[test]
-    fn server_lines_without_client_port_get_the_default_port() {
-        let text = check(&[("ZOO_SERVERS", "server.1=zoo1:2888:3888 server.2=zoo2:2888:3888")]);
-        assert!(text.ends_with("\nclientPort=2181\n"), "{text}");
-    }
-
-    #[test]
-    fn only_known_java_flags_are_used() {
-        let environment = |name: &str| match name {
-            "JVMFLAGS" => Some("-Xmx1g -Dcom.sun.management.jmxremote -Dzookeeper.skipACL=yes".to_owned()),
-            "SERVER_JVMFLAGS" => Some("-Djute.maxbuffer=2000000".to_owned()),
-            _ => None,
-        };
-        let keys: Vec<String> = java_flags(&environment).into_iter().map(|flag| flag.key).collect();
-        assert_eq!(keys, ["jute.maxbuffer", "zookeeper.skipACL"]);
-    }
+/// `dataDir` and `dataLogDir`. They follow the volumes and not the variables, because data outside
+/// a volume is lost with the container.
+fn directories<'a>(variables: &'a ContainerVariables, host: &dyn HostEnvironment) -> [&'a str; 2] {
+    let mounts = host.read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
+    let is_on_volume = |dir: &str| {
+        let mut points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
+        points.any(|point| point != "/" && Path::new(dir).starts_with(point))
+    };
+    let configured = variables.get("ZOO_DATA_DIR");
+    let is_decided = configured.is_some() || host.has_directory(Path::new("/data/state"));
+    let [data_dir, log_dir] = match OTHER_DIRS.into_iter().find(|[data, _]| !is_decided && is_on_volume(data))
+    {
+        Some([data, log]) => [data, if is_on_volume(log) { log } else { data }],
+        None => [configured.unwrap_or("/data"), "/datalog"],
+    };
+    [data_dir, variables.get("ZOO_DATA_LOG_DIR").unwrap_or(log_dir)]
 }

@@ -101,8 +101,8 @@ fn reads_tls_settings() {
     let text = read(&format!("{ALONE}secureClientPort=2281\n{stores}"), &[]);
     for part in [
         r#"listen: Some(ListenAddress { host: "0.0.0.0", port: 2281 }), unified: false"#,
-        r#"key_store: KeyStoreConfig { file: "/key.pem", format: Pem, password: (secret) }"#,
-        r#"trust_store: Some(KeyStoreConfig { file: "/trust.p12", format: Pkcs12, password: (secret) })"#,
+        r#"key_store: KeyStoreConfig { file: "/key.pem", password: (secret) }"#,
+        r#"trust_store: Some(KeyStoreConfig { file: "/trust.p12", password: (secret) })"#,
         "client_auth: Need, tls12: true, tls13: true, cipher_suites: [], detection: 5s, handshakes_max: 16384",
         r#"auth: "X.509 in ACLs""#,
     ] {
@@ -170,11 +170,6 @@ fn missing_tls_settings_are_reported() {
     check(
         &format!("{key}ssl.keyStore.passwordPath=/no"),
         "zoo.cfg:5: `ssl.keyStore.passwordPath=/no`: the value cannot be read (entity not found)",
-    );
-    check(
-        "secureClientPort=2281\nssl.keyStore.location=/key.keystore",
-        "zoo.cfg:4: `ssl.keyStore.location=/key.keystore`: the value must end in `.pem` or `.p12`, or the type must be \
-         set to `PEM` or `PKCS12`",
     );
     check(
         "ssl.crl=true",

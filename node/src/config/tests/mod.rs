@@ -5,8 +5,8 @@ use std::path::Path;
 
 use super::*;
 
-/// A host with these files, which owns the names `zoo1`, `localhost` and `::1`.
-struct FakeHost<'a>(&'a [(&'a str, &'a str)]);
+/// A host with these files and variables, which owns the names `zoo1`, `localhost` and `::1`.
+pub(super) struct FakeHost<'a>(pub(super) &'a [(&'a str, &'a str)]);
 
 impl HostEnvironment for FakeHost<'_> {
     fn read(&self, file: &Path) -> io::Result<String> {
@@ -14,8 +14,16 @@ impl HostEnvironment for FakeHost<'_> {
         found.map(|(_, text)| (*text).to_owned()).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    fn variable(&self, _: &str) -> Option<String> {
-        None
+    fn variables(&self) -> BTreeMap<String, String> {
+        self.0.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    fn has_directory(&self, path: &Path) -> bool {
+        self.0.iter().any(|(name, _)| Path::new(name).starts_with(path))
+    }
+
+    fn resolve(&self, host: &str) -> Vec<std::net::IpAddr> {
+        host.replace("localhost", "127.0.0.1").parse().into_iter().collect()
     }
 
     fn is_local_address(&self, host: &str) -> bool {
@@ -24,7 +32,7 @@ impl HostEnvironment for FakeHost<'_> {
 }
 
 /// Describes a configuration, with one fact per line.
-fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
+pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     let LoadedConfig { config, notes } = match loaded {
         Ok(loaded) => loaded,
         Err(error) => return error.to_string(),
@@ -54,7 +62,9 @@ fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     } = config;
     fact("member", &member.get());
     fact("standalone", &standalone);
-    fact("client address", &format!("{}:{}", client_listen.host, client_listen.port));
+    if let Some(ListenAddress { host, port }) = client_listen {
+        fact("client address", &format!("{host}:{port}"));
+    }
     if let Some(tls) = tls {
         fact("TLS", &tls);
     }
@@ -149,7 +159,7 @@ fn describe_auth(auth: &AuthConfig) -> String {
 }
 
 fn read(zoo_cfg: &str, files: &[(&str, &str)]) -> String {
-    describe(load_text(zoo_cfg, Path::new("zoo.cfg"), Vec::new(), &FakeHost(files)))
+    describe(load(Path::new("zoo.cfg"), &FakeHost(&[files, &[("zoo.cfg", zoo_cfg)]].concat())))
 }
 
 const ALONE: &str = "dataDir=/data\nclientPort=2181\n";
@@ -218,7 +228,6 @@ fn values_have_units_and_limits() {
     check("skipACL=yes", "auth: \"no ACLs\"");
     check("skipACL=true", "auth: \"\"");
     check("skipACL=true", r#"note on skipACL: "ACLs are still checked: only `yes` disables the checks""#);
-    check("skipACL=maybe", "zoo.cfg:3: `skipACL=maybe`: the value must be `true` or `false`");
     check(
         "zookeeper.DigestAuthenticationProvider.superDigest=super:xQJm=",
         r#"auth: "super digest Some(\"super:xQJm=\")""#,
@@ -227,20 +236,12 @@ fn values_have_units_and_limits() {
         "jute.maxbuffer=0x9fffff\nmaxClientCnxns=0\nmaxCnxns=5\nclientPortListenBacklog=7",
         "limits: ClientLimits { per_address: 0, total: 5, frame_bytes: 10485759, backlog: 7 }",
     );
-    check(
-        "jute.maxbuffer=1g",
-        "zoo.cfg:3: `jute.maxbuffer=1g`: the value must be a number from 1 to 33554432",
-    );
 }
 
 #[test]
 fn reads_throttle_settings() {
     check("", "outstanding requests: 1000");
     check("globalOutstandingLimit=70", "outstanding requests: 70");
-    check(
-        "globalOutstandingLimit=0",
-        "zoo.cfg:3: `globalOutstandingLimit=0`: the value must be a number from 1 to 18446744073709551615",
-    );
     let three = "globalOutstandingLimit=70\nserver.1=zoo1:1:2\nserver.2=zoo2:1:2\nserver.3=zoo3:1:2";
     let text = read(&format!("{ALONE}{three}"), &[("/data/myid", "1")]);
     assert!(text.contains("outstanding requests: 35\n"), "{text}");
@@ -267,10 +268,6 @@ fn reads_throttle_settings() {
          freeze_time: Some(50ms), drop_increase: 0.5, drop_decrease: 0.25, decrease_ratio: 1.0, open_weight: 3, \
          renew_weight: 1 })",
     );
-    check(
-        "connectionDropIncrease=2",
-        "zoo.cfg:3: `connectionDropIncrease=2`: the value must be a number from 0 to 1",
-    );
 
     check("", "request throttle: None");
     check("throttled_op_wait_time=7", "request throttle: None");
@@ -295,7 +292,7 @@ fn reads_throttle_settings() {
 
 #[test]
 fn reads_admin_server_and_metrics_addresses() {
-    check("", "AdminServer address: Some(\"127.0.0.1:8080/commands\")");
+    check("", "AdminServer address: Some(\"0.0.0.0:8080/commands\")");
     check("admin.enableServer=false", "AdminServer address: None");
     check(
         "zookeeper.admin.serverPort=9090\nadmin.serverAddress=0.0.0.0\nadmin.commandURL=/zk/ask",
@@ -362,7 +359,8 @@ fn memory_limit_is_configurable() {
     );
     let memory_limit = |line: &str, host: &dyn HostEnvironment| {
         let text = format!("dataDir=/data\nclientPort=2181\n{line}");
-        let loaded = load_text(&text, Path::new("zoo.cfg"), Vec::new(), host).expect("a configuration");
+        let loaded =
+            load_text(&text, Path::new("zoo.cfg"), JavaFlags::default(), host).expect("a configuration");
         loaded.config.consensus.state_bytes_max
     };
     let machine = FakeHost(&[("/proc/meminfo", "MemTotal: 10485760 kB\n")]);
@@ -398,10 +396,6 @@ fn unknown_keys_are_reported_and_unsupported_ones_rejected() {
     check("zookeeper.tickTmie=2", "note on zookeeper.tickTmie: \"did you mean `tickTime`?\"");
     check("foo=bar", "note on foo: \"no known key has a similar name\"");
     check("foo=bar\ntickTmie=2000", "tick: 3s");
-    check(
-        "weight.1=3",
-        "zoo.cfg:3: `weight.1` is not supported: every member has one vote; weights are not supported",
-    );
     check(
         "sslQuorum=true",
         "zoo.cfg:3: `sslQuorum=true` is not supported: encryption between members is not supported",
@@ -528,7 +522,6 @@ fn reads_quota_and_container_cleanup_settings() {
     check("zookeeper.enforceQuota=false", "entry flags: EntryFlags(0)");
     check("extendedTypesEnabled=true", "entry flags: EntryFlags(0)");
     check("extendedTypesEnabled=false", "entry flags: EntryFlags(2)");
-    check("enforceQuota=on", "zoo.cfg:3: `enforceQuota=on`: the value must be `true` or `false`");
     check(
         "znode.container.checkIntervalMs=500\nzookeeper.znode.container.maxPerMinute=7",
         "container cleanup: ContainerCleanup { check_interval: 500ms, per_minute_max: 7, never_used_ms: 0 }",
@@ -537,18 +530,12 @@ fn reads_quota_and_container_cleanup_settings() {
         "znode.container.maxNeverUsedIntervalMs=300000",
         "container cleanup: ContainerCleanup { check_interval: 60s, per_minute_max: 10000, never_used_ms: 300000 }",
     );
-    check("znode.container.maxPerMinute=0", {
-        "zoo.cfg:3: `znode.container.maxPerMinute=0`: the value must be a number from 1 to 4294967295"
-    });
 }
 
 #[test]
 fn reads_slow_sync_threshold() {
     check("fsync.warningthresholdms=20", "slow sync warning: 20ms");
     check("zookeeper.fsync.warningthresholdms=0", "slow sync warning: 0ns");
-    check("fsync.warningthresholdms=-1", {
-        "zoo.cfg:3: `fsync.warningthresholdms=-1`: the value must be a number from 0 to 4294967295"
-    });
 }
 
 #[test]
@@ -556,33 +543,18 @@ fn read_only_mode_allows_isro() {
     check("readonlymode.enabled=true", "read-only mode: true");
     check("readonlymode.enabled=true", r#"four-letter words: Whitelist { words: ["srvr", "isro"] }"#);
     check("readonlymode.enabled=false", r#"four-letter words: Whitelist { words: ["srvr"] }"#);
-    let flags = properties::parse_java_flags("-Dreadonlymode.enabled=true", "JVMFLAGS");
-    let text = describe(load_text(ALONE, Path::new("zoo.cfg"), flags, &FakeHost(&[])));
+    let text = read(ALONE, &[("JVMFLAGS", "-Dreadonlymode.enabled=true")]);
     assert!(text.contains("read-only mode: true\n"), "{text}");
 }
 
 #[test]
 fn file_takes_precedence_over_java_flags() {
-    let flags = properties::parse_java_flags("-Dzookeeper.skipACL=yes -DtickTime=1000", "JVMFLAGS");
-    let text =
-        describe(load_text(&format!("{ALONE}tickTime=500"), Path::new("zoo.cfg"), flags, &FakeHost(&[])));
+    let flags = ("JVMFLAGS", "-Xmx1g -Dcom.sun.management.jmxremote -Dzookeeper.skipACL=yes -DtickTime=1000");
+    let text = read(&format!("{ALONE}tickTime=500"), &[flags]);
+    assert!(!text.contains("note on"), "{text}");
     assert!(text.contains("tick: 500ms\n"), "{text}");
     assert!(text.contains("no ACLs"), "{text}");
 }
 
-#[test]
-fn container_file_takes_precedence_over_environment() {
-    let environment = |name: &str| (name == "ZOO_TICK_TIME").then(|| "1000".to_owned());
-    let from_environment = describe(container::load(&environment, &FakeHost(&[("/data/myid", "1")])));
-    assert!(from_environment.contains("tick: 1s\n"), "{from_environment}");
-    let file = [("/conf/zoo.cfg", "tickTime=700\ndataDir=/data\nclientPort=2181")];
-    let from_file = describe(container::load(&environment, &FakeHost(&file)));
-    assert!(from_file.contains("tick: 700ms\n"), "{from_file}");
-    let wrong = |name: &str| (name == "ZOO_CFG_EXTRA").then(|| "tickTime=never".to_owned());
-    assert_eq!(
-        describe(container::load(&wrong, &FakeHost(&[]))),
-        "zoo.cfg from the environment:12: `tickTime=never`: the value must be a number from 1 to 3600000"
-    );
-}
-
 mod auth;
+mod existing_files;

@@ -1,0 +1,44 @@
+//! Logs why connections end. Refusals have ZooKeeper's words, because alerts search for them.
+use std::net::SocketAddr;
+
+use consensus::LogLimiter;
+use tracing::{debug, error, warn};
+
+use super::close::ConnectionEnd;
+use super::handshake::ConnectError;
+use crate::session::mailbox::CloseReason;
+
+/// Warns about each kind of refusal once a minute. Clones share the limit.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RefusalLog(LogLimiter<&'static str>);
+
+impl RefusalLog {
+    /// Logs a connection above the limit with this key and value.
+    pub(super) fn too_many_connections(&self, peer: SocketAddr, (key, max): (&'static str, usize)) {
+        if self.0.allows(&key) {
+            warn!(key, "Too many connections from /{} - max is {max}", peer.ip());
+        }
+    }
+
+    /// Logs the end of a connection.
+    pub(super) fn connection_ended(&self, peer: SocketAddr, end: &ConnectionEnd) {
+        let refusal = match end {
+            ConnectionEnd::ReplyOutOfOrder => return error!(%peer, reason = %end, "connection ended"),
+            ConnectionEnd::FrameTooLong(_) => Some("Len error"),
+            ConnectionEnd::ConnectFailed(ConnectError::ClientAhead | ConnectError::ForeignZxid(_)) => {
+                Some("Refusing session request")
+            }
+            ConnectionEnd::ClosedByServer(CloseReason::AuthFailed | CloseReason::AuthRequired) => {
+                Some("Authentication failed")
+            }
+            ConnectionEnd::TlsHandshakeFailed(_) => Some("TLS connection failed"),
+            _ => None,
+        };
+        match refusal.filter(|refusal| self.0.allows(refusal)) {
+            Some(refusal) => {
+                warn!(%peer, reason = %end, "{refusal}; further failures are not logged for a minute");
+            }
+            None => debug!(%peer, reason = %end, "connection ended"),
+        }
+    }
+}

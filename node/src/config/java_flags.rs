@@ -1,0 +1,97 @@
+//! Collects the `-Dname=value` flags that ZooKeeper's start scripts would pass to Java.
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::error::{ConfigError, SettingLocation};
+use super::host::HostEnvironment;
+use super::properties::{Property, parse_java_flags};
+use super::settings::{Note, NoteKind};
+use super::shell_file::{self, Statement, UNKNOWN};
+use super::{keys, read_error};
+
+/// Scripts beside `zoo.cfg`, in the order in which they are read. The first one is Debian's.
+const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
+
+/// Variables with flags: Java's own, Debian's, Kafka's and ZooKeeper's. A later one takes
+/// precedence.
+const VARIABLES: [&str; 5] = ["JAVA_TOOL_OPTIONS", "JAVA_OPTS", "KAFKA_OPTS", "SERVER_JVMFLAGS", "JVMFLAGS"];
+
+/// The variable that ZooKeeper's script turns into `datadir.autocreate=false`.
+pub(super) const AUTOCREATE_DISABLE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
+
+/// All system properties, with notes about the scripts.
+#[derive(Debug, Default)]
+pub(super) struct JavaFlags {
+    pub(super) properties: Vec<Property>,
+    pub(super) notes: Vec<Note>,
+}
+
+impl JavaFlags {
+    /// Reads the environment, and the scripts beside `zoo_cfg`.
+    ///
+    /// # Errors
+    /// A script is unreadable, or sets a key in a way that only a shell can follow.
+    pub(super) fn read(zoo_cfg: &Path, host: &dyn HostEnvironment) -> Result<Self, ConfigError> {
+        let folder = zoo_cfg.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+        let (mut flags, mut variables) = (Self::default(), host.variables());
+        variables.entry("ZOOCFGDIR".to_owned()).or_insert_with(|| folder.display().to_string());
+        for file in SCRIPTS.map(|name| folder.join(name)) {
+            let script = match host.read(&file) {
+                Ok(script) => script,
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => {
+                    continue;
+                }
+                Err(error) => return Err(read_error(&file, &error)),
+            };
+            let at = |line| SettingLocation::Line(file.clone(), line);
+            let statements = shell_file::apply(&script, &mut variables);
+            for statement in statements.map_err(|(line, reason)| ConfigError::at(&at(line), reason))? {
+                flags.check(&statement, &at(statement.line))?;
+            }
+        }
+        if variables.get(AUTOCREATE_DISABLE).is_some_and(|value| !value.is_empty()) {
+            flags.properties = parse_java_flags("-Dzookeeper.datadir.autocreate=false", AUTOCREATE_DISABLE);
+        }
+        for (name, value) in VARIABLES.into_iter().filter_map(|name| Some((name, variables.get(name)?))) {
+            if value.split_whitespace().any(|word| word.starts_with(UNKNOWN)) {
+                flags.notes.push(Note::new(
+                    NoteKind::Warning,
+                    name,
+                    "flags that a command computes are not read",
+                ));
+            }
+            flags.properties.extend(parse_java_flags(value, name));
+        }
+        Ok(flags)
+    }
+
+    /// The value of a system property.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.properties.iter().rfind(|flag| flag.key == name).map(|flag| flag.value.as_str())
+    }
+
+    fn check(&mut self, statement: &Statement, at: &SettingLocation) -> Result<(), ConfigError> {
+        let Statement { words, text, is_applied, .. } = statement;
+        if words.iter().any(|word| word == "source" || word == ".") {
+            self.notes.push(Note::new(
+                NoteKind::Warning,
+                "source",
+                format!("{at}other scripts are not read"),
+            ));
+        }
+        // A conditional `A="$A -Xmx1g"` repeats earlier flags, which do not depend on it.
+        let flags = if *is_applied { &words.join(" ") } else { text };
+        for (key, value) in
+            flags.split_whitespace().filter_map(|flag| flag.split_once("-D")?.1.split_once('='))
+        {
+            if keys::has_effect(key) && (!is_applied || value.contains(UNKNOWN)) {
+                let message = format!(
+                    "`-D{key}` depends on a condition or a command, and Corral runs no scripts: assign it \
+                     directly, or set it in zoo.cfg"
+                );
+                return Err(ConfigError::at(at, message));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,187 @@
+//! Reads the variables that a shell script such as `java.env` assigns, without running it.
+use std::collections::BTreeMap;
+use std::iter::Peekable;
+use std::str::Chars;
+
+use proto::limits::SHELL_EXPANSION_BYTES_MAX;
+
+/// Stands for text that only a shell can compute, such as the output of a command.
+pub(super) const UNKNOWN: char = '\u{fffd}';
+
+/// Variables by name.
+pub(super) type Variables = BTreeMap<String, String>;
+
+/// One command of a script.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Statement {
+    /// The line in which it begins, counted from 1.
+    pub(super) line: usize,
+    /// Its words, with variables expanded and without quotes.
+    pub(super) words: Vec<String>,
+    /// Its text before variables are expanded.
+    pub(super) text: String,
+    /// Whether it is an assignment that is executed in any case.
+    pub(super) is_applied: bool,
+}
+
+/// Applies the unconditional assignments of a script to `variables`, and returns all statements.
+///
+/// # Errors
+/// The line and the reason, if a quote does not end or the variables grow too large.
+pub(super) fn apply(
+    script: &str,
+    variables: &mut Variables,
+) -> Result<Vec<Statement>, (usize, &'static str)> {
+    let script = script.replace("\r\n", "\n");
+    let mut lexer =
+        Lexer { chars: script.chars().peekable(), line: 1, text: String::new(), expanded_bytes: 0 };
+    let (mut statements, mut depth) = (Vec::new(), 0_usize);
+    while lexer.chars.peek().is_some() {
+        let line = lexer.line;
+        let words = lexer.statement(variables).map_err(|reason| (line, reason))?;
+        let text = std::mem::take(&mut lexer.text);
+        let command = words.iter().map(String::as_str).find(|word| !["then", "else", "do"].contains(word));
+        match command {
+            None => continue,
+            Some("if" | "case" | "for" | "while" | "until") => depth += 1,
+            Some("fi" | "esac" | "done" | "}") => depth = depth.saturating_sub(1),
+            Some(_) => depth += usize::from(words.iter().any(|word| word == "{" || word.ends_with("(){"))),
+        }
+        let is_export = command == Some("export");
+        let is_applied = depth == 0 && (is_export || words.iter().all(|word| assignment(word).is_some()));
+        for (name, appends, value) in words.iter().filter(|_| is_applied).filter_map(|word| assignment(word))
+        {
+            let variable = variables.entry(name.to_owned()).or_default();
+            if !appends {
+                variable.clear();
+            }
+            variable.push_str(value);
+        }
+        statements.push(Statement { line, words, text, is_applied });
+    }
+    Ok(statements)
+}
+
+/// Splits `NAME=value` or `NAME+=value` into the name, whether it appends, and the value.
+fn assignment(word: &str) -> Option<(&str, bool, &str)> {
+    let (target, value) = word.split_once('=')?;
+    let name = target.trim_end_matches('+');
+    is_name(name).then_some((name, name != target, value))
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(is_name_character)
+}
+
+fn is_name_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_'
+}
+
+struct Lexer<'a> {
+    chars: Peekable<Chars<'a>>,
+    line: usize,
+    /// The current statement, without comments and names of variables.
+    text: String,
+    expanded_bytes: usize,
+}
+
+impl Lexer<'_> {
+    fn next(&mut self) -> Option<char> {
+        let c = self.chars.next()?;
+        self.line += usize::from(c == '\n');
+        self.text.push(c);
+        Some(c)
+    }
+
+    /// Reads the words up to the end of a statement.
+    fn statement(&mut self, variables: &Variables) -> Result<Vec<String>, &'static str> {
+        let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
+        while let Some(c) = self.next() {
+            match c {
+                '"' => is_quoted = !is_quoted,
+                '$' => word += &self.expand(variables)?,
+                '`' => word.push(self.until('`', '`').map(|_| UNKNOWN)?),
+                '\\' => match self.next() {
+                    Some('\n') | None => {}
+                    Some(c) if is_quoted && !"\"$`\\".contains(c) => word.extend(['\\', c]),
+                    Some(c) => word.push(c),
+                },
+                _ if is_quoted => word.push(c),
+                '\'' => word += &self.until('\'', '\'')?,
+                '#' if word.is_empty() => while self.chars.next_if(|c| *c != '\n').is_some() {},
+                '\n' | ';' => break,
+                _ if c.is_whitespace() => words.push(std::mem::take(&mut word)),
+                _ => word.push(c),
+            }
+        }
+        words.push(word);
+        words.retain(|word| !word.is_empty());
+        if is_quoted { Err("unterminated quote") } else { Ok(words) }
+    }
+
+    /// Expands what follows a `$`: `NAME`, `{NAME}` or `{NAME:-default}`.
+    fn expand(&mut self, variables: &Variables) -> Result<String, &'static str> {
+        let expression: String = match self.chars.next_if(|c| "({".contains(*c)) {
+            Some('(') => return self.until('(', ')').map(|_| UNKNOWN.into()),
+            Some(_) => self.until('{', '}')?,
+            None => std::iter::from_fn(|| self.chars.next_if(|c| is_name_character(*c))).collect(),
+        };
+        let (name, default) = expression.split_once(":-").unwrap_or((&expression, ""));
+        let value = match variables.get(name).filter(|value| !value.is_empty()) {
+            Some(value) => value.clone(),
+            None if is_name(name) => {
+                default.replace(['"', '\''], "").replace(['$', '`'], &UNKNOWN.to_string())
+            }
+            None => UNKNOWN.into(),
+        };
+        self.expanded_bytes += value.len();
+        if self.expanded_bytes > SHELL_EXPANSION_BYTES_MAX {
+            Err("the variables are too large")
+        } else {
+            Ok(value)
+        }
+    }
+
+    /// Reads up to the `close` that matches an `open` which was just read.
+    fn until(&mut self, open: char, close: char) -> Result<String, &'static str> {
+        let (mut text, mut depth) = (String::new(), 0_usize);
+        loop {
+            let c = self.next().ok_or("unterminated quote or bracket")?;
+            if c == close && depth == 0 {
+                return Ok(text);
+            }
+            depth = depth + usize::from(c == open) - usize::from(c == close);
+            text.push(c);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn assignments_have_the_result_that_a_shell_gives() {
+        for (script, expected) in [
+            ("A=1", "1"),
+            ("#!/bin/sh\n# it's a comment\r\nexport A=\"x $A\" # more\r\n", "x old"),
+            ("B='$A \"q\"'; A=${B}c\nexport A", "$A \"q\"c"),
+            ("A=\"one \\\n two\n three\"", "one  two\n three"),
+            ("A+=\" new\"", "old new"),
+            ("A=${B:-\"x y\"}${A:-z}$B", "x yold"),
+            ("A=\"a$(date $(b))`c`\"", "a\u{fffd}\u{fffd}"),
+            ("if true; then\n A=1\nfi\nf() {\n A=2\n}\n[ x ] && A=3\nA=4 command\nA=$A.", "old."),
+        ] {
+            let mut variables = Variables::from([("A".to_owned(), "old".to_owned())]);
+            apply(script, &mut variables).unwrap();
+            assert_eq!(variables["A"], expected, "{script}");
+        }
+    }
+
+    #[test]
+    fn errors_name_their_line() {
+        assert_eq!(apply("A=1\nB=\"2\n", &mut Variables::new()), Err((2, "unterminated quote")));
+        let doubling = format!("A=x\n{}", "A=$A$A\n".repeat(64));
+        assert_eq!(apply(&doubling, &mut Variables::new()).unwrap_err().1, "the variables are too large");
+    }
+}
