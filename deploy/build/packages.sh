@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs missing Debian packages: `packages.sh build` those for the build, `packages.sh test` also
-# those for the tests. If none is missing, it does nothing and needs no root access.
+# Installs missing Debian packages: `packages.sh build` those for the build, and `image`, `test` or
+# `go` also those for that purpose. If none is missing, it does nothing and needs no root access.
 set -euo pipefail
 
 missing=()
@@ -15,6 +15,17 @@ has_venv() { python3 -c 'import venv, ensurepip'; }
 
 need libclang-dev has_libclang
 need protobuf-compiler command -v protoc
+case ${1:-build} in
+    image | test)
+        need busybox-static command -v busybox
+        need netcat-openbsd command -v nc.openbsd
+        ;;
+    go)
+        need golang-go command -v go
+        need golang-github-samuel-go-zookeeper-dev test -d /usr/share/gocode/src/github.com/samuel/go-zookeeper
+        need iproute2 command -v ip
+        ;;
+esac
 if [ "${1:-build}" = test ]; then
     need zookeeper test -x /usr/share/zookeeper/bin/zkCli.sh
     # Includes the Java runtime.

@@ -15,14 +15,12 @@ RUN make build && deploy/docker/context.sh
 
 FROM scratch
 COPY --from=build /corral/deploy/docker/context/files/ /
-# Folders that the member writes to, and the folder of an optional zoo.cfg. A new volume takes over their owner.
-COPY --from=build --chown=1000:1000 /corral/deploy/docker/context/empty/ /data/
-COPY --from=build --chown=1000:1000 /corral/deploy/docker/context/empty/ /datalog/
-COPY --from=build --chown=1000:1000 /corral/deploy/docker/context/empty/ /conf/
+# The folders at which files for this and other images mount volumes. A new volume takes their owner.
+COPY --from=build --chown=1000:1000 /corral/deploy/docker/context/volumes/ /
 USER 1000:1000
 VOLUME ["/data", "/datalog"]
 EXPOSE 2181 2888
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=3s --start-period=10s --retries=5 CMD ["/corral", "health"]
-ENTRYPOINT ["/corral"]
+ENTRYPOINT ["/docker-entrypoint.sh"]
 CMD ["serve"]

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Prepares the folder deploy/docker/context, from which `docker build` makes the image without
-# pulling anything. It contains the binary built on this host, the libraries it is linked to, the
-# few files that a C library expects, and the last stage of the Dockerfile. Usage: context.sh [binary]
+# pulling anything. It contains the binary built on this host, shells and scripts for existing
+# manifests, their libraries, and the last stage of the Dockerfile. Usage: context.sh [binary]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -15,10 +15,29 @@ if [ ! -x "$binary" ]; then
 fi
 rm -rf "$context"
 files=$context/files
-mkdir -p "$files/etc" "$files/tmp" "$context/empty"
+mkdir -p "$files/etc" "$files/tmp" "$context"/volumes/{conf,data,datalog,bitnami/zookeeper/data} \
+    "$context"/volumes/{var/lib/zookeeper/{data,log},opt/zookeeper-3.4.13/data}
 chmod 1777 "$files/tmp"
 strip -o "$files/corral" "$binary"
 chmod 755 "$files/corral"
+
+deploy/build/packages.sh image
+install -D -t "$files/bin" "$(command -v bash)" "$(command -v busybox)" deploy/docker/scripts/zk*.sh
+install deploy/docker/scripts/docker-entrypoint.sh "$files"
+# Health checks use `nc -z`, which busybox lacks. Its shell would prefer its own `nc`.
+install "$(command -v nc.openbsd)" "$files/bin/nc"
+ln -s bash "$files/bin/sh"
+for program in $(busybox --list); do
+    [ -e "$files/bin/$program" ] || ln -s busybox "$files/bin/$program"
+done
+mkdir -p "$files/usr" "$files/opt/bitnami/scripts/zookeeper"
+ln -s /bin "$files/usr/bin"
+ln -s /corral "$files/bin/corral"
+# Bitnami's chart calls these.
+ln -s /docker-entrypoint.sh "$files/entrypoint.sh"
+ln -s /bin/zkOk.sh "$files/opt/bitnami/scripts/zookeeper/healthcheck.sh"
+printf '%s\n' '#!/bin/sh' 'exec /corral serve' >"$files/run.sh"
+chmod 755 "$files/run.sh"
 
 # Copies a library, or the target of a link, to the path where the loader looks for it.
 library() {
@@ -27,7 +46,7 @@ library() {
 }
 
 # ldd fails for a static binary, which has no libraries.
-libraries=$(ldd "$binary" 2>/dev/null | grep -oE '/[^ ]+' | sort -u || true)
+libraries=$(ldd "$binary" "$files"/bin/{bash,busybox,nc} 2>/dev/null | grep -v ':$' | grep -oE '/[^ ]+' | sort -u || true)
 for path in $libraries; do
     library "$path"
     # Before 2.34, glibc resolves names with libraries that ldd does not list.
@@ -45,7 +64,7 @@ printf '%s\n' "root:x:0:0:root:/:" "corral:x:$user:$user:corral:/data:" > "$file
 printf '%s\n' "root:x:0:" "corral:x:$user:" > "$files/etc/group"
 
 # The image's user must be able to read the files, whatever the umask on this host.
-chmod -R a+rX "$files"
+chmod -R a+rX "$context"
 
 # The last stage, with this folder in place of the build stage.
 sed -e '1,/^FROM scratch$/{/^FROM scratch$/!d}' -e 's|--from=build ||; s|/corral/deploy/docker/context/||' \

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::sync::Once;
 
 use harness::ensemble::{accepts_sessions, four_letter};
 use harness::ports::PortRange;
@@ -12,16 +13,19 @@ use harness::{corral_binary, scratch_directory, wait};
 pub(crate) const SERVICES: [&str; 3] = ["corral1", "corral2", "corral3"];
 
 /// Tag of the image with the server under test.
-const IMAGE: &str = "corral:under-test";
+pub(crate) const IMAGE: &str = "corral:under-test";
 
-/// Builds an image with the binary under test.
+/// Builds an image with the binary under test, once.
 pub(crate) fn build_image() {
-    let binary = corral_binary().unwrap_or_else(|error| panic!("{error:#}"));
-    let folder = root().join("deploy/docker");
-    run_successfully(Command::new(folder.join("context.sh")).arg(binary));
-    run_successfully(
-        Command::new("docker").args(["build", "--quiet", "--tag", IMAGE]).arg(folder.join("context")),
-    );
+    static BUILT: Once = Once::new();
+    BUILT.call_once(|| {
+        let binary = corral_binary().unwrap_or_else(|error| panic!("{error:#}"));
+        let folder = root().join("deploy/docker");
+        run_successfully(Command::new(folder.join("context.sh")).arg(binary));
+        run_successfully(
+            Command::new("docker").args(["build", "--quiet", "--tag", IMAGE]).arg(folder.join("context")),
+        );
+    });
 }
 
 /// A compose project, removed with its volumes when dropped.
@@ -148,7 +152,7 @@ pub(crate) fn docker(arguments: &[&str]) -> String {
     text(&run_successfully(Command::new("docker").args(arguments)).stdout).to_owned()
 }
 
-fn docker_log(container: &str) -> String {
+pub(crate) fn docker_log(container: &str) -> String {
     let output = Command::new("docker").args(["logs", "--tail", "30", container]).output();
     output.map_or_else(|error| error.to_string(), |it| format!("{}{}", text(&it.stdout), text(&it.stderr)))
 }

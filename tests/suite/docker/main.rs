@@ -2,6 +2,7 @@
 //! disconnected and recreated with empty volumes. At the end all are stopped.
 
 mod cluster;
+mod manifests;
 
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -17,13 +18,18 @@ fn main() -> ExitCode {
     if let Some(reason) = &skipped
         && !arguments.list
     {
-        eprintln!("the container test is skipped, not passed: {reason}");
+        eprintln!("the container tests are skipped, not passed: {reason}");
     }
     let trial = Trial::test("containers_survive_kills_pauses_partitions_and_volume_loss", || {
         containers_survive_kills_pauses_partitions_and_volume_loss();
         Ok(())
     });
-    libtest_mimic::run(&arguments, vec![trial.with_ignored_flag(skipped.is_some())]).exit_code()
+    let manifests = Trial::test("image_runs_the_scripts_of_existing_manifests", || {
+        manifests::image_runs_the_scripts_of_existing_manifests();
+        Ok(())
+    });
+    let trials = [trial, manifests].map(|trial| trial.with_ignored_flag(skipped.is_some()));
+    libtest_mimic::run(&arguments, trials.into()).exit_code()
 }
 
 /// Returns why containers cannot be tested here, if so.

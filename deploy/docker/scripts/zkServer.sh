@@ -1,0 +1,23 @@
+#!/bin/bash
+# Runs the commands of ZooKeeper's script that containers use.
+if [ "$1" = --config ]; then
+    export ZOOCFGDIR=$2
+    shift 2
+fi
+# The official image generates its default file from the variables. Corral reads them directly.
+if [ -n "$2" ] && [ "$2" != "${ZOO_CONF_DIR:-/conf}/zoo.cfg" ]; then
+    case $2 in
+        */*) ZOOCFG=$(realpath "$2") || exit ;;
+        *) ZOOCFG=$2 ;;
+    esac
+    export ZOOCFG
+fi
+
+case $1 in
+    start-foreground) exec /corral serve ;;
+    status) /corral word srvr 2>/dev/null | grep '^Mode: ' || exec /corral health ;;
+    stop) exec killall corral ;;
+    version) exec /corral version ;;
+esac
+echo "usage: zkServer.sh [--config FOLDER] start-foreground|status|stop|version [ZOO_CFG]" >&2
+exit 2

@@ -1,0 +1,54 @@
+//! Runs the image with the commands, probes and volumes of manifests for other images.
+
+use std::process::Command;
+
+use harness::wait;
+
+use crate::cluster::{IMAGE, build_image, docker, docker_log};
+
+/// A container, removed with its volumes when dropped.
+struct Container(String);
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        let _removed = Command::new("docker").args(["rm", "--force", "--volumes", &self.0]).output();
+    }
+}
+
+pub(crate) fn image_runs_the_scripts_of_existing_manifests() {
+    build_image();
+    let stateful_set =
+        "export ZOO_MY_ID=$((${HOSTNAME##*-} + 1)); exec /docker-entrypoint.sh zkServer.sh start-foreground";
+    let rows: [(&[&str], &[&str], &str); 4] = [
+        (
+            &[],
+            &["zkServer.sh", "start-foreground", "/conf/zoo.cfg"],
+            "echo srvr | nc -w 2 localhost 2181 | grep Mode",
+        ),
+        (&["--hostname=zk-4"], &["sh", "-c", stateful_set], "zkServer.sh status && grep -x 5 /data/myid"),
+        (
+            &[
+                "--read-only",
+                "--volume=/bitnami",
+                "--env=ZOO_PORT_NUMBER=2182",
+                "--env=ZOO_4LW_COMMANDS_WHITELIST=ruok",
+            ],
+            &["bash", "-c", "exec /entrypoint.sh /run.sh"],
+            "/opt/bitnami/scripts/zookeeper/healthcheck.sh && test -d /bitnami/zookeeper/data/log",
+        ),
+        (
+            &["--volume=/var/lib/zookeeper/data", "--env=ZOOKEEPER_CLIENT_PORT=32181"],
+            &[],
+            "nc -z localhost 32181 && bin/zkServer.sh status | grep standalone && test -d /var/lib/zookeeper/data/state",
+        ),
+    ];
+    for (options, command, probe) in rows {
+        let container =
+            Container(docker(&[&["run", "--detach", "--network=none"], options, &[IMAGE], command].concat()));
+        let mut exec = Command::new("docker");
+        exec.args(["exec", &container.0, "sh", "-c", probe]);
+        let passed =
+            wait::within(wait::TIMEOUT, || exec.output().ok().filter(|output| output.status.success()));
+        assert!(passed.is_some(), "`{probe}` fails with {command:?}:\n{}", docker_log(&container.0));
+    }
+}
