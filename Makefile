@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .PHONY: help run build packages test-packages test lint fmt deny doc bless image up down bench \
-	failover compare check-watches faults kazoo apache differ fuzz simulate simulate-sessions profile
+	failover compare check-watches faults kazoo go-zookeeper apache differ fuzz simulate simulate-sessions profile
 
 # RocksDB is compiled once for each version and compiler, and kept outside the checkout.
 ROCKSDB = export ROCKSDB_STATIC=1 ROCKSDB_LIB_DIR="$$(deploy/build/rocksdb.sh)"
@@ -28,7 +28,7 @@ test-packages: packages ## install ZooKeeper, Java, Python and the clients that 
 	@deploy/build/packages.sh test
 
 build: packages ## build the server, target/release/corral
-	@export CORRAL_BUILT_ON="$$(git log -1 --format=%cd --date=iso-strict 2>/dev/null || true)" && \
+	@export CORRAL_BUILT_ON="$$(TZ=UTC git log -1 --format=%cd --date='format-local:%F %R UTC' 2>/dev/null || date -u '+%F %R UTC')" && \
 		$(RELEASE) build --locked --release -p node
 
 test: test-packages ## run all tests, with real processes and real clients
@@ -40,6 +40,9 @@ test: test-packages ## run all tests, with real processes and real clients
 
 kazoo: test-packages ## run kazoo's own tests that pass against ZooKeeper 3.9.5, with one member and with three
 	@$(ROCKSDB) && cargo test --locked -p tests --test clients kazoos_own -- --nocapture
+
+go-zookeeper: build test-packages ## run go-zookeeper's own tests against ZooKeeper 3.9.5 and Corral
+	@deploy/build/packages.sh go && tests/clients/go/run.sh $(BUILT)
 
 lint: fmt doc deny ## check formatting, lints, documentation and dependencies
 	@$(ROCKSDB) && cargo clippy --locked --workspace --all-targets -- -D warnings

@@ -1,0 +1,78 @@
+//! Checks what scripts, probes, monitors and alerts for ZooKeeper look for.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use harness::connection::ConnectRequest;
+use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
+
+use crate::{TIMEOUT_MS, open, wait_for_log};
+
+#[test]
+fn scripts_find_the_start_line_and_the_process_id() {
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
+    wait_for_log(&ensemble, 1, &format!("binding to port 127.0.0.1/{}", ensemble.address(1)));
+    let (file, pid) = (ensemble.directory(1).join("data/zookeeper_server.pid"), ensemble.pid(1).unwrap());
+    wait::until("the file had the process id", || {
+        (fs::read_to_string(&file).ok()? == pid.to_string()).then_some(())
+    });
+    ensemble.stop(1);
+    assert!(!file.exists());
+}
+
+#[test]
+fn monitors_find_the_forms_of_zookeeper() {
+    let provider = "metricsProvider.className=PrometheusMetricsProvider\nmetricsProvider.httpPort=0";
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line(provider));
+    let srvr = ensemble.four_letter(1, "srvr").unwrap();
+    assert!(
+        srvr.replace(|c: char| c.is_ascii_digit(), "0").contains(", built on 0000-00-00 00:00 UTC\n"),
+        "{srvr}"
+    );
+    assert!(srvr.contains("Node count: 5\n"), "{srvr}");
+    for (name, expected) in
+        [("znode_count", 5), ("diff_count", 0), ("cnt_startup_snap_load_time", 1), ("dbinittime_count", 1)]
+    {
+        assert_eq!(ensemble.metric(1, name), expected, "{name}");
+    }
+    assert!(ensemble.metric(1, "fsynctime{quantile=\"0.5\"}") >= 0);
+}
+
+#[test]
+fn refusals_are_logged_with_the_words_of_zookeeper() {
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_config_line("maxClientCnxns=10"));
+    open(&ensemble, 1).write(&50_000_000_i32.to_be_bytes()).unwrap();
+    open(&ensemble, 1).call(&Op::auth("no-such-scheme", b""));
+    let ahead = ConnectRequest { last_zxid: 1 << 40, ..ConnectRequest::new(TIMEOUT_MS) };
+    Connection::dial(ensemble.address(1)).unwrap().handshake(&ahead).unwrap();
+    let _held: Vec<_> = (0..11).map(|_| Connection::dial(ensemble.address(1))).collect();
+    for text in [
+        "Len error",
+        "Authentication failed",
+        "Refusing session",
+        "Too many connections from /127.0.0.1 - max is 10",
+    ] {
+        wait_for_log(&ensemble, 1, text);
+    }
+}
+
+#[test]
+fn admin_server_answers_other_hosts_only_their_probes_by_default() {
+    for (line, elsewhere) in [("", "403"), ("admin.serverAddress=0.0.0.0", "200")] {
+        let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin().with_config_line(line));
+        // The second loopback address stands for the address of the host.
+        for (host, path, status) in [
+            ("127.0.0.1", "/commands/dump", "200"),
+            ("127.0.0.2", "/commands/ruok", "200"),
+            ("127.0.0.2", "/commands/snapshot?streaming=false", elsewhere),
+            ("127.0.0.2", "/metrics", elsewhere),
+        ] {
+            let mut stream = TcpStream::connect((host, ensemble.admin_address(1).unwrap().port())).unwrap();
+            write!(stream, "GET {path} HTTP/1.0\r\nAuthorization: ip\r\n\r\n").unwrap();
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).unwrap();
+            assert_eq!(answer.split(' ').nth(1), Some(status), "{host}{path} with `{line}`");
+        }
+    }
+}
