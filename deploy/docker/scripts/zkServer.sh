@@ -18,6 +18,8 @@ case $1 in
     status) /corral word srvr 2>/dev/null | grep '^Mode: ' || exec /corral health ;;
     stop) exec killall corral ;;
     version) exec /corral version ;;
+    *)
+        echo "usage: zkServer.sh [--config FOLDER] start-foreground|status|stop|version [ZOO_CFG]" >&2
+        exit 2
+        ;;
 esac
-echo "usage: zkServer.sh [--config FOLDER] start-foreground|status|stop|version [ZOO_CFG]" >&2
-exit 2

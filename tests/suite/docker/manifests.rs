@@ -25,7 +25,11 @@ pub(crate) fn image_runs_the_scripts_of_existing_manifests() {
             &["zkServer.sh", "start-foreground", "/conf/zoo.cfg"],
             "echo srvr | nc -w 2 localhost 2181 | grep Mode",
         ),
-        (&["--hostname=zk-4"], &["sh", "-c", stateful_set], "zkServer.sh status && grep -x 5 /data/myid"),
+        (
+            &["--hostname=zk-4"],
+            &["sh", "-c", stateful_set],
+            "corral health && zkServer.sh status && grep -x 5 /data/myid",
+        ),
         (
             &[
                 "--read-only",
