@@ -84,10 +84,11 @@ impl JavaFlags {
         for (key, value) in
             flags.split_whitespace().filter_map(|flag| flag.split_once("-D")?.1.split_once('='))
         {
-            if keys::has_effect(key) && (!is_applied || value.contains(UNKNOWN)) {
+            let is_unknown = value.contains(UNKNOWN) || value.is_empty() && text.contains('$');
+            if keys::has_effect(key) && (!is_applied || is_unknown) {
                 let message = format!(
-                    "`-D{key}` depends on a condition or a command, and Corral runs no scripts: assign it \
-                     directly, or set it in zoo.cfg"
+                    "`-D{key}` depends on a condition, a command or an unset variable, and Corral runs no \
+                     scripts: assign it directly, or set it in zoo.cfg"
                 );
                 return Err(ConfigError::at(at, message));
             }

@@ -49,13 +49,16 @@ pub(super) fn apply(
         }
         let is_export = command == Some("export");
         let is_applied = depth == 0 && (is_export || words.iter().all(|word| assignment(word).is_some()));
-        for (name, appends, value) in words.iter().filter(|_| is_applied).filter_map(|word| assignment(word))
-        {
+        for (name, appends, value) in words.iter().filter_map(|word| assignment(word)) {
             let variable = variables.entry(name.to_owned()).or_default();
-            if !appends {
-                variable.clear();
+            match (is_applied, appends) {
+                (true, true) => variable.push_str(value),
+                (true, false) => value.clone_into(variable),
+                // Flags are checked where they stand. Any other value may become part of one later.
+                (false, _) if value.trim_start().starts_with('-') => {}
+                (false, _) if variable.starts_with(UNKNOWN) => {}
+                (false, _) => *variable = format!("{UNKNOWN} {variable}"),
             }
-            variable.push_str(value);
         }
         statements.push(Statement { line, words, text, is_applied });
     }
@@ -170,7 +173,7 @@ mod tests {
             ("A+=\" new\"", "old new"),
             ("A=${B:-\"x y\"}${A:-z}$B", "x yold"),
             ("A=\"a$(date $(b))`c`\"", "a\u{fffd}\u{fffd}"),
-            ("if true; then\n A=1\nfi\nf() {\n A=2\n}\n[ x ] && A=3\nA=4 command\nA=$A.", "old."),
+            ("if true; then\n A=1\nfi\nf() {\n A=2\n}\n[ x ] && A=3\nA=4 command\nA=$A.", "\u{fffd} old."),
         ] {
             let mut variables = Variables::from([("A".to_owned(), "old".to_owned())]);
             apply(script, &mut variables).unwrap();

@@ -67,8 +67,12 @@ fn flags_are_read_from_the_scripts_beside_the_file() {
     ] {
         check_with(ALONE, &[script], "frame_bytes: 77");
     }
-    for script in ["if x; then\nJVMFLAGS=-Djute.maxbuffer=77\nfi", "\nJVMFLAGS=-Djute.maxbuffer=$(cat size)"]
-    {
+    for script in [
+        "if x; then\nJVMFLAGS=-Djute.maxbuffer=77\nfi",
+        "\nJVMFLAGS=-Djute.maxbuffer=$(cat size)",
+        "SIZE=1; x && SIZE=2\nJVMFLAGS=-Djute.maxbuffer=$SIZE",
+        ". /sizes\nJVMFLAGS=-Djute.maxbuffer=$SIZE",
+    ] {
         check_with(ALONE, &[("./java.env", script)], "java.env:2: `-Djute.maxbuffer` depends on");
     }
     check_with(ALONE, &[("./java.env", ". /etc/flags")], "java.env:1: other scripts are not read");
