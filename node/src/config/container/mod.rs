@@ -63,12 +63,12 @@ fn member_id(variables: &ContainerVariables) -> Option<&str> {
     variables.first(&["ZOO_MY_ID", "ZOO_SERVER_ID", "ZOOKEEPER_SERVER_ID"])
 }
 
-/// The `zoo.cfg` that corresponds to the environment. Of two lines with one key, the later counts.
+/// The `zoo.cfg` that corresponds to the environment. The last line with a key counts.
 fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result<String, ConfigError> {
     let [data_dir, log_dir] = directories(variables, host);
     let mut lines = vec![format!("dataDir={data_dir}"), format!("dataLogDir={log_dir}")];
     lines.extend(official::lines(variables));
-    // It is read for `myid`.
+    // It takes effect through `myid`, and must not be reported as unused.
     member_id(variables);
     // Files for the official image often carry variables of the others, which have no effect there.
     if let Some(servers) = official::servers(variables)? {
@@ -101,10 +101,14 @@ fn directories<'a>(variables: &'a ContainerVariables, host: &dyn HostEnvironment
     let mounts = host.read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
     let is_on_volume = |dir: &str| {
         let mut points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
-        points.any(|point| point != "/" && Path::new(dir).starts_with(point))
+        // A mount such as `/var` is not meant for the data, and may be temporary.
+        points.any(|point| {
+            (point.contains("zookeeper") || point == "/bitnami") && Path::new(dir).starts_with(point)
+        })
     };
     let configured = variables.get("ZOO_DATA_DIR");
-    let is_decided = configured.is_some() || host.has_directory(Path::new("/data/state"));
+    let is_decided = configured.is_some()
+        || ["/data/state", "/data/version-2"].iter().any(|dir| host.has_directory(Path::new(dir)));
     let [data_dir, log_dir] = match OTHER_DIRS.into_iter().find(|[data, _]| !is_decided && is_on_volume(data))
     {
         Some([data, log]) => [data, if is_on_volume(log) { log } else { data }],

@@ -107,7 +107,7 @@ fn default_port_is_opened_only_without_a_secure_one() {
 #[test]
 fn data_is_kept_on_the_volume_of_any_image() {
     for (points, data, log) in [
-        ("/data", "/data", "/datalog"),
+        ("/data /var /opt", "/data", "/datalog"),
         ("/bitnami", "/bitnami/zookeeper/data", "/bitnami/zookeeper/data"),
         (
             "/var/lib/zookeeper/data /var/lib/zookeeper/log",
