@@ -110,7 +110,9 @@ fn comparison_measures_both_servers_and_reports_goals() {
     assert_eq!(measured, both.chain([(Some("join"), Some("Corral"))]).collect::<Vec<_>>());
     for take in takes {
         let figures = take["figures"].as_object().unwrap();
-        assert!(figures.len() > 1 && figures.values().all(|it| it.as_f64().unwrap() > 0.0), "{take}");
+        // On a busy machine, the short load may take less than one tick of the CPU clock.
+        let mut positive = figures.iter().filter(|(name, _)| *name != "load_cpus");
+        assert!(figures.len() > 1 && positive.all(|(_, it)| it.as_f64().unwrap() > 0.0), "{take}");
         assert!(take["syncs"].as_i64().unwrap() > 0, "{take}");
         // The joining member has no entry, because it is another process in each run.
         let members = if take["row"] == "join" { 2 } else { 3 };
