@@ -58,13 +58,7 @@ fn plan_with_users(members: usize) -> (EnsembleOptions, NamedTempFile) {
     (with_property(plan, "java.security.auth.login.config", &jaas.path().display().to_string()), jaas)
 }
 
-/// Adds a setting that ZooKeeper reads only from a Java system property. Corral also accepts it as
-/// a line of `zoo.cfg`.
-fn with_property(mut plan: EnsembleOptions, name: &str, value: &str) -> EnsembleOptions {
-    if plan.server.is_apache() {
-        plan.jvm_flags.push(format!("-D{name}={value}"));
-        plan
-    } else {
-        plan.with_config_line(&format!("{name}={value}"))
-    }
+/// Adds a setting that ZooKeeper reads only from a Java system property.
+fn with_property(plan: EnsembleOptions, name: &str, value: &str) -> EnsembleOptions {
+    plan.with_jvm_flag(&format!("-D{name}={value}"))
 }

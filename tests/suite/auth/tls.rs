@@ -250,12 +250,15 @@ fn invalid_tls_settings_prevent_the_start_with_a_clear_error() {
     }
     let good = certificates.config_lines(&certificates.file("server.pem"));
     let archive = certificates.create_pkcs12("server");
-    certificates.write("empty.pem", "");
+    certificates.write("empty.pem", "-----BEGIN OTHER-----\n-----END OTHER-----\n");
+    std::fs::write(certificates.file("old.jks"), [0xfe, 0xed, 0xfe, 0xed]).unwrap();
     let with = |line: String| -> Vec<String> { good.iter().cloned().chain([line]).collect() };
     for (lines, expected) in [
         (vec![], "ssl.keyStore.location"),
-        (with("ssl.keyStore.location=/nowhere/server.jks".into()), "has a format that only Java supports"),
-        (with("ssl.keyStore.type=BCFKS".into()), "has a format that only Java supports"),
+        (
+            with(format!("ssl.keyStore.location={}", certificates.file("old.jks").display())),
+            "keytool -importkeystore",
+        ),
         (with("ssl.keyStore.location=/nowhere/server.pem".into()), "open /nowhere/server.pem"),
         (
             with(format!("ssl.keyStore.location={}", certificates.file("empty.pem").display())),

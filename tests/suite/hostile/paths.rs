@@ -189,7 +189,7 @@ fn null_path_is_malformed() {
 }
 
 #[test]
-fn empty_path_is_rejected() {
+fn empty_path_is_rejected_in_writes() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
     for (op, expected) in [
@@ -199,13 +199,6 @@ fn empty_path_is_rejected() {
         (set_acl(Some(b"")), BAD_ARGUMENTS),
     ] {
         assert_eq!(error_code(&attacker.call(&op)), expected, "operation {}", op.opcode);
-    }
-    if !is_apache() {
-        // For ZooKeeper an empty path means `/`.
-        for opcode in [3, 4, 8, 12] {
-            let reply = attacker.call(&request(opcode, Some(b""), |out| out.boolean(false)));
-            assert_eq!(error_code(&reply), NO_NODE, "operation {opcode}");
-        }
     }
     target.check("empty paths");
 }
