@@ -7,14 +7,21 @@ jars=$("$(dirname "$0")/../../packages/jars.sh")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-GO111MODULE=off GOPATH=/usr/share/gocode go test -vet=off -c -o "$work/tests" github.com/samuel/go-zookeeper/zk
+# The tests wait for their servers with `srvr`. The packaged client predates the date and the
+# fractional average that ZooKeeper 3.9.5 prints there, so a copy learns to read both.
+cp -rL /usr/share/gocode/src/github.com/samuel/go-zookeeper/zk "$work/zk"
+sed -i -e 's|\\d\\d/\\d\\d/\\d\\d\\d\\d|[0-9/-]{10}|' \
+    -e 's|max: (\\d+)/(\\d+)|&[.0-9]*|' \
+    -e '/buildTime, err :=/a if err != nil { buildTime, err = time.Parse("2006-01-02 15:04 MST", match[1]) }' \
+    "$work/zk/flw.go"
+(cd "$work/zk" && GO111MODULE=off go test -vet=off -c -o "$work/tests")
 
 # The tests start each server with `java -jar JAR server ZOO_CFG`, so a script takes Java's place.
 mkdir -p "$work"/{zookeeper,corral,contrib/fatjar}
 touch "$work/contrib/fatjar/zookeeper-0-fatjar.jar"
 export JVMFLAGS='-Dzookeeper.4lw.commands.whitelist=* -Dzookeeper.admin.enableServer=false'
 printf '#!/bin/bash\nexec %q -XX:TieredStopAtLevel=1 $JVMFLAGS -cp %q %s "$4"\n' \
-    "$(command -v java)" "$jars/*" org.apache.zookeeper.server.quorum.QuorumPeerMain >"$work/zookeeper/java"
+    "$(command -v java)" "$jars/*:/usr/share/java/commons-io.jar" org.apache.zookeeper.server.quorum.QuorumPeerMain >"$work/zookeeper/java"
 printf '#!/bin/bash\nexec %q serve "$4"\n' "$corral" >"$work/corral/java"
 chmod +x "$work"/*/java
 
@@ -27,6 +34,12 @@ result() {
         >"$work/$server.log" 2>&1 || { echo FAIL && return; }
     sed -n 's/^--- \([A-Z]*\):.*/\1/p' "$work/$server.log"
 }
+
+if [ "$(result zookeeper TestCreate)" != PASS ]; then
+    tail -n 40 "$work/zookeeper.log" >&2
+    echo "the simplest test fails against ZooKeeper, so a comparison would prove nothing" >&2
+    exit 1
+fi
 
 status=0
 printf '%-36s %-10s %s\n' test ZooKeeper Corral
