@@ -70,6 +70,33 @@ fn replicated_watches_receive_all_missed_events() {
     }
 }
 
+/// A multi may cause equal events, of which a one-shot watch receives only the first.
+#[test]
+fn persistent_watch_in_a_later_list_receives_all_events_after_the_one_shot_event() {
+    let address = Text::from_static("10.0.0.1");
+    let identities = Identities { address: &address, authenticated: &[] };
+    let root = vec![Text::from_static("/")];
+    let mut equal_events = 0;
+    for seed in 0..500 {
+        let mut workload = RandomWorkload::new(seed);
+        let none = SetWatches { relative_zxid: workload.machine.last_zxid(), ..SetWatches::default() };
+        let writes = std::iter::repeat_with(|| workload.single_write());
+        let creates = writes.filter(|write| matches!(write, Write::Create(_))).take(2).collect();
+        workload.apply(Write::Multi(creates));
+        let one_shot = SetWatches { child: root.clone(), ..none.clone() };
+        let persistent = SetWatches { persistent: root.clone(), ..none };
+        let all = workload.machine.catch_up(&persistent, identities, &mut DeliveredEvents::default()).events;
+
+        let mut delivered = DeliveredEvents::default();
+        let received = [&one_shot, &persistent, &one_shot, &persistent]
+            .map(|watches| workload.machine.catch_up(watches, identities, &mut delivered).events);
+
+        assert_eq!(received.concat(), all, "seed {seed}");
+        equal_events += usize::from(all.len() == 2);
+    }
+    assert!(equal_events > 0, "no multi changed the children of the root twice");
+}
+
 struct RandomWorkload {
     rng: SmallRng,
     machine: Machine,
@@ -116,6 +143,10 @@ impl RandomWorkload {
             0 => Write::Multi((0..3).map(|_| self.single_write()).collect()),
             _ => self.single_write(),
         };
+        self.apply(write);
+    }
+
+    fn apply(&mut self, write: Write) {
         let operation = Operation { op: OpCode::Multi, write: Some(write) };
         let (session, attachment, seq) = (self.session, Attachment::new(1), self.seq);
         let action = Action::Write { session, attachment, seq, identities: Vec::new(), operation };

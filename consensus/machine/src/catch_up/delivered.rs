@@ -80,7 +80,7 @@ impl DeliveredEvents {
         // below.
         recorded.sort_unstable_by_key(|recorded| (recorded.dedup_key(), !recorded.is_once));
         recorded.dedup_by_key(|recorded| recorded.dedup_key());
-        recorded.retain(|recorded| !self.contains(recorded));
+        self.remove_received(&mut recorded);
         let fits = recorded.len() <= limits::CATCH_UP_EVENTS_MAX;
         if !fits {
             keep_last_per_znode(&mut recorded);
@@ -131,21 +131,33 @@ impl DeliveredEvents {
         self.waiting.contains(&(kind, path.clone()))
     }
 
-    fn contains(&self, recorded: &RecordedEvent) -> bool {
+    /// Removes from sorted events those that the connection has received.
+    fn remove_received(&self, recorded: &mut Vec<RecordedEvent>) {
+        if !self.events.is_empty() {
+            // A multi may cause equal events. A one-shot watch has received only the first of them.
+            let mut matched: HashSet<_, RandomState> = HashSet::default();
+            recorded.retain(|RecordedEvent { event, .. }| {
+                let received = self.events.get(&(event.zxid, event.kind, event.path.clone()));
+                !received.is_some_and(|received| matched.insert(received))
+            });
+        }
+        recorded.retain(|recorded| !self.is_received_by_persistent_watch(recorded));
+    }
+
+    fn is_received_by_persistent_watch(&self, recorded: &RecordedEvent) -> bool {
         let RecordedEvent { event, is_readable, .. } = recorded;
         let is_delivered = |known: &HashMap<ZnodePath, Zxid, RandomState>, path: &str| {
             known.get(path).is_some_and(|&since| event.zxid.is_some_and(|zxid| zxid > since))
         };
         let (path, is_children_event) = (&*event.path, event.kind == EventKind::ChildrenChanged);
-        let is_told_by_persistent = || {
+        let is_watched = || {
             is_delivered(&self.persistent, path)
                 || (!is_children_event && !self.recursive.is_empty())
                     && std::iter::once(path)
                         .chain(ancestors(path))
                         .any(|path| is_delivered(&self.recursive, path))
         };
-        *is_readable && is_told_by_persistent()
-            || !self.events.is_empty() && self.events.contains(&(event.zxid, event.kind, event.path.clone()))
+        *is_readable && is_watched()
     }
 }
 
