@@ -13,7 +13,8 @@ use machine::{
 use proto::path::ancestors;
 use proto::request::{Create, SetWatches, Write};
 use proto::{
-    Acl, Attachment, Event, EventKind, MemberId, OpCode, Seq, SessionId, Text, Version, ZnodePath, Zxid,
+    Acl, Attachment, Event, EventKind, MemberId, OpCode, Permissions, Seq, SessionId, Text, Version,
+    ZnodePath, Zxid,
 };
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -97,6 +98,34 @@ fn persistent_watch_in_a_later_list_receives_all_events_after_the_one_shot_event
     assert!(equal_events > 0, "no multi changed the children of the root twice");
 }
 
+/// The one-shot watch receives an event that the persistent watch may not receive.
+#[test]
+fn unreadable_event_does_not_hide_an_equal_readable_one() {
+    let address = Text::from_static("10.0.0.1");
+    let identities = Identities { address: &address, authenticated: &[] };
+    let mut workload = RandomWorkload::new(0);
+    let none = SetWatches { relative_zxid: workload.machine.last_zxid(), ..SetWatches::default() };
+    let path = Text::from_static("/a");
+    workload.apply(Write::Multi(vec![
+        create(path.clone(), Acl { permissions: Permissions::WRITE, ..Acl::open() }),
+        Write::Delete { path: path.clone(), version: Version::ANY },
+        create(path.clone(), Acl::open()),
+    ]));
+    let one_shot = SetWatches { exist: vec![path.clone()], ..none.clone() };
+    let persistent = SetWatches { persistent: vec![path], ..none };
+
+    let mut delivered = DeliveredEvents::default();
+    let received = [&one_shot, &persistent, &one_shot, &persistent]
+        .map(|watches| workload.machine.catch_up(watches, identities, &mut delivered).events.len());
+
+    assert_eq!(received, [1, 1, 0, 0]);
+}
+
+fn create(path: Text, acl: Acl) -> Write {
+    let acl = Some(vec![acl]);
+    Write::Create(Create { path, data: None, acl, flags: 0, ttl: None, container: false, with_stat: false })
+}
+
 struct RandomWorkload {
     rng: SmallRng,
     machine: Machine,
@@ -157,19 +186,10 @@ impl RandomWorkload {
 
     fn single_write(&mut self) -> Write {
         let (path, version) = (self.path().as_str().into(), Version::ANY);
-        let (data, acl) = (None, Some(vec![Acl::open()]));
         match self.rng.random_range(0..5) {
-            0..2 => Write::Create(Create {
-                path,
-                data,
-                acl,
-                flags: 0,
-                ttl: None,
-                container: false,
-                with_stat: false,
-            }),
+            0..2 => create(path, Acl::open()),
             2..4 => Write::Delete { path, version },
-            _ => Write::SetData { path, data, version },
+            _ => Write::SetData { path, data: None, version },
         }
     }
 

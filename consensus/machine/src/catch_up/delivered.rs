@@ -7,15 +7,17 @@ use proto::path::ancestors;
 use proto::{Event, EventKind, ZnodePath, Zxid, limits};
 
 use crate::command::WatchKind;
-use crate::history::ChangePosition;
+use crate::history::{ChangePosition, History};
 
 /// The missed events that a connection has received. A client may send its watches in several lists
 /// that overlap. Dropped at the client's next request of another kind, because from then on the
 /// client may set the same watches again.
 #[derive(Debug, Default)]
 pub struct DeliveredEvents {
-    /// Events of one-shot watches, and events inferred from the tree.
-    events: HashSet<(Option<Zxid>, EventKind, ZnodePath), RandomState>,
+    /// Events inferred from the tree.
+    inferred: HashSet<(EventKind, ZnodePath), RandomState>,
+    /// Events of one-shot watches from the history.
+    one_shot: HashSet<EventId, RandomState>,
     /// Persistent watches, each with the zxid since which it has received all events, missed and
     /// live ones.
     persistent: HashMap<ZnodePath, Zxid, RandomState>,
@@ -29,6 +31,10 @@ pub struct DeliveredEvents {
     /// Estimated memory of all of the above.
     bytes: usize,
 }
+
+/// Zxid, ordinal of the change in the transaction, and kind of an event. A path would not do,
+/// because a multi may cause equal events.
+type EventId = (Option<Zxid>, u64, EventKind);
 
 /// Estimated memory of an entry besides its path.
 const ENTRY_BYTES: usize = 64;
@@ -53,12 +59,17 @@ impl RecordedEvent {
     fn dedup_key(&self) -> (ChangePosition, bool) {
         (self.place, self.event.kind == EventKind::ChildrenChanged)
     }
+
+    fn id(&self, history: &History) -> EventId {
+        (self.event.zxid, history.ordinal(self.place), self.event.kind)
+    }
 }
 
 impl DeliveredEvents {
     /// Whether no event was received and no watch left waiting.
     pub fn is_empty(&self) -> bool {
-        self.events.is_empty()
+        self.inferred.is_empty()
+            && self.one_shot.is_empty()
             && self.persistent.is_empty()
             && self.recursive.is_empty()
             && self.waiting.is_empty()
@@ -73,27 +84,31 @@ impl DeliveredEvents {
     /// rest as received. Also returns whether all of them fit into one answer.
     pub(super) fn deduplicate(
         &mut self,
-        concluded: Vec<Event>,
+        history: &History,
+        inferred: Vec<Event>,
         mut recorded: Vec<RecordedEvent>,
     ) -> (Vec<Event>, bool) {
         // Sort the event of a one-shot watch first, so that it is kept: it must not be dropped
         // below.
         recorded.sort_unstable_by_key(|recorded| (recorded.dedup_key(), !recorded.is_once));
         recorded.dedup_by_key(|recorded| recorded.dedup_key());
-        self.remove_received(&mut recorded);
+        if !self.one_shot.is_empty() {
+            recorded.retain(|recorded| !self.one_shot.contains(&recorded.id(history)));
+        }
+        recorded.retain(|recorded| !self.is_received_by_persistent_watch(recorded));
         let fits = recorded.len() <= limits::CATCH_UP_EVENTS_MAX;
         if !fits {
             keep_last_per_znode(&mut recorded);
         }
-        let mut events = concluded;
-        events.retain(|event| self.events.insert((None, event.kind, event.path.clone())));
+        let mut events = inferred;
+        events.retain(|event| self.inferred.insert((event.kind, event.path.clone())));
         self.bytes += events.iter().map(|event| memory_bytes(&event.path)).sum::<usize>();
-        for RecordedEvent { is_once, event, .. } in recorded {
-            if is_once {
-                self.events.insert((event.zxid, event.kind, event.path.clone()));
-                self.bytes += memory_bytes(&event.path);
+        for recorded in recorded {
+            if recorded.is_once {
+                self.one_shot.insert(recorded.id(history));
+                self.bytes += ENTRY_BYTES;
             }
-            events.push(event);
+            events.push(recorded.event);
         }
         (events, fits)
     }
@@ -129,19 +144,6 @@ impl DeliveredEvents {
     /// Whether a one-shot watch was left waiting before.
     pub(super) fn is_waiting(&self, kind: WatchKind, path: &ZnodePath) -> bool {
         self.waiting.contains(&(kind, path.clone()))
-    }
-
-    /// Removes from sorted events those that the connection has received.
-    fn remove_received(&self, recorded: &mut Vec<RecordedEvent>) {
-        if !self.events.is_empty() {
-            // A multi may cause equal events. A one-shot watch has received only the first of them.
-            let mut matched: HashSet<_, RandomState> = HashSet::default();
-            recorded.retain(|RecordedEvent { event, .. }| {
-                let received = self.events.get(&(event.zxid, event.kind, event.path.clone()));
-                !received.is_some_and(|received| matched.insert(received))
-            });
-        }
-        recorded.retain(|recorded| !self.is_received_by_persistent_watch(recorded));
     }
 
     fn is_received_by_persistent_watch(&self, recorded: &RecordedEvent) -> bool {

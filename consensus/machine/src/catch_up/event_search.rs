@@ -41,7 +41,7 @@ impl<'a> EventSearch<'a> {
         self.persistent_watches(&persistent);
         self.recursive_watches(&recursive);
         let Self { inferred, recorded, history, .. } = self;
-        let (events, fits) = delivered.deduplicate(inferred, recorded);
+        let (events, fits) = delivered.deduplicate(history, inferred, recorded);
         let mut all = persistent.iter().chain(&recursive).peekable();
         let is_complete = all.peek().is_none() || fits && all.all(|(_, since)| *since >= history.pruned_to());
         delivered.delivered_since(persistent, recursive);

@@ -140,6 +140,17 @@ impl Chunks {
         }
     }
 
+    /// The number of changes before this one in its transaction.
+    pub(super) fn ordinal(&self, position: ChangePosition) -> u64 {
+        let zxid = self.at(position).zxid;
+        let (mut low, mut high) = (self.first, position);
+        while low < high {
+            let middle = low.midpoint(high);
+            (low, high) = if self.at(middle).zxid < zxid { (middle + 1, high) } else { (low, middle) };
+        }
+        position - low
+    }
+
     /// Changes of these paths and their descendants, for each path after its zxid, oldest first.
     pub(super) fn subtree_changes<'a>(
         &'a self,

@@ -183,6 +183,12 @@ impl History {
         self.chunks.acls(position)
     }
 
+    /// The number of changes before this one in its transaction. Unlike the position, it is the
+    /// same after a snapshot.
+    pub(crate) fn ordinal(&self, position: ChangePosition) -> u64 {
+        self.chunks.ordinal(position)
+    }
+
     /// The history as records, in order.
     pub(crate) fn records(&self) -> impl Iterator<Item = HistoryRecord> {
         self.chunks.records(self.chunks.first())
