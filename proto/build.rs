@@ -7,6 +7,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Maps are ordered, so that equal records have equal bytes on all members.
         .btree_map(".")
         .build_transport(false)
-        .compile_protos(&["state.proto", "log.proto", "peer.proto"], &["."])?;
+        .compile_fds(protox::compile(["state.proto", "log.proto", "peer.proto"], ["."])?)?;
     Ok(())
 }

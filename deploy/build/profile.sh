@@ -20,7 +20,7 @@ done
 target=${CARGO_TARGET_DIR:-$PWD/target}/profiling
 # Build scripts are instrumented too; their counts are discarded.
 LLVM_PROFILE_FILE=/dev/null CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUSTFLAGS=-Cprofile-generate \
-    cargo build --locked --release -p node --target-dir "$target"
+    cargo build --locked --release -p corral --target-dir "$target"
 
 corral=$target/release/corral
 source tests/bench/ensemble.sh

@@ -19,8 +19,10 @@ if [ ! -x "$binary" ]; then
     rm -rf "$sources"
     mkdir -p "$sources"
     git archive "$commit" | tar -x -C "$sources"
-    ROCKSDB_LIB_DIR=$(deploy/build/rocksdb.sh)
-    export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1 CARGO_TARGET_DIR=$target/released/target
+    # Cargo fits today's versions of the dependencies, and today's build of RocksDB, to the old manifests.
+    cp Cargo.lock "$sources"
+    rocksdb="patch.crates-io.bindgen.path='$PWD/consensus/rocksdb_build'"
+    export CARGO_TARGET_DIR=$target/released/target
     # A folder of its own, because cargo would replace the server under test. Links make the
     # compiled dependencies available there. The packages of this project have the same names in
     # both, so their links are removed.
@@ -28,12 +30,12 @@ if [ ! -x "$binary" ]; then
     for part in deps build .fingerprint; do
         [ ! -d "$target/debug/$part" ] || cp -al "$target/debug/$part" "$CARGO_TARGET_DIR/debug"
     done
-    for package in proto machine consensus node tests bench heap base2histogram; do
+    for package in proto machine consensus node tests bench heap base2histogram corral; do
         rm -rf "$CARGO_TARGET_DIR"/debug/{deps/lib,deps/,build/,.fingerprint/}"$package"-*
     done
     # The selected packages decide the features of the dependencies, so all are selected. The test
     # makes cargo build the server.
-    (cd "$sources" && cargo test --quiet --locked --workspace --test client --no-run) >&2
+    (cd "$sources" && cargo test --quiet --config "$rocksdb" --workspace --test client --no-run) >&2
     mv "$CARGO_TARGET_DIR/debug/corral" "$binary.part"
     mv "$binary.part" "$binary"
     rm -rf "$sources" "$CARGO_TARGET_DIR"

@@ -5,11 +5,6 @@
 # ZooKeeper's official image.
 FROM rust:1.95-bookworm AS build
 WORKDIR /corral
-# RocksDB takes longest to compile and rarely changes, so it has a layer of its own.
-COPY Cargo.toml Cargo.lock ./
-COPY .cargo/ .cargo/
-COPY deploy/build/packages.sh deploy/build/rocksdb.sh deploy/build/
-RUN deploy/build/packages.sh build && deploy/build/rocksdb.sh
 COPY . .
 RUN make build && deploy/docker/context.sh
 

@@ -21,7 +21,7 @@ chmod 1777 "$files/tmp"
 strip -o "$files/corral" "$binary"
 chmod 755 "$files/corral"
 
-deploy/build/packages.sh image
+deploy/build/prerequisites.sh image
 install -D -t "$files/bin" "$(command -v bash)" "$(command -v busybox)" deploy/docker/scripts/zk*.sh
 install deploy/docker/scripts/docker-entrypoint.sh "$files"
 # Health checks use `nc -z`, which busybox lacks. Its shell would prefer its own `nc`.

@@ -6,6 +6,8 @@ mod telemetry;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    heap::limit_free_memory();
+    glibc::heap::limit_free_memory();
+    #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+    glibc::resolver::use_builtin_sources();
     cli::run()
 }

@@ -206,7 +206,7 @@ fn find_or_build_corral() -> Result<PathBuf> {
                 "build",
                 "--quiet",
                 "--package",
-                "node",
+                "corral",
                 "--bin",
                 "corral",
                 "--profile",

@@ -39,7 +39,7 @@ impl Server {
         let sockets = bind_client_ports(&config).await?;
         let consensus = config.consensus.clone();
         let builder = ServerBuilder::new(config);
-        let filling = heap::BulkAllocation::begin();
+        let filling = glibc::heap::BulkAllocation::begin();
         let consensus = Consensus::start(consensus, Arc::new(builder.apply_listener()))
             .await
             .context("cannot start consensus")?;

@@ -1,0 +1,157 @@
+//! Translates the declarations of RocksDB's `c.h` to Rust.
+//!
+//! It knows only the forms that this header has: structs, anonymous enums, functions and pointers
+//! to functions. The version of the header is fixed, and another form fails the build.
+
+/// C types with their equivalents. The first match counts, so longer names come first.
+const TYPES: [(&[&str], &str); 15] = [
+    (&["unsigned", "long", "long"], "libc::c_ulonglong"),
+    (&["unsigned", "char"], "libc::c_uchar"),
+    (&["unsigned", "int"], "libc::c_uint"),
+    (&["unsigned"], "libc::c_uint"),
+    (&["void"], VOID),
+    (&["char"], "libc::c_char"),
+    (&["int"], "libc::c_int"),
+    (&["double"], "f64"),
+    (&["size_t"], "usize"),
+    (&["int32_t"], "i32"),
+    (&["int64_t"], "i64"),
+    (&["uint8_t"], "u8"),
+    (&["uint16_t"], "u16"),
+    (&["uint32_t"], "u32"),
+    (&["uint64_t"], "u64"),
+];
+
+const VOID: &str = "libc::c_void";
+
+/// Translates a header that the preprocessor has freed of comments and macros.
+pub(crate) fn translate(header: &str) -> Result<String, String> {
+    let pad = |text: String, sign: char| text.replace(sign, &format!(" {sign} "));
+    let padded = "(){}[],;*=".chars().fold(header.to_owned(), pad);
+    let tokens: Vec<&str> = padded.split_whitespace().collect();
+    let translated = split(&tokens, ";").map(|tokens| {
+        declaration(tokens).ok_or_else(|| format!("unknown form of declaration: {}", tokens.join(" ")))
+    });
+    let mut items = translated.collect::<Result<Vec<_>, _>>()?;
+    // C allows a declaration to be repeated.
+    items.sort();
+    items.dedup();
+    Ok(items.join("\n"))
+}
+
+fn declaration(tokens: &[&str]) -> Option<String> {
+    match tokens {
+        ["typedef", "struct", _, name] => Some(format!("#[repr(C)] pub struct {name}([u8; 0]);")),
+        ["typedef", "struct", _, "{", fields @ .., "}", name] => {
+            let field = |field| variable(field).map(|(name, kind)| format!("pub {name}: {kind}, "));
+            let fields: String = split(fields, ";").map(field).collect::<Option<_>>()?;
+            Some(format!("#[repr(C)] #[derive(Clone, Copy)] pub struct {name} {{ {fields}}}"))
+        }
+        ["typedef", alias @ ..] => variable(alias).map(|(name, kind)| format!("pub type {name} = {kind};")),
+        ["enum", "{", variants @ .., "}"] => constants(variants),
+        ["extern", function @ ..] => {
+            let (result, [name, "(", parameters @ .., ")"]) = leading_type(function)? else { return None };
+            Some(format!("unsafe extern \"C\" {{ pub fn {name}{}; }}", signature(parameters, &result)?))
+        }
+        _ => None,
+    }
+}
+
+fn constants(variants: &[&str]) -> Option<String> {
+    let mut next = "0".to_owned();
+    let constant = |variant: &[&str]| {
+        let (name, value) = match variant {
+            [name] => (name, next.clone()),
+            [name, "=", value @ ..] => (name, value.join(" ")),
+            _ => return None,
+        };
+        next = format!("{name} + 1");
+        Some(format!("pub const {name}: libc::c_uint = {value};"))
+    };
+    split(variants, ",").map(constant).collect()
+}
+
+/// Name and type of a parameter, field or alias.
+fn variable<'a>(tokens: &'a [&'a str]) -> Option<(&'a str, String)> {
+    if let [element @ .., name, "[", "]"] = tokens {
+        return Some((name, leading_type(&[element, &["*"]].concat())?.0));
+    }
+    let (kind, rest) = leading_type(tokens)?;
+    let callback = |list| Some(format!("Option<unsafe extern \"C\" fn{}>", signature(list, &kind)?));
+    match rest {
+        [] => Some(("_", kind)),
+        [name] => Some((name, kind)),
+        ["(", "*", ")", "(", parameters @ .., ")"] => Some(("_", callback(parameters)?)),
+        ["(", "*", name, ")", "(", parameters @ .., ")"] => Some((name, callback(parameters)?)),
+        _ => None,
+    }
+}
+
+fn signature(parameters: &[&str], result: &str) -> Option<String> {
+    let parameters = split(parameters, ",").filter(|parameter| *parameter != ["void"]);
+    let parameters = parameters.map(|parameter| Some(format!("_: {}", variable(parameter)?.1)));
+    let list = parameters.collect::<Option<Vec<_>>>()?.join(", ");
+    Some(if result == VOID { format!("({list})") } else { format!("({list}) -> {result}") })
+}
+
+/// The type with which the tokens begin, and the tokens after it.
+fn leading_type<'a>(tokens: &'a [&'a str]) -> Option<(String, &'a [&'a str])> {
+    let mut is_const = tokens.starts_with(&["const"]);
+    let tokens = &tokens[usize::from(is_const)..];
+    let known = TYPES.iter().find_map(|(words, kind)| Some((kind, tokens.strip_prefix(*words)?)));
+    let (kind, mut rest) = known.or_else(|| tokens.split_first())?;
+    let mut kind = (*kind).to_owned();
+    while let [modifier @ ("*" | "const"), after @ ..] = rest {
+        if *modifier == "*" {
+            kind = format!("*{} {kind}", if is_const { "const" } else { "mut" });
+        }
+        (is_const, rest) = (*modifier == "const", after);
+    }
+    Some((kind, rest))
+}
+
+/// Splits at the separators outside brackets.
+fn split<'a>(tokens: &'a [&'a str], separator: &'a str) -> impl Iterator<Item = &'a [&'a str]> {
+    let mut depth = 0;
+    let is_separator = move |token: &&str| {
+        depth += i32::from(matches!(*token, "(" | "{")) - i32::from(matches!(*token, ")" | "}"));
+        depth == 0 && *token == separator
+    };
+    tokens.split(is_separator).filter(|part| !part.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn declarations_keep_their_types() {
+        for (header, expected) in [
+            ("extern void f(void);", "pub fn f();"),
+            (
+                "extern const db_t* f(size_t*, unsigned level);",
+                "(_: *mut usize, _: libc::c_uint) -> *const db_t",
+            ),
+            (
+                "extern void f(const db_t* const all[], const db_t**);",
+                "*const *const db_t, _: *mut *const db_t",
+            ),
+            (
+                "typedef double (*cb)(uint8_t, bool b);",
+                "cb = Option<unsafe extern \"C\" fn(_: u8, _: bool) -> f64>",
+            ),
+            ("enum { a = 1 << 2, b, };", "a: libc::c_uint = 1 << 2;pub const b: libc::c_uint = a + 1;"),
+            ("typedef struct s { size_t size; } s;", "pub struct s { pub size: usize, }"),
+        ] {
+            let translated = translate(header).unwrap();
+            assert!(translated.contains(expected), "{translated}");
+        }
+    }
+
+    #[test]
+    fn unknown_forms_are_rejected() {
+        for header in ["union u { int a; };", "extern int count;", "extern void f(int values[3]);"] {
+            assert!(translate(header).is_err(), "{header}");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Compiles the parts of RocksDB that Corral uses. Paths are relative to `librocksdb-sys`.
+
+use std::error::Error;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::path::Path;
+use std::{env, fs, process};
+
+/// Source files that are compiled as one, which RocksDB supports. Most of the work is in their
+/// common headers. More files would need more than 2 GB of memory for each core.
+const FILES_PER_UNIT: usize = 48;
+
+/// Sources that are left out, by prefix. Code that calls into them fails to link.
+const UNUSED: [&str; 8] = [
+    "db/experimental.cc",
+    "db/repair.cc",
+    "table/adaptive/",
+    "table/sst_file_dumper.cc",
+    "test_util/",
+    "tools/",
+    // `librocksdb-sys` has its own.
+    "util/build_version.cc",
+    "utilities/",
+];
+
+/// Utilities to which the rest of RocksDB refers, by prefix.
+const USED_UTILITIES: [&str; 13] = [
+    "utilities/compaction_filters",
+    "utilities/counted_fs.cc",
+    "utilities/env_timed.cc",
+    "utilities/merge_operators",
+    "utilities/object_registry.cc",
+    "utilities/options/",
+    "utilities/table_properties_collectors/",
+    "utilities/trace/",
+    "utilities/transactions/snapshot_checker.cc",
+    "utilities/trie_index/",
+    "utilities/ttl/",
+    "utilities/wal_filter.cc",
+    "utilities/write_batch_with_index/",
+];
+
+/// The macros with which `librocksdb-sys` builds for Linux, with LZ4.
+const MACROS: [&str; 11] = [
+    "HAVE_ALIGNED_NEW",
+    "HAVE_UINT128_EXTENSION",
+    "LZ4",
+    "NDEBUG",
+    "OS_LINUX",
+    "ROCKSDB_AUXV_GETAUXVAL_PRESENT",
+    "ROCKSDB_FALLOCATE_PRESENT",
+    "ROCKSDB_LIB_IO_POSIX",
+    "ROCKSDB_PLATFORM_POSIX",
+    "ROCKSDB_RANGESYNC_PRESENT",
+    "ROCKSDB_SCHED_GETCPU_PRESENT",
+];
+
+/// Checks that there is a compiler for C++20. The error says what to install.
+pub(crate) fn check_compiler(out_dir: &Path) -> Result<(), &'static str> {
+    let probe = out_dir.join("probe.cc");
+    let compiles = fs::write(&probe, "#include <bit>\nenum class E { A };\nusing enum E;\n").is_ok()
+        && compiler().cargo_warnings(false).file(probe).try_compile_intermediates().is_ok();
+    compiles.then_some(()).ok_or(
+        "Corral needs a compiler for C++20: GCC 11, Clang 13 or newer. Install one with \
+         `apt-get install g++` or `dnf install gcc-c++`, or name it in the variable CXX",
+    )
+}
+
+/// Puts the library into `out_dir`. With `CORRAL_CACHE`, it is compiled only once for all profiles
+/// and checkouts.
+pub(crate) fn build(out_dir: &Path) -> Result<(), Box<dyn Error>> {
+    let Some(cache) = env::var_os("CORRAL_CACHE") else { return compile(out_dir) };
+    let cached = Path::new(&cache).join(format!("rocksdb-{:016x}.a", hash_of_inputs()?));
+    let archive = out_dir.join("librocksdb.a");
+    if cached.exists() {
+        fs::copy(cached, archive)?;
+        return Ok(());
+    }
+    compile(out_dir)?;
+    // Another build may read the cache at the same time.
+    let draft = cached.with_extension(format!("{}.part", process::id()));
+    fs::create_dir_all(cache)?;
+    fs::copy(archive, &draft)?;
+    Ok(fs::rename(draft, cached)?)
+}
+
+fn compile(out_dir: &Path) -> Result<(), Box<dyn Error>> {
+    let mut build = compiler();
+    for (number, unit) in units()?.iter().enumerate() {
+        let file = out_dir.join(format!("unit-{number}.cc"));
+        fs::write(&file, unit)?;
+        build.file(file);
+    }
+    build.file("build_version.cc").include(env::var("DEP_LZ4_INCLUDE")?);
+    Ok(build.try_compile("rocksdb")?)
+}
+
+/// The texts of the files that include the sources.
+fn units() -> Result<Vec<String>, Box<dyn Error>> {
+    let all = fs::read_to_string("rocksdb_lib_sources.txt")?;
+    let is_among = |file: &str, prefixes: &[&str]| prefixes.iter().any(|prefix| file.starts_with(prefix));
+    let used =
+        all.split_whitespace().filter(|file| !is_among(file, &UNUSED) || is_among(file, &USED_UTILITIES));
+    let lines: Vec<String> = used.map(|file| format!("#include \"{file}\"\n")).collect();
+    Ok(lines.chunks(FILES_PER_UNIT).map(<[String]>::concat).collect())
+}
+
+/// The compiler, with the same options in every profile.
+fn compiler() -> cc::Build {
+    let mut build = cc::Build::new();
+    // Level 1 is enough, because no request waits for RocksDB: it stores the state afterwards.
+    build.cpp(true).std("c++20").opt_level(1).debug(false).force_frame_pointer(false);
+    build.inherit_rustflags(false).cargo_metadata(false).warnings(false);
+    build.flags(["-w", "-fvisibility=hidden", "-include", "cstdint"]);
+    build.includes(["rocksdb", "rocksdb/include"]);
+    if env::var("CARGO_CFG_TARGET_ARCH").is_ok_and(|arch| arch == "x86_64") {
+        // Checksums are several times slower without SSE4.2.
+        build.flag("-march=x86-64-v2");
+    }
+    for name in MACROS {
+        build.define(name, None);
+    }
+    build
+}
+
+fn hash_of_inputs() -> Result<u64, Box<dyn Error>> {
+    let tool = compiler().try_get_compiler()?;
+    let tool_version = tool.to_command().arg("--version").output()?.stdout;
+    let inputs = (env::var("CARGO_PKG_VERSION")?, env::var("TARGET")?, tool_version, tool.args(), units()?);
+    Ok(BuildHasherDefault::<DefaultHasher>::default().hash_one(inputs))
+}

@@ -1,0 +1,4 @@
+//! Configures the parts of the C library that have no safe interface.
+
+pub mod heap;
+pub mod resolver;
