@@ -43,6 +43,7 @@ pub use disk_space::DiskStatus;
 pub use entry::Proposal;
 pub use error::{Fault, Unavailable};
 pub use lifecycle::compare_digests::MemberDigest;
+pub use lifecycle::sync_check::NotInSync;
 #[doc(hidden)]
 pub use log::BenchLog;
 pub use replica::{ApplyListener, Measurement};
@@ -116,6 +117,14 @@ impl Consensus {
     /// [`Unavailable`] if no leader answers in time.
     pub async fn barrier(&self) -> Result<(), Unavailable> {
         self.member.read_index.wait().await
+    }
+
+    /// Checks that this member is in sync and that no other one is recovering.
+    ///
+    /// # Errors
+    /// The reason why a rolling restart must wait.
+    pub async fn check_in_sync(&self) -> Result<(), NotInSync> {
+        self.member.sync_check.run(&self.member.read_index).await
     }
 
     /// Records a heartbeat of the session's client.

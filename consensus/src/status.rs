@@ -82,6 +82,11 @@ pub struct Status {
 }
 
 impl Status {
+    /// Whether this member still catches up or recovers its vote.
+    pub(crate) fn is_recovering(&self) -> bool {
+        !self.recovered || !self.vote_recovered
+    }
+
     /// Raft has ended on this member.
     pub(crate) fn stop(&mut self) {
         self.role = Role::Looking;

@@ -15,6 +15,7 @@ mod raft_node;
 mod recovery_survey;
 pub(crate) mod resources;
 mod shutdown;
+pub(crate) mod sync_check;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -44,6 +45,7 @@ use crate::lifecycle::raft_node::RaftNode;
 use crate::lifecycle::recovery_survey::RecoverySurvey;
 use crate::lifecycle::resources::Resources;
 use crate::lifecycle::shutdown::Engine;
+use crate::lifecycle::sync_check::SyncCheck;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::peer::{self, PeerServiceParts, Transport};
 use crate::replica::{ApplyHook, Replica};
@@ -64,6 +66,7 @@ pub(crate) struct Member {
     pub(crate) expiry: Arc<SessionTracker>,
     pub(crate) digest_comparison: DigestComparison,
     pub(crate) feature_level_query: FeatureLevelQuery,
+    pub(crate) sync_check: SyncCheck,
     pub(crate) store: StateStore,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) status: watch_channel::Receiver<Status>,
@@ -225,6 +228,12 @@ async fn build(
             leadership: node.leadership.clone(),
             peers: node.peers.clone(),
             raise: feature_level_raise,
+        },
+        sync_check: SyncCheck {
+            own: config.member,
+            status: status.clone(),
+            peers: node.peers.clone(),
+            recovering_peers: node.recovering_peers.clone(),
         },
         store: node.store.clone(),
         disk_space,

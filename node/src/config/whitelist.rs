@@ -25,9 +25,9 @@ impl Whitelist {
         self
     }
 
-    /// Whether this word is answered. `srvr` always is, because ZooKeeper's own scripts need it.
+    /// Whether this word is answered. `srvr` and `isyn` always are: scripts and probes need them.
     pub fn allows(&self, word: &str) -> bool {
-        word == "srvr" || self.words.iter().any(|allowed| allowed == word || allowed == "*")
+        matches!(word, "srvr" | "isyn") || self.words.iter().any(|allowed| allowed == word || allowed == "*")
     }
 }
 

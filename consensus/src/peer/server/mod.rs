@@ -335,9 +335,11 @@ impl Ensemble for PeerService {
             })
             .await
             .map_err(raft_stopped)?;
+        let status = self.parts.status.borrow();
         Ok(Response::new(peer::StandingReply {
             begun: had_leader(committed),
-            led: self.parts.status.borrow().leader.is_some(),
+            led: status.leader.is_some(),
+            recovering: status.is_recovering(),
             decided: decided.as_ref().map(convert::encode_log_id),
             member,
             voters: if voters.is_empty() {

@@ -32,6 +32,8 @@ pub(crate) enum FourLetterWord {
     Hash,
     /// Tells whether the member accepts writes.
     Isro,
+    /// Tells whether a rolling restart may continue. ZooKeeper has no such word.
+    Isyn,
     /// Prints all metrics.
     Mntr,
     /// Answers `imok` if the process runs.
@@ -49,7 +51,7 @@ pub(crate) enum FourLetterWord {
 }
 
 /// All words with their names.
-const WORDS: [(FourLetterWord, &str); 18] = [
+const WORDS: [(FourLetterWord, &str); 19] = [
     (FourLetterWord::Conf, "conf"),
     (FourLetterWord::Cons, "cons"),
     (FourLetterWord::Crst, "crst"),
@@ -59,6 +61,7 @@ const WORDS: [(FourLetterWord, &str); 18] = [
     (FourLetterWord::Gtmk, "gtmk"),
     (FourLetterWord::Hash, "hash"),
     (FourLetterWord::Isro, "isro"),
+    (FourLetterWord::Isyn, "isyn"),
     (FourLetterWord::Mntr, "mntr"),
     (FourLetterWord::Ruok, "ruok"),
     (FourLetterWord::Srst, "srst"),
@@ -83,6 +86,8 @@ pub(crate) enum WordAnswer {
     Watching(WatchFormat),
     /// A list of sessions, ephemeral znodes and connections, which the caller must collect.
     Dump,
+    /// Whether the members are in sync, which the caller must check.
+    InSync,
 }
 
 impl FourLetterWord {
@@ -114,6 +119,7 @@ pub(crate) fn answer_word(word: FourLetterWord, report: &Report<'_>) -> WordAnsw
         (FourLetterWord::Envi, _) => text::envi(report),
         (FourLetterWord::Gtmk, _) => report.trace_mask.to_string(),
         (FourLetterWord::Stmk, _) => return WordAnswer::TraceMask,
+        (FourLetterWord::Isyn, _) => return WordAnswer::InSync,
         (FourLetterWord::Isro, Serving::No) => "null".to_owned(),
         (FourLetterWord::Isro, Serving::ReadOnly) => "ro".to_owned(),
         (FourLetterWord::Isro, Serving::ReadWrite) => "rw".to_owned(),

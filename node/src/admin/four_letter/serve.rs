@@ -50,6 +50,13 @@ async fn write_answer(
             OperatorAction::SetTraceMask(mask).perform(context);
             return stream.write_all(mask.to_string().as_bytes()).await;
         }
+        WordAnswer::InSync => {
+            let text = match context.consensus.check_in_sync().await {
+                Ok(()) => "in sync\n".to_owned(),
+                Err(reason) => format!("not in sync: {reason}\n"),
+            };
+            return stream.write_all(text.as_bytes()).await;
+        }
         answer @ (WordAnswer::Watching(_) | WordAnswer::Dump) => answer,
     };
     let listing = async {

@@ -1,0 +1,68 @@
+//! Checks that a rolling restart may continue with the next member.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use proto::MemberId;
+use proto::peer::StandingRequest;
+use tokio::time::timeout;
+
+use crate::Status;
+use crate::election::recovering_peers::RecoveringPeers;
+use crate::forward::read_index::ReadIndex;
+use crate::peer::Peers;
+use crate::runtime::watch_channel;
+
+/// Longest wait for the leader's commit index, and then for the peers.
+const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Why a rolling restart must wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotInSync {
+    /// This member knows no leader.
+    #[error("this member has no leader")]
+    NoLeader,
+    /// This member has a new log, and counts for no majority yet.
+    #[error("this member is recovering its vote")]
+    NoVote,
+    /// This member lacks committed entries.
+    #[error("this member is catching up")]
+    Behind,
+    /// Another member runs, but lacks entries or its vote.
+    #[error("member {0} is recovering")]
+    PeerRecovering(MemberId),
+}
+
+/// Asks this member and its peers whether they are recovering.
+pub(crate) struct SyncCheck {
+    pub(crate) own: MemberId,
+    pub(crate) status: watch_channel::Receiver<Status>,
+    pub(crate) peers: Peers,
+    pub(crate) recovering_peers: RecoveringPeers,
+}
+
+impl SyncCheck {
+    pub(crate) async fn run(&self, read_index: &ReadIndex) -> Result<(), NotInSync> {
+        let status = self.status.borrow().clone();
+        status.leader.ok_or(NotInSync::NoLeader)?;
+        if !status.vote_recovered {
+            return Err(NotInSync::NoVote);
+        }
+        if !status.recovered || !matches!(timeout(ANSWER_WAIT_MAX, read_index.wait()).await, Ok(Ok(()))) {
+            return Err(NotInSync::Behind);
+        }
+        let peers = status.members.into_keys().filter(|member| *member != self.own);
+        join_all(peers.map(|peer| self.check_peer(peer))).await.into_iter().collect()
+    }
+
+    /// A peer that is down passes. Otherwise one lost host would block every rollout.
+    async fn check_peer(&self, peer: MemberId) -> Result<(), NotInSync> {
+        let reply = async { self.peers.ensemble_client(peer)?.standing(StandingRequest {}).await.ok() };
+        let is_recovering = match timeout(ANSWER_WAIT_MAX, reply).await {
+            Ok(Some(reply)) => reply.get_ref().recovering,
+            // A peer with a new log may reject the call, but it sends recovery requests.
+            _ => self.recovering_peers.contains(peer.get()),
+        };
+        if is_recovering { Err(NotInSync::PeerRecovering(peer)) } else { Ok(()) }
+    }
+}
