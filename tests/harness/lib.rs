@@ -14,6 +14,7 @@ pub mod checker;
 mod clock;
 mod concurrency;
 pub mod connection;
+pub mod containers;
 #[path = "../differential/mod.rs"]
 pub mod differential;
 pub mod disk_faults;

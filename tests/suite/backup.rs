@@ -8,7 +8,8 @@ use std::process::{Command, Output};
 
 use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
-use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_binary};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_binary, wait};
+use rustix::process::{Pid, Signal, kill_process};
 
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -325,4 +326,35 @@ fn backup_needs_all_permissions_on_the_root() {
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     let too_soon = operated.backup(1, &scratch.path().join("another"), &["--auth", SUPER]);
     assert!(output_text(&too_soon).contains("429"), "{}", output_text(&too_soon));
+}
+
+#[test]
+fn schedule_keeps_the_newest_backups_and_outlasts_an_outage() {
+    let mut member = AdminEnsemble::prepare(&EnsembleOptions::members(1));
+    let (folder, log) =
+        (member.ensemble.directory(1).join("backups"), member.ensemble.directory(1).join("schedule"));
+    let output = fs::File::create(&log).unwrap();
+    let mut command = Command::new(corral_binary().unwrap());
+    command.args(["backup", "--every", "1s", "--keep", "2", "--server", &member.admin[0]]).arg(&folder);
+    let mut schedule = command.stderr(output.try_clone().unwrap()).stdout(output).spawn().unwrap();
+    let prints = |text| {
+        wait::within(wait::TIMEOUT, || fs::read_to_string(&log).unwrap().contains(text).then_some(()))
+            .is_some()
+    };
+
+    let has_retried = prints("trying again");
+    member.start();
+    let has_pruned = prints("deleted");
+    kill_process(Pid::from_child(&schedule), Signal::TERM).unwrap();
+
+    assert!(
+        schedule.wait().unwrap().success() && has_retried && has_pruned,
+        "{:?}",
+        fs::read_to_string(&log)
+    );
+    let files = fs::read_dir(&folder).unwrap().map(|file| file.unwrap().path());
+    let backups = files.filter(|file| file.extension().unwrap() == "backup");
+    let valid: Vec<bool> =
+        backups.map(|file| run(&["restore", "--check", file.to_str().unwrap()]).status.success()).collect();
+    assert_eq!(valid, [true; 2]);
 }

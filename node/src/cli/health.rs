@@ -6,10 +6,13 @@ use std::time::Duration;
 use super::four_letter::{send_word, with_client_port};
 use super::output::{print, print_error};
 use super::own_address::{OwnAddress, own_address};
-use super::{EXIT_FAILURE, small_runtime};
+use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
 /// Longest wait for one answer. Health checks have short timeouts.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
+
+/// Longest wait for the answer to `isyn`, for which the member asks its peers.
+const SYNC_ANSWER_WAIT: Duration = Duration::from_secs(4);
 
 /// Printed if a member answers without saying whether it serves clients.
 const RUNNING: &str =
@@ -24,17 +27,26 @@ enum Health {
     Unknown,
 }
 
-/// Prints whether the member serves clients, and returns the same as exit code.
-pub(super) fn run(address: Option<String>) -> ExitCode {
+/// Prints whether the member serves clients, or is in sync, and returns the same as exit code.
+pub(super) fn run(address: Option<String>, in_sync: bool) -> ExitCode {
     let address =
         match address.map_or_else(own_address, |address| OwnAddress::Plain(with_client_port(&address))) {
             OwnAddress::Plain(address) => address,
+            OwnAddress::Secure(_) if in_sync => {
+                print_error(
+                    "--in-sync needs a port without TLS: set clientPort, and clientPortAddress=127.0.0.1",
+                );
+                return ExitCode::from(EXIT_USAGE);
+            }
             OwnAddress::Secure(address) => return check_secure_port(&address),
         };
     let runtime = match small_runtime() {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
+    if in_sync {
+        return runtime.block_on(check_in_sync(&address));
+    }
     // The whitelist of a member may exclude some of these words. The most informative come first.
     for word in ["srvr", "isro", "mntr", "stat", "ruok"] {
         let health = match runtime.block_on(send_word(word, &address, ANSWER_WAIT)) {
@@ -60,6 +72,19 @@ pub(super) fn run(address: Option<String>) -> ExitCode {
     // member.
     print(RUNNING);
     ExitCode::SUCCESS
+}
+
+async fn check_in_sync(address: &str) -> ExitCode {
+    match send_word("isyn", address, SYNC_ANSWER_WAIT).await.as_deref().map(str::trim) {
+        Ok(answer @ "in sync") => {
+            print(answer);
+            return ExitCode::SUCCESS;
+        }
+        Ok("") => print_error(format_args!("{address}: this server does not support --in-sync")),
+        Ok(answer) => print_error(format_args!("{address}: {answer}")),
+        Err(error) => print_error(format_args!("{address}: {error}")),
+    }
+    ExitCode::from(EXIT_FAILURE)
 }
 
 /// Checks a member that has only a TLS port. A question would need a client certificate.

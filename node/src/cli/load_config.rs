@@ -6,14 +6,18 @@ use node::config::{self, ConfigError, LoadedConfig, LocalHost};
 
 use super::data_dir::check_writable;
 
-/// Loads `zoo_cfg`, or without it the configuration of the container. In a container a missing
-/// `myid` is written first. Later starts then find the same member id, whatever the environment
-/// says by then.
+/// Loads `zoo_cfg`, or without it the configuration of the package or the container. In a container
+/// a missing `myid` is written first. Later starts then find the same member id, whatever the
+/// environment says by then.
 ///
 /// # Errors
 /// Names the file and line of an invalid or unreadable setting.
 pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, ConfigError> {
     if let Some(file) = zoo_cfg {
+        return config::load(file, &LocalHost);
+    }
+    if let Some(file) = config::container::installed_file(&LocalHost) {
+        tracing::info!(file = %file.display(), "reading the installed configuration");
         return config::load(file, &LocalHost);
     }
     let (myid, number) = config::container::myid(&LocalHost);

@@ -11,6 +11,7 @@ mod health;
 mod inspect;
 mod level;
 mod load_config;
+mod manual;
 mod member;
 mod output;
 mod own_address;
@@ -20,7 +21,7 @@ mod serve;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 use node::admin::version;
 
 use ensemble::EnsembleOptions;
@@ -77,16 +78,20 @@ Exit codes:
 A server whose whitelist excludes the four-letter words srvr, isro, mntr and stat counts
 as healthy if it answers at all.")]
     Health {
-        /// Client address of the member [default: as `corral serve` in this container]
+        /// Client address of the member [default: as `corral serve` on this host]
         #[arg(value_name = "HOST:PORT")]
         address: Option<String>,
+
+        /// Also require that it is in sync and no other member is recovering: for rolling restarts
+        #[arg(long)]
+        in_sync: bool,
     },
     /// Send a four-letter word, such as `srvr` or `mntr`, to a member
     Word {
         /// The four-letter word
         word: String,
 
-        /// Client address of the member [default: as `corral serve` in this container]
+        /// Client address of the member [default: as `corral serve` on this host]
         #[arg(value_name = "HOST:PORT")]
         address: Option<String>,
     },
@@ -96,7 +101,7 @@ as healthy if it answers at all.")]
     Digest(digest::DigestOptions),
     /// Print or raise the feature level of a running ensemble
     Level(level::LevelOptions),
-    /// Save a backup of a running ensemble to a file
+    /// Save a backup of a running ensemble, once or on a schedule
     Backup(backup::BackupOptions),
     /// Create the members of a new ensemble from a backup
     Restore(backup::RestoreOptions),
@@ -106,6 +111,14 @@ as healthy if it answers at all.")]
     Inspect(inspect::InspectOptions),
     /// Measure throughput and latency of Corral or ZooKeeper servers
     Bench(::bench::BenchOptions),
+    /// Print the script with which a shell completes these commands
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages, for packages
+    #[command(hide = true)]
+    Manual { folder: PathBuf },
     /// Print the version
     Version,
 }
@@ -114,14 +127,14 @@ as healthy if it answers at all.")]
 const CONFIGURATION_HELP: &str = "\
 Without ZOO_CFG the configuration comes from the environment, as in ZooKeeper's container image:
 $ZOO_CONF_DIR/zoo.cfg (default: /conf/zoo.cfg) if that file exists, otherwise the ZOO_*
-variables.";
+variables. Without either, /etc/corral/zoo.cfg or /etc/zookeeper/conf/zoo.cfg is read.";
 
 /// Runs the command that the command line names.
 pub(crate) fn run() -> ExitCode {
     match Cli::parse().command {
         Command::Serve { zoo_cfg, until_stdin_ends } => serve::run(zoo_cfg.as_deref(), until_stdin_ends),
         Command::Ensemble(plan) => ensemble::run(&plan),
-        Command::Health { address } => health::run(address),
+        Command::Health { address, in_sync } => health::run(address, in_sync),
         Command::Member(members) => member::run(&members),
         Command::Word { word, address } => {
             let (OwnAddress::Plain(address) | OwnAddress::Secure(address)) =
@@ -135,6 +148,8 @@ pub(crate) fn run() -> ExitCode {
         Command::Restore(wanted) => backup::restore(&wanted),
         Command::Digest(wanted) => digest::run(&wanted),
         Command::Level(wanted) => level::run(&wanted),
+        Command::Completions { shell } => manual::print_completions(Cli::command(), shell),
+        Command::Manual { folder } => manual::write_pages(Cli::command(), &folder),
         Command::Version => {
             output::print(format_args!("corral {}", long_version()));
             ExitCode::SUCCESS
@@ -158,8 +173,6 @@ fn small_runtime() -> Result<tokio::runtime::Runtime, ExitCode> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]

@@ -1,5 +1,5 @@
-//! Finds the client port that `corral serve` opens in the same container.
-use node::config::{self, ListenAddress, LocalHost, with_brackets};
+//! Finds the ports that `corral serve` opens on the same host or in the same container.
+use node::config::{self, Config, ListenAddress, LocalHost, with_brackets};
 
 /// A client address, as `host:port`.
 pub(super) enum OwnAddress {
@@ -8,14 +8,27 @@ pub(super) enum OwnAddress {
     Secure(String),
 }
 
-/// The address by the configuration of the container, or the default one.
+/// The configured client address, or the default one.
 pub(super) fn own_address() -> OwnAddress {
-    let own = config::container::load(&LocalHost).ok();
-    match own.map(|own| (own.config.client_listen, own.config.tls.and_then(|tls| tls.listen))) {
+    match own_config().map(|own| (own.client_listen, own.tls.and_then(|tls| tls.listen))) {
         Some((Some(plain), _)) => OwnAddress::Plain(local_address(&plain)),
         Some((None, Some(secure))) => OwnAddress::Secure(local_address(&secure)),
         _ => OwnAddress::Plain("127.0.0.1:2181".to_owned()),
     }
+}
+
+/// The configured address of the AdminServer, or the default one.
+pub(super) fn own_admin_address() -> String {
+    let admin = own_config().and_then(|own| own.admin);
+    admin.map_or_else(|| "127.0.0.1:8080".to_owned(), |admin| local_address(&admin.listen))
+}
+
+fn own_config() -> Option<Config> {
+    let loaded = match config::container::installed_file(&LocalHost) {
+        Some(file) => config::load(file, &LocalHost),
+        None => config::container::load(&LocalHost),
+    };
+    Some(loaded.ok()?.config)
 }
 
 /// The address at which this host reaches one of its own ports.

@@ -1,10 +1,11 @@
 //! Runs `docker-compose.yml` as a project of its own, with the image under test and free ports.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Once;
 
+use harness::containers::{docker, docker_log, root, run_successfully};
 use harness::ensemble::{accepts_sessions, four_letter};
 use harness::ports::PortRange;
 use harness::{corral_binary, scratch_directory, wait};
@@ -145,29 +146,4 @@ pub(crate) fn compose_command() -> Option<Command> {
         return Some(command);
     }
     answers(&mut Command::new("docker-compose")).then(|| Command::new("docker-compose"))
-}
-
-#[track_caller]
-pub(crate) fn docker(arguments: &[&str]) -> String {
-    text(&run_successfully(Command::new("docker").args(arguments)).stdout).to_owned()
-}
-
-pub(crate) fn docker_log(container: &str) -> String {
-    let output = Command::new("docker").args(["logs", "--tail", "30", container]).output();
-    output.map_or_else(|error| error.to_string(), |it| format!("{}{}", text(&it.stdout), text(&it.stderr)))
-}
-
-#[track_caller]
-fn run_successfully(command: &mut Command) -> Output {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {}\n{}", output.status, text(&output.stderr));
-    output
-}
-
-fn text(bytes: &[u8]) -> &str {
-    std::str::from_utf8(bytes).unwrap_or("(not text)").trim()
-}
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate has a parent directory")
 }

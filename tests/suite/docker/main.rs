@@ -7,7 +7,8 @@ mod manifests;
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-use cluster::{Cluster, build_image, compose_command, docker};
+use cluster::{Cluster, build_image, compose_command};
+use harness::containers::docker;
 use harness::load_check::check_load;
 use harness::{Load, ServerKind};
 use libtest_mimic::{Arguments, Trial};

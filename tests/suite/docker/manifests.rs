@@ -1,19 +1,8 @@
 //! Runs the image with the commands, probes and volumes of manifests for other images.
 
-use std::process::Command;
+use harness::containers::Container;
 
-use harness::wait;
-
-use crate::cluster::{IMAGE, build_image, docker, docker_log};
-
-/// A container, removed with its volumes when dropped.
-struct Container(String);
-
-impl Drop for Container {
-    fn drop(&mut self) {
-        let _removed = Command::new("docker").args(["rm", "--force", "--volumes", &self.0]).output();
-    }
-}
+use crate::cluster::{IMAGE, build_image};
 
 pub(crate) fn image_runs_the_scripts_of_existing_manifests() {
     build_image();
@@ -47,12 +36,7 @@ pub(crate) fn image_runs_the_scripts_of_existing_manifests() {
         ),
     ];
     for (options, command, probe) in rows {
-        let container =
-            Container(docker(&[&["run", "--detach", "--network=none"], options, &[IMAGE], command].concat()));
-        let mut exec = Command::new("docker");
-        exec.args(["exec", &container.0, "sh", "-c", probe]);
-        let passed =
-            wait::within(wait::TIMEOUT, || exec.output().ok().filter(|output| output.status.success()));
-        assert!(passed.is_some(), "`{probe}` fails with {command:?}:\n{}", docker_log(&container.0));
+        Container::run(&[&["--network=none"], options, &[IMAGE], command].concat())
+            .wait_for(&["sh", "-c", probe]);
     }
 }

@@ -3,9 +3,11 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::{Command, Output};
 
 use harness::connection::ConnectRequest;
-use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
+use harness::containers::run_successfully;
+use harness::{Connection, Ensemble, EnsembleOptions, Op, corral_binary, wait};
 
 use crate::{TIMEOUT_MS, open, wait_for_log};
 
@@ -75,4 +77,42 @@ fn admin_server_answers_other_hosts_only_their_probes_by_default() {
             assert_eq!(answer.split(' ').nth(1), Some(status), "{host}{path} with `{line}`");
         }
     }
+}
+
+#[test]
+fn readiness_waits_while_another_member_recovers() {
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(5).with_admin());
+    let wait_for_answer = |ensemble: &Ensemble, id, answer: &str, code| {
+        let mut health = Command::new(corral_binary().unwrap());
+        health.args(["health", "--in-sync", &ensemble.address(id).to_string()]);
+        wait::until(&format!("member {id} answered `{answer}`"), || {
+            let Output { status, stdout, stderr } = health.output().unwrap();
+            let printed = String::from_utf8([stdout, stderr].concat()).unwrap();
+            (printed.contains(answer) && status.code() == Some(code)).then_some(())
+        });
+    };
+    wait_for_answer(&ensemble, 1, "in sync", 0);
+    // From level 1 on, a member with a new log needs all other voters.
+    let mut raise = Command::new(corral_binary().unwrap());
+    raise.args(["level", "raise", "--server", &ensemble.admin_address(1).unwrap().to_string()]);
+    wait::until("all members had level 1", || {
+        raise.output().unwrap();
+        ensemble
+            .ids()
+            .all(|id| ensemble.metric_if_serving(id, "corral_feature_level") >= Some(1))
+            .then_some(())
+    });
+    ensemble.stop(4);
+    ensemble.stop(5);
+    wait_for_answer(&ensemble, 1, "in sync", 0);
+
+    // Member 4 cannot recover its vote while member 5 is down.
+    let mut recover = Command::new(corral_binary().unwrap());
+    run_successfully(recover.args(["recover", "--even-if-well"]).arg(ensemble.directory(4).join("zoo.cfg")));
+    ensemble.start_member(4);
+    wait_for_answer(&ensemble, 1, "member 4 is recovering", 1);
+    wait_for_answer(&ensemble, 4, "not in sync: this member", 1);
+
+    ensemble.start_member(5);
+    ensemble.ids().for_each(|id| wait_for_answer(&ensemble, id, "in sync", 0));
 }

@@ -19,6 +19,11 @@ use variables::ContainerVariables;
 /// Where other images read a mounted `zoo.cfg`.
 const OTHER_FILES: [&str; 2] = ["/opt/bitnami/zookeeper/conf/zoo.cfg", "/opt/zookeeper-3.4.13/conf/zoo.cfg"];
 
+/// Where packages have their `zoo.cfg`. The first is a link, which Corral's package makes if it
+/// finds ZooKeeper installed.
+const INSTALLED_FILES: [&str; 3] =
+    ["/etc/corral/zookeeper/zoo.cfg", "/etc/corral/zoo.cfg", "/etc/zookeeper/conf/zoo.cfg"];
+
 /// `dataDir` and `dataLogDir` of the images of Bitnami, Confluent and wurstmeister.
 const OTHER_DIRS: [[&str; 2]; 3] = [
     ["/bitnami/zookeeper/data"; 2],
@@ -50,6 +55,22 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
     let mut loaded = load_text(&text, Path::new("zoo.cfg from the environment"), flags, host)?;
     loaded.notes.extend(variables.unread()?);
     Ok(loaded)
+}
+
+/// The `zoo.cfg` of a package. `None` if a variable, a file or data shows that the configuration of
+/// a container is meant.
+pub fn installed_file(host: &dyn HostEnvironment) -> Option<&'static Path> {
+    let exists = |file: &&Path| !host.read(file).is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    let variables = ContainerVariables::of(host);
+    // This looks up every variable that has an effect.
+    zoo_cfg(&variables, host).ok()?;
+    variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR", "ZOOCFG"]);
+    let (myid, _) = myid(host);
+    let mut files = OTHER_FILES.map(Path::new).into_iter().chain([Path::new("/conf/zoo.cfg"), &myid]);
+    if variables.has_effect() || files.any(|file| exists(&file)) {
+        return None;
+    }
+    INSTALLED_FILES.map(Path::new).into_iter().find(exists)
 }
 
 /// The path of `myid` in a container, and its content if the file does not exist yet.

@@ -148,3 +148,15 @@ fn unreadable_file_is_an_error() {
     let error = load(&UnreadableHost).unwrap_err().to_string();
     assert!(error.starts_with("/conf/zoo.cfg: cannot read the file"), "{error}");
 }
+
+#[test]
+fn installed_file_counts_only_without_the_configuration_of_a_container() {
+    let [linked, own, zookeeper] = INSTALLED_FILES;
+    let found = |other| installed_file(&FakeHost(&[(zookeeper, ""), other])).and_then(Path::to_str);
+    assert_eq!(found(("ZOOKEEPER_HOME", "/opt")), Some(zookeeper));
+    assert_eq!(found((own, "")), Some(own));
+    assert_eq!(found((linked, "")), Some(linked));
+    for name in ["ZOO_MY_ID", "ZOOKEEPER_CLIENT_PORT", "ZOOCFGDIR", "/conf/zoo.cfg", "/data/myid"] {
+        assert_eq!(found((name, "1")), None, "{name}");
+    }
+}

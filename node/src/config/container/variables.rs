@@ -44,6 +44,11 @@ impl ContainerVariables {
         self.values.keys().filter_map(move |name| Some((name.as_str(), name.strip_prefix(prefix)?)))
     }
 
+    /// Whether a variable that was looked up is set.
+    pub(super) fn has_effect(&self) -> bool {
+        self.read.borrow().iter().any(|name| name != AUTOCREATE_DISABLE && self.values.contains_key(name))
+    }
+
     /// A note for each variable without effect.
     ///
     /// # Errors

@@ -1,0 +1,83 @@
+//! Downloads one backup from an AdminServer and verifies it.
+use std::fs::{self, File, OpenOptions};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use anyhow::Context as _;
+use consensus::offline::{self, BackupDescription};
+use http_body_util::BodyExt as _;
+use hyper::StatusCode;
+use indicatif::{ProgressBar, ProgressStyle};
+use proto::limits::BACKUP_TIMEOUT;
+use tokio::time::timeout;
+
+use super::BackupOptions;
+use crate::cli::admin_client::{authorization, get, with_admin_port};
+use crate::cli::own_address::own_admin_address;
+
+/// Saves a backup as `draft`, and renames it to `file` when it is verified. So a file with the
+/// final name is a complete backup.
+pub(super) async fn save(
+    options: &BackupOptions,
+    draft: &Path,
+    file: &Path,
+) -> anyhow::Result<BackupDescription> {
+    anyhow::ensure!(!file.exists(), "{} already exists", file.display());
+    timeout(BACKUP_TIMEOUT, download(options, draft)).await.context("the member stopped sending")??;
+    let backup = offline::check_backup(draft)?;
+    fs::rename(draft, file)?;
+    sync_parent(file)?;
+    Ok(backup)
+}
+
+async fn download(options: &BackupOptions, draft: &Path) -> anyhow::Result<()> {
+    let authorization = authorization(options.auth.as_deref())?;
+    let address = options.server.as_deref().map_or_else(own_admin_address, with_admin_port);
+    let stale = if options.stale { "&stale=true" } else { "" };
+    let path = format!("{}/snapshot?streaming=true{stale}", options.url);
+    let response = get(&address, &path, Some(&authorization)).await.with_context(|| address.clone())?;
+    let status = response.status();
+    let length = response.headers().get(hyper::header::CONTENT_LENGTH);
+    let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+    let is_backup =
+        response.headers().get(hyper::header::CONTENT_TYPE).is_some_and(|kind| kind == BACKUP_CONTENT_TYPE);
+    let mut body = response.into_body();
+    if status != StatusCode::OK || !is_backup {
+        let answer = body.collect().await?.to_bytes();
+        let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
+        let why = answer["error"].as_str().unwrap_or("no error message");
+        anyhow::bail!("{address} answered {status}: {why}");
+    }
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(draft)
+        .with_context(|| format!("cannot write {}", draft.display()))?;
+    let bar = ProgressBar::new(length.unwrap_or_default()).with_style(progress_style());
+    while let Some(frame) = body.frame().await {
+        let Ok(data) = frame?.into_data() else { continue };
+        file.write_all(&data).with_context(|| format!("cannot write {}", draft.display()))?;
+        bar.inc(data.len() as u64);
+    }
+    bar.finish_and_clear();
+    file.sync_all().with_context(|| format!("cannot sync {}", draft.display()))?;
+    Ok(())
+}
+
+/// Makes a renamed file durable under its new name.
+fn sync_parent(file: &Path) -> std::io::Result<()> {
+    let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+/// Content type of a backup.
+const BACKUP_CONTENT_TYPE: &str = "application/octet-stream";
+
+/// Style of the progress bar, which only a terminal shows.
+fn progress_style() -> ProgressStyle {
+    ProgressStyle::with_template("{wide_bar} {bytes} of {total_bytes}, {bytes_per_sec}")
+        .unwrap_or_else(|_| ProgressStyle::default_bar())
+}

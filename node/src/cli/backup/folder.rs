@@ -1,0 +1,102 @@
+//! Names the backups in a folder by their time, and finds the old ones.
+use std::collections::BTreeMap;
+use std::fs::{self, File, TryLockError};
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use anyhow::Context as _;
+
+/// A folder with files such as `corral-2027-01-31T09.00.00Z.backup`. Other files are left alone.
+pub(super) struct BackupFolder<'a> {
+    path: &'a Path,
+    _lock: File,
+}
+
+impl<'a> BackupFolder<'a> {
+    /// Creates the folder, and excludes other backups from it until the result is dropped.
+    pub(super) fn lock(path: &'a Path) -> anyhow::Result<Self> {
+        let lock = fs::create_dir_all(path).and_then(|()| File::open(path));
+        let lock = lock.with_context(|| format!("cannot use {} as a folder", path.display()))?;
+        // Other errors come from network file systems without locks.
+        let is_busy = matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
+        anyhow::ensure!(!is_busy, "another backup into {} is in progress", path.display());
+        Ok(Self { path, _lock: lock })
+    }
+
+    /// The file for an unfinished backup. It is always the same, so failures do not fill the disk.
+    pub(super) fn draft(&self) -> PathBuf {
+        self.path.join("corral.part")
+    }
+
+    /// The file for a backup of this time. `scp` and `tar` would take a colon for that of a host.
+    pub(super) fn file_at(&self, time: SystemTime) -> PathBuf {
+        self.path.join(format!("corral-{}.backup", humantime::format_rfc3339_seconds(time)).replace(':', "."))
+    }
+
+    /// The time until the newest backup is `interval` old. Backups from the future do not count.
+    pub(super) fn time_until_due(&self, interval: Duration, now: SystemTime) -> anyhow::Result<Duration> {
+        let age = self.backups()?.into_keys().filter_map(|time| now.duration_since(time).ok()).min();
+        Ok(interval.saturating_sub(age.unwrap_or(interval)))
+    }
+
+    /// The oldest backups above `keep`. `latest` is never among them, even if the clock went back.
+    pub(super) fn surplus(&self, keep: NonZeroUsize, latest: &Path) -> anyhow::Result<Vec<PathBuf>> {
+        Ok(self.backups()?.into_values().rev().filter(|file| file != latest).skip(keep.get() - 1).collect())
+    }
+
+    fn backups(&self) -> anyhow::Result<BTreeMap<SystemTime, PathBuf>> {
+        let files =
+            fs::read_dir(self.path).with_context(|| format!("cannot list {}", self.path.display()))?;
+        Ok(files
+            .flatten()
+            .filter_map(|file| Some((time_of(file.file_name().to_str()?)?, file.path())))
+            .collect())
+    }
+}
+
+fn time_of(name: &str) -> Option<SystemTime> {
+    humantime::parse_rfc3339(&name.strip_prefix("corral-")?.strip_suffix(".backup")?.replace('.', ":")).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hour(number: u64) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_hours(number)
+    }
+
+    fn with_three_backups(path: &Path) -> BackupFolder<'_> {
+        let folder = BackupFolder::lock(path).unwrap();
+        let backups = [1, 2, 3].map(|number| folder.file_at(hour(number)));
+        for file in backups.into_iter().chain([folder.draft(), path.join("corral-before-upgrade.backup")]) {
+            fs::write(file, "").unwrap();
+        }
+        folder
+    }
+
+    #[test]
+    fn only_old_backups_are_surplus() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = with_three_backups(dir.path());
+        let surplus = |latest| folder.surplus(2.try_into().unwrap(), &folder.file_at(hour(latest))).unwrap();
+        assert_eq!(surplus(3), [dir.path().join("corral-1970-01-01T01.00.00Z.backup")]);
+        assert_eq!(surplus(1), [folder.file_at(hour(2))], "the clock went back");
+    }
+
+    #[test]
+    fn schedule_continues_after_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = with_three_backups(dir.path());
+        let due = |now| folder.time_until_due(Duration::from_hours(4), hour(now)).unwrap();
+        assert_eq!([0, 4, 9].map(due), [0, 3, 0].map(Duration::from_hours));
+    }
+
+    #[test]
+    fn folder_takes_one_backup_at_a_time() {
+        let dir = tempfile::tempdir().unwrap();
+        let _first = BackupFolder::lock(dir.path()).unwrap();
+        assert!(BackupFolder::lock(dir.path()).is_err());
+    }
+}

@@ -1,0 +1,102 @@
+//! Saves backups of a running ensemble, and restores members from them.
+mod download;
+mod folder;
+mod restore;
+mod schedule;
+
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use consensus::offline::BackupDescription;
+
+use super::output::{print, print_error};
+use super::{EXIT_FAILURE, small_runtime};
+pub(super) use restore::{RestoreOptions, restore};
+
+/// Options of `corral backup`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  corral backup --server zoo1:8080 zk-backup     One backup, into this file
+  corral backup --keep 24 /backups               One backup, into this folder: for timers
+  corral backup --every 1h --keep 24 /backups    The same every hour, until it is stopped
+
+The backup contains every write that was acknowledged before the request. This needs a
+leader; without one the request fails, unless --stale accepts what the member has.
+
+Without credentials, the member checks the permissions of the caller's IP address. The
+backup contains all znodes, whatever their ACLs say, and session passwords. The caller
+therefore needs all permissions on `/`, and only the owner can read the file. Checksum
+and digest are verified at the end.")]
+pub(super) struct BackupOptions {
+    /// File to write, which must not exist; with --every or --keep, a folder
+    path: PathBuf,
+
+    /// Save a backup at this interval, such as `15m`, `1h` or `1d`
+    #[arg(long, value_name = "INTERVAL", value_parser = schedule::parse_interval)]
+    every: Option<Duration>,
+
+    /// After each backup, delete the oldest ones in the folder above this number
+    #[arg(long, value_name = "COUNT")]
+    keep: Option<NonZeroUsize>,
+
+    /// AdminServer address of any member [default: this host's, or 127.0.0.1:8080]
+    #[arg(long, value_name = "HOST:PORT")]
+    server: Option<String>,
+
+    /// Such as `digest:super:password` [default: $CORRAL_AUTH]
+    #[arg(long, value_name = "CREDENTIALS")]
+    auth: Option<String>,
+
+    /// Accept a backup without a leader, which may lack acknowledged writes
+    #[arg(long)]
+    stale: bool,
+
+    /// Path of the AdminServer's commands
+    #[arg(long, value_name = "PATH", default_value = "/commands")]
+    url: String,
+}
+
+/// Saves one backup or follows a schedule, and prints a summary of each.
+pub(super) fn backup(options: &BackupOptions) -> ExitCode {
+    let runtime = match small_runtime() {
+        Ok(runtime) => runtime,
+        Err(code) => return code,
+    };
+    let saved = match (options.every, options.keep) {
+        (Some(interval), _) => runtime.block_on(schedule::repeat(options, interval)),
+        (None, Some(_)) => runtime.block_on(schedule::save_and_prune(options)),
+        (None, None) => {
+            let draft = options.path.with_added_extension("part");
+            runtime
+                .block_on(download::save(options, &draft, &options.path))
+                .map(|backup| print_backup(&backup))
+        }
+    };
+    match saved {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            print_error(format_args!("{error:#}"));
+            ExitCode::from(EXIT_FAILURE)
+        }
+    }
+}
+
+fn print_backup(backup: &BackupDescription) {
+    let BackupDescription { cluster, member, time, position: at, zxid, digest, znodes, stale } = backup;
+    let ensemble = cluster.map_or_else(|| "unknown".to_owned(), |cluster| cluster.to_string());
+    print(format_args!("backup      ensemble {ensemble}, saved by member {member} on {}", date(*time)));
+    print(format_args!("contains    {znodes} znodes, up to {at}, zxid {zxid}"));
+    print(format_args!("digest      {digest:016x}, verified"));
+    if *stale {
+        print(format_args!("STALE       saved without a leader: acknowledged writes may be missing"));
+    }
+}
+
+fn date(time_ms: i64) -> String {
+    let time = u64::try_from(time_ms).unwrap_or_default();
+    httpdate::fmt_http_date(std::time::UNIX_EPOCH + Duration::from_millis(time))
+}

@@ -1,0 +1,112 @@
+//! Restores a member from a backup.
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use consensus::offline::{self, Restored};
+use proto::Zxid;
+
+use super::print_backup;
+use crate::cli::load_config::load_config;
+use crate::cli::output::{print, print_error};
+use crate::cli::{EXIT_FAILURE, EXIT_USAGE};
+
+/// Options of `corral restore`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Run this command on each member of the new ensemble, with the same backup and the same
+options, before any member starts. A majority is enough: the other members start with
+empty directories and receive the data. The command prints a digest, which must be the
+same on all members.
+
+All sessions end, with their ephemeral znodes and watches. Zxids continue in the next
+epoch, so that clients of the old ensemble never see older data. Members restored from
+another backup, or with other options, reject each other.
+
+Without ZOO_CFG the configuration is found as by `corral serve`.")]
+pub(crate) struct RestoreOptions {
+    /// Backup file
+    file: PathBuf,
+
+    /// Configuration file of the member [default: see below]
+    zoo_cfg: Option<PathBuf>,
+
+    /// Only verify the backup and print a summary
+    #[arg(long)]
+    check: bool,
+
+    /// Move existing data of the member aside; nothing is deleted
+    #[arg(long, conflicts_with = "check")]
+    replace: bool,
+
+    /// Give zxids above this one, the newest that clients may have seen
+    #[arg(long, value_name = "ZXID", conflicts_with = "check", value_parser = zxid)]
+    zxids_above: Option<Zxid>,
+}
+
+fn zxid(text: &str) -> Result<Zxid, String> {
+    let digits = text.strip_prefix("0x").unwrap_or(text);
+    u64::from_str_radix(digits, 16).map(Zxid::new).map_err(|_| "must be a hexadecimal number".to_owned())
+}
+
+/// Restores a member from a backup, or only verifies the backup.
+pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
+    if options.check {
+        return match offline::check_backup(&options.file) {
+            Ok(backup) => {
+                print_backup(&backup);
+                ExitCode::SUCCESS
+            }
+            Err(fault) => {
+                print_error(fault);
+                ExitCode::from(EXIT_FAILURE)
+            }
+        };
+    }
+    let config = match load_config(options.zoo_cfg.as_deref()) {
+        Ok(loaded) => loaded.config.consensus,
+        Err(error) => {
+            print_error(error);
+            return ExitCode::from(EXIT_USAGE);
+        }
+    };
+    let restore_options = offline::RestoreOptions {
+        replace: options.replace,
+        zxids_above: options.zxids_above.unwrap_or_default(),
+    };
+    match offline::restore(&options.file, &config, restore_options) {
+        Ok(restored) => {
+            print_restored(config.member.get(), &restored);
+            ExitCode::SUCCESS
+        }
+        Err(fault) => {
+            print_error(fault);
+            ExitCode::from(EXIT_FAILURE)
+        }
+    }
+}
+
+fn print_restored(member: u64, restored: &Restored) {
+    let Restored { backup, cluster, zxid, digest, znodes, sessions, old_dirs: aside } = restored;
+    print_backup(backup);
+    for folder in aside {
+        print(format_args!("moved aside {}", folder.display()));
+    }
+    print(format_args!("restored    member {member} of the new ensemble {cluster}, with {znodes} znodes"));
+    print(format_args!("sessions    {sessions} ended; new zxids start above {zxid}"));
+    print(format_args!(
+        "restored    digest {digest:016x}, read back from disk: it must be the same on all members"
+    ));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zxid_prefix_is_optional() {
+        assert_eq!(zxid("0x1f"), Ok(Zxid::new(0x1f)));
+        assert_eq!(zxid("1f"), Ok(Zxid::new(0x1f)));
+        assert!(zxid("thirty").is_err());
+    }
+}

@@ -1,0 +1,60 @@
+//! Saves backups into a folder, once or at an interval.
+use std::time::{Duration, SystemTime};
+
+use anyhow::Context as _;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep};
+
+use super::folder::BackupFolder;
+use super::{BackupOptions, download, print_backup};
+use crate::cli::output::{print, print_error};
+
+/// Longest wait after a failed backup.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// Parses the value of `--every`. The names of backups have whole seconds.
+pub(super) fn parse_interval(text: &str) -> Result<Duration, &'static str> {
+    let interval = humantime::parse_duration(text).ok().filter(|interval| interval.as_secs() > 0);
+    interval.ok_or("must be a time of at least one second, such as `15m`, `1h` or `1d`")
+}
+
+/// Saves backups until SIGTERM or SIGINT. A failed one is reported and tried again.
+pub(super) async fn repeat(options: &BackupOptions, interval: Duration) -> anyhow::Result<()> {
+    // The first process of a container ignores signals that it does not handle.
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    // Frequent restarts must not replace all backups with equal ones.
+    let mut delay = BackupFolder::lock(&options.path)?.time_until_due(interval, SystemTime::now())?;
+    if !delay.is_zero() {
+        print(format_args!("the next backup is due in {} s", delay.as_secs()));
+    }
+    loop {
+        let next = async {
+            sleep(delay).await;
+            let start = Instant::now();
+            save_and_prune(options).await.map(|()| interval.saturating_sub(start.elapsed()))
+        };
+        delay = tokio::select! {
+            _ = terminate.recv() => return Ok(()),
+            _ = interrupt.recv() => return Ok(()),
+            saved = next => saved.unwrap_or_else(|error| {
+                let retry = interval.min(RETRY_DELAY);
+                print_error(format_args!("{error:#}; trying again in {} s", retry.as_secs()));
+                retry
+            }),
+        };
+    }
+}
+
+/// Saves one backup. Old ones are deleted only after it is verified and durable.
+pub(super) async fn save_and_prune(options: &BackupOptions) -> anyhow::Result<()> {
+    let folder = BackupFolder::lock(&options.path)?;
+    let file = folder.file_at(SystemTime::now());
+    print_backup(&download::save(options, &folder.draft(), &file).await?);
+    print(format_args!("saved       {}", file.display()));
+    let Some(keep) = options.keep else { return Ok(()) };
+    for old in folder.surplus(keep, &file)? {
+        std::fs::remove_file(&old).with_context(|| format!("cannot delete {}", old.display()))?;
+        print(format_args!("deleted     {}", old.display()));
+    }
+    Ok(())
+}

@@ -1,0 +1,28 @@
+//! Generates manual pages and shell completions from the definition of the command line.
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::Command;
+use clap_complete::Shell;
+use node::admin::version;
+
+use super::EXIT_FAILURE;
+use super::output::{print, print_error};
+
+/// Prints the completion script for a shell.
+pub(super) fn print_completions(mut command: Command, shell: Shell) -> ExitCode {
+    // The generator panics on a closed output.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command, "corral", &mut script);
+    print(String::from_utf8_lossy(&script).trim_end());
+    ExitCode::SUCCESS
+}
+
+/// Writes one page for each command.
+pub(super) fn write_pages(command: Command, folder: &Path) -> ExitCode {
+    if let Err(error) = clap_mangen::generate_to(command.version(version::CORRAL), folder) {
+        print_error(format_args!("cannot write to {}: {error}", folder.display()));
+        return ExitCode::from(EXIT_FAILURE);
+    }
+    ExitCode::SUCCESS
+}
