@@ -1,0 +1,91 @@
+#!/usr/bin/env bash
+# Packs a server as .deb, .rpm and .tar.gz, with its debug information in separate packages.
+# Usage: build.sh BINARY FOLDER [REVISION]
+set -euo pipefail
+umask 022
+binary=$(realpath "$1")
+mkdir -p "$2"
+out=$(realpath "$2")
+revision=${3:-1}
+cd "$(dirname "$0")"
+
+version=$("$binary" version | cut -d' ' -f2)
+stage=$(mktemp -d)
+trap 'rm -rf "$stage"' EXIT
+root=$stage/corral
+share=$root/usr/share
+
+stage_files() {
+    install -D --strip "$binary" "$root/usr/bin/corral"
+    install -D -m 644 -t "$root/etc/corral" files/zoo.cfg
+    install -D -m 644 -t "$root/usr/lib/systemd/system" files/*.service files/*.timer
+    install -D -m 644 -t "$share/doc/corral" ../../{README.md,CHANGELOG.md,LICENSE}
+    install -D -m 644 -t "$share/doc/corral/docs" ../../docs/*.md
+    mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}
+    "$binary" manual "$share/man/man1"
+    gzip -9 --no-name "$share"/man/man1/*
+    "$binary" completions bash >"$share/bash-completion/completions/corral"
+    "$binary" completions zsh >"$share/zsh/site-functions/_corral"
+    "$binary" completions fish >"$share/fish/vendor_completions.d/corral.fish"
+}
+
+# Debuggers and backtraces find the file by the build id of the binary.
+stage_debug_information() {
+    local id file
+    id=$(LC_ALL=C readelf --notes "$binary" | sed -n 's/.*Build ID: //p')
+    file=$stage/corral-dbg/usr/lib/debug/.build-id/${id:0:2}/${id:2}.debug
+    mkdir -p "$(dirname "$file")"
+    objcopy --only-keep-debug --compress-debug-sections "$binary" "$file"
+    chmod 644 "$file"
+}
+
+pack_archive() {
+    local name
+    name=corral-$version-linux-$(uname -m)
+    cp -a "$root/usr" "$stage/$name"
+    cp -a "$root/etc" "$stage/$name"
+    sed -i 's|/usr/bin/|/usr/local/bin/|' "$stage/$name"/lib/systemd/system/*.service
+    tar --create --gzip --owner=0 --group=0 --file "$out/$name.tar.gz" --directory "$stage" "$name"
+}
+
+pack_rpms() {
+    rpmbuild -bb --quiet corral.spec --define "_topdir $stage/rpm" --define "_dbpath $stage/rpm/db" \
+        --define "stage $stage" --define "scripts $PWD/scripts" \
+        --define "corral_version $version" --define "corral_revision $revision"
+    mv "$stage"/rpm/RPMS/*/*.rpm "$out"
+}
+
+pack_deb() { # pack_deb NAME DEPENDENCIES SUMMARY
+    mkdir -p "$stage/$1/DEBIAN"
+    cat >"$stage/$1/DEBIAN/control" <<CONTROL
+Package: $1
+Version: $version-$revision
+Architecture: $(dpkg --print-architecture)
+Maintainer: ${DEBFULLNAME:-Corral maintainers} <${DEBEMAIL:-root@localhost}>
+Installed-Size: $(du -sk "$stage/$1" | cut -f1)
+Depends: $2
+Section: database
+Priority: optional
+Description: $3
+ Corral replicates znodes, sessions and watches through Raft.
+CONTROL
+    dpkg-deb --root-owner-group -Zgzip --build "$stage/$1" "$out" >/dev/null
+}
+
+pack_debs() {
+    # Debian's names.
+    mv "$share/zsh/site-functions" "$share/zsh/vendor-completions"
+    cp "$share/doc/corral/LICENSE" "$share/doc/corral/copyright"
+    install -D scripts/after-install.sh "$root/DEBIAN/postinst"
+    install -D scripts/before-remove.sh "$root/DEBIAN/prerm"
+    echo /etc/corral/zoo.cfg >"$root/DEBIAN/conffiles"
+    pack_deb corral passwd "replicated server for clients of Apache ZooKeeper"
+    pack_deb corral-dbg "corral (= $version-$revision)" "debug information for Corral"
+}
+
+stage_files
+stage_debug_information
+pack_archive
+pack_rpms
+pack_debs
+ls -d "$out"/*

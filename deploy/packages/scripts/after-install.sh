@@ -1,0 +1,29 @@
+#!/bin/sh
+# Creates the user, adopts an installed ZooKeeper's configuration, and restarts a running member.
+set -e
+
+getent passwd corral >/dev/null ||
+    useradd --system --user-group --home-dir /var/lib/corral --shell /usr/sbin/nologin corral
+
+# Only at the first installation. ZooKeeper may be installed later for its zkCli.sh, and must not
+# replace the configuration of a running member.
+if [ ! -d /var/lib/corral ]; then
+    install -d -o corral -g corral -m 750 /var/lib/corral
+    if [ -f /etc/zookeeper/conf/zoo.cfg ]; then
+        ln -sfn /etc/zookeeper/conf /etc/corral/zookeeper
+        echo "Corral reads /etc/zookeeper/conf/zoo.cfg. For its own file, delete the link /etc/corral/zookeeper."
+        # That user owns the folders and key stores that the file names.
+        if getent passwd zookeeper >/dev/null; then
+            for unit in corral corral-backup; do
+                mkdir -p /etc/systemd/system/$unit.service.d
+                printf '[Service]\nUser=zookeeper\n' >/etc/systemd/system/$unit.service.d/zookeeper.conf
+            done
+        fi
+    fi
+    echo "Start Corral with: systemctl enable --now corral"
+fi
+
+if [ -d /run/systemd/system ]; then
+    systemctl daemon-reload
+    systemctl try-restart corral.service
+fi
