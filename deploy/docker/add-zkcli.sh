@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Adds the jars and the Java runtime that zkCli.sh needs to the folder that context.sh has prepared.
+set -euo pipefail
+cd "$(dirname "$0")"
+../build/prerequisites.sh java
+
+files=context/files
+jlink --output $files/opt/java --no-header-files --no-man-pages --strip-java-debug-attributes \
+    --add-modules java.management,java.naming,java.security.jgss,jdk.crypto.ec,jdk.unsupported
+# Netty is needed for TLS.
+install -D -m 644 -t $files/opt/zookeeper/lib \
+    /usr/share/java/{zookeeper,zookeeper-jute,commons-cli,commons-io,slf4j-api,slf4j-nop,jctools-core}.jar \
+    /usr/share/java/netty-{buffer,codec,common,handler,resolver,transport}.jar \
+    /usr/share/java/netty-transport-native-{epoll,unix-common}.jar
+install -m 644 /usr/share/doc/zookeeper/copyright $files/opt/zookeeper
+
+find $files/opt/java -name '*.so' -exec ldd {} + | sed -n 's|.* => \(/[^ ]*\) .*|\1|p' | grep -v /opt/java/ |
+    sort -u | xargs -I {} install -D {} $files{}
+chmod -R a+rX context
