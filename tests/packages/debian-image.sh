@@ -1,0 +1,14 @@
+#!/usr/bin/env bash
+# Creates a container image of a bare Debian 12 with systemd and rpm, once, and prints its name.
+set -euo pipefail
+
+image=corral-test-debian:12
+if ! docker image inspect $image >/dev/null 2>&1; then
+    root=()
+    [ "$(id -u)" = 0 ] || root=(sudo)
+    folder=$(mktemp -d)
+    trap '"${root[@]}" rm -rf --one-file-system "$folder"' EXIT
+    "${root[@]}" /usr/sbin/debootstrap --variant=minbase --include=systemd,rpm bookworm "$folder/system" >&2
+    "${root[@]}" tar --create --directory "$folder/system" --exclude '*.deb' . | docker import - $image >&2
+fi
+echo $image

@@ -1,0 +1,43 @@
+//! Installs the last commit with `cargo install --git`.
+
+use std::path::Path;
+use std::process::Command;
+
+use harness::containers::{root, run_successfully};
+use harness::{Ensemble, EnsembleOptions};
+
+use crate::zkcli;
+
+fn cargo_install(folder: &Path) -> Command {
+    let mut cargo = Command::new("cargo");
+    cargo.args([
+        "install",
+        "--quiet",
+        "--locked",
+        "--git",
+        &format!("file://{}", root().display()),
+        "corral",
+    ]);
+    cargo.arg("--root").arg(folder).arg("--target-dir").arg(folder.join("target")).current_dir(folder);
+    cargo.env("PROTOC", "/missing").env("LIBCLANG_PATH", "/missing");
+    cargo
+}
+
+#[test]
+#[ignore = "run `make check-install`"]
+fn cargo_install_needs_only_a_compiler_and_says_so() {
+    let folder = tempfile::tempdir().unwrap();
+    let refused = cargo_install(folder.path()).env("CXX", "/missing").output().unwrap();
+    let errors = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && errors.contains("apt-get install g++"), "{errors}");
+
+    run_successfully(&mut cargo_install(folder.path()));
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
+    for id in ensemble.ids() {
+        ensemble.set_binary(id, Some(folder.path().join("bin/corral")));
+        ensemble.start_member(id);
+    }
+    ensemble.wait_until_serving();
+    zkcli(ensemble.address(1), "create /installed cargo");
+    assert_eq!(zkcli(ensemble.address(2), "get /installed"), "cargo");
+}
