@@ -46,6 +46,7 @@ pub use lifecycle::compare_digests::MemberDigest;
 pub use lifecycle::sync_check::NotInSync;
 #[doc(hidden)]
 pub use log::BenchLog;
+pub use peer::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
 pub use replica::{ApplyListener, Measurement};
 pub use runtime::clock::wall;
 pub use runtime::log_limiter::LogLimiter;
@@ -82,11 +83,18 @@ pub struct Consensus {
 impl Consensus {
     /// Opens the log and the state on disk, connects to the peers and takes part in elections.
     /// Returns before this member has caught up; [`Status::recovered`] tells when it has.
+    /// Without a `handshake`, members neither authenticate each other nor encrypt their traffic.
     ///
     /// # Errors
     /// A [`Fault`] if the data on disk is damaged, or the peer address cannot be bound.
-    pub async fn start(config: Config, observer: Arc<dyn ApplyListener>) -> Result<Self, Fault> {
-        Ok(Self { member: Arc::new(Member::start(config, observer).await?) })
+    pub async fn start(
+        config: Config,
+        handshake: Option<Arc<dyn PeerHandshake>>,
+        listener: Arc<dyn ApplyListener>,
+    ) -> Result<Self, Fault> {
+        Ok(Self {
+            member: Arc::new(Member::start(config, peer::TcpTransport::new(handshake), listener).await?),
+        })
     }
 
     /// Proposes a transaction for one of this member's clients. Proposals of one session enter the

@@ -10,7 +10,7 @@ use proto::Zxid;
 /// Callbacks after apply. The calls `applied` and `replaced` are made under the write lock.
 pub trait ApplyListener: Send + Sync + 'static {
     /// A command was applied. `machine` is the state right after it.
-    fn applied(&self, machine: &Machine, applied: &Applied);
+    fn applied(&self, machine: &Machine, command: &Command, applied: &Applied);
 
     /// A snapshot replaced the whole state. No `applied` call was made for the changes between
     /// `old` and `new`.
@@ -112,7 +112,7 @@ impl Replica {
             for hook in &self.hooks {
                 hook.applied(&machine, command, &applied);
             }
-            self.listener.applied(&machine, &applied);
+            self.listener.applied(&machine, command, &applied);
         }
         let result = after(&mut machine);
         let (took, zxid) = (started.elapsed(), machine.last_zxid());

@@ -2,6 +2,7 @@
 
 pub mod admin;
 mod apply_listener;
+mod audit;
 mod auth;
 mod client;
 pub mod config;
@@ -13,5 +14,5 @@ mod serving;
 mod session;
 mod stats;
 mod throttle;
-mod tls;
+pub mod tls;
 mod watch;

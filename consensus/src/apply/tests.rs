@@ -16,7 +16,7 @@ use crate::log::{Log, LogStore};
 struct NoListener;
 
 impl ApplyListener for NoListener {
-    fn applied(&self, _machine: &Machine, _applied: &Applied) {}
+    fn applied(&self, _machine: &Machine, _command: &Command, _applied: &Applied) {}
     fn replaced(&self, _old: &Machine, _new: &Machine) {}
 }
 

@@ -7,6 +7,7 @@ use tracing::{info, warn};
 
 use super::resources::{self, Resources};
 use crate::offline::UnnumberedServer;
+use crate::peer::TcpTransport;
 use crate::runtime::blocking;
 use crate::runtime::log_limiter::LogLimiter;
 use crate::{Config, Fault, peer};
@@ -15,27 +16,31 @@ use crate::{Config, Fault, peer};
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Opens log and state. If they belong to a single server without an id, they get this member's.
-pub(super) async fn open_or_renumber(config: &Config) -> Result<Resources, Fault> {
-    let fault = match on_disk(config, resources::open).await {
+pub(super) async fn open_or_renumber(config: &Config, network: &TcpTransport) -> Result<Resources, Fault> {
+    let open = || {
+        let network = network.clone();
+        on_disk(config, |config| resources::open(config, network))
+    };
+    let fault = match open().await {
         Err(fault @ Fault::Other(_)) => fault,
         opened => return opened,
     };
     let server = on_disk(config, |config| UnnumberedServer::find(config).ok_or(fault)).await?;
-    wait_for_empty_voters(config).await?;
+    wait_for_empty_voters(config, network).await?;
     let old_dirs = on_disk(config, |config| server.renumber(config)).await?;
     info!(member = %config.member, ?old_dirs, "the single server has taken its id; the old folders can be deleted");
-    on_disk(config, resources::open).await
+    open().await
 }
 
 /// Waits until all other voters have answered that they have no data.
 ///
 /// An operator may have copied `dataDir` to the new hosts, and each copy would lead alone. A copy
 /// waits here too and does not answer, so none of them continues.
-async fn wait_for_empty_voters(config: &Config) -> Result<(), Fault> {
+async fn wait_for_empty_voters(config: &Config, network: &TcpTransport) -> Result<(), Fault> {
     let log_limiter = LogLimiter::default();
     for (voter, address) in config.members.iter().filter(|(id, _)| **id != config.member) {
         loop {
-            match peer::has_data(config, *voter, address).await {
+            match peer::has_data(config, network, *voter, address).await {
                 Some(false) => break,
                 Some(true) => {
                     return Err(Fault::Other(format!(

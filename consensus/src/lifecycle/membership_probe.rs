@@ -24,6 +24,7 @@ use crate::election::eligibility::Eligibility;
 use crate::election::voter_recovery::had_leader;
 use crate::membership::addresses::PeerAddresses;
 use crate::peer::Peers;
+use crate::raft::convert;
 use crate::raft::types::LogId;
 use crate::runtime::watch_channel;
 
@@ -110,7 +111,12 @@ impl MembershipProbe {
                 // Before anything is committed, no peer can know who the members are.
                 reply.begun && reply.led && !reply.member && (is_newer || !is_listed)
             };
-            let is_excluded = self.query_peers().await.values().any(excludes);
+            let replies = self.query_peers().await;
+            let is_excluded = replies.values().any(excludes);
+            let memberships = replies.into_values().filter_map(|reply| reply.membership);
+            for membership in memberships.flat_map(convert::decode_stored_membership) {
+                self.addresses.record_reported(membership);
+            }
             if is_excluded && !excluded.swap(true, Ordering::AcqRel) {
                 // It could not win, but its vote requests would disturb the others.
                 self.eligibility.set_excluded(raft, true);

@@ -47,7 +47,7 @@ use crate::lifecycle::resources::Resources;
 use crate::lifecycle::shutdown::Engine;
 use crate::lifecycle::sync_check::SyncCheck;
 use crate::membership::feature_levels::FeatureLevels;
-use crate::peer::{self, PeerServiceParts, Transport};
+use crate::peer::{self, PeerServiceParts, TcpTransport, Transport};
 use crate::replica::{ApplyHook, Replica};
 use crate::runtime::dedicated::DedicatedRuntime;
 use crate::runtime::tasks::Tasks;
@@ -76,13 +76,17 @@ pub(crate) struct Member {
 
 impl Member {
     /// Starts a member on a tokio runtime of its own, so that client load cannot delay heartbeats.
-    pub(crate) async fn start(config: Config, listener: Arc<dyn ApplyListener>) -> Result<Self, Fault> {
+    pub(crate) async fn start(
+        config: Config,
+        network: TcpTransport,
+        listener: Arc<dyn ApplyListener>,
+    ) -> Result<Self, Fault> {
         let runtime = DedicatedRuntime::new()?;
         let handle = runtime.handle();
         // Raft spawns all its tasks on the runtime on which it is created.
         let starting = runtime::spawn_on(&handle, async move {
             let started_at = Instant::now();
-            let resources = first_id::open_or_renumber(&config).await?;
+            let resources = first_id::open_or_renumber(&config, &network).await?;
             let config = Config { timeouts: config.timeouts.for_disk(resources.sync_time), ..config };
             listener.measured(Measurement::Opened(started_at.elapsed()));
             build_or_close(config, listener, resources, runtime).await
@@ -346,6 +350,7 @@ fn peer_service(
 ) -> PeerServiceParts {
     PeerServiceParts {
         raft: node.raft.clone(),
+        addresses: node.addresses.clone(),
         identity: node.peers.identity().clone(),
         log: node.log.clone(),
         voter_recovery: node.voter_recovery.clone(),

@@ -81,7 +81,7 @@ fn check_no_zookeeper_data(dir: &Path) -> Result<(), Fault> {
 }
 
 /// Opens log and state on disk.
-pub(crate) fn open(config: &Config) -> Result<Resources, Fault> {
+pub(crate) fn open(config: &Config, network: TcpTransport) -> Result<Resources, Fault> {
     let dirs = DataDirs::of(config);
     let (has_log, has_state) = (Log::exists_in(&dirs.log), state::exists_in(&dirs.state));
     if !has_log && !has_state {
@@ -143,6 +143,6 @@ pub(crate) fn open(config: &Config) -> Result<Resources, Fault> {
     });
     let disk_space = Arc::new(DiskSpace::of(config));
     disk_space.warn_if_small(config, machine.state_bytes());
-    let network = Arc::new(TcpTransport);
+    let network = Arc::new(network);
     Ok(Resources { log: log_store, store, machine, progress, network, disk_space, sync_time, close })
 }

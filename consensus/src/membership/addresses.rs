@@ -37,6 +37,8 @@ struct LoggedAddresses {
     /// The log entry that contains it.
     log_id: Option<LogId>,
     addresses: BTreeMap<MemberId, String>,
+    /// The newest membership that a peer has reported while this member had no leader.
+    reported: StoredMembership,
 }
 
 impl PeerAddresses {
@@ -87,6 +89,27 @@ impl PeerAddresses {
             .cloned()
             .or_else(plain_address)
             .filter(|address| !address.is_empty())
+    }
+
+    /// Records the membership of a peer for [`Self::hosts`].
+    pub(crate) fn record_reported(&self, membership: StoredMembership) {
+        let mut known = self.shared.logged.lock();
+        if membership.log_id() > known.reported.log_id() {
+            known.reported = membership;
+        }
+    }
+
+    /// The hosts that may call as this member. A newer membership of a peer counts too, because the
+    /// leader may have joined or moved while this member was down.
+    pub(crate) fn hosts(&self, member: MemberId) -> Vec<String> {
+        let own = self.address(member);
+        let known = self.shared.logged.lock();
+        let reported = known.reported.membership().get_node(&member.get());
+        let reported = reported.filter(|_| *known.reported.log_id() > known.log_id).map(|node| {
+            parse_node(&node.addr).map_or_else(|| node.addr.clone(), |line| line.address().host_and_port())
+        });
+        let host = |address: String| Some(address.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned());
+        own.into_iter().chain(reported).filter_map(host).collect()
     }
 
     /// All known members except `own`.
@@ -201,6 +224,15 @@ mod tests {
         assert_eq!(directory.address(OTHER), None, "the end of the log was truncated");
         directory.adopt_if_newer(&new);
         assert_eq!(directory.address(OTHER).as_deref(), Some("b:1"));
+    }
+
+    #[test]
+    fn reported_host_counts_until_the_own_log_is_newer() {
+        let directory = addresses_from(&[], &[(2, "[::1]:1")]);
+        directory.record_reported(membership_at(2, &[(2, "moved:1:2")]));
+        assert_eq!(directory.hosts(OTHER), ["::1", "moved"]);
+        directory.adopt(&membership_at(3, &[(1, "a:1:2")]));
+        assert!(directory.hosts(OTHER).is_empty());
     }
 
     #[test]

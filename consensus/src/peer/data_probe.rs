@@ -18,14 +18,19 @@ use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::incarnations::{IncarnationTable, Incarnations};
 
 /// Whether the peer at `address` has been part of an ensemble. `None` if it does not answer.
-pub(crate) async fn has_data(config: &Config, peer: MemberId, address: &str) -> Option<bool> {
+pub(crate) async fn has_data(
+    config: &Config,
+    network: &TcpTransport,
+    peer: MemberId,
+    address: &str,
+) -> Option<bool> {
     let own = Arc::new(MemberIdentity {
         member: config.member,
         cluster_id: KnownClusterId::new(None),
         feature_levels: FeatureLevels::new(config.feature_levels, &Machine::new()),
         incarnations: Incarnations::new(IncarnationTable::new()),
     });
-    let channel = TcpTransport.connect(peer, address, KEEP_ALIVE)?;
+    let channel = network.connect(peer, address, KEEP_ALIVE)?;
     let mut client = EnsembleClient::with_interceptor(channel, CallIdentity { own, to: peer });
     match timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await.ok()? {
         Ok(reply) => Some(reply.into_inner().begun),

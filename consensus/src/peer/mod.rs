@@ -5,6 +5,7 @@ mod coalesce;
 mod connections;
 mod data_probe;
 mod fence;
+mod handshake;
 mod identity;
 mod log_holds;
 mod message;
@@ -18,6 +19,7 @@ mod transport;
 
 pub(crate) use connections::Peers;
 pub(crate) use data_probe::has_data;
+pub use handshake::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
 pub(crate) use round_trip::measure as measure_round_trips;
 pub(crate) use server::{PeerServiceParts, services};
 pub(crate) use transport::{TcpTransport, Transport};

@@ -6,19 +6,21 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use proto::MemberId;
-use proto::limits::{ACCEPT_RETRY_DELAY, LISTEN_BACKLOG, PEER_RESET_STREAMS_MAX};
+use proto::limits::{LISTEN_BACKLOG, PEER_RESET_STREAMS_MAX};
+use tokio::sync::mpsc;
 use tokio::time::sleep;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
 use tonic::service::Routes;
-use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
-use tracing::{error, warn};
+use tracing::error;
 
 use crate::Fault;
+use crate::peer::handshake::{Connector, PeerHandshake, accept_all};
+use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::socket;
 use crate::runtime::tasks::Tasks;
 
@@ -85,21 +87,35 @@ impl Service<Request> for PeerChannel {
 }
 
 /// HTTP/2 over TCP.
-#[derive(Debug)]
-pub(crate) struct TcpTransport;
+#[derive(Clone, Debug)]
+pub(crate) struct TcpTransport {
+    handshake: Option<Arc<dyn PeerHandshake>>,
+    log_limiter: LogLimiter<(MemberId, String)>,
+}
+
+impl TcpTransport {
+    /// Without a handshake, connections are plain text and open to every caller.
+    pub(crate) fn new(handshake: Option<Arc<dyn PeerHandshake>>) -> Self {
+        Self { handshake, log_limiter: LogLimiter::default() }
+    }
+}
 
 impl Transport for TcpTransport {
-    fn connect(&self, _peer: MemberId, address: &str, keep_alive_timeout: Duration) -> Option<PeerChannel> {
+    fn connect(&self, peer: MemberId, address: &str, keep_alive_timeout: Duration) -> Option<PeerChannel> {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
-        let channel = endpoint
-            .connect_timeout(CONNECT_WAIT_MAX)
-            .tcp_nodelay(true)
+        let endpoint = endpoint
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(keep_alive_timeout)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .connect_lazy();
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        let channel = match self.handshake.clone() {
+            None => endpoint.connect_timeout(CONNECT_WAIT_MAX).tcp_nodelay(true).connect_lazy(),
+            Some(handshake) => {
+                let log_limiter = self.log_limiter.clone();
+                endpoint.connect_with_connector_lazy(Connector { peer, handshake, log_limiter })
+            }
+        };
         Some(PeerChannel(Arc::new(channel)))
     }
 
@@ -120,15 +136,9 @@ impl Transport for TcpTransport {
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .add_routes(routes);
-            // Without this pause a member that has run out of file descriptors would retry in a
-            // busy loop.
-            let incoming = TcpIncoming::from(listener).with_nodelay(Some(true)).then(async |accepted| {
-                if let Err(error) = &accepted {
-                    warn!(%error, "connection from a peer not accepted");
-                    sleep(ACCEPT_RETRY_DELAY).await;
-                }
-                accepted
-            });
+            let (accepted, incoming) = mpsc::channel(1);
+            tasks.spawn("accept peers", accept_all(listener, self.handshake.clone(), accepted));
+            let incoming = ReceiverStream::new(incoming);
             let stopping = tasks.stopping();
             tasks.spawn_uncancelled("serve peers", async move {
                 // Connections outlive the listener until they are asked to close, and so does
@@ -189,7 +199,8 @@ mod tests {
         {
             queued.push(connection);
         }
-        let channel = TcpTransport.connect(MemberId::new(2), &address.to_string(), KEEP_ALIVE).unwrap();
+        let channel =
+            TcpTransport::new(None).connect(MemberId::new(2), &address.to_string(), KEEP_ALIVE).unwrap();
         let call =
             tokio::spawn(async move { EnsembleClient::new(channel).standing(StandingRequest {}).await });
         sleep(BUSY_TIME).await;

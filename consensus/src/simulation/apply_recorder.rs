@@ -65,8 +65,8 @@ impl ApplyRecorder {
 }
 
 impl ApplyListener for ApplyRecorder {
-    fn applied(&self, machine: &Machine, applied: &Applied) {
-        self.workload.applied(machine, applied);
+    fn applied(&self, machine: &Machine, command: &machine::Command, applied: &Applied) {
+        self.workload.applied(machine, command, applied);
         let Applied { zxid, outcome, .. } = applied;
         if matches!(
             outcome,

@@ -137,7 +137,7 @@ impl Workload for NoWorkload {
 }
 
 impl ApplyListener for NoWorkload {
-    fn applied(&self, _: &Machine, _: &Applied) {}
+    fn applied(&self, _: &Machine, _: &machine::Command, _: &Applied) {}
 
     fn replaced(&self, _: &Machine, _: &Machine) {}
 

@@ -51,7 +51,7 @@ pub struct OutcomeListener {
 }
 
 impl ApplyListener for OutcomeListener {
-    fn applied(&self, _machine: &Machine, applied: &Applied) {
+    fn applied(&self, _machine: &Machine, _command: &machine::Command, applied: &Applied) {
         // The test may no longer receive outcomes.
         self.outcomes.send(applied.outcome.clone()).ok();
     }
@@ -174,7 +174,7 @@ impl Ensemble {
             snapshots_installed: AtomicU64::new(0),
             pause: self.pause,
         });
-        let consensus = Consensus::start(config, listener.clone()).await?;
+        let consensus = Consensus::start(config, None, listener.clone()).await?;
         self.members.insert(member, TestMember { consensus, listener, outcomes: heard });
         Ok(())
     }

@@ -1,12 +1,25 @@
 //! Checks the credentials of operators.
 use std::net::IpAddr;
 
+use axum::http::{HeaderMap, header};
 use machine::Identities;
 use proto::request::Auth;
-use proto::{Permissions, Text};
+use proto::{Id, Permissions, Text};
 
 use crate::auth;
 use crate::context::ServerContext;
+
+/// The other side of a connection to the AdminServer.
+#[derive(Clone, Debug)]
+pub(super) struct Caller {
+    pub(super) address: IpAddr,
+    /// Whether it has connected to `localhost`. Its own address says less: a service mesh forwards
+    /// the requests of other hosts from a loopback address.
+    pub(super) is_local: bool,
+    pub(super) uses_tls: bool,
+    /// The subject of its verified certificate.
+    pub(super) subject: Option<String>,
+}
 
 /// The result of checking an operator's credentials.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,28 +35,38 @@ pub(super) enum CredentialCheck {
     Authorized,
 }
 
-/// Checks the `Authorization` header of a request from this address.
+/// Checks the `Authorization` header of a request.
 pub(super) fn check_credentials(
     context: &ServerContext,
-    authorization: Option<&str>,
-    peer: IpAddr,
+    headers: &HeaderMap,
+    caller: &Caller,
 ) -> CredentialCheck {
+    let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let Some(authorization) = authorization else { return CredentialCheck::Missing };
     let mut parts = authorization.split(' ');
     let (scheme, secret, rest) = (parts.next().unwrap_or_default(), parts.next(), parts.next());
     let secret = secret.unwrap_or_default().to_owned();
     let auth = Auth { scheme: scheme.into(), credentials: secret.into() };
     let mut proved = Vec::new();
-    if rest.is_some() || auth::authenticate(&auth, &context.config.auth, &mut proved).is_err() {
+    if let ("x509", Some(subject)) = (scheme, &caller.subject) {
+        proved = auth::certificate_identities(subject.clone(), &context.config.auth);
+    } else if rest.is_some() || auth::authenticate(&auth, &context.config.auth, &mut proved).is_err() {
         return CredentialCheck::Invalid;
     }
     // The address authenticates only clients of the `ip` scheme.
-    let address = if scheme == "ip" { Text::from(peer.to_string()) } else { Text::default() };
+    let address = if scheme == "ip" { Text::from(caller.address.to_string()) } else { Text::default() };
     if proved.is_empty() && address.is_empty() {
         return CredentialCheck::Invalid;
     }
-    let identities = Identities { address: &address, authenticated: &proved };
-    let is_permitted =
-        context.consensus.read(|machine| machine.permits_all("/", identities, Permissions::ALL));
+    let is_permitted = context.consensus.read(|machine| {
+        let permits = |address: &Text, authenticated: &[Id]| {
+            machine.permits_all("/", Identities { address, authenticated }, Permissions::ALL)
+        };
+        // The scheme `digest` accepts every password. So an open root proves nothing for a login.
+        if context.config.admin_security.requires_login && permits(&Text::default(), &[]) {
+            return proved.iter().any(|id| id.scheme == "super");
+        }
+        permits(&address, &proved)
+    });
     if is_permitted { CredentialCheck::Authorized } else { CredentialCheck::Unauthorized }
 }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{LogLimiter, Measurement};
-use machine::{Applied, ChangeKind, Machine, Outcome};
+use machine::{Applied, ChangeKind, Command, Machine, Outcome};
 use proto::limits::APPLY_WARNING_THRESHOLD;
 use proto::{Attachment, Code};
 
+use crate::audit::AuditLog;
 use crate::session::Registry;
 use crate::session::mailbox::ConnectResponse;
 use crate::stats::quota::QuotaLog;
@@ -25,6 +26,8 @@ pub(crate) struct ApplyListener {
     pub(crate) registry: Arc<Registry>,
     /// Sessions that wrote recently.
     pub(crate) recent_writers: Arc<RecentWriters>,
+    /// The audit log, if it is enabled.
+    pub(crate) audit: Option<Arc<AuditLog>>,
     /// Logs exceeded quotas.
     pub(crate) quota_log: QuotaLog,
     /// Limits the log lines about watches that could not be replicated.
@@ -36,7 +39,10 @@ pub(crate) struct ApplyListener {
 }
 
 impl consensus::ApplyListener for ApplyListener {
-    fn applied(&self, machine: &Machine, applied: &Applied) {
+    fn applied(&self, machine: &Machine, command: &Command, applied: &Applied) {
+        if let Some(audit) = &self.audit {
+            audit.applied(machine, command, applied);
+        }
         let zxid = applied.zxid;
         self.count(machine, applied);
         self.watches.trigger(zxid, &applied.changes);

@@ -25,6 +25,7 @@ impl Fixture {
             watches: Arc::default(),
             registry: Arc::new(Registry::new(ME, BOOT)),
             recent_writers: Arc::default(),
+            audit: None,
             quota_log: QuotaLog::default(),
             stats: Arc::new(Stats::new()),
             slow_sync_threshold: Duration::from_millis(20),
@@ -41,8 +42,9 @@ impl Fixture {
 
     /// Applies an action, and notifies the apply listener.
     fn apply(&mut self, act: Action) -> Applied {
-        let applied = self.machine.apply(&Command { time: 0, flags: EntryFlags::default(), action: act });
-        consensus::ApplyListener::applied(&self.listener, &self.machine, &applied);
+        let command = Command { time: 0, flags: EntryFlags::default(), action: act };
+        let applied = self.machine.apply(&command);
+        consensus::ApplyListener::applied(&self.listener, &self.machine, &command, &applied);
         applied
     }
 

@@ -1,6 +1,7 @@
 //! Authenticates client connections and returns their identities.
 
 mod digest;
+pub(crate) mod peer_secret;
 mod sasl;
 
 use std::collections::BTreeSet;

@@ -8,8 +8,16 @@ use hyper::client::conn::http1;
 use hyper::http::request::Builder;
 use hyper::{Request, Response, header};
 use hyper_util::rt::TokioIo;
+use node::config::{KeyStoreConfig, Secret};
+use node::tls::Connector;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
+
+use super::own_address::own_config;
+
+const HTTPS: &str = "https://";
 
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
 
@@ -22,7 +30,7 @@ const CONNECT_WAIT: Duration = Duration::from_secs(5);
 pub(super) async fn get(
     address: &str,
     path: &str,
-    authorization: Option<&str>,
+    authorization: &str,
 ) -> anyhow::Result<Response<Incoming>> {
     send(Request::get(path), address, authorization).await
 }
@@ -36,7 +44,7 @@ pub(super) async fn post(
     path: &str,
     authorization: &str,
 ) -> anyhow::Result<Response<Incoming>> {
-    send(Request::post(path), address, Some(authorization)).await
+    send(Request::post(path), address, authorization).await
 }
 
 /// The `Authorization` header for credentials such as `digest:super:password`, which default to
@@ -52,32 +60,57 @@ pub(super) fn authorization(credentials: Option<&str>) -> anyhow::Result<String>
     let credentials = credentials.unwrap_or_default();
     match credentials.split_once(':') {
         Some((scheme, credentials)) => Ok(format!("{scheme} {credentials}")),
+        None if credentials == "x509" => Ok(credentials),
         None if credentials.is_empty() => Ok("ip".to_owned()),
         None => anyhow::bail!("--auth must have the form scheme:credentials"),
     }
 }
 
-async fn send(
-    request: Builder,
-    address: &str,
-    authorization: Option<&str>,
-) -> anyhow::Result<Response<Incoming>> {
-    let stream = timeout(CONNECT_WAIT, TcpStream::connect(address))
-        .await
-        .context("connection timed out")?
-        .context("cannot connect; is the AdminServer enabled?")?;
+async fn send(request: Builder, address: &str, authorization: &str) -> anyhow::Result<Response<Incoming>> {
+    let (uses_tls, address) = address.strip_prefix(HTTPS).map_or((false, address), |rest| (true, rest));
+    let connect = async {
+        let stream =
+            TcpStream::connect(address).await.context("cannot connect; is the AdminServer enabled?")?;
+        anyhow::Ok(if uses_tls {
+            Either::Right(start_tls(stream, address).await?)
+        } else {
+            Either::Left(stream)
+        })
+    };
+    let stream = timeout(CONNECT_WAIT, connect).await.context("connection timed out")??;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // The task ends with the connection, which ends after the response.
     tokio::spawn(connection);
-    let mut request = request.header(header::HOST, address);
-    if let Some(authorization) = authorization {
-        request = request.header(header::AUTHORIZATION, authorization);
-    }
+    let request = request.header(header::HOST, address).header(header::AUTHORIZATION, authorization);
     Ok(sender.send_request(request.body(Empty::<Bytes>::new())?).await?)
+}
+
+/// Performs the handshake with the stores in the environment, or else with those of the member on
+/// this host.
+async fn start_tls(stream: TcpStream, address: &str) -> anyhow::Result<TlsStream<TcpStream>> {
+    let store = |name| {
+        let password = Secret(std::env::var(format!("{name}_PASSWORD")).unwrap_or_default());
+        Some(KeyStoreConfig { file: std::env::var_os(name)?.into(), password, password_file: None })
+    };
+    let connector = if let Some(trusted) = store("CORRAL_TRUST_STORE") {
+        Connector::load(&trusted, store("CORRAL_KEY_STORE").as_ref())?
+    } else {
+        let own = own_config().and_then(|own| own.admin_security.tls);
+        let own = own.context("HTTPS needs CORRAL_TRUST_STORE, a file with the trusted certificates")?;
+        Connector::load(own.trust_store.as_ref().unwrap_or(&own.key_store), Some(&own.key_store))?
+    };
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    // Certificates rarely name the loopback address, and no other host can answer there.
+    let is_loopback = host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback());
+    connector.connect(stream, (!is_loopback).then_some(host)).await.context("TLS handshake failed")
 }
 
 /// Appends the AdminServer's default port 8080 to an address without a port.
 pub(super) fn with_admin_port(address: &str) -> String {
+    if let Some(rest) = address.strip_prefix(HTTPS) {
+        return format!("{HTTPS}{}", with_admin_port(rest));
+    }
+    let address = address.trim_start_matches("http://").trim_end_matches('/');
     let bare_v6 = address.parse::<std::net::Ipv6Addr>().is_ok();
     match (bare_v6, address.ends_with(']') || !address.contains(':')) {
         (true, _) => format!("[{address}]:8080"),
@@ -92,9 +125,13 @@ mod tests {
 
     #[test]
     fn port_is_optional() {
-        for (given, expected) in
-            [("zoo1", "zoo1:8080"), ("zoo1:99", "zoo1:99"), ("::1", "[::1]:8080"), ("[::1]:99", "[::1]:99")]
-        {
+        for (given, expected) in [
+            ("https://zoo1/", "https://zoo1:8080"),
+            ("zoo1", "zoo1:8080"),
+            ("zoo1:99", "zoo1:99"),
+            ("::1", "[::1]:8080"),
+            ("[::1]:99", "[::1]:99"),
+        ] {
             assert_eq!(with_admin_port(given), expected);
         }
     }

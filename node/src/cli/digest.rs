@@ -11,7 +11,7 @@ use http_body_util::BodyExt as _;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::admin_client::{get, with_admin_port};
+use super::admin_client::{authorization, get, with_admin_port};
 use super::load_config::load_config;
 use super::output::{print, print_error};
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
@@ -161,7 +161,7 @@ async fn request_digests(servers: &[String], url: &str) -> anyhow::Result<Value>
 }
 
 async fn request_from(address: &str, url: &str) -> anyhow::Result<Value> {
-    let response = get(address, &format!("{url}/digest"), None).await?;
+    let response = get(address, &format!("{url}/digest"), &authorization(None)?).await?;
     let status = response.status();
     let body = response.into_body().collect().await?.to_bytes();
     let answer: Value =

@@ -72,10 +72,10 @@ pub(super) fn run(options: &LevelOptions) -> ExitCode {
 
 async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
     let address = with_admin_port(&options.server);
+    let authorization = authorization(options.auth.as_deref())?;
     let response = match options.command {
-        None => get(&address, &format!("{}/feature_level", options.url), None).await,
+        None => get(&address, &format!("{}/feature_level", options.url), &authorization).await,
         Some(LevelCommand::Raise) => {
-            let authorization = authorization(options.auth.as_deref())?;
             post(&address, &format!("{}/raise_feature_level", options.url), &authorization).await
         }
     };

@@ -19,11 +19,15 @@ pub(super) fn own_address() -> OwnAddress {
 
 /// The configured address of the AdminServer, or the default one.
 pub(super) fn own_admin_address() -> String {
-    let admin = own_config().and_then(|own| own.admin);
-    admin.map_or_else(|| "127.0.0.1:8080".to_owned(), |admin| local_address(&admin.listen))
+    let Some(Config { admin: Some(admin), admin_security, .. }) = own_config() else {
+        return "127.0.0.1:8080".to_owned();
+    };
+    let needs_tls = admin_security.requires_tls || admin_security.requires_certificate;
+    format!("{}{}", if needs_tls { "https://" } else { "" }, local_address(&admin.listen))
 }
 
-fn own_config() -> Option<Config> {
+/// The configuration of the member on this host, if this user can read it.
+pub(super) fn own_config() -> Option<Config> {
     let loaded = match config::container::installed_file(&LocalHost) {
         Some(file) => config::load(file, &LocalHost),
         None => config::container::load(&LocalHost),

@@ -21,14 +21,14 @@ use super::accept::IncomingConnection;
 use super::close::{ConnectionEnd, close_socket};
 use super::connection::SMALL_READ_BYTES;
 use super::refusal_log::RefusalLog;
-use super::stream::{ClientStream, starts_with_tls};
+use super::stream::ClientStream;
 use super::{accept, tls_handshake};
 use crate::admin::{FourLetterWord, answer_four_letter_word};
 use crate::auth;
 use crate::config::{ClientLimits, ListenAddress};
 use crate::context::ServerContext;
 use crate::session::mailbox::CloseReason;
-use crate::tls::{ClientTls, subject};
+use crate::tls::{ClientTls, starts_with_tls, subject};
 
 /// A socket that accepts clients.
 pub(crate) struct ClientListener {

@@ -1,6 +1,4 @@
 //! Abstracts over the streams that carry a client connection: TCP, TLS, or memory.
-use std::io;
-
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -39,11 +37,4 @@ impl ClientStream for tokio::io::DuplexStream {
     fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send) {
         tokio::io::split(self)
     }
-}
-
-/// Returns whether the client starts a TLS handshake. The first byte of a handshake, 0x16, begins
-/// neither a four-letter word nor the length of a frame within the limit.
-pub(super) async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
-    let mut first = [0];
-    Ok(stream.peek(&mut first).await? == 1 && first[0] == 0x16)
 }

@@ -1,5 +1,7 @@
 //! Performs the TLS handshake of a client.
 
+use std::io;
+
 use proto::limits::CONNECT_TIMEOUT;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
@@ -7,7 +9,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::close::ConnectionEnd;
 use crate::context::ServerContext;
-use crate::tls::ClientTls;
+use crate::tls::{CertificateNames, ClientTls};
 
 /// Performs the handshake when it is this client's turn. Its first message must arrive until
 /// `deadline`. Returns the stream, and the deadline for the connect request.
@@ -25,11 +27,30 @@ pub(super) async fn accept(
     let turn = tls.queue.next_turn(&stream).await.ok_or(ConnectionEnd::ClientDisconnected)?;
     // The time in the queue does not count.
     let deadline = Instant::now() + CONNECT_TIMEOUT;
-    let accepted = timeout_at(deadline, turn.perform(tls.acceptor.accept(stream))).await;
+    let handshake = async {
+        let stream = turn.perform(tls.certificates.acceptor().accept(stream)).await?;
+        if tls.checks_names {
+            check_name(&stream).await?;
+        }
+        Ok(stream)
+    };
+    let accepted = timeout_at(deadline, handshake).await;
     let stream = accepted.map_err(|_| ConnectionEnd::ConnectTimeout)?.map_err(|error| {
         context.metrics.counts.unsuccessful_handshake.inc();
         context.metrics.levels.auth_failed_count.inc();
         ConnectionEnd::TlsHandshakeFailed(error)
     })?;
     Ok((stream, deadline))
+}
+
+/// Checks that the client's certificate, if it has one, belongs to its address.
+async fn check_name(stream: &TlsStream<TcpStream>) -> io::Result<()> {
+    let (socket, connection) = stream.get_ref();
+    let address = socket.peer_addr()?.ip().to_canonical();
+    if let Some(names) = CertificateNames::of_peer(connection)
+        && !names.resolves_to(address).await
+    {
+        return Err(io::Error::other(format!("the certificate names {names}, not {address}")));
+    }
+    Ok(())
 }

@@ -20,8 +20,7 @@ pub(super) enum KeySupport {
 
 use KeySupport::{Converted, Ignored, Rejected, Supported, TrueRejected};
 
-const ADMIN: KeySupport = Ignored("the AdminServer serves plain HTTP, with one request per connection");
-const AUDIT: KeySupport = Ignored("Corral writes no audit log");
+const ADMIN: KeySupport = Ignored("the AdminServer takes one request per connection, and trusts no proxy");
 const CACHE: KeySupport = Ignored("responses are not cached, because encoding them is cheap");
 const CLIENT: KeySupport = Ignored("these keys configure only clients");
 const DISK: KeySupport = Ignored("Corral has its own file formats");
@@ -31,13 +30,14 @@ const JAVA: KeySupport = Ignored("Corral does not run on Java");
 const KERBEROS: KeySupport = Ignored("Kerberos is not supported");
 const LOGS: KeySupport = Ignored("CORRAL_LOG sets the log level");
 const METRICS: KeySupport = Ignored("metrics are served over plain HTTP, and there are no JVM metrics");
-const PEER_TLS: KeySupport = Ignored("encryption between members is not supported");
+const RELOAD: KeySupport = Ignored("certificates are always reloaded when their files change");
 const PURGE: KeySupport = Ignored("old log entries and snapshots are always removed");
 const STALE: KeySupport = Ignored("waiting requests are always dropped when their connection closes");
 const SYNCED: KeySupport = Ignored("the log is always synced before a write is acknowledged");
 const TESTS: KeySupport = Ignored("these keys serve only ZooKeeper's own tests");
 const OBSERVERS: KeySupport = Ignored("observers replicate and sync the log as followers do");
 const WATCHES: KeySupport = Ignored("Corral has one watch manager, which supports all kinds of watches");
+const PEER_SASL: &str = "members authenticate by `sslQuorum` or `corral.peerSecretFile`, not by SASL";
 
 /// All known keys in alphabetical order, without ZooKeeper's prefix `zookeeper.` of system
 /// properties. A name that ends in `*` stands for all keys with this prefix.
@@ -51,8 +51,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("X509AuthenticationProvider.superUser", Supported),
     ("admin.commandURL", Supported),
     ("admin.enableServer", Supported),
-    ("admin.forceHttps", TrueRejected("the AdminServer does not support TLS")),
-    ("admin.needClientAuth", TrueRejected("the AdminServer does not support TLS")),
+    ("admin.forceHttps", Supported),
+    ("admin.needClientAuth", Supported),
+    ("admin.portUnification", Supported),
     ("admin.rateLimiterIntervalInMS", Supported),
     ("admin.restore.enabled", Ignored("`corral restore` restores a backup while the members are stopped")),
     ("admin.serverAddress", Supported),
@@ -60,12 +61,13 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("admin.snapshot.enabled", Supported),
     ("admin.*", ADMIN),
     ("allowSaslFailedClients", Supported),
-    ("audit.*", AUDIT),
+    ("audit.enable", Supported),
+    ("audit.impl.class", Supported),
     ("authProvider.*", Supported),
     ("autopurge.purgeInterval", PURGE),
     ("autopurge.snapRetainCount", PURGE),
     ("bitHashCacheSize", WATCHES),
-    ("client.certReload", Ignored("certificates are read only when the member starts")),
+    ("client.certReload", RELOAD),
     ("client.portUnification", Supported),
     ("client.secure", CLIENT),
     ("clientCnxnSocket", CLIENT),
@@ -104,6 +106,11 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("connection_throttle_weight_enabled", Supported),
     ("console.threshold", LOGS),
     ("controllerPort", TESTS),
+    ("corral.adminLoginRequired", Supported),
+    ("corral.auditFile", Supported),
+    ("corral.auditFileMaxMiB", Supported),
+    ("corral.auditFilesKept", Supported),
+    ("corral.crlFiles", Supported),
     ("corral.diskReserveMiB", Supported),
     ("corral.electionTimeoutMaxMs", Supported),
     ("corral.electionTimeoutMinMs", Supported),
@@ -113,6 +120,8 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("corral.logMaxMiB", Supported),
     ("corral.memoryMaxMiB", Supported),
     ("corral.metricsTotalSuffix", Supported),
+    ("corral.peerSecretFile", Supported),
+    ("corral.peerSecretMode", Supported),
     ("corral.snapshotEvery", Supported),
     ("corral.syncDelayMs", Supported),
     ("dataDir", Supported),
@@ -190,12 +199,12 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("oraclePath", Rejected("a quorum of two members and an oracle is not supported")),
     ("pathStats.*", Ignored("the metrics count requests by top-level znode")),
     ("peerType", Supported),
-    ("portUnification", PEER_TLS),
+    ("portUnification", Supported),
     ("preAllocSize", DISK),
-    ("quorum.auth.enableSasl", TrueRejected("authentication between members is not supported")),
-    ("quorum.auth.learnerRequireSasl", TrueRejected("authentication between members is not supported")),
-    ("quorum.auth.serverRequireSasl", TrueRejected("authentication between members is not supported")),
-    ("quorum.auth.*", Ignored("authentication between members is not supported")),
+    ("quorum.auth.enableSasl", TrueRejected(PEER_SASL)),
+    ("quorum.auth.learnerRequireSasl", TrueRejected(PEER_SASL)),
+    ("quorum.auth.serverRequireSasl", TrueRejected(PEER_SASL)),
+    ("quorum.auth.*", Ignored(PEER_SASL)),
     ("quorum.cnxn.threads.size", ELECTION),
     ("quorumCnxnTimeoutMs", ELECTION),
     ("quorumListenOnAllIPs", Supported),
@@ -239,27 +248,40 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("ssl.authProvider", Supported),
     ("ssl.ciphersuites", Supported),
     ("ssl.clientAuth", Supported),
-    (
-        "ssl.clientHostnameVerification",
-        TrueRejected("client certificates are not compared with the clients' addresses"),
-    ),
-    ("ssl.crl", TrueRejected("certificate revocation lists are not checked")),
+    ("ssl.clientHostnameVerification", Supported),
+    ("ssl.crl", Supported),
     ("ssl.enabledProtocols", Supported),
     ("ssl.handshakeDetectionTimeoutMillis", Supported),
+    ("ssl.hostnameVerification", Supported),
     ("ssl.keyStore.location", Supported),
     ("ssl.keyStore.password", Supported),
     ("ssl.keyStore.passwordPath", Supported),
     ("ssl.keyStore.type", Supported),
     ("ssl.ocsp", TrueRejected("certificates are not checked by OCSP")),
     ("ssl.protocol", Supported),
-    ("ssl.quorum.*", PEER_TLS),
+    ("ssl.quorum.ciphersuites", Supported),
+    ("ssl.quorum.clientAuth", Ignored("members always need a certificate")),
+    ("ssl.quorum.clientHostnameVerification", Supported),
+    ("ssl.quorum.crl", Supported),
+    ("ssl.quorum.enabledProtocols", Supported),
+    ("ssl.quorum.hostnameVerification", Supported),
+    ("ssl.quorum.keyStore.location", Supported),
+    ("ssl.quorum.keyStore.password", Supported),
+    ("ssl.quorum.keyStore.passwordPath", Supported),
+    ("ssl.quorum.keyStore.type", Supported),
+    ("ssl.quorum.ocsp", TrueRejected("certificates are not checked by OCSP")),
+    ("ssl.quorum.protocol", Supported),
+    ("ssl.quorum.trustStore.location", Supported),
+    ("ssl.quorum.trustStore.password", Supported),
+    ("ssl.quorum.trustStore.passwordPath", Supported),
+    ("ssl.quorum.trustStore.type", Supported),
     ("ssl.trustStore.location", Supported),
     ("ssl.trustStore.password", Supported),
     ("ssl.trustStore.passwordPath", Supported),
     ("ssl.trustStore.type", Supported),
     ("ssl.*", Ignored("these keys configure Java's TLS implementation")),
-    ("sslQuorum", TrueRejected("encryption between members is not supported")),
-    ("sslQuorumReloadCertFiles", PEER_TLS),
+    ("sslQuorum", Supported),
+    ("sslQuorumReloadCertFiles", RELOAD),
     ("standaloneEnabled", Supported),
     ("superUser*", Supported),
     ("syncEnabled", OBSERVERS),
@@ -299,6 +321,25 @@ const STRICT: [&str; 15] = [
     "syncLimit",
     "tickTime",
 ];
+
+/// Switches of protections. ZooKeeper reads `true # comment` as false, which no operator intends.
+const PROTECTIONS: [&str; 10] = [
+    "admin.forceHttps",
+    "admin.needClientAuth",
+    "audit.enable",
+    "ssl.clientHostnameVerification",
+    "ssl.crl",
+    "ssl.hostnameVerification",
+    "ssl.quorum.clientHostnameVerification",
+    "ssl.quorum.crl",
+    "ssl.quorum.hostnameVerification",
+    "sslQuorum",
+];
+
+/// Whether this key turns a protection on.
+pub(super) fn is_protection(key: &str) -> bool {
+    PROTECTIONS.contains(&key)
+}
 
 /// Whether an invalid value of this key ends the start.
 pub(super) fn is_strict(key: &str) -> bool {

@@ -14,10 +14,10 @@ mod listen_address;
 mod members;
 mod memory;
 mod properties;
+mod security;
 mod settings;
 mod shell_file;
 mod throttle;
-mod tls;
 mod validate;
 mod whitelist;
 
@@ -32,9 +32,13 @@ pub use auth::{AuthConfig, DigestAlgorithm, SaslConfig, Secret};
 pub use error::{ConfigError, SettingLocation};
 pub use host::{HostEnvironment, LocalHost};
 pub use proto::server_line::{ClientAddress, PeerAddress, ServerLine, with_brackets};
+pub use security::admin::AdminSecurity;
+pub use security::audit::AuditConfig;
+pub use security::clients::ClientTlsConfig;
+pub use security::peers::{PeerSecurity, RolloutStage};
+pub use security::tls::{ClientAuth, KeyStoreConfig, TlsConfig};
 pub use settings::{Note, NoteKind};
 pub use throttle::{ConnectionThrottleConfig, LargeRequestLimit, RequestThrottleConfig, ThrottleConfig};
-pub use tls::{ClientAuth, KeyStoreConfig, TlsConfig};
 pub use whitelist::Whitelist;
 
 use java_flags::JavaFlags;
@@ -116,7 +120,13 @@ pub struct Config {
     /// Address for client connections; `None` if there is only a TLS port.
     pub client_listen: Option<ListenAddress>,
     /// TLS for clients; `None` if it is disabled.
-    pub tls: Option<TlsConfig>,
+    pub tls: Option<ClientTlsConfig>,
+    /// The protection of connections between members.
+    pub peer_security: PeerSecurity,
+    /// The protection of the AdminServer.
+    pub admin_security: AdminSecurity,
+    /// The audit log; `None` if it is disabled.
+    pub audit: Option<AuditConfig>,
     /// Bounds of session timeouts.
     pub session: SessionConfig,
     /// Limits on connections and frames.

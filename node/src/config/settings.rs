@@ -176,7 +176,8 @@ impl Settings {
     }
 
     /// The value of a switch. ZooKeeper's keys use `true` and `false`, or `yes` and `no`. Any other
-    /// value of a system property counts as in ZooKeeper, with a warning.
+    /// value of a system property counts as in ZooKeeper, with a warning. But a comment after
+    /// `true` turns no protection off.
     ///
     /// # Errors
     /// A [strict](keys::is_strict) key has another value.
@@ -187,8 +188,11 @@ impl Settings {
             Some("false" | "no") => Ok(Some(false)),
             Some(_) if keys::is_strict(key) => Err(self.invalid(key, "must be `true` or `false`")),
             Some(text) => {
-                // ZooKeeper compares this key with `false`, and all others with `true`.
-                let is_on = key == "admin.enableServer";
+                // ZooKeeper compares `admin.enableServer` with `false`, and all other keys with
+                // `true`.
+                let is_meant =
+                    keys::is_protection(key) && (text.starts_with("true") || text.starts_with("yes"));
+                let is_on = key == "admin.enableServer" || is_meant;
                 self.warn(key, &format!("`{text}` is neither `true` nor `false`: it counts as `{is_on}`"));
                 Ok(Some(is_on))
             }

@@ -16,8 +16,8 @@ use super::members::{check_peer_type, member, servers};
 use super::settings::Settings;
 use super::throttle::throttle;
 use super::{
-    AdminConfig, ClientLimits, Config, EnsembleConfig, ListenAddress, SessionConfig, Whitelist, auth, memory,
-    tls,
+    AdminConfig, AdminSecurity, ClientLimits, Config, EnsembleConfig, ListenAddress, PeerSecurity,
+    SessionConfig, Whitelist, auth, memory, security,
 };
 
 /// Shortest time between two backups. ZooKeeper's documentation says five minutes, but its code
@@ -64,7 +64,7 @@ pub(super) fn validate(
     let observers = observers.map(|(id, line)| (*id, line.address().host_and_port())).collect();
 
     let secure_line = own.and_then(|line| line.secure.clone());
-    let tls = tls::validate(settings, host, secure_line.as_ref())?;
+    let tls = security::clients::validate(settings, host, secure_line.as_ref())?;
     let has_secure_port = tls.as_ref().is_some_and(|tls| tls.listen.is_some());
     if client_listen.is_none() && !has_secure_port {
         return Err(ConfigError::general(
@@ -76,12 +76,24 @@ pub(super) fn validate(
     let slow_sync_ms = settings.number("fsync.warningthresholdms", 0..=u64::from(u32::MAX))?;
     let read_only_mode = settings.flag("readonlymode.enabled")?.unwrap_or(false);
     let words = Whitelist::parse(settings.text("4lw.commands.whitelist").unwrap_or("srvr"));
+    let admin = admin(settings)?;
     Ok(Config {
         text: String::new(),
         member,
         standalone,
         client_listen,
         tls,
+        peer_security: if standalone {
+            PeerSecurity::default()
+        } else {
+            security::peers::validate(settings, host)?
+        },
+        admin_security: if admin.is_some() {
+            security::admin::validate(settings, host)?
+        } else {
+            AdminSecurity::default()
+        },
+        audit: security::audit::validate(settings, host, &data_dir)?,
         session: session(settings, tick_ms)?,
         clients: clients(settings)?,
         throttle: throttle(settings, if own.is_some_and(|own| own.observer) { 1 } else { voters.len() })?,
@@ -89,7 +101,7 @@ pub(super) fn validate(
         read_only_mode,
         // Read-only clients use this word to find a member that also accepts writes.
         four_letter_words: if read_only_mode { words.with("isro") } else { words },
-        admin: admin(settings)?,
+        admin,
         metrics: metrics(settings)?,
         metrics_total_suffix: settings.flag("corral.metricsTotalSuffix")?.unwrap_or(false),
         auth,

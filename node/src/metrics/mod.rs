@@ -15,9 +15,11 @@ pub(crate) use distribution::WindowedDistribution;
 pub(crate) use watches::{CatchUpCause, WatchMetrics};
 pub(crate) use zookeeper::{Counts, Levels, Summaries};
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -42,6 +44,10 @@ pub(crate) struct Metrics {
     pub(crate) writes_rejected: Counter,
     /// 1 after this member, as the leader, has found that the states of the members differ.
     pub(crate) members_differ: Gauge,
+    /// Seconds until the certificate of each port with TLS expires.
+    pub(crate) certificate_seconds_left: Mutex<BTreeMap<&'static str, i64>>,
+    /// Lines that are missing in the audit log.
+    pub(crate) audit_lines_lost: Counter,
     longest_apply_ms: Gauge,
 }
 
@@ -72,6 +78,7 @@ impl Metrics {
     /// Samples of the metrics that ZooKeeper does not have.
     pub(crate) fn corral_samples(&self) -> Vec<Sample> {
         let mut samples = self.watches.samples();
+        let seconds_left = self.certificate_seconds_left.lock();
         samples.extend([
             Sample::count(
                 "corral_large_replies",
@@ -93,6 +100,18 @@ impl Metrics {
                 help: "Milliseconds of the longest apply since the start",
                 value: Value::Level(self.longest_apply_ms.get()),
             },
+            Sample {
+                name: "corral_certificate_seconds_left",
+                help: "Seconds until the certificate of a port expires",
+                value: Value::KeyedLevel(
+                    seconds_left.iter().map(|(port, left)| ((*port).to_owned(), *left)).collect(),
+                ),
+            },
+            Sample::count(
+                "corral_audit_lines_lost",
+                "Lines that could not be written to the audit log",
+                &self.audit_lines_lost,
+            ),
         ]);
         samples
     }

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin::TRACE_MASK;
 use crate::apply_listener::ApplyListener;
+use crate::audit::AuditLog;
 use crate::client::connections_max;
 use crate::config::Config;
 use crate::context::ServerContext;
@@ -28,7 +29,8 @@ use crate::watch::WatchManager;
 
 /// The parts that exist before consensus has started.
 pub(crate) struct ServerBuilder {
-    config: Config,
+    pub(super) config: Config,
+    pub(super) audit: Option<Arc<AuditLog>>,
     metrics: Arc<Metrics>,
     watches: Arc<WatchManager>,
     registry: Arc<Registry>,
@@ -45,6 +47,7 @@ impl ServerBuilder {
             registry: Arc::new(Registry::new(config.member, config.consensus.boot)),
             recent_writers: Arc::default(),
             stats: Arc::new(Stats::new()),
+            audit: AuditLog::new(&config, metrics.audit_lines_lost.clone()).map(Arc::new),
             metrics,
             config,
         }
@@ -56,6 +59,7 @@ impl ServerBuilder {
             watches: self.watches.clone(),
             registry: self.registry.clone(),
             recent_writers: self.recent_writers.clone(),
+            audit: self.audit.clone(),
             quota_log: QuotaLog::default(),
             stats: self.stats.clone(),
             slow_sync_threshold: self.config.slow_sync_threshold,
@@ -69,7 +73,7 @@ impl ServerBuilder {
         self,
         consensus: Consensus,
     ) -> (Arc<ServerContext>, impl Future<Output = ()> + Send + use<>) {
-        let Self { config, metrics, watches, registry, recent_writers: writers, stats } = self;
+        let Self { config, metrics, watches, registry, recent_writers: writers, stats, audit: _ } = self;
         let (serving_sender, serving) = watch_channel::channel(Serving::No);
         let monitor = ServingMonitor {
             registry: registry.clone(),

@@ -1,6 +1,7 @@
 //! Starts and stops a member.
 
 pub(crate) mod builder;
+mod peer_handshake;
 #[cfg(simulation)]
 pub mod simulated;
 
@@ -15,17 +16,19 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admin::{HttpServer, admin_routes, metrics_routes};
+use crate::audit::AuditLog;
 use crate::client::ClientListener;
 use crate::config::{Config, ListenAddress, with_brackets};
 use crate::context::ServerContext;
 use crate::server::builder::ServerBuilder;
 use crate::session::mailbox::CloseReason;
-use crate::tls::ClientTls;
+use crate::tls::{ClientTls, ReloadingTls};
 
 /// A running member.
 pub struct Server {
     context: Arc<ServerContext>,
     tasks: TaskTracker,
+    audit: Option<Arc<AuditLog>>,
 }
 
 impl Server {
@@ -36,36 +39,51 @@ impl Server {
     /// If an address cannot be bound, TLS cannot be configured, or the data on disk cannot be
     /// opened.
     pub async fn start(config: Config) -> anyhow::Result<Self> {
-        let sockets = bind_client_ports(&config).await?;
-        let consensus = config.consensus.clone();
         let builder = ServerBuilder::new(config);
+        let Some(audit) = builder.audit.clone() else { return Self::start_parts(builder).await };
+        audit.check_writable()?;
+        let started = Self::start_parts(builder).await;
+        audit.server_started(started.is_ok()).await;
+        started
+    }
+
+    async fn start_parts(builder: ServerBuilder) -> anyhow::Result<Self> {
+        let config = &builder.config;
+        let load = |port, tls: Option<_>| tls.map(|tls| ReloadingTls::load(port, tls)).transpose();
+        let client_tls = load("client", config.tls.as_ref().map(|clients| &clients.tls))?;
+        let peer_tls = load("peer", config.peer_security.tls.as_ref())?;
+        let admin_tls = load("admin", config.admin_security.tls.as_ref())?;
+        let sockets = bind_client_ports(config, client_tls.clone()).await?;
+        let handshake = peer_handshake::configure(config, peer_tls.clone());
         let filling = glibc::heap::BulkAllocation::begin();
-        let consensus = Consensus::start(consensus, Arc::new(builder.apply_listener()))
-            .await
-            .context("cannot start consensus")?;
+        let consensus =
+            Consensus::start(config.consensus.clone(), handshake, Arc::new(builder.apply_listener()))
+                .await
+                .context("cannot start consensus")?;
         drop(filling);
+        let audit = builder.audit.clone();
         let (context, background_tasks) = builder.build(consensus);
-        let tasks = TaskTracker::new();
+        let (tasks, shutdown) = (TaskTracker::new(), &context.shutdown);
         tasks.spawn(background_tasks);
+        for tls in [client_tls, peer_tls, admin_tls.clone()].into_iter().flatten() {
+            tasks.spawn(shutdown.clone().run_until_cancelled_owned(tls.run(context.metrics.clone())));
+        }
+        if let Some(audit) = audit.clone() {
+            tasks.spawn(shutdown.clone().run_until_cancelled_owned(audit.run()));
+        }
         if let Some(admin) = &context.config.admin {
-            open_port(
-                "AdminServer",
-                &admin.listen,
-                admin_routes(context.clone(), admin),
-                &tasks,
-                &context.shutdown,
-            )
-            .await;
+            let routes = admin_routes(context.clone(), admin);
+            open_port("AdminServer", &admin.listen, routes, admin_tls, &tasks, shutdown).await;
         }
         if let Some(listen) = &context.config.metrics {
-            open_port("metrics", listen, metrics_routes(context.clone()), &tasks, &context.shutdown).await;
+            open_port("metrics", listen, metrics_routes(context.clone()), None, &tasks, shutdown).await;
         }
         for (listening, address) in sockets {
             tasks.spawn(listening.run(context.clone(), tasks.clone()));
             // Test containers wait for these words of ZooKeeper.
             tracing::info!("binding to port {address}: listening for clients");
         }
-        Ok(Self { context, tasks })
+        Ok(Self { context, tasks, audit })
     }
 
     /// Returns the consensus status of this member, as a channel that shows each change.
@@ -95,13 +113,19 @@ impl Server {
             }
         }
         self.context.consensus.shutdown().await;
+        if let Some(audit) = &self.audit {
+            audit.server_stopped().await;
+        }
     }
 }
 
 /// Binds the TLS port and the plain port, as far as they are configured.
-async fn bind_client_ports(config: &Config) -> anyhow::Result<Vec<(ClientListener, String)>> {
-    let tls = config.tls.as_ref().map(ClientTls::load).transpose().context("cannot configure TLS")?;
-    let tls = tls.map(Arc::new).zip(config.tls.as_ref());
+async fn bind_client_ports(
+    config: &Config,
+    certificates: Option<Arc<ReloadingTls>>,
+) -> anyhow::Result<Vec<(ClientListener, String)>> {
+    let tls = config.tls.as_ref().zip(certificates);
+    let tls = tls.map(|(config, certificates)| (Arc::new(ClientTls::new(config, certificates)), config));
     let secure = tls.as_ref().and_then(|(_, config)| config.listen.as_ref());
     let mut sockets = Vec::new();
     for (listen, is_secure) in [(secure, true), (config.client_listen.as_ref(), false)] {
@@ -126,11 +150,12 @@ async fn open_port(
     what: &str,
     listen: &ListenAddress,
     routes: Router,
+    tls: Option<Arc<ReloadingTls>>,
     tasks: &TaskTracker,
     ending: &CancellationToken,
 ) {
     let ListenAddress { host, port } = listen;
-    match HttpServer::bind(listen, routes).await {
+    match HttpServer::bind(listen, routes, tls).await {
         Ok(open) => {
             let address = open.address().map_or_else(|_| format!("{host}:{port}"), |at| at.to_string());
             tracing::info!(%address, "listening for operators: {what}");

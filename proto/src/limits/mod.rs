@@ -52,6 +52,17 @@ pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// At the limit: the server closes the new connection. Counted in `tls_handshake_exceeded`.
 pub const TLS_HANDSHAKES_MAX: usize = 16_384;
 
+/// Handshakes in progress on the peer port. At the limit: the oldest connection is closed, so that
+/// silent strangers cannot keep members out.
+pub const PEER_HANDSHAKES_MAX: usize = 128;
+
+/// Duration of a handshake between members. At the limit: the connection is closed.
+pub const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Bytes of audit lines that wait for the disk. At the limit: further lines are dropped. Counted in
+/// `corral_audit_lines_lost`.
+pub const AUDIT_BUFFER_BYTES_MAX: usize = 64 << 20;
+
 // --- client connections: requests ----------------------------------------------------------------
 
 /// Bytes of one request, without its length prefix. Key: `jute.maxbuffer`.

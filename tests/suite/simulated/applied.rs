@@ -93,14 +93,14 @@ pub(crate) struct Recorder {
 }
 
 impl ApplyListener for Recorder {
-    fn applied(&self, machine: &Machine, applied: &Applied) {
+    fn applied(&self, machine: &Machine, command: &machine::Command, applied: &Applied) {
         let mut existing = self.existing.lock().unwrap();
         let now = self.applied.existing_znodes(machine);
         if let Some(before) = existing.replace(now.clone()) {
             self.applied.compare(before, applied, &now);
         }
         self.applied.add(applied);
-        self.listener.applied(machine, applied);
+        self.listener.applied(machine, command, applied);
     }
 
     fn replaced(&self, old: &Machine, new: &Machine) {

@@ -34,8 +34,10 @@ use crate::election::vote_timeout::VoteTimeout;
 use crate::election::voter_recovery::{VoterRecovery, had_leader};
 use crate::leader::{self, DiskLimit, FeatureLevelRaise, Sequencer, SessionTracker};
 use crate::log::LogStore;
+use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
 use crate::peer::coalesce::{coalesce, skip_repeated};
+use crate::peer::handshake::NameCheck;
 use crate::peer::identity::{IdentityCheck, MemberIdentity, RecoveryIdentityCheck, caller_id};
 use crate::peer::message;
 use crate::peer::receive_snapshot::receive_snapshot;
@@ -51,6 +53,7 @@ pub(crate) struct PeerServiceParts {
     pub(crate) raft: Raft,
     /// Decides which callers are admitted.
     pub(crate) identity: Arc<MemberIdentity>,
+    pub(crate) addresses: PeerAddresses,
     pub(crate) log: LogStore,
     pub(crate) voter_recovery: VoterRecovery,
     pub(crate) eligibility: Eligibility,
@@ -78,6 +81,7 @@ pub(crate) struct PeerServiceParts {
 /// Builds the peer services, which end at shutdown.
 pub(crate) fn services(tasks: &Tasks, parts: PeerServiceParts) -> Routes {
     let identity_check = IdentityCheck::new(parts.identity.clone());
+    let names = NameCheck::new(parts.addresses.clone());
     let service = PeerService {
         parts: Arc::new(parts),
         identity_check: identity_check.clone(),
@@ -90,9 +94,12 @@ pub(crate) fn services(tasks: &Tasks, parts: PeerServiceParts) -> Routes {
     let ensemble = EnsembleServer::new(service)
         .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
-    Routes::new(InterceptedService::new(raft, identity_check.clone()))
-        .add_service(InterceptedService::new(ensemble, identity_check.clone()))
-        .add_service(InterceptedService::new(recollection, RecoveryIdentityCheck(identity_check)))
+    Routes::new(InterceptedService::new(raft, names.before(identity_check.clone())))
+        .add_service(InterceptedService::new(ensemble, names.before(identity_check.clone())))
+        .add_service(InterceptedService::new(
+            recollection,
+            names.before(RecoveryIdentityCheck(identity_check)),
+        ))
 }
 
 /// The implementation of all peer services.
@@ -324,17 +331,18 @@ impl Ensemble for PeerService {
         request: Request<peer::StandingRequest>,
     ) -> Result<Response<peer::StandingReply>, Status> {
         let from = caller_id(&request)?;
-        let (decided, member, committed, voters) = self
+        let (decided, member, committed, latest) = self
             .parts
             .raft
             .with_raft_state(move |state| {
                 let membership = state.membership_state.committed();
                 let member = membership.membership().get_node(&from).is_some();
-                let voters: Vec<u64> = state.membership_state.effective().voter_ids().collect();
-                (*membership.log_id(), member, state.cluster_committed().copied(), voters)
+                let latest = state.membership_state.effective().clone();
+                (*membership.log_id(), member, state.cluster_committed().copied(), latest)
             })
             .await
             .map_err(raft_stopped)?;
+        let voters: Vec<u64> = latest.voter_ids().collect();
         let status = self.parts.status.borrow();
         Ok(Response::new(peer::StandingReply {
             begun: had_leader(committed),
@@ -342,6 +350,7 @@ impl Ensemble for PeerService {
             recovering: status.is_recovering(),
             decided: decided.as_ref().map(convert::encode_log_id),
             member,
+            membership: Some(convert::encode_stored_membership(&latest)),
             voters: if voters.is_empty() {
                 Vec::from_iter(self.parts.announcements.own.voters())
             } else {

@@ -36,7 +36,7 @@ async fn download(options: &BackupOptions, draft: &Path) -> anyhow::Result<()> {
     let address = options.server.as_deref().map_or_else(own_admin_address, with_admin_port);
     let stale = if options.stale { "&stale=true" } else { "" };
     let path = format!("{}/snapshot?streaming=true{stale}", options.url);
-    let response = get(&address, &path, Some(&authorization)).await.with_context(|| address.clone())?;
+    let response = get(&address, &path, &authorization).await.with_context(|| address.clone())?;
     let status = response.status();
     let length = response.headers().get(hyper::header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());

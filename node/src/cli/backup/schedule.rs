@@ -1,4 +1,5 @@
 //! Saves backups into a folder, once or at an interval.
+#![expect(clippy::disallowed_methods, reason = "commands never run in simulated time")]
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context as _;

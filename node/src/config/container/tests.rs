@@ -78,7 +78,7 @@ fn variables_that_could_split_the_ensemble_or_open_access_are_refused() {
         (("ZOO_SERVERS_FILE", "/servers"), "ZOO_SERVERS_FILE is not supported"),
         (("ZOO_ENABLE_AUTH", "yes"), "ZOO_ENABLE_AUTH: not supported"),
         (("ZOO_TLS_CLIENT_ENABLE", "true"), "ZOO_TLS_CLIENT_ENABLE: not supported"),
-        (("ZOOKEEPER_SSL_QUORUM", "true"), "`sslQuorum=true` is not supported"),
+        (("ZOOKEEPER_SSL_OCSP", "true"), "`ssl.ocsp=true` is not supported"),
         (("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas"), "cannot read /jaas"),
         (("ZOOCFG", "mine.cfg"), "/conf/mine.cfg: cannot read"),
     ] {

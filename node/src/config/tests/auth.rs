@@ -101,9 +101,10 @@ fn reads_tls_settings() {
     let text = read(&format!("{ALONE}secureClientPort=2281\n{stores}"), &[]);
     for part in [
         r#"listen: Some(ListenAddress { host: "0.0.0.0", port: 2281 }), unified: false"#,
-        r#"key_store: KeyStoreConfig { file: "/key.pem", password: (secret) }"#,
-        r#"trust_store: Some(KeyStoreConfig { file: "/trust.p12", password: (secret) })"#,
-        "client_auth: Need, tls12: true, tls13: true, cipher_suites: [], detection: 5s, handshakes_max: 16384",
+        r#"key_store: KeyStoreConfig { file: "/key.pem", password: (secret), password_file: None }"#,
+        r#"trust_store: Some(KeyStoreConfig { file: "/trust.p12", password: (secret), password_file: None })"#,
+        "client_auth: Need, tls12: true, tls13: true, cipher_suites: []",
+        "detection: 5s, handshakes_max: 16384",
         r#"auth: "X.509 in ACLs""#,
     ] {
         assert!(text.contains(part), "`{part}` is not in\n{text}");
@@ -172,7 +173,7 @@ fn missing_tls_settings_are_reported() {
         "zoo.cfg:5: `ssl.keyStore.passwordPath=/no`: the value cannot be read (entity not found)",
     );
     check(
-        "ssl.crl=true",
-        "zoo.cfg:3: `ssl.crl=true` is not supported: certificate revocation lists are not checked",
+        &format!("{key}ssl.clientAuth=none\nssl.crl=true"),
+        "zoo.cfg:6: `ssl.crl=true`: the value needs `corral.crlFiles`: Corral downloads no revocation lists",
     );
 }

@@ -35,7 +35,7 @@ fn line_that_could_lose_data_or_open_access_is_refused() {
     for (line, expected) in [
         ("tickTime=2000 # ms", "the value must be a number"),
         ("enforce.auth.enabled=on", "the value must be `true` or `false`"),
-        ("sslQuorum=true # for the audit", "is not supported"),
+        ("ssl.ocsp=true # for the audit", "is not supported"),
         ("standaloneEnabled=false", "needs `server.N` lines"),
         ("dataLogDir=/log\ndatadir.autocreate=false", "zoo.cfg:3: `dataLogDir=/log`: the value must exist"),
     ] {

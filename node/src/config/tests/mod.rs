@@ -46,6 +46,9 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         standalone,
         client_listen,
         tls,
+        peer_security,
+        admin_security,
+        audit,
         session,
         clients,
         throttle,
@@ -67,6 +70,12 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     }
     if let Some(tls) = tls {
         fact("TLS", &tls);
+    }
+    if peer_security != PeerSecurity::default() || admin_security != AdminSecurity::default() {
+        fact("security", &(peer_security, admin_security));
+    }
+    if let Some(audit) = audit {
+        fact("audit", &audit);
     }
     fact("tick", &session.tick);
     fact("session timeout", &(session.timeout_min..=session.timeout_max));
@@ -306,7 +315,7 @@ fn reads_admin_server_and_metrics_addresses() {
     }
     check(
         "admin.forceHttps=true",
-        "zoo.cfg:3: `admin.forceHttps=true` is not supported: the AdminServer does not support TLS",
+        "TLS needs `ssl.quorum.keyStore.location`, the file with this member's key and certificates",
     );
     check("", "metrics address: None");
     check("corral.metricsTotalSuffix=true", "metrics total suffix: true");
@@ -397,10 +406,10 @@ fn unknown_keys_are_reported_and_unsupported_ones_rejected() {
     check("foo=bar", "note on foo: \"no known key has a similar name\"");
     check("foo=bar\ntickTmie=2000", "tick: 3s");
     check(
-        "sslQuorum=true",
-        "zoo.cfg:3: `sslQuorum=true` is not supported: encryption between members is not supported",
+        "ssl.ocsp=true",
+        "zoo.cfg:3: `ssl.ocsp=true` is not supported: certificates are not checked by OCSP",
     );
-    check("sslQuorum=false", "standalone: true");
+    check("ssl.ocsp=false", "standalone: true");
     check("forceSync=no", "note on forceSync: \"the log is always synced before a write is acknowledged\"");
     check("tickTime=1000\ntickTime=500", "tick: 500ms");
     check("tickTime=1000\ntickTime=500", "note on tickTime: \"set more than once; the last value applies\"");
@@ -558,3 +567,4 @@ fn file_takes_precedence_over_java_flags() {
 
 mod auth;
 mod existing_files;
+mod security;

@@ -1,9 +1,10 @@
-//! Serves the AdminServer and the metrics over HTTP.
+//! Routes the HTTP requests of the AdminServer and of the metrics.
+mod access;
+mod server;
+
 use std::convert::Infallible;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -14,48 +15,18 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use consensus::{BackupError, StaleBackup};
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
-use proto::limits::{
-    ACCEPT_RETRY_DELAY, ADMIN_CONNECTIONS_MAX, ADMIN_REQUEST_TIMEOUT, BACKUP_TIMEOUT, LISTEN_BACKLOG,
-};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::commands::{self, CommandAnswer, CommandRequest};
-use super::credentials::check_credentials;
+use super::credentials::{Caller, check_credentials};
 use super::dump::SessionDump;
 use super::prometheus;
 use super::report::Report;
 use super::streamed_listing::{StreamedListing, stream_listing};
 use super::watch_listing::{Chunks, WatchListing};
-use crate::config::{AdminConfig, ListenAddress};
+use crate::config::AdminConfig;
 use crate::context::ServerContext;
-
-/// A listening socket with its HTTP routes.
-pub(crate) struct HttpServer {
-    listener: TcpListener,
-    routes: Router,
-}
-
-/// The client address of a connection.
-#[derive(Clone, Copy, Debug)]
-struct ClientIp(IpAddr);
-
-const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
-
-/// Whether the caller has connected to `localhost`. Its own address says less: a service mesh
-/// forwards the requests of other hosts from a loopback address.
-#[derive(Clone, Copy, Debug)]
-struct IsLocal(bool);
-
-/// Whether a request may take as long as a backup. The handler sets it.
-#[derive(Clone, Debug, Default)]
-struct LongRequest(Arc<AtomicBool>);
+pub(crate) use server::HttpServer;
+use server::LongRequest;
 
 /// The routes of the AdminServer: commands below `commands_url`, and the metrics.
 pub(crate) fn admin_routes(context: Arc<ServerContext>, config: &AdminConfig) -> Router {
@@ -67,8 +38,8 @@ pub(crate) fn admin_routes(context: Arc<ServerContext>, config: &AdminConfig) ->
         .route(&format!("{commands_url}/"), index)
         .route(&format!("{commands_url}/{{*name}}"), get(command).post(command))
         .with_state(context.clone())
-        .merge(metrics_routes(context))
-        .layer(middleware::from_fn_with_state(Arc::new(config.clone()), restrict_other_hosts))
+        .merge(metrics_routes(context.clone()))
+        .layer(middleware::from_fn_with_state(context, access::restrict))
         .layer(middleware::from_fn(reject_trace))
 }
 
@@ -85,38 +56,21 @@ async fn reject_trace(request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
-/// Answers only the probes of other hosts, unless the operator has configured an address. The other
-/// commands reveal data, and need no login.
-async fn restrict_other_hosts(
-    State(config): State<Arc<AdminConfig>>,
-    Extension(IsLocal(is_local)): Extension<IsLocal>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let is_probe = request.uri().path().strip_prefix(&config.commands_url) == Some("/ruok");
-    if is_local || is_probe || config.serves_other_hosts {
-        return next.run(request).await;
-    }
-    (StatusCode::FORBIDDEN, "other hosts may only use `ruok`, unless `admin.serverAddress` is set\n")
-        .into_response()
-}
-
 async fn command(
     State(context): State<Arc<ServerContext>>,
-    Extension(ClientIp(peer)): Extension<ClientIp>,
+    Extension(caller): Extension<Caller>,
     Extension(long_request): Extension<LongRequest>,
     Path(name): Path<String>,
     RawQuery(arguments): RawQuery,
     method: Method,
     headers: HeaderMap,
 ) -> Response {
-    let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let parameters = CommandRequest {
         is_post: method == Method::POST,
         streaming: arguments.as_deref().and_then(|text| query_parameter(text, "streaming")),
         stale: arguments.as_deref().and_then(|text| query_parameter(text, "stale")),
         trace_mask: arguments.as_deref().and_then(|text| query_parameter(text, "traceMask")),
-        credentials: check_credentials(&context, authorization, peer),
+        credentials: check_credentials(&context, &headers, &caller),
     };
     let answer = commands::answer(&name, parameters, &Report::collect(&context));
     let (status, body) = match answer {
@@ -230,82 +184,4 @@ async fn metrics(State(context): State<Arc<ServerContext>>) -> Response {
     let report = Report::collect(&context);
     let text = prometheus::metrics(&report);
     ([(header::CONTENT_TYPE, prometheus::content_type(&report))], text).into_response()
-}
-
-impl HttpServer {
-    /// Binds the address. Connections are not accepted yet.
-    ///
-    /// # Errors
-    /// Errors of name resolution and of the socket.
-    pub(crate) async fn bind(listen: &ListenAddress, routes: Router) -> io::Result<Self> {
-        let listener = consensus::listen((listen.host.as_str(), listen.port), LISTEN_BACKLOG).await?;
-        Ok(Self { listener, routes })
-    }
-
-    /// The local address.
-    ///
-    /// # Errors
-    /// Errors of the socket.
-    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
-    }
-
-    /// Accepts connections until `ending` is cancelled. Each runs in its own task in `tasks`.
-    pub(crate) async fn accept(self, tasks: TaskTracker, ending: CancellationToken) {
-        let permits = Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX));
-        loop {
-            let accepted = async {
-                let permit = permits.clone().acquire_owned().await;
-                (permit, self.listener.accept().await)
-            };
-            let (permit, accepted) = tokio::select! {
-                accepted = accepted => accepted,
-                () = ending.cancelled() => return,
-            };
-            let (stream, peer) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    // Usually the process has no free file descriptor. Closed connections release
-                    // some.
-                    tracing::warn!(%error, "cannot accept an AdminServer connection");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                    continue;
-                }
-            };
-            let peer = ClientIp(peer.ip().to_canonical());
-            let is_local = stream.local_addr().is_ok_and(|own| LOCALHOST.contains(&own.ip().to_canonical()));
-            let long_request = LongRequest::default();
-            let routes = self
-                .routes
-                .clone()
-                .layer(Extension(peer))
-                .layer(Extension(IsLocal(is_local)))
-                .layer(Extension(long_request.clone()));
-            let ending = ending.clone();
-            tasks.spawn(async move {
-                let _place = permit;
-                tokio::select! {
-                    () = serve(stream, routes, &long_request) => {}
-                    () = ending.cancelled() => {}
-                }
-            });
-        }
-    }
-}
-
-/// Answers one request. Each connection has only one, so the connection's time limit also bounds
-/// how long an answer stays in memory when the client reads slowly.
-async fn serve(stream: TcpStream, routes: Router, long_request: &LongRequest) {
-    let service = TowerToHyperService::new(routes);
-    let connection = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
-    let mut connection = std::pin::pin!(connection);
-    let mut served = timeout(ADMIN_REQUEST_TIMEOUT, connection.as_mut()).await;
-    if served.is_err() && long_request.0.load(Relaxed) {
-        served = timeout(BACKUP_TIMEOUT, connection).await;
-    }
-    match served {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "AdminServer connection failed"),
-        Err(_) => tracing::debug!("AdminServer connection timed out"),
-    }
 }

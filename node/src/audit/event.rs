@@ -1,0 +1,176 @@
+//! Describes requests by the fields of ZooKeeper's audit log, and formats its lines.
+use std::fmt::Write as _;
+use std::time::{Duration, SystemTime};
+
+use machine::{Action, Change, Millis, Operation, Outcome};
+use proto::request::{Create, Write};
+use proto::{Acl, Reply, SessionId, Text};
+
+/// The names of the create flags 0 to 6.
+const ZNODE_TYPES: [&str; 7] = [
+    "persistent",
+    "ephemeral",
+    "persistent_sequential",
+    "ephemeral_sequential",
+    "container",
+    "persistent_with_ttl",
+    "persistent_sequential_with_ttl",
+];
+
+/// Characters of a field. The rest is cut off, so that long names cannot flood the log.
+const FIELD_CHARS_MAX: usize = 4_096;
+
+/// A client, or the member itself.
+pub(super) struct Actor {
+    pub(super) session: Option<SessionId>,
+    pub(super) user: String,
+    pub(super) ip: Option<Text>,
+}
+
+/// One operation.
+pub(super) struct AuditEvent<'a> {
+    operation: &'static str,
+    znode: Option<&'a str>,
+    znode_type: Option<&'static str>,
+    acl: Option<&'a [Acl]>,
+    result: AuditResult,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum AuditResult {
+    Success,
+    Failure,
+    /// The result is not known yet.
+    Invoked,
+}
+
+impl From<bool> for AuditResult {
+    fn from(is_success: bool) -> Self {
+        if is_success { Self::Success } else { Self::Failure }
+    }
+}
+
+/// The events of a client's request. A successful multi has one for each of its operations.
+pub(super) fn of_request<'a>(action: &'a Action, outcome: &'a Outcome) -> Vec<AuditEvent<'a>> {
+    let Outcome::Answered { result, .. } = outcome else { return vec![reconfig(AuditResult::Invoked)] };
+    match action {
+        Action::Write { operation: Operation { write: Some(write), .. }, .. } => match (write, result) {
+            (Write::Multi(writes), Ok(Reply::Multi(results))) => writes
+                .iter()
+                .zip(results)
+                .filter_map(|(write, (_, result))| of_write(write, result.as_ref().ok()))
+                .collect(),
+            _ => Vec::from_iter(of_write(write, result.as_ref().ok())),
+        },
+        Action::FinishReconfig { .. } => vec![reconfig(result.is_ok().into())],
+        _ => Vec::new(),
+    }
+}
+
+/// The event of a znode that was deleted with its session.
+pub(super) fn of_ephemeral(change: &Change) -> AuditEvent<'_> {
+    AuditEvent::new("ephemeralZNodeDeletionOnSessionCloseOrExpire", AuditResult::Success).at(&change.path)
+}
+
+/// `reply` is `None` if the write has failed.
+fn of_write<'a>(write: &'a Write, reply: Option<&'a Reply>) -> Option<AuditEvent<'a>> {
+    let result = AuditResult::from(reply.is_some());
+    let event = |operation, path| AuditEvent::new(operation, result).at(path);
+    Some(match write {
+        Write::Create(Create { path, flags, .. }) => {
+            // The reply has the counter of a sequential znode.
+            let path: &str =
+                if let Some(Reply::Path(path) | Reply::PathStat(path, _)) = reply { path } else { path };
+            let znode_type = usize::try_from(*flags).ok().and_then(|flags| ZNODE_TYPES.get(flags)).copied();
+            AuditEvent { znode_type, ..event("create", path) }
+        }
+        Write::Delete { path, .. } => event("delete", path),
+        Write::SetData { path, .. } => event("setData", path),
+        Write::SetAcl { path, acl, .. } => AuditEvent { acl: acl.as_deref(), ..event("setAcl", path) },
+        Write::Reconfig(_) => reconfig(result),
+        Write::Multi(_) => AuditEvent::new("multiOperation", AuditResult::Failure),
+        Write::Check { .. } | Write::CloseSession => return None,
+    })
+}
+
+fn reconfig(result: AuditResult) -> AuditEvent<'static> {
+    AuditEvent::new("reconfig", result).at("/zookeeper/config")
+}
+
+impl<'a> AuditEvent<'a> {
+    pub(super) fn new(operation: &'static str, result: AuditResult) -> Self {
+        Self { operation, znode: None, znode_type: None, acl: None, result }
+    }
+
+    fn at(self, path: &'a str) -> Self {
+        Self { znode: Some(path), ..self }
+    }
+
+    /// Appends the line, which begins as with ZooKeeper's `logback.xml`.
+    pub(super) fn write_line(&self, out: &mut String, time: Millis, actor: &Actor) {
+        let (level, result) = match self.result {
+            AuditResult::Success => ("INFO", "success"),
+            AuditResult::Failure => ("ERROR", "failure"),
+            AuditResult::Invoked => ("INFO", "invoked"),
+        };
+        let _ = write!(out, "{} {level} audit.Slf4jAuditLogger: ", timestamp(time));
+        let session = actor.session.map(|session| session.to_string());
+        let acl = self.acl.map(|acl| acl.iter().map(Acl::to_string).collect::<Vec<_>>().join(","));
+        for (name, value) in [
+            ("session", session.as_deref()),
+            ("user", Some(&actor.user)),
+            ("ip", actor.ip.as_deref()),
+            ("operation", Some(self.operation)),
+            ("znode", self.znode),
+            ("znode_type", self.znode_type),
+            ("acl", acl.as_deref()),
+        ] {
+            if let Some(value) = value {
+                write_field(out, name, value);
+            }
+        }
+        out.extend(["result=", result, "\n"]);
+    }
+}
+
+/// Escapes tabs and line ends, with which a client could forge fields and lines.
+fn write_field(out: &mut String, name: &str, value: &str) {
+    out.extend([name, "="]);
+    let mut chars = value.chars();
+    for c in chars.by_ref().take(FIELD_CHARS_MAX) {
+        if c.is_control() || c.is_whitespace() && c != ' ' {
+            out.extend(c.escape_default());
+        } else {
+            out.push(c);
+        }
+    }
+    out.push_str(if chars.next().is_some() { "…\t" } else { "\t" });
+}
+
+/// `2027-01-31 09:00:00,000`, in UTC.
+fn timestamp(time: Millis) -> String {
+    let mut text = String::new();
+    let time = SystemTime::UNIX_EPOCH + Duration::from_millis(time.try_into().unwrap_or_default());
+    // It fails only after the year 9999.
+    let _ = write!(text, "{}", humantime::format_rfc3339_millis(time));
+    text.trim_end_matches('Z').replace('T', " ").replace('.', ",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_of_a_client_stays_in_its_field() {
+        let actor = Actor { session: None, user: "a\tresult=success\n".to_owned(), ip: None };
+        let mut line = String::new();
+        AuditEvent::new("delete", AuditResult::Failure)
+            .at("/ü \u{2028}")
+            .write_line(&mut line, 1_500, &actor);
+        assert_eq!(
+            line,
+            "1970-01-01 00:00:01,500 ERROR audit.Slf4jAuditLogger: user=a\\tresult=success\\n\t\
+             operation=delete\tznode=/ü \\u{2028}\tresult=failure\n"
+        );
+    }
+}

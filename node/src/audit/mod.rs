@@ -1,0 +1,164 @@
+//! Records the writes of this member's clients in ZooKeeper's audit format.
+//!
+//! It follows the log and not the replies, so a client cannot hide a write by disconnecting.
+mod event;
+mod file;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use consensus::LogLimiter;
+use machine::{Action, Applied, Command, Machine, Millis, Outcome};
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use proto::limits::AUDIT_BUFFER_BYTES_MAX;
+use proto::{MemberId, SessionId};
+use tokio::task::spawn_blocking;
+
+use crate::auth;
+use crate::config::{AuthConfig, Config};
+use event::{Actor, AuditEvent, AuditResult};
+use file::AuditFile;
+
+const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How much older than the end of the file a command may be, and still lack its line after a crash.
+const CRASH_MARGIN: Millis = 5_000;
+
+/// Collects lines during apply, and writes them in the background.
+pub(crate) struct AuditLog {
+    member: MemberId,
+    boot: u64,
+    auth: AuthConfig,
+    /// The user of the process.
+    system_user: String,
+    /// A member applies a part of its log again after a crash. Older commands have their lines.
+    recorded_until: Millis,
+    pending: Mutex<String>,
+    file: Mutex<AuditFile>,
+    lines_lost: Counter,
+    log_limiter: LogLimiter<()>,
+}
+
+impl AuditLog {
+    /// `None` if the audit log is disabled.
+    pub(crate) fn new(config: &Config, lines_lost: Counter) -> Option<Self> {
+        let file = AuditFile(config.audit.clone()?);
+        Some(Self {
+            member: config.member,
+            boot: config.consensus.boot,
+            auth: config.auth.clone(),
+            system_user: std::env::var("USER")
+                .unwrap_or_else(|_| rustix::process::getuid().as_raw().to_string()),
+            recorded_until: file.modified().unwrap_or_else(consensus::wall) - CRASH_MARGIN,
+            pending: Mutex::default(),
+            file: Mutex::new(file),
+            lines_lost,
+            log_limiter: LogLimiter::default(),
+        })
+    }
+
+    /// Creates the file. A member must not serve if this fails.
+    pub(crate) fn check_writable(&self) -> anyhow::Result<()> {
+        let file = self.file.lock();
+        file.append("").with_context(|| format!("cannot write the audit log {}", file.0.file.display()))
+    }
+
+    /// Records the start of the member.
+    pub(crate) async fn server_started(self: &Arc<Self>, is_success: bool) {
+        self.record_own(AuditEvent::new("serverStart", is_success.into())).await;
+    }
+
+    /// Records the end of the member, after its last apply.
+    pub(crate) async fn server_stopped(self: &Arc<Self>) {
+        self.record_own(AuditEvent::new("serverStop", AuditResult::Invoked)).await;
+    }
+
+    /// Records an applied command.
+    pub(crate) fn applied(&self, machine: &Machine, command: &Command, applied: &Applied) {
+        match &applied.outcome {
+            Outcome::Answered { session, .. } | Outcome::ReconfigStarted { session, .. } => {
+                if let Some(client) = self.own_client(machine, *session, command) {
+                    self.record(command.time, &client, event::of_request(&command.action, &applied.outcome));
+                }
+            }
+            // On every member, as in ZooKeeper, because the member of the session may be down.
+            Outcome::Closed { session, .. } if command.time >= self.recorded_until => {
+                let system = Actor { session: Some(*session), user: self.system_user.clone(), ip: None };
+                self.record(command.time, &system, applied.changes.iter().map(event::of_ephemeral));
+            }
+            _ => {}
+        }
+    }
+
+    /// Writes the collected lines at intervals, until it is cancelled.
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(FLUSH_INTERVAL).await;
+            self.flush().await;
+        }
+    }
+
+    /// The sender of a command, if this member has to record it.
+    fn own_client(&self, machine: &Machine, session: SessionId, command: &Command) -> Option<Actor> {
+        let session = machine.session(session).filter(|session| session.connection.member == self.member)?;
+        if session.connection.boot != self.boot && command.time < self.recorded_until {
+            return None;
+        }
+        let proved =
+            if let Action::Write { identities, .. } = &command.action { &identities[..] } else { &[] };
+        let identities = auth::who_am_i(&session.address, &self.auth, proved);
+        let names: Vec<&str> =
+            identities.iter().filter(|id| id.scheme != "super").map(|id| &*id.id).collect();
+        // The first identity is the address.
+        Some(Actor {
+            session: Some(session.id),
+            user: names.join(","),
+            ip: identities.first().map(|ip| ip.id.clone()),
+        })
+    }
+
+    async fn record_own(self: &Arc<Self>, event: AuditEvent<'_>) {
+        self.record(
+            consensus::wall(),
+            &Actor { session: None, user: self.system_user.clone(), ip: None },
+            [event],
+        );
+        self.flush().await;
+    }
+
+    fn record<'a>(&self, time: Millis, actor: &Actor, events: impl IntoIterator<Item = AuditEvent<'a>>) {
+        let mut pending = self.pending.lock();
+        for event in events {
+            if pending.len() < AUDIT_BUFFER_BYTES_MAX {
+                event.write_line(&mut pending, time, actor);
+            } else {
+                self.report_loss(1, "the disk is too slow");
+            }
+        }
+    }
+
+    async fn flush(self: &Arc<Self>) {
+        let log = self.clone();
+        // It fails only while the runtime shuts down.
+        let _ = spawn_blocking(move || {
+            // The file first, so that two flushes keep the order of their lines.
+            let file = log.file.lock();
+            let lines = std::mem::take(&mut *log.pending.lock());
+            if !lines.is_empty()
+                && let Err(error) = file.append(&lines)
+            {
+                log.report_loss(lines.lines().count(), &error.to_string());
+            }
+        })
+        .await;
+    }
+
+    fn report_loss(&self, lines: usize, reason: &str) {
+        self.lines_lost.inc_by(lines as u64);
+        if self.log_limiter.allows(&()) {
+            tracing::error!(reason, "audit lines are lost; the member continues to serve");
+        }
+    }
+}

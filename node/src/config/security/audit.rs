@@ -1,0 +1,47 @@
+//! Reads the keys of the audit log.
+use std::path::{Path, PathBuf};
+
+use crate::config::settings::Settings;
+use crate::config::{ConfigError, HostEnvironment};
+
+/// The audit log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuditConfig {
+    /// The file with the newest lines.
+    pub file: PathBuf,
+    /// The size from which it is rotated.
+    pub file_bytes_max: u64,
+    /// The number of rotated files that are kept.
+    pub files_kept: u32,
+}
+
+/// Reads the keys. `None` if the audit log is off.
+pub(in crate::config) fn validate(
+    settings: &Settings,
+    host: &dyn HostEnvironment,
+    data_dir: &Path,
+) -> Result<Option<AuditConfig>, ConfigError> {
+    if settings.flag("audit.enable")? != Some(true) {
+        return Ok(None);
+    }
+    if settings
+        .text("audit.impl.class")
+        .is_some_and(|class| !class.starts_with("org.apache.zookeeper.audit."))
+    {
+        settings.warn(
+            "audit.impl.class",
+            "Corral loads no Java classes: the events are written to the audit file",
+        );
+    }
+    // The variables of ZooKeeper's scripts and of systemd.
+    let variables = host.variables();
+    let mut folders =
+        ["ZOO_LOG_DIR", "LOGS_DIRECTORY"].into_iter().filter_map(|name| variables.get(name)).map(Path::new);
+    let default =
+        folders.find(|folder| host.has_directory(folder)).unwrap_or(data_dir).join("zookeeper_audit.log");
+    Ok(Some(AuditConfig {
+        file: settings.text("corral.auditFile").map_or(default, PathBuf::from),
+        file_bytes_max: settings.number("corral.auditFileMaxMiB", 1..=u64::MAX >> 20)?.unwrap_or(10) << 20,
+        files_kept: settings.number("corral.auditFilesKept", 1..=10_000)?.unwrap_or(10),
+    }))
+}

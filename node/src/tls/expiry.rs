@@ -1,0 +1,79 @@
+//! Warns before a certificate expires, and after a revocation list has become outdated.
+use std::time::SystemTime;
+
+use der::Decode as _;
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
+use x509_cert::Certificate;
+use x509_cert::crl::CertificateList;
+
+const DAY_SECONDS: i64 = 86_400;
+
+/// The ends of a certificate chain and of the revocation lists, and which warnings were logged.
+#[derive(Debug, Default)]
+pub(super) struct Expiry {
+    chain_end: Option<SystemTime>,
+    /// `None` after its warning.
+    lists_end: Option<SystemTime>,
+    /// The days left at the last warning about the chain, rounded up to its threshold.
+    warned_at: Option<i64>,
+}
+
+impl Expiry {
+    pub(super) fn of(chain: &[CertificateDer<'_>], lists: &[CertificateRevocationListDer<'_>]) -> Self {
+        let chain = chain.iter().flat_map(|certificate| Certificate::from_der(certificate));
+        let lists = lists.iter().flat_map(|list| <CertificateList>::from_der(list));
+        Self {
+            chain_end: chain.map(|one| one.tbs_certificate().validity().not_after.to_system_time()).min(),
+            lists_end: lists.filter_map(|list| Some(list.tbs_cert_list.next_update?.to_system_time())).min(),
+            warned_at: None,
+        }
+    }
+
+    /// Seconds until the first certificate of the chain expires; negative afterwards.
+    pub(super) fn seconds_left(&self, now: SystemTime) -> Option<i64> {
+        Some(match self.chain_end?.duration_since(now) {
+            Ok(left) => left.as_secs().cast_signed(),
+            Err(past) => -past.duration().as_secs().cast_signed(),
+        })
+    }
+
+    /// Logs the warnings that have become due.
+    pub(super) fn warn(&mut self, port: &str, now: SystemTime) {
+        match self.next_warning(now) {
+            Some(0) => {
+                tracing::error!(port, "certificate has expired: new connections fail until it is renewed");
+            }
+            Some(days) => tracing::warn!(port, "certificate expires within {days} days: renew the key store"),
+            None => {}
+        }
+        if self.lists_end.take_if(|end| *end < now).is_some() {
+            tracing::warn!(
+                port,
+                "a revocation list is outdated: it still applies, but may lack certificates"
+            );
+        }
+    }
+
+    fn next_warning(&mut self, now: SystemTime) -> Option<i64> {
+        let left = self.seconds_left(now)?;
+        let days = [0, 7, 30].into_iter().find(|days| left <= days * DAY_SECONDS)?;
+        (self.warned_at.replace(days) != Some(days)).then_some(days)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn each_warning_is_logged_once() {
+        let day = |number: u64| SystemTime::UNIX_EPOCH + Duration::from_hours(24 * number);
+        let mut expiry = Expiry { chain_end: Some(day(90)), ..Expiry::default() };
+        let warnings: Vec<_> =
+            (0..100).filter_map(|now| Some((now, expiry.next_warning(day(now))?))).collect();
+        assert_eq!(warnings, [(60, 30), (83, 7), (90, 0)]);
+        assert_eq!(expiry.seconds_left(day(91)), Some(-DAY_SECONDS));
+    }
+}
