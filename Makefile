@@ -125,7 +125,7 @@ profile: ## renew the compiler profile before a release
 
 fuzz: ## fuzz all decoders of external input: 10 minutes each (FUZZ=60 for a minute)
 	@command -v cargo-fuzz >/dev/null || cargo install --locked --quiet cargo-fuzz
-	@for target in frames connect_request requests multi entries config; do \
+	@for target in frames connect_request requests multi key_store entries config; do \
 		mkdir -p tests/fuzz/corpus/$$target; \
 		case $$target in entries|config) features="--features server";; *) features="";; esac; \
 		cargo fuzz run --fuzz-dir tests/fuzz --sanitizer none --strip-dead-code $$features $$target \

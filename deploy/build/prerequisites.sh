@@ -26,6 +26,7 @@ for purpose in "$@"; do
             ;;
         test)
             need python3-venv python3 -c 'import venv, ensurepip'
+            need curl command -v curl
             # The C client: headers and library.
             need libzookeeper-mt-dev test -e /usr/include/zookeeper/zookeeper.h
             # The first release needs it to build.

@@ -41,18 +41,38 @@ impl Certificates {
     /// format.
     #[track_caller]
     pub fn issue(&self, name: &str, subject: &str) -> PathBuf {
-        self.write("extensions", "basicConstraints=CA:FALSE\nsubjectAltName=DNS:localhost,IP:127.0.0.1\n");
+        self.issue_for(name, subject, "DNS:localhost,IP:127.0.0.1", 2)
+    }
+
+    /// The same for other hosts, and with this many days left, which may be negative.
+    #[track_caller]
+    pub fn issue_for(&self, name: &str, subject: &str, hosts: &str, days: i32) -> PathBuf {
+        self.write("extensions", &format!("basicConstraints=CA:FALSE\nsubjectAltName={hosts}\n"));
         self.openssl(&format!("ecparam -name prime256v1 -genkey -noout -out {name}.ec"));
         self.openssl(&format!("pkcs8 -topk8 -nocrypt -in {name}.ec -out {name}.key"));
         self.openssl_with(&format!("req -new -key {name}.key -out {name}.csr -subj"), Some(subject));
         self.openssl(&format!(
-            "x509 -req -in {name}.csr -CA authority.pem -CAkey authority.key -CAcreateserial -days 2 \
+            "x509 -req -in {name}.csr -CA authority.pem -CAkey authority.key -CAcreateserial -days {days} \
              -extfile extensions -out {name}.crt"
         ));
         let parts = [".key", ".crt"].map(|end| std::fs::read_to_string(self.file(&format!("{name}{end}"))));
         let parts: String = parts.into_iter().map(Result::unwrap_or_default).collect();
         self.write(&format!("{name}.pem"), &parts);
         self.file(&format!("{name}.pem"))
+    }
+
+    /// Writes `revoked.crl`, the authority's list with exactly these certificates.
+    #[track_caller]
+    pub fn revoke(&self, names: &[&str]) -> PathBuf {
+        self.write("ca.cnf", "[own]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\n");
+        self.write("index", "");
+        self.write("number", "01\n");
+        let authority = "ca -config ca.cnf -name own -cert authority.pem -keyfile authority.key";
+        for name in names {
+            self.openssl(&format!("{authority} -revoke {name}.crt"));
+        }
+        self.openssl(&format!("{authority} -gencrl -crldays 2 -out revoked.crl"));
+        self.file("revoked.crl")
     }
 
     /// Creates a self-signed certificate and adds it to the trust store. Like every certificate
@@ -79,17 +99,18 @@ impl Certificates {
         self.file(&format!("{name}.p12"))
     }
 
-    /// Writes `<name>-sealed.pem`, where the key is encrypted with [`PASSWORD`].
+    /// Writes a PEM file whose key is encrypted with [`PASSWORD`], by these options of `openssl`.
     #[track_caller]
-    pub fn encrypt_key(&self, name: &str) -> PathBuf {
+    pub fn encrypt_key(&self, name: &str, scheme: &str) -> PathBuf {
         self.openssl(&format!(
-            "pkcs8 -topk8 -in {name}.key -passout pass:{PASSWORD} -v2 aes-256-cbc -out {name}-sealed.key"
+            "pkcs8 -topk8 -in {name}.key -passout pass:{PASSWORD} {scheme} -out {name}-sealed.key"
         ));
         let parts = [format!("{name}-sealed.key"), format!("{name}.crt")];
         let parts: String =
             parts.iter().filter_map(|file| std::fs::read_to_string(self.file(file)).ok()).collect();
-        self.write(&format!("{name}-sealed.pem"), &parts);
-        self.file(&format!("{name}-sealed.pem"))
+        let file = format!("{name}{}.pem", scheme.replace(' ', ""));
+        self.write(&file, &parts);
+        self.file(&file)
     }
 
     /// Path of a file in this directory.
@@ -110,6 +131,12 @@ impl Certificates {
             format!("ssl.keyStore.password={PASSWORD}"),
             format!("ssl.trustStore.location={}", self.file("authority.pem").display()),
         ]
+    }
+
+    /// The same for connections between members and to the AdminServer, as one text.
+    pub fn quorum_lines(&self, key_store: &Path) -> String {
+        let lines = self.config_lines(key_store).into_iter();
+        lines.map(|line| line.replacen("ssl.", "ssl.quorum.", 1) + "\n").collect()
     }
 
     #[track_caller]

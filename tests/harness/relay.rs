@@ -45,6 +45,8 @@ struct LinkState {
     is_closed: bool,
     /// Time that data takes in each direction.
     delay: Duration,
+    /// All data since [`Relay::start_capture`].
+    capture: Option<Vec<u8>>,
     /// Both sockets of each connection.
     sockets: Vec<TcpStream>,
 }
@@ -97,6 +99,16 @@ impl Relay {
     /// once.
     pub fn set_round_trip(&self, round_trip: Duration) {
         self.link.update(|state| state.delay = round_trip / 2);
+    }
+
+    /// Keeps a copy of all data from now on.
+    pub fn start_capture(&self) {
+        self.link.lock().capture = Some(Vec::new());
+    }
+
+    /// Ends the capture, and returns the data of both directions.
+    pub fn take_capture(&self) -> Vec<u8> {
+        self.link.lock().capture.take().unwrap_or_default()
     }
 
     /// Closes all connections and refuses new ones.
@@ -183,6 +195,9 @@ impl Link {
         loop {
             match from.read(&mut chunk) {
                 Ok(count) => {
+                    if let Some(capture) = &mut self.lock().capture {
+                        capture.extend(&chunk[..count]);
+                    }
                     let due = Instant::now() + self.lock().delay;
                     if pieces.send((due, chunk[..count].to_vec())).is_err() || count == 0 {
                         return;

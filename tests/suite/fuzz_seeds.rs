@@ -5,6 +5,8 @@
 
 #[path = "../fuzz/src/bounds.rs"]
 mod bounds;
+#[path = "../fuzz/src/key_store.rs"]
+mod key_store;
 #[path = "../fuzz/src/server.rs"]
 mod server;
 #[path = "../fuzz/src/wire.rs"]
@@ -70,4 +72,9 @@ fn log_entries_decode_safely() {
 #[test]
 fn configurations_parse_safely() {
     check_decoder("config", server::config);
+}
+
+#[test]
+fn key_stores_decode_safely() {
+    check_decoder("key_store", key_store::key_store);
 }

@@ -32,6 +32,9 @@ pub(crate) struct Environment {
     pub(crate) seconds: f64,
     pub(crate) warmup: f64,
     pub(crate) small: bool,
+    /// Whether the members use TLS between each other.
+    #[serde(default)]
+    pub(crate) peer_tls: bool,
 }
 
 /// CPU time that three JVMs need together until most of their code is compiled, in seconds.

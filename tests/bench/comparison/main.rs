@@ -58,6 +58,9 @@ struct Arguments {
     /// value. Those that wait for no sync run only without a delay
     #[arg(long, value_delimiter = ',', default_value = "0")]
     delays: Vec<f64>,
+    /// Use TLS between the members of both servers, in the scenarios with `corral bench`
+    #[arg(long)]
+    peer_tls: bool,
     /// Reduce all sizes and durations, for tests
     #[arg(long)]
     small: bool,
@@ -101,6 +104,7 @@ fn measure(arguments: &Arguments, file: &Path) -> Result<Results> {
     let steps = planned_runs(arguments)?;
     let (measured, warm) = (scale.seconds.as_secs_f64(), scale.warmup.as_secs_f64());
     let about = Environment::collect(arguments.turns, measured, warm, arguments.small)?;
+    let about = Environment { peer_tls: arguments.peer_tls, ..about };
     let mut results = Results { about, takes: Vec::new(), failures: Vec::new() };
     let bar = progress_bar(steps.len() as u64);
     for (row, delay_ms, turn, side) in steps {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::Ensemble;
+use harness::certificates::Certificates;
 
 use crate::environment::Environment;
 use crate::load::{self, LoadOptions};
@@ -42,8 +43,14 @@ pub(crate) fn measure(
     about: &mut Environment,
 ) -> Result<Option<Measured>> {
     let work = if scale.small { row.workload.small() } else { row.workload };
+    let certificates = about.peer_tls.then(Certificates::new);
     let start = |about: &mut Environment| -> Result<Ensemble> {
-        let ensemble = Ensemble::start(&ensemble::ensemble_options(side, delay));
+        let mut options = ensemble::ensemble_options(side, delay);
+        if let Some(certificates) = &certificates {
+            let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
+            options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
+        }
+        let ensemble = Ensemble::start(&options);
         about.record_server(side, &ensemble)?;
         Ok(ensemble)
     };

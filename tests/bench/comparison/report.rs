@@ -40,6 +40,9 @@ pub(crate) fn report(results: &Results, charts: &[(String, String)]) -> String {
 fn header(about: &Environment) -> String {
     let mut out = String::new();
     let mut line = |text: String| out.extend([&text, "\n"]);
+    if about.peer_tls {
+        line("The members use TLS between each other.\n".into());
+    }
     if about.small {
         line("**A small run, as in the test suite: its figures mean nothing.**\n".into());
     }
@@ -198,6 +201,7 @@ mod tests {
             seconds: 20.0,
             warmup: 15.0,
             small: false,
+            peer_tls: false,
         };
         let failures = vec!["told-1000 with ZooKeeper, 0 ms, run 1: a watcher received no event".to_owned()];
         let charts = [("per second".to_owned(), "report/throughput-0ms.svg".to_owned())];

@@ -4,10 +4,12 @@
 //! the seeds. They are pure, so every finding can be reproduced.
 
 mod bounds;
+mod key_store;
 #[cfg(feature = "server")]
 mod server;
 mod wire;
 
+pub use key_store::key_store;
 #[cfg(feature = "server")]
 pub use server::{config, entries};
 pub use wire::{connect_request, frames, multi, requests};

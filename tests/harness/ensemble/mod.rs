@@ -2,6 +2,7 @@
 
 mod digests;
 mod faults;
+mod logs;
 mod metrics;
 mod network;
 mod versions;

@@ -1,11 +1,15 @@
 //! Tests authentication and ACLs.
 //!
-//! All tests except those for TLS, and those that say otherwise, also run against Apache ZooKeeper
+//! The tests of ACLs and SASL, unless they say otherwise, also run against Apache ZooKeeper
 //! 3.9: `CORRAL_TEST_SERVER=apache-3.9`. The jars that start it cannot speak TLS.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 mod acls;
+mod admin_server;
+mod audit;
+mod client_certificates;
 mod digest_md5;
+mod peers;
 mod required;
 mod sasl;
 mod tls;

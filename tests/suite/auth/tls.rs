@@ -27,7 +27,7 @@ pub(crate) fn unified_port_plan(members: usize, certificates: &Certificates) -> 
     with_property(plan, "zookeeper.serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")
 }
 
-fn tunnel_to(
+pub(crate) fn tunnel_to(
     ensemble: &Ensemble,
     member: usize,
     certificates: &Certificates,
@@ -217,7 +217,13 @@ fn key_stores_open_in_every_supported_format() {
     let authority = certificates.file("authority.pem");
     for (store, more) in [
         (certificates.create_pkcs12("server"), vec![]),
-        (certificates.encrypt_key("server"), vec!["ssl.enabledProtocols=TLSv1.2".to_owned()]),
+        (certificates.file("server.crt"), vec![]),
+        (certificates.encrypt_key("server", "-v1 PBE-SHA1-3DES"), vec![]),
+        (certificates.encrypt_key("server", "-v2 des3 -v2prf hmacWithSHA1"), vec![]),
+        (
+            certificates.encrypt_key("server", "-v2 aes-256-cbc"),
+            vec!["ssl.enabledProtocols=TLSv1.2".to_owned()],
+        ),
         (
             certificates.create_pkcs12("server"),
             vec![
@@ -251,12 +257,12 @@ fn invalid_tls_settings_prevent_the_start_with_a_clear_error() {
     let good = certificates.config_lines(&certificates.file("server.pem"));
     let archive = certificates.create_pkcs12("server");
     certificates.write("empty.pem", "-----BEGIN OTHER-----\n-----END OTHER-----\n");
-    std::fs::write(certificates.file("old.jks"), [0xfe, 0xed, 0xfe, 0xed]).unwrap();
+    std::fs::write(certificates.file("old.jceks"), [0xce; 4]).unwrap();
     let with = |line: String| -> Vec<String> { good.iter().cloned().chain([line]).collect() };
     for (lines, expected) in [
         (vec![], "ssl.keyStore.location"),
         (
-            with(format!("ssl.keyStore.location={}", certificates.file("old.jks").display())),
+            with(format!("ssl.keyStore.location={}", certificates.file("old.jceks").display())),
             "keytool -importkeystore",
         ),
         (with("ssl.keyStore.location=/nowhere/server.pem".into()), "open /nowhere/server.pem"),
@@ -265,6 +271,7 @@ fn invalid_tls_settings_prevent_the_start_with_a_clear_error() {
             "contains no certificate",
         ),
         (with(format!("ssl.keyStore.location={}\nssl.keyStore.password=wrong", archive.display())), "open "),
+        (with(format!("corral.crlFiles={}", certificates.file("empty.pem").display())), "lists of version 2"),
         (vec![good[0].clone()], "ssl.trustStore.location"),
         (with("ssl.enabledProtocols=TLSv1.1".into()), "must contain TLSv1.2 or TLSv1.3"),
         (with("ssl.ciphersuites=TLS_RSA_WITH_NULL_MD5".into()), "contains no supported cipher suite"),

@@ -8,7 +8,7 @@ mod server_lines;
 use std::process::Command;
 
 use harness::op::flags::PERSISTENT;
-use harness::{Connection, Ensemble, Op, corral_binary, wait};
+use harness::{Connection, Ensemble, Op, corral_binary};
 
 const TIMEOUT_MS: i32 = 60_000;
 
@@ -29,7 +29,7 @@ fn exists(ensemble: &Ensemble, id: usize, path: &str) -> bool {
 
 #[track_caller]
 fn wait_for_log(ensemble: &Ensemble, id: usize, text: &str) {
-    wait::until(&format!("member {id} logged `{text}`"), || ensemble.log(id).contains(text).then_some(()));
+    ensemble.wait_for_line(id, &[text]);
 }
 
 /// Starts a member, which must end with this text in its last line.

@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use harness::certificates::Certificates;
 use harness::connection::ConnectRequest;
 use harness::load_check::check_load;
 use harness::op::flags::EPHEMERAL;
@@ -205,4 +206,30 @@ fn observer_needs_a_line_in_its_own_file_only() {
     ensemble.kill(ensemble.wait_for_leader());
     ensemble.wait_until_serving();
     assert_eq!(open(&ensemble, 4).call(&Op::delete("/old")).err, 0);
+}
+
+#[test]
+fn tls_admits_new_members_and_a_leader_that_joined_during_an_absence() {
+    let certificates = Certificates::new();
+    let lines = certificates.quorum_lines(&certificates.file("server.pem")) + "sslQuorum=true";
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(5).with_config_line(&lines));
+    let (old, new) = ([1, 2, 3], [1, 2, 3, 4, 5]);
+    old.iter().for_each(|id| start_with(&mut ensemble, *id, &old));
+    wait_for_members(&mut ensemble, &old);
+
+    ensemble.stop(3);
+    [4, 5].iter().for_each(|id| start_with(&mut ensemble, *id, &new));
+    wait_for_log(&ensemble, 1, "no server line has a member 4");
+    [1, 2].iter().for_each(|id| restart_with(&mut ensemble, *id, &new));
+    wait::until("the members changed", || (published(&ensemble, 4)? == new).then_some(()));
+    wait::until("a new member led", || match ensemble.wait_for_leader() {
+        4 | 5 => Some(()),
+        leader => {
+            restart_with(&mut ensemble, leader, &new);
+            None
+        }
+    });
+
+    start_with(&mut ensemble, 3, &old);
+    assert!(ensemble.wait_until_serving_or_exited(3));
 }

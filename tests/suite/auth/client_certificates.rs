@@ -1,0 +1,101 @@
+//! Tests renewal, revocation and names of certificates on the client port.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use harness::certificates::Certificates;
+use harness::connection::ConnectRequest;
+use harness::containers::run_successfully;
+use harness::{Connection, Ensemble, Op, wait};
+
+use crate::TIMEOUT_MS;
+use crate::tls::{tunnel_to, unified_port_plan};
+
+fn is_accepted(ensemble: &Ensemble, certificates: &Certificates, identity: &Path) -> bool {
+    let tunnel = tunnel_to(ensemble, 1, certificates, Some(identity));
+    Connection::try_connect(tunnel.address, &ConnectRequest::new(TIMEOUT_MS), wait::TIMEOUT).is_ok()
+}
+
+fn seconds_left(ensemble: &Ensemble, port: &str) -> i64 {
+    let url = format!("http://{}/metrics", ensemble.admin_address(1).unwrap());
+    let metrics = run_successfully(Command::new("curl").args(["--noproxy", "*", &url]));
+    let series = format!("corral_certificate_seconds_left{{key=\"{port}\"}} ");
+    metrics.lines().find_map(|line| line.strip_prefix(&series)).unwrap().parse().unwrap()
+}
+
+/// Replaces the files of a secret as Kubernetes does: it exchanges a link to their folder.
+fn publish(certificates: &Certificates, certificate: &str, key: &str) {
+    let version = certificates.file(&format!("..{certificate}-{key}"));
+    fs::create_dir(&version).unwrap();
+    for (source, name) in [(certificate, "tls.crt"), (key, "tls.key")] {
+        fs::copy(certificates.file(source), version.join(name)).unwrap();
+        let _exists = symlink(Path::new("..data").join(name), certificates.file(name));
+    }
+    symlink(version, certificates.file("..next")).unwrap();
+    fs::rename(certificates.file("..next"), certificates.file("..data")).unwrap();
+}
+
+#[test]
+fn renewal_keeps_connections_and_survives_unusable_files() {
+    let certificates = Certificates::new();
+    let (alice, store) = (certificates.issue("alice", "/CN=alice"), certificates.file("tls.crt"));
+    certificates.issue_for("next", "/CN=server", "IP:127.0.0.1", 20);
+    certificates.issue_for("other", "/CN=server", "DNS:other.example", 90);
+    publish(&certificates, "server.crt", "server.key");
+    let lines = format!(
+        "{}sslQuorum=true\nssl.keyStore.location={}",
+        certificates.quorum_lines(&store),
+        store.display()
+    );
+    let ensemble =
+        Ensemble::start(&unified_port_plan(3, &certificates).with_admin().with_config_line(&lines));
+    let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&alice));
+    let (mut connected, _) = Connection::open(tunnel.address, 60_000);
+    ensemble.wait_for_line(1, &["expires within 7 days"]);
+
+    publish(&certificates, "next.crt", "server.key");
+    ensemble.wait_for_line(1, &["the previous ones stay", "does not match", "client"]);
+    assert!(is_accepted(&ensemble, &certificates, &alice));
+
+    publish(&certificates, "next.crt", "next.key");
+    for port in ["client", "peer"] {
+        ensemble.wait_for_line(1, &["expires within 30 days", port]);
+        let days = || seconds_left(&ensemble, port) / 86_400;
+        wait::until("the metric showed the new end", || (days() == 19).then_some(()));
+    }
+    assert!(is_accepted(&ensemble, &certificates, &alice));
+    assert_eq!(connected.call(&Op::set_data("/", b"", -1)).err, 0);
+
+    publish(&certificates, "other.crt", "other.key");
+    wait::until("new clients received the other name", || {
+        (!is_accepted(&ensemble, &certificates, &alice)).then_some(())
+    });
+}
+
+#[test]
+fn revocation_takes_effect_without_a_restart() {
+    let certificates = Certificates::new();
+    let [alice, bob] = ["alice", "bob"].map(|name| certificates.issue(name, &format!("/CN={name}")));
+    let lines = format!("ssl.crl=true\ncorral.crlFiles={}", certificates.revoke(&[]).display());
+    let ensemble = Ensemble::start(&unified_port_plan(1, &certificates).with_config_line(&lines));
+    assert!(is_accepted(&ensemble, &certificates, &bob));
+
+    certificates.revoke(&["bob"]);
+    ensemble.wait_for_line(1, &["certificates reloaded"]);
+    assert_eq!([alice, bob].map(|client| is_accepted(&ensemble, &certificates, &client)), [true, false]);
+    ensemble.wait_for_line(1, &["Revoked"]);
+}
+
+#[test]
+fn certificate_must_name_the_address_of_its_client_on_request() {
+    let certificates = Certificates::new();
+    let options = unified_port_plan(1, &certificates).with_config_line("ssl.clientHostnameVerification=true");
+    let ensemble = Ensemble::start(&options);
+    let accepted = ["IP:127.0.0.1", "DNS:localhost", "IP:127.0.0.9"].map(|host| {
+        is_accepted(&ensemble, &certificates, &certificates.issue_for("client", "/CN=client", host, 2))
+    });
+    assert_eq!(accepted, [true, true, false]);
+    ensemble.wait_for_line(1, &["names `127.0.0.9`, not 127.0.0.1"]);
+}
