@@ -16,3 +16,5 @@ mod stats;
 mod throttle;
 pub mod tls;
 mod watch;
+
+pub use auth::log_in_to_zookeeper;

@@ -45,7 +45,7 @@ impl fmt::Display for Zxid {
     }
 }
 
-/// Session id: positive, and never reused.
+/// Session id: never reused, and positive unless it was imported from ZooKeeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(i64);
 
@@ -65,8 +65,8 @@ impl SessionId {
 
     /// Creates the id of a read-only session, which only one member knows.
     ///
-    /// The top byte is 0, which no replicated session has. `time` distinguishes the periods in
-    /// which members are in read-only mode; 24 bits of it are used.
+    /// The top byte is 0, which no other session of Corral has. `time` distinguishes the periods
+    /// in which members are in read-only mode; 24 bits of it are used.
     pub const fn read_only(time: u32, number: u32) -> Self {
         Self((((time & 0x00ff_ffff) as i64) << 32) | number as i64)
     }

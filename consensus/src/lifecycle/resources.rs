@@ -75,7 +75,7 @@ fn check_no_zookeeper_data(dir: &Path) -> Result<(), Fault> {
         return Ok(());
     }
     Err(Fault::Other(format!(
-        "{} holds data of ZooKeeper, which Corral cannot read. To begin with an empty tree, move that folder away",
+        "{} holds data of ZooKeeper. Convert it with `corral import`. To begin with an empty tree, move that folder away",
         folder.display()
     )))
 }

@@ -67,6 +67,16 @@ pub fn inspect_survivor(config: &Config) -> Result<Survivor, Fault> {
     load(&folders).map(|loaded| loaded.survivor)
 }
 
+/// The state of the member after all entries of its log, committed or not, and the last of these.
+///
+/// # Errors
+/// The same as those of [`inspect_survivor`].
+pub fn last_state(config: &Config) -> Result<(Machine, LogPosition), Fault> {
+    let folders = DataDirs::of(config);
+    let _held = folders.lock()?;
+    load(&folders).map(|loaded| (loaded.machine, loaded.survivor.last))
+}
+
 /// Creates an ensemble of this member alone, with the id `cluster`. It keeps all entries of the
 /// log, committed or not, and ends all sessions. The old directories are renamed, not deleted.
 ///

@@ -151,7 +151,7 @@ fn check_zxids_increase(folders: &DataDirs, base: Zxid, new: &Machine) -> Result
 
 /// Every member writes the same membership. The addresses may differ, because each member uses its
 /// own configuration.
-fn membership(config: &Config) -> Result<Membership, Fault> {
+pub(super) fn membership(config: &Config) -> Result<Membership, Fault> {
     let address = |(id, address): (&MemberId, &String)| (id.get(), BasicNode::new(address));
     let nodes: BTreeMap<u64, BasicNode> =
         config.members.iter().chain(&config.observers).map(address).collect();

@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 pub(crate) use backend::{PendingView, ReadView, ReceivedSnapshot, SnapshotWriter, StateStore};
 pub(crate) use database::AppliedPosition;
 pub(crate) use load::decode_record;
-pub(crate) use offline::{create, database_dirs, exists_in, progress, read};
+pub(crate) use offline::{StateDraft, create, database_dirs, exists_in, progress, read};
 
 /// Waits up to 5 seconds until the database is closed, so that the next process can open it.
 pub(crate) fn wait_until_closed(in_use: &Weak<()>, name: &str) {

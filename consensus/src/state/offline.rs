@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use machine::Machine;
+use machine::{Machine, Record, RecordKey};
+use proto::limits::PERSIST_RECORDS_PER_WRITE_MAX;
 
-use super::database::{AppliedPosition, Database};
+use super::database::{AppliedPosition, Database, StateBatch};
 use super::directory::DatabaseDirs;
 use crate::Fault;
 
@@ -39,6 +40,37 @@ pub(crate) fn progress(root: &Path) -> Result<Option<AppliedPosition>, Fault> {
 /// Creates the state on disk in `root`, where there is none. It is durable on return.
 pub(crate) fn create(root: &Path, machine: &Machine, progress: &AppliedPosition) -> Result<(), Fault> {
     DatabaseDirs::create(root)?.create_from(machine, progress).map(drop)
+}
+
+/// A state that is written in portions. It is deleted on drop, unless it is finished.
+pub(crate) struct StateDraft {
+    dirs: DatabaseDirs,
+    database: Database,
+    progress: AppliedPosition,
+}
+
+impl StateDraft {
+    /// Begins a state in `root`, where there is none.
+    pub(crate) fn create(root: &Path, progress: AppliedPosition) -> Result<Self, Fault> {
+        let dirs = DatabaseDirs::create(root)?;
+        Ok(Self { database: dirs.create_incoming()?, dirs, progress })
+    }
+
+    /// Writes and removes records.
+    pub(crate) fn write(&self, changes: &[(RecordKey, Option<Record>)]) -> Result<(), Fault> {
+        changes.chunks(PERSIST_RECORDS_PER_WRITE_MAX).try_for_each(|some| {
+            let mut batch = StateBatch::default();
+            batch.add(some);
+            self.database.write(batch, &self.progress)
+        })
+    }
+
+    /// Closes the state, which is durable on return.
+    pub(crate) fn finish(self) -> Result<(), Fault> {
+        self.database.flush()?;
+        self.database.cancel_delete();
+        self.dirs.set_current(&self.database)
+    }
 }
 
 /// All database directories in `root`, current or not.

@@ -15,6 +15,7 @@ use subtle::ConstantTimeEq;
 
 use crate::config::{AuthConfig, SaslConfig};
 
+pub use sasl::quorum_login::log_in_to_zookeeper;
 pub(crate) use sasl::{SaslExchange, SaslFailed};
 
 /// Why credentials were rejected.

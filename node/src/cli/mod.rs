@@ -13,6 +13,7 @@ mod level;
 mod load_config;
 mod manual;
 mod member;
+mod migration;
 mod output;
 mod own_address;
 mod recover;
@@ -105,6 +106,14 @@ as healthy if it answers at all.")]
     Backup(backup::BackupOptions),
     /// Create the members of a new ensemble from a backup
     Restore(backup::RestoreOptions),
+    /// Create the members of a new ensemble from the files of a stopped ZooKeeper
+    Import(migration::import::ImportOptions),
+    /// Follow a running ZooKeeper ensemble, and take over with all its sessions
+    Migrate(migration::live::MigrateOptions),
+    /// Compare the trees of two servers, of Corral or ZooKeeper
+    Compare(migration::compare::CompareOptions),
+    /// Write the data of a stopped member as files for ZooKeeper
+    Export(migration::export::ExportOptions),
     /// Repair a member with damaged data, or continue an ensemble with its last member
     Recover(recover::RecoverOptions),
     /// Print the log or the state in a data directory
@@ -146,6 +155,10 @@ pub(crate) fn run() -> ExitCode {
         Command::Inspect(wanted) => inspect::run(&wanted),
         Command::Backup(wanted) => backup::backup(&wanted),
         Command::Restore(wanted) => backup::restore(&wanted),
+        Command::Import(options) => migration::exit_code(migration::import::run(&options)),
+        Command::Migrate(options) => migration::exit_code(migration::live::run(&options)),
+        Command::Compare(options) => migration::compare::run(&options),
+        Command::Export(options) => migration::exit_code(migration::export::run(&options)),
         Command::Digest(wanted) => digest::run(&wanted),
         Command::Level(wanted) => level::run(&wanted),
         Command::Completions { shell } => manual::print_completions(Cli::command(), shell),
@@ -193,9 +206,9 @@ mod tests {
     }
 
     #[test]
-    fn help_of_backup_and_restore() {
+    fn help_of_commands_that_move_data() {
         let mut command = Cli::command();
-        for verb in ["backup", "restore"] {
+        for verb in ["backup", "restore", "import", "migrate", "compare", "export"] {
             let subcommand = command.find_subcommand_mut(verb).expect("the command exists");
             insta::assert_snapshot!(format!("help_of_{verb}"), subcommand.render_help());
         }

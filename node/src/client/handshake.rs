@@ -3,14 +3,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use consensus::{Proposal, Unavailable};
 use machine::{ConnectionId, PASSWORD_BYTES};
 use proto::jute::connect;
 use proto::request::ConnectRequest;
 use proto::{SessionId, Text, Zxid};
+use zookeeper_data::session_password;
 
-use crate::config::SessionConfig;
+use crate::config::{RolloutStage, SessionConfig};
 use crate::context::ServerContext;
 use crate::random::secret;
 use crate::serving::Serving;
@@ -80,9 +81,10 @@ pub(super) async fn open_or_attach(
     // The member that held a read-only session has forgotten it. A password of the wrong length is
     // rejected here, without a log entry.
     let is_new = request.session == SessionId::NONE;
-    if request.session.is_read_only() || !is_new && request.password.len() != PASSWORD_BYTES {
+    if is_read_only(context, request.session) || !is_new && request.password.len() != PASSWORD_BYTES {
         return Ok(None);
     }
+    let password = stored_password(context, request).await?;
     // After the proposal, a member that shuts down waits for the outcome as for any other write.
     if context.shutdown.is_cancelled() {
         return Err(ConnectError::Closed(CloseReason::Shutdown));
@@ -90,13 +92,18 @@ pub(super) async fn open_or_attach(
     context.consensus.propose(if is_new {
         Proposal::Open { connection, password: secret(), timeout_ms, address }
     } else {
-        let (session, password) = (request.session, request.password.clone());
+        let session = request.session;
         Proposal::Attach { connection, session, password, timeout_ms, seen: request.last_zxid, address }
     });
     loop {
         let reason = mailbox.take(taken);
         match (taken.pop_front(), reason) {
-            (Some(Delivery::Connected(response)), _) => return Ok(Some(response)),
+            (Some(Delivery::Connected(mut response)), _) => {
+                if context.config.zookeeper_passwords == RolloutStage::Send {
+                    response.password = session_password(response.session);
+                }
+                return Ok(Some(response));
+            }
             (Some(Delivery::ConnectRejected), _) => return Ok(None),
             // A connection without a session receives no other deliveries.
             (Some(_), _) => {}
@@ -104,6 +111,25 @@ pub(super) async fn open_or_attach(
             (None, None) => mailbox.wait().await,
         }
     }
+}
+
+/// Sessions that were imported from a ZooKeeper with the id 0 only look like read-only ones.
+fn is_read_only(context: &ServerContext, session: SessionId) -> bool {
+    session.is_read_only() && context.consensus.read(|machine| machine.session(session).is_none())
+}
+
+/// The client's password, or the stored one if the client may use ZooKeeper's instead. The log
+/// cannot have that one, because a session has no id yet when its password is proposed.
+async fn stored_password(context: &ServerContext, request: &ConnectRequest) -> Result<Bytes, Unavailable> {
+    let ConnectRequest { session, password, .. } = request;
+    if context.config.zookeeper_passwords == RolloutStage::Off || **password != session_password(*session) {
+        return Ok(password.clone());
+    }
+    let stored = || context.consensus.read(|machine| Some(machine.session(*session)?.password));
+    if stored().is_none() {
+        context.consensus.barrier().await?;
+    }
+    Ok(stored().map_or_else(|| password.clone(), Bytes::from_owner))
 }
 
 /// Opens a read-only session if the client accepts one.
@@ -118,7 +144,7 @@ fn open_read_only(
     }
     // This member may not have applied the session's creation yet, and only a leader knows whether
     // the session has ended.
-    if request.session != SessionId::NONE && !request.session.is_read_only() {
+    if request.session != SessionId::NONE && !is_read_only(context, request.session) {
         return Err(ConnectError::NeedsLeader);
     }
     match context.registry.open_read_only(connection, request.session, &request.password, timeout_ms) {
@@ -197,7 +223,7 @@ mod tests {
                 last_zxid: Zxid::ZERO,
                 timeout_ms: 0,
                 session: SessionId::NONE,
-                password: bytes::Bytes::new(),
+                password: Bytes::new(),
                 read_only,
             };
             let mut out = BytesMut::new();

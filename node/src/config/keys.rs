@@ -124,6 +124,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("corral.peerSecretMode", Supported),
     ("corral.snapshotEvery", Supported),
     ("corral.syncDelayMs", Supported),
+    ("corral.zookeeperPasswords", Supported),
     ("dataDir", Supported),
     ("dataLogDir", Supported),
     ("datadir.autocreate", Supported),

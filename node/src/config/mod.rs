@@ -20,6 +20,7 @@ mod shell_file;
 mod throttle;
 mod validate;
 mod whitelist;
+mod zookeeper;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,6 +41,7 @@ pub use security::tls::{ClientAuth, KeyStoreConfig, TlsConfig};
 pub use settings::{Note, NoteKind};
 pub use throttle::{ConnectionThrottleConfig, LargeRequestLimit, RequestThrottleConfig, ThrottleConfig};
 pub use whitelist::Whitelist;
+pub use zookeeper::ZooKeeperConfig;
 
 use java_flags::JavaFlags;
 use properties::Property;
@@ -129,6 +131,9 @@ pub struct Config {
     pub audit: Option<AuditConfig>,
     /// Bounds of session timeouts.
     pub session: SessionConfig,
+    /// Whether sessions have the passwords that ZooKeeper would give them, so that they survive
+    /// an export. Never `Require`.
+    pub zookeeper_passwords: RolloutStage,
     /// Limits on connections and frames.
     pub clients: ClientLimits,
     /// Limits on requests and new connections, over all clients.

@@ -17,7 +17,7 @@ use super::settings::Settings;
 use super::throttle::throttle;
 use super::{
     AdminConfig, AdminSecurity, ClientLimits, Config, EnsembleConfig, ListenAddress, PeerSecurity,
-    SessionConfig, Whitelist, auth, memory, security,
+    RolloutStage, SessionConfig, Whitelist, auth, memory, security,
 };
 
 /// Shortest time between two backups. ZooKeeper's documentation says five minutes, but its code
@@ -95,6 +95,7 @@ pub(super) fn validate(
         },
         audit: security::audit::validate(settings, host, &data_dir)?,
         session: session(settings, tick_ms)?,
+        zookeeper_passwords: zookeeper_passwords(settings)?,
         clients: clients(settings)?,
         throttle: throttle(settings, if own.is_some_and(|own| own.observer) { 1 } else { voters.len() })?,
         slow_sync_threshold: Duration::from_millis(slow_sync_ms.unwrap_or(1_000)),
@@ -226,6 +227,16 @@ fn session(settings: &Settings, tick_ms: u64) -> Result<SessionConfig, ConfigErr
         return Err(ConfigError::at(settings.location(key), message));
     }
     Ok(SessionConfig { tick: Duration::from_millis(tick_ms), timeout_min, timeout_max })
+}
+
+fn zookeeper_passwords(settings: &Settings) -> Result<RolloutStage, ConfigError> {
+    let key = "corral.zookeeperPasswords";
+    match settings.text(key) {
+        None | Some("off") => Ok(RolloutStage::Off),
+        Some("accept") => Ok(RolloutStage::Accept),
+        Some("send") => Ok(RolloutStage::Send),
+        Some(_) => Err(settings.invalid(key, "must be `off`, `accept` or `send`")),
+    }
 }
 
 /// The AdminServer. It listens on all interfaces by default, because probes rely on that.

@@ -47,12 +47,18 @@ impl Server {
         started
     }
 
+    /// Checks the certificates and the audit file that a start will need.
+    ///
+    /// # Errors
+    /// Names the file that cannot be used.
+    pub fn check_files(config: &Config) -> anyhow::Result<()> {
+        load_certificates(config)?;
+        AuditLog::new(config, Default::default()).map_or(Ok(()), |audit| audit.check_writable())
+    }
+
     async fn start_parts(builder: ServerBuilder) -> anyhow::Result<Self> {
         let config = &builder.config;
-        let load = |port, tls: Option<_>| tls.map(|tls| ReloadingTls::load(port, tls)).transpose();
-        let client_tls = load("client", config.tls.as_ref().map(|clients| &clients.tls))?;
-        let peer_tls = load("peer", config.peer_security.tls.as_ref())?;
-        let admin_tls = load("admin", config.admin_security.tls.as_ref())?;
+        let [client_tls, peer_tls, admin_tls] = load_certificates(config)?;
         let sockets = bind_client_ports(config, client_tls.clone()).await?;
         let handshake = peer_handshake::configure(config, peer_tls.clone());
         let filling = glibc::heap::BulkAllocation::begin();
@@ -117,6 +123,16 @@ impl Server {
             audit.server_stopped().await;
         }
     }
+}
+
+/// The certificates of the client port, the peer port and the AdminServer.
+fn load_certificates(config: &Config) -> anyhow::Result<[Option<Arc<ReloadingTls>>; 3]> {
+    let load = |port, tls: Option<_>| tls.map(|tls| ReloadingTls::load(port, tls)).transpose();
+    Ok([
+        load("client", config.tls.as_ref().map(|clients| &clients.tls))?,
+        load("peer", config.peer_security.tls.as_ref())?,
+        load("admin", config.admin_security.tls.as_ref())?,
+    ])
 }
 
 /// Binds the TLS port and the plain port, as far as they are configured.

@@ -1,4 +1,4 @@
-//! Implements the server side of DIGEST-MD5: the challenge, and the check of the client's response.
+//! Implements DIGEST-MD5: the challenge, the response, and the check of a response.
 //!
 //! RFC 2831, sections 2.1.1 to 2.1.3. Which responses are accepted was compared with ZooKeeper
 //! 3.9.5 on Java 17.
@@ -54,7 +54,7 @@ pub(super) fn verify(
     // user names.
     let no_password = Secret::default();
     let known = users.get(&user);
-    let key = response.shared_secret(&user, &known.unwrap_or(&no_password).0, nonce);
+    let key = response.shared_secret(&user, REALM, &known.unwrap_or(&no_password).0, nonce);
     let expected = response.response_value(&key, "AUTHENTICATE:", nonce);
     let equal: bool = expected.as_bytes().ct_eq(&response.response).into();
     if !equal || known.is_none() {
@@ -63,7 +63,31 @@ pub(super) fn verify(
     Some((user, format!("rspauth={}", response.response_value(&key, ":", nonce))))
 }
 
+/// Answers a challenge as a client of `service`. Returns the response, and the token that the
+/// server must send next. `None` if the challenge is invalid.
+pub(super) fn respond(
+    challenge: &[u8],
+    service: &str,
+    user: &str,
+    password: &Secret,
+) -> Option<(String, String)> {
+    let given: BTreeMap<_, _> = directives::parse(challenge)?.into_iter().collect();
+    let text = |name| str::from_utf8(given.get(name)?).ok();
+    let (realm, nonce, cnonce) = (text("realm")?, text("nonce")?, hex(&rand::random::<[u8; 16]>()));
+    let uri = format!("{service}/{realm}");
+    let own =
+        Response { cnonce: cnonce.clone().into(), digest_uri: uri.clone().into(), ..Response::default() };
+    let key = own.shared_secret(user, realm, &password.0, nonce);
+    let quoted =
+        [("username", user), ("realm", realm), ("nonce", nonce), ("cnonce", &cnonce), ("digest-uri", &uri)]
+            .map(|(name, value)| format!("{name}=\"{}\"", value.replace('\\', r"\\").replace('"', "\\\"")));
+    let [value, proof] = ["AUTHENTICATE:", ":"].map(|prefix| own.response_value(&key, prefix, nonce));
+    let response = format!("charset=utf-8,{},nc={NONCE_COUNT},qop=auth,response={value}", quoted.join(","));
+    Some((response, format!("rspauth={proof}")))
+}
+
 /// A client's response to a challenge.
+#[derive(Default)]
 struct Response {
     username: Vec<u8>,
     cnonce: Vec<u8>,
@@ -99,8 +123,8 @@ impl Response {
 
     /// The shared secret `HEX(H(A1))`. As in ZooKeeper, the authorization id is part of the hash
     /// and has no other effect.
-    fn shared_secret(&self, user: &str, password: &str, nonce: &str) -> String {
-        let secret = hash(&[&latin1_or_utf8(user), b":", REALM.as_bytes(), b":", &latin1_or_utf8(password)]);
+    fn shared_secret(&self, user: &str, realm: &str, password: &str, nonce: &str) -> String {
+        let secret = hash(&[&latin1_or_utf8(user), b":", realm.as_bytes(), b":", &latin1_or_utf8(password)]);
         let mut a1: Vec<&[u8]> = vec![&secret, b":", nonce.as_bytes(), b":", &self.cnonce];
         if let Some(authzid) = &self.authzid {
             a1.extend([b":".as_slice(), authzid]);
@@ -166,8 +190,11 @@ mod tests {
                 .map(|(_, value)| value.as_bytes().to_vec()),
         };
         let nonce = change("nonce", NONCE);
-        let value =
-            response.response_value(&response.shared_secret(user, password, &nonce), "AUTHENTICATE:", &nonce);
+        let value = response.response_value(
+            &response.shared_secret(user, REALM, password, &nonce),
+            "AUTHENTICATE:",
+            &nonce,
+        );
         let mut token = String::new();
         for (name, usual) in [
             ("charset", "utf-8"),

@@ -7,6 +7,7 @@
 
 mod digest_md5;
 mod directives;
+pub(crate) mod quorum_login;
 
 use proto::limits::SASL_TOKEN_BYTES_MAX;
 

@@ -1,4 +1,4 @@
-//! Connects to a member as a ZooKeeper client, for one request at a time.
+//! Connects to a member as a ZooKeeper client.
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
@@ -19,12 +19,12 @@ const ANSWER_WAIT: Duration = Duration::from_secs(60);
 const SESSION_TIMEOUT_MS: i32 = 60_000;
 
 /// The largest answer frame that is accepted.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 const CONFIG: &str = "/zookeeper/config";
 
 /// A client session with a member.
-pub(super) struct MemberClient {
+pub(crate) struct MemberClient {
     stream: TcpStream,
     received: BytesMut,
     xid: i32,
@@ -43,7 +43,7 @@ impl MemberClient {
     ///
     /// # Errors
     /// Network errors, and a rejected session or authentication.
-    pub(super) fn connect(address: &str, auth: &str) -> anyhow::Result<Self> {
+    pub(crate) fn connect(address: &str, auth: &str) -> anyhow::Result<Self> {
         let mut last = anyhow::anyhow!("the host name has no address");
         for address in address.to_socket_addrs()? {
             match TcpStream::connect_timeout(&address, CONNECT_WAIT) {
@@ -123,6 +123,16 @@ impl MemberClient {
     }
 
     fn request(&mut self, op: OpCode, body: impl FnOnce(&mut BytesMut)) -> anyhow::Result<Reader> {
+        let xid = self.send_request(op, body)?;
+        self.receive_reply(xid)
+    }
+
+    /// Sends a request without waiting for its reply, and returns its xid.
+    pub(crate) fn send_request(
+        &mut self,
+        op: OpCode,
+        body: impl FnOnce(&mut BytesMut),
+    ) -> anyhow::Result<i32> {
         self.xid += 1;
         let xid = self.xid;
         self.send(|out| {
@@ -130,10 +140,15 @@ impl MemberClient {
             out.int(op.to_wire());
             body(out);
         })?;
-        self.receive_reply(xid)
+        Ok(xid)
     }
 
     fn receive_reply(&mut self, xid: i32) -> anyhow::Result<Reader> {
+        self.receive_result(xid)?.map_err(|error| anyhow::Error::msg(explain_error(error)))
+    }
+
+    /// The body or the error code of a reply. Replies must be taken in the order of their requests.
+    pub(crate) fn receive_result(&mut self, xid: i32) -> anyhow::Result<Result<Reader, i32>> {
         let until = Instant::now() + ANSWER_WAIT;
         loop {
             let mut answer = Reader::new(self.receive(until)?);
@@ -141,8 +156,7 @@ impl MemberClient {
             if of != xid {
                 continue;
             }
-            anyhow::ensure!(error == 0, "{}", explain_error(error));
-            return Ok(answer);
+            return Ok(if error == 0 { Ok(answer) } else { Err(error) });
         }
     }
 

@@ -1,5 +1,5 @@
 //! Lists and changes the members of a running ensemble, as a ZooKeeper client.
-mod client;
+pub(super) mod client;
 
 use std::process::ExitCode;
 

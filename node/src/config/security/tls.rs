@@ -46,7 +46,7 @@ pub enum ClientAuth {
 }
 
 /// Reads the keys below `prefix`.
-pub(super) fn validate(
+pub(in crate::config) fn validate(
     settings: &Settings,
     host: &dyn HostEnvironment,
     prefix: &str,

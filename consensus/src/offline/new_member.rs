@@ -1,0 +1,79 @@
+//! Creates the data of a member of a new ensemble from records that arrive over time.
+
+use std::fs;
+use std::path::PathBuf;
+
+use machine::{Record, RecordKey};
+use proto::ClusterId;
+
+use super::data_dirs::{DataDirs, io_fault};
+use super::restore::membership;
+use crate::log::{self, InitialLog};
+use crate::raft::types::{LogId, StoredMembership, Vote};
+use crate::state::{AppliedPosition, StateDraft};
+use crate::{Config, Fault};
+
+/// The data of a member, beside its folders until it is finished.
+pub struct NewMember {
+    dirs: DataDirs,
+    draft: StateDraft,
+    draft_dir: PathBuf,
+}
+
+impl NewMember {
+    /// Begins the data of the configured member. Deletes that of an unfinished attempt.
+    ///
+    /// # Errors
+    /// A [`Fault`] if the member has data, or its folders cannot be written.
+    pub fn create(config: &Config) -> Result<Self, Fault> {
+        let dirs = DataDirs::of(config);
+        check_vacant(&dirs)?;
+        fs::create_dir_all(&config.log_dir).map_err(|error| io_fault("create", &config.log_dir, error))?;
+        let (draft_dir, applied) = (DataDirs::new_sibling(&dirs.state)?, Some(position()));
+        let progress =
+            AppliedPosition { applied, membership: StoredMembership::new(applied, membership(config)?) };
+        Ok(Self { draft: StateDraft::create(&draft_dir, progress)?, draft_dir, dirs })
+    }
+
+    /// Writes and removes records.
+    ///
+    /// # Errors
+    /// A [`Fault`] of the disk.
+    pub fn write(&self, changes: &[(RecordKey, Option<Record>)]) -> Result<(), Fault> {
+        self.draft.write(changes)
+    }
+
+    /// Moves the data into place. The records must be a complete state with this cluster id.
+    ///
+    /// # Errors
+    /// The same as those of [`Self::create`].
+    pub fn finish(self, cluster: Option<ClusterId>) -> Result<(), Fault> {
+        let Self { dirs, draft, draft_dir } = self;
+        check_vacant(&dirs)?;
+        draft.finish()?;
+        let (new_log, vote) = (DataDirs::new_sibling(&dirs.log)?, Vote::new(TERM, dirs.member.get()));
+        log::create(
+            &new_log,
+            &InitialLog { member: dirs.member, cluster, after: Some((position(), Some(vote))) },
+        )?;
+        DataDirs::replace(&dirs.state, &draft_dir)?;
+        DataDirs::replace(&dirs.log, &new_log).map(drop)
+    }
+}
+
+const TERM: u64 = 1;
+
+/// The entry after which the log of every new member begins. It is above 0, so that empty members
+/// see an ensemble that has begun.
+fn position() -> LogId {
+    LogId::new_term_index(TERM, 1)
+}
+
+fn check_vacant(dirs: &DataDirs) -> Result<(), Fault> {
+    let Some(used) = [&dirs.state, &dirs.log].into_iter().find(|dir| dir.exists()) else { return Ok(()) };
+    Err(Fault::Other(format!(
+        "member {} has data in {}: stop it, and move that folder away",
+        dirs.member,
+        used.display()
+    )))
+}

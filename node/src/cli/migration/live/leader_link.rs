@@ -1,0 +1,101 @@
+//! Moves bytes between the leader's socket and the thread that decodes them.
+//!
+//! During a snapshot the leader queues all new transactions in its heap, without a limit. So the
+//! socket has a task of its own, which closes it when the decoder stalls.
+use std::io::{self, ErrorKind, Read};
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use consensus::PeerStream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+/// Longest time in which the decoder takes nothing from a full buffer.
+const STALL_MAX: Duration = Duration::from_secs(5);
+
+const CHUNK_BYTES: usize = 64 << 10;
+const BUFFERED_CHUNKS_MAX: usize = 1_024;
+
+/// Sends packets to the leader.
+pub(super) type PacketSender = mpsc::UnboundedSender<Bytes>;
+
+/// The received bytes, for a thread that may block. The connection closes when it and all
+/// senders are dropped.
+pub(super) struct LeaderLink {
+    chunks: mpsc::Receiver<Bytes>,
+    current: Bytes,
+    end: oneshot::Receiver<io::Result<()>>,
+}
+
+impl LeaderLink {
+    /// Starts the task on the current runtime. It ends if the leader is silent for `silence_max`.
+    pub(super) fn start(stream: Box<dyn PeerStream>, silence_max: Duration) -> (Self, PacketSender) {
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let (sender, mut packets) = mpsc::unbounded_channel::<Bytes>();
+        let ((received, chunks), (ended, end)) = (mpsc::channel(BUFFERED_CHUNKS_MAX), oneshot::channel());
+        tokio::spawn(async move {
+            let stalled = |reason| io::Error::new(ErrorKind::TimedOut, reason);
+            let read = async {
+                loop {
+                    let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
+                    if timeout(silence_max, reader.read_buf(&mut chunk))
+                        .await
+                        .map_err(|_| stalled("the leader is silent"))??
+                        == 0
+                    {
+                        return Ok(());
+                    }
+                    received
+                        .send_timeout(chunk.freeze(), STALL_MAX)
+                        .await
+                        .map_err(|_| stalled("this host is too slow"))?;
+                }
+            };
+            let write = async {
+                while let Some(packet) = packets.recv().await
+                    && writer.write_all(&packet).await.is_ok()
+                    && writer.flush().await.is_ok()
+                {}
+                // The leader's last transactions may still be unread.
+                received.closed().await;
+            };
+            tokio::select! {
+                result = read => drop(ended.send(result)),
+                () = write => {}
+            }
+        });
+        (Self { chunks, current: Bytes::new(), end }, sender)
+    }
+}
+
+impl Read for LeaderLink {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.current.is_empty() {
+            let Some(chunk) = self.chunks.blocking_recv() else {
+                return self.end.try_recv().unwrap_or(Ok(())).map(|()| 0);
+            };
+            self.current = chunk;
+        }
+        (&mut self.current).reader().read(out)
+    }
+}
+
+/// Whether this error means that the leader has closed the connection, or its process has ended.
+pub(super) fn is_closed_by_leader(error: &anyhow::Error) -> bool {
+    let kind = error.downcast_ref().map(io::Error::kind);
+    matches!(kind, Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_decoder_closes_the_connection() {
+        let (mut leader, stream) = tokio::io::duplex(1);
+        let _unread = LeaderLink::start(Box::new(stream), Duration::from_secs(3_600));
+        let sent = timeout(2 * STALL_MAX, leader.write_all(&[0; 2 * BUFFERED_CHUNKS_MAX])).await;
+        assert_eq!(sent.unwrap().unwrap_err().kind(), ErrorKind::BrokenPipe);
+    }
+}

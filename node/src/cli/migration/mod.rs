@@ -1,0 +1,20 @@
+//! Moves data from ZooKeeper to Corral and back.
+pub(super) mod compare;
+pub(super) mod export;
+pub(super) mod import;
+pub(super) mod live;
+mod review;
+
+use std::process::ExitCode;
+
+use node::config::ConfigError;
+
+use super::output::print_error;
+use super::{EXIT_FAILURE, EXIT_USAGE};
+
+/// Prints the error of a command.
+pub(super) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    print_error(format_args!("{error:#}"));
+    ExitCode::from(if error.is::<ConfigError>() { EXIT_USAGE } else { EXIT_FAILURE })
+}

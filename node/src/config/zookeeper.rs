@@ -1,0 +1,130 @@
+//! Reads from the `zoo.cfg` of a ZooKeeper server what a migration needs.
+//!
+//! Other keys are not validated: the file may use features that Corral rejects.
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::java_flags::JavaFlags;
+use super::properties::{self, Property};
+use super::security::tls;
+use super::settings::Settings;
+use super::{
+    ClientAuth, ConfigError, HostEnvironment, Secret, ServerLine, TlsConfig, jaas, keys, read_error,
+};
+
+/// The configuration of a ZooKeeper server.
+#[derive(Debug)]
+pub struct ZooKeeperConfig {
+    /// The folder with snapshots and `myid`.
+    pub data_dir: PathBuf,
+    /// The folder with logs.
+    pub log_dir: PathBuf,
+    /// The server lines by id; empty for a single server.
+    pub servers: BTreeMap<u64, ServerLine>,
+    properties: BTreeMap<String, Property>,
+    flags: JavaFlags,
+}
+
+impl ZooKeeperConfig {
+    /// Reads the file, its dynamic file and the Java flags.
+    ///
+    /// # Errors
+    /// Names the file and line of an invalid or unreadable setting.
+    pub fn load(file: &Path, host: &dyn HostEnvironment) -> Result<Self, ConfigError> {
+        let read = |file: &Path| {
+            properties::parse(&host.read(file).map_err(|error| read_error(file, &error))?, file)
+        };
+        let (mut lines, flags) = (read(file)?, JavaFlags::read(file, host)?);
+        if let Some(dynamic) = lines.iter().rfind(|line| line.key == "dynamicConfigFile") {
+            // A copy of the configuration has its dynamic file beside it.
+            let named = Path::new(&dynamic.value);
+            lines.extend(read(named).or_else(|error| {
+                read(&file.with_file_name(named.file_name().unwrap_or_default())).or(Err(error))
+            })?);
+        }
+        let all = flags.properties.iter().cloned().chain(lines).filter(|property| !property.value.is_empty());
+        let properties: BTreeMap<_, _> =
+            all.map(|property| (keys::unprefixed(&property.key).to_owned(), property)).collect();
+        let mut servers = BTreeMap::new();
+        for (key, Property { value, location, .. }) in &properties {
+            if let Some(Ok(id)) = key.strip_prefix("server.").map(str::parse) {
+                servers.insert(
+                    id,
+                    ServerLine::parse(value).map_err(|reason| ConfigError::at(location, reason))?,
+                );
+            }
+        }
+        let dir = |key| properties.get(key).map(|property: &Property| PathBuf::from(&property.value));
+        let data_dir = dir("dataDir")
+            .ok_or_else(|| ConfigError::general(format!("{} has no `dataDir`", file.display())))?;
+        Ok(Self {
+            log_dir: dir("dataLogDir").unwrap_or_else(|| data_dir.clone()),
+            data_dir,
+            servers,
+            properties,
+            flags,
+        })
+    }
+
+    /// The value of a key.
+    pub fn text(&self, key: &str) -> Option<&str> {
+        self.properties.get(key).map(|property| property.value.as_str())
+    }
+
+    /// Whether a switch is `true`.
+    pub fn is_on(&self, key: &str) -> bool {
+        self.text(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// The client port of servers whose line has none.
+    pub fn client_port(&self) -> Option<u16> {
+        self.text("clientPort").or(self.text("secureClientPort"))?.parse().ok()
+    }
+
+    /// The silence after which a member gives up its leader: `syncLimit` ticks.
+    pub fn silence_max(&self) -> Duration {
+        let number = |key| self.text(key)?.parse::<u32>().ok();
+        Duration::from_millis(number("tickTime").unwrap_or(3_000).into()) * number("syncLimit").unwrap_or(5)
+    }
+
+    /// The stores for connections to the leader; `None` without `sslQuorum`.
+    ///
+    /// # Errors
+    /// A store is not configured.
+    pub fn quorum_tls(&self, host: &dyn HostEnvironment) -> Result<Option<TlsConfig>, ConfigError> {
+        let stores = self.properties.values().filter(|property| property.key.contains("Store."));
+        let settings = Settings::from_properties(stores.cloned())?;
+        self.is_on("sslQuorum")
+            .then(|| tls::validate(&settings, host, "ssl.quorum", ClientAuth::Need))
+            .transpose()
+    }
+
+    /// User and password for the leader; `None` if it requires no SASL.
+    ///
+    /// # Errors
+    /// The JAAS file is unreadable, or has no such user.
+    pub fn quorum_login(&self, host: &dyn HostEnvironment) -> Result<Option<(String, Secret)>, ConfigError> {
+        if !self.is_on("quorum.auth.serverRequireSasl") {
+            return Ok(None);
+        }
+        let key = "java.security.auth.login.config";
+        let file = self.text(key).map(jaas::path).ok_or_else(|| {
+            ConfigError::general(format!(
+                "ZooKeeper requires SASL: name its JAAS file with JVMFLAGS=-D{key}=FILE"
+            ))
+        })?;
+        let section = self.text("quorum.auth.learner.saslLoginContext").unwrap_or("QuorumLearner");
+        let sections = jaas::parse(&host.read(&file).map_err(|error| read_error(&file, &error))?, &file)?;
+        let option = |wanted: &str| {
+            let mut options = sections.get(section)?.iter().flat_map(|module| &module.options);
+            jaas::expand(&options.find(|(name, _)| name == wanted)?.1, &self.flags)
+        };
+        option("username").zip(option("password").map(Secret)).map(Some).ok_or_else(|| {
+            ConfigError::general(format!(
+                "section `{section}` in {} needs `username` and `password`: Kerberos is not supported",
+                file.display()
+            ))
+        })
+    }
+}

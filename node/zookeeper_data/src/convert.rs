@@ -1,0 +1,250 @@
+//! Converts ZooKeeper's state to the records of a new Corral ensemble.
+//!
+//! Each member converts by itself, so the result depends only on what all servers of ZooKeeper
+//! agree on.
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use machine::{
+    ConnectionId, FeatureLevel, GlobalsRecord, Machine, QUOTAS, Record, RecordKey, Session, ZnodeKind,
+    ZnodeRecord,
+};
+use proto::{Attachment, ClusterId, MemberId, Seq, SessionId, Text, ZnodePath, Zxid};
+
+use crate::mirror::{Mirror, Znode};
+use crate::password::session_password;
+use crate::txn::{CONTAINER_OWNER, TTL_BITS, TTL_OWNER};
+
+/// Each server writes this znode for itself, so Corral begins with its own.
+pub(crate) const CONFIG: &str = "/zookeeper/config";
+
+/// Epochs that are skipped. An unnoticed election may have shown clients a newer one.
+const EPOCH_GAP: u64 = 16;
+
+/// Sessions with a shorter timeout may not outlast a switch.
+const SHORT_TIMEOUT_MS: i32 = 10_000;
+
+const KNOWN_SCHEMES: [&str; 5] = ["world", "ip", "digest", "sasl", "x509"];
+
+/// Records by key, with `None` for removed ones.
+pub type Changes = Vec<(RecordKey, Option<Record>)>;
+
+/// The settings that decide whether a state can be taken over.
+#[derive(Clone, Copy, Debug)]
+pub struct Requirements {
+    /// ZooKeeper's `emulate353TTLNodes`.
+    pub has_old_ttl_znodes: bool,
+    /// Corral's `jute.maxbuffer`.
+    pub frame_bytes: usize,
+}
+
+impl Mirror {
+    /// Checks that the replayed state can be converted. Returns warnings for the operator.
+    ///
+    /// # Errors
+    /// Names a znode that cannot be converted.
+    pub fn review(&self, requirements: Requirements) -> Result<Vec<String>> {
+        ensure!(self.znodes.contains_key("/"), "the state has no root");
+        let (mut schemes, mut large, mut orphans) = (BTreeSet::new(), Vec::new(), Vec::new());
+        for (path, znode) in self.znodes.iter().filter(|(path, _)| path.as_str() != CONFIG) {
+            let acl = znode.acl.as_deref().with_context(|| format!("the ACL of {path} is missing"))?;
+            schemes.extend(
+                acl.iter().map(|entry| &*entry.id.scheme).filter(|scheme| !KNOWN_SCHEMES.contains(scheme)),
+            );
+            large.extend((data_bytes(znode) > requirements.frame_bytes).then_some(path.as_str()));
+            let newest = znode.czxid.max(znode.mzxid).max(znode.pzxid);
+            ensure!(
+                newest.get() >> 32 <= self.last_zxid().get() >> 32,
+                "{path} is of a later epoch than the log"
+            );
+            let is_inner =
+                || matches!(path.as_str(), "/" | "/zookeeper") || self.descendants(path).next().is_some();
+            match self.kind_of(znode.owner) {
+                None | Some(ZnodeKind::Ephemeral(_)) if is_inner() => {
+                    bail!("the ephemeral znode {path} has children")
+                }
+                None => orphans.push(path.as_str()),
+                Some(ZnodeKind::Ttl(_)) if znode.owner < TTL_OWNER && !requirements.has_old_ttl_znodes => {
+                    bail!(
+                        "{path} looks like a TTL znode of ZooKeeper 3.5.3: set `emulate353TTLNodes=true` in its zoo.cfg"
+                    )
+                }
+                Some(_) => {}
+            }
+        }
+        let short = self.sessions.iter().filter(|(_, timeout)| **timeout < SHORT_TIMEOUT_MS);
+        let warnings = [
+            warning(
+                "ACL schemes that Corral lacks, and that will admit no client",
+                schemes.into_iter().map(str::escape_debug),
+            ),
+            warning("znodes above `jute.maxbuffer`, which clients cannot write again", large),
+            warning("ephemeral znodes without a session, which are left out", orphans),
+            warning("sessions with a timeout below 10 s, which may expire", short.map(|(id, _)| id)),
+        ];
+        Ok(warnings.into_iter().flatten().collect())
+    }
+
+    /// Converts up to `count` records that have changed since they were last taken.
+    pub fn take_changes(&mut self, count: usize) -> Changes {
+        let keys: Vec<_> = std::iter::from_fn(|| self.changed.pop_first()).take(count).collect();
+        let record = |key: &RecordKey| match key {
+            RecordKey::Session(id) => {
+                self.sessions.get(id).map(|timeout_ms| session_record(*id, *timeout_ms))
+            }
+            RecordKey::Znode(path) => self.znode_record(path),
+            _ => None,
+        };
+        keys.iter().map(|key| (key.clone(), record(key))).collect()
+    }
+
+    /// Returns the last changes, which make the state complete, and its global values. `epoch` is
+    /// the highest known one of ZooKeeper.
+    ///
+    /// # Errors
+    /// No epoch is left.
+    pub fn finish(&mut self, epoch: u64, feature_level: FeatureLevel) -> Result<(Changes, GlobalsRecord)> {
+        self.count_quota_usage();
+        let last_zxid = Zxid::new(self.first_epoch(epoch)? << 32);
+        // Members with different data get different ids, and reject each other.
+        let facts = [self.digest, self.last_zxid().get(), last_zxid.get(), feature_level.number().into()];
+        let id = facts.into_iter().fold(0, |id: u64, fact| (id ^ fact).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let cluster = ClusterId::new(id.max(1));
+        // There is no history, so returning clients receive the events that the tree implies.
+        let globals = GlobalsRecord { last_zxid, now: 0, pruned_to: last_zxid, cluster, feature_level };
+        let is_missing =
+            |record: &Record| matches!(record, Record::Znode(own) if self.znode_record(&own.path).is_none());
+        let added: Vec<_> =
+            Machine::new().records().filter(is_missing).chain([Record::Globals(globals)]).collect();
+        let mut changes = self.take_changes(usize::MAX);
+        changes.extend(added.into_iter().map(|record| (record.key(), Some(record))));
+        Ok((changes, globals))
+    }
+
+    /// Corral puts the zxid into the id of a new session. So it keeps away from epochs that the ids
+    /// of imported sessions have in the same bits.
+    fn first_epoch(&self, known: u64) -> Result<u64> {
+        const EPOCH_BITS: u64 = (1 << 24) - 1;
+        let taken: BTreeSet<u64> =
+            self.sessions.keys().map(|id| id.to_wire().cast_unsigned() >> 32 & EPOCH_BITS).collect();
+        let is_free =
+            |first: &u64| (*first..first + EPOCH_GAP).all(|epoch| !taken.contains(&(epoch & EPOCH_BITS)));
+        let mut candidates = known.max(self.last_zxid().get() >> 32) + EPOCH_GAP..i32::MAX as u64;
+        candidates.find(is_free).context("no zxids are left after those of ZooKeeper")
+    }
+
+    /// Servers update the usage without a transaction.
+    fn count_quota_usage(&mut self) {
+        let usage = |(stats, _): (&ZnodePath, _)| {
+            let path = stats.strip_prefix(QUOTAS)?.strip_suffix("/zookeeper_stats")?;
+            let subtree = self.descendants(path).map(|(_, znode)| znode).chain(self.znodes.get(path));
+            let kept = subtree.filter(|znode| self.kind_of(znode.owner).is_some());
+            let (count, bytes) =
+                kept.fold((0_usize, 0), |(count, bytes), znode| (count + 1, bytes + data_bytes(znode)));
+            Some((stats.clone(), format!("count={count},bytes={bytes}")))
+        };
+        let usages: Vec<_> = self.descendants(QUOTAS).filter_map(usage).collect();
+        for (stats, text) in usages {
+            self.update(&stats, |znode| znode.data = Some(text.as_bytes().into()));
+        }
+    }
+
+    fn znode_record(&self, path: &ZnodePath) -> Option<Record> {
+        let Znode {
+            data,
+            acl,
+            czxid,
+            mzxid,
+            pzxid,
+            ctime,
+            mtime,
+            version,
+            children_created,
+            aversion,
+            owner,
+        } = self.znodes.get(path).filter(|_| path.as_str() != CONFIG)?.clone();
+        let (path, acl, kind) = (path.clone(), acl?, self.kind_of(owner)?);
+        Some(Record::Znode(ZnodeRecord {
+            path,
+            data,
+            acl,
+            czxid,
+            mzxid,
+            pzxid,
+            ctime,
+            mtime,
+            version,
+            aversion,
+            children_created,
+            kind,
+        }))
+    }
+
+    /// `None` for an ephemeral znode whose session has ended.
+    fn kind_of(&self, owner: i64) -> Option<ZnodeKind> {
+        let session = SessionId::from_wire(owner);
+        match owner {
+            0 => Some(ZnodeKind::Persistent),
+            CONTAINER_OWNER => Some(ZnodeKind::Container),
+            _ if self.sessions.contains_key(&session) => Some(ZnodeKind::Ephemeral(session)),
+            // ZooKeeper 3.5.3 marks a time to live like a container.
+            _ => matches!(owner & !TTL_BITS, TTL_OWNER | CONTAINER_OWNER)
+                .then_some(ZnodeKind::Ttl(owner & TTL_BITS)),
+        }
+    }
+}
+
+fn session_record(id: SessionId, timeout_ms: i32) -> Record {
+    Record::Session(Session {
+        id,
+        password: session_password(id),
+        timeout_ms: timeout_ms.unsigned_abs(),
+        attachment: Attachment::new(1),
+        next_seq: Seq::new(1),
+        // Each session needs a connection of its own. No running member has these.
+        connection: ConnectionId { member: MemberId::new(0), boot: 0, number: id.to_wire().cast_unsigned() },
+        address: Text::default(),
+        seen_at_reconnect: Vec::new().into(),
+        received: Zxid::ZERO,
+        last_watch_report: 0,
+    })
+}
+
+fn data_bytes(znode: &Znode) -> usize {
+    znode.data.as_deref().map_or(0, <[u8]>::len)
+}
+
+fn warning(subject: &str, found: impl IntoIterator<Item: std::fmt::Display>) -> Option<String> {
+    let mut found = found.into_iter();
+    let first = found.next()?;
+    Some(format!("{subject}: {}, such as {first}", found.count() + 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_session_ids_cannot_meet_imported_ones() {
+        let mut mirror = Mirror::initial();
+        assert_eq!(mirror.first_epoch(3).unwrap(), 19);
+        mirror.open_session(SessionId::opened(MemberId::new(2), Zxid::new(20 << 32)), 1);
+        assert_eq!(mirror.first_epoch(3).unwrap(), 21);
+        assert!(mirror.first_epoch(0x7fff_fff0).is_err());
+    }
+
+    #[test]
+    fn owner_decides_the_kind() {
+        let (mut mirror, of_server_255) = (Mirror::initial(), SessionId::from_wire(TTL_OWNER + 1));
+        mirror.open_session(of_server_255, 1);
+        for (owner, kind) in [
+            (TTL_OWNER + 1, Some(ZnodeKind::Ephemeral(of_server_255))),
+            (TTL_OWNER + 600, Some(ZnodeKind::Ttl(600))),
+            (i64::MIN + 600, Some(ZnodeKind::Ttl(600))),
+            (i64::MIN, Some(ZnodeKind::Container)),
+            (1 << 56, None),
+        ] {
+            assert_eq!(mirror.kind_of(owner), kind, "{owner:#x}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Loads the state of a stopped server from its newest usable snapshot and the later logs.
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use proto::Zxid;
+
+use crate::{Mirror, log, snapshot};
+
+/// The name of ZooKeeper's folder in `dataDir` and `dataLogDir`.
+pub const FOLDER: &str = "version-2";
+
+/// The first zxids of a single server and of an ensemble.
+const FIRST_ZXIDS: [Zxid; 2] = [Zxid::new(1), Zxid::new((1 << 32) + 1)];
+
+/// The data of one server.
+#[derive(Debug)]
+pub struct ServerData {
+    /// Its state after the last logged transaction.
+    pub mirror: Mirror,
+    /// The epoch of the last leader that it has followed.
+    pub current_epoch: u64,
+    /// The highest epoch that it knows.
+    pub accepted_epoch: u64,
+    /// Whether there is no log at all. The newest writes may then be in another folder.
+    pub lacks_log: bool,
+    /// Damage that has cost no acknowledged write.
+    pub notes: Vec<String>,
+}
+
+/// Loads the data. All files are read through `observe`, which may show the progress.
+///
+/// # Errors
+/// Names the file and the byte at which data is damaged or missing.
+pub fn load<R: Read>(
+    data_dir: &Path,
+    log_dir: &Path,
+    observe: impl Fn(&Path, File) -> R,
+) -> Result<ServerData> {
+    let (data_dir, log_dir) = (data_dir.join(FOLDER), log_dir.join(FOLDER));
+    let (snapshots, logs) = (list(&data_dir, "snapshot.")?, list(&log_dir, "log.")?);
+    let open = |file: &Path| anyhow::Ok(observe(file, File::open(file)?));
+    let mut notes = Vec::new();
+    // ZooKeeper does not sync snapshots, so a damaged newest one is normal after a crash.
+    let newest = snapshots.iter().rev().find_map(|(zxid, file)| {
+        let read = open(file).and_then(|source| snapshot::read(source, *zxid));
+        read.map_err(|error| notes.push(format!("{} is unusable: {error:#}", file.display()))).ok()
+    });
+    // ZooKeeper 3.4 writes its first snapshot only after many transactions.
+    let is_young = snapshots.is_empty() && logs.first().is_some_and(|(zxid, _)| FIRST_ZXIDS.contains(zxid));
+    let start = newest.or_else(|| is_young.then(|| (Mirror::initial(), Zxid::ZERO)));
+    let loaded = start.with_context(|| format!("{} has no usable snapshot", data_dir.display())).and_then(
+        |(mut mirror, traces)| {
+            replay(&mut mirror, &logs, open, &mut notes)?;
+            let (needed, last) =
+                (snapshots.last().map_or(traces, |(zxid, _)| traces.max(*zxid)), mirror.last_zxid());
+            // A snapshot at the start of an epoch has the zxid of no transaction.
+            let is_reached = last >= needed || needed.get() as u32 == 0 && last >= traces;
+            ensure!(
+                is_reached,
+                "the logs in {} end at {last}, but a snapshot reaches {needed}",
+                log_dir.display()
+            );
+            Ok(mirror)
+        },
+    );
+    let mirror = loaded.map_err(|error| notes.iter().cloned().fold(error, anyhow::Error::context))?;
+    let current_epoch = read_epoch(&data_dir.join("currentEpoch"))?.max(mirror.last_zxid().get() >> 32);
+    let accepted_epoch = read_epoch(&data_dir.join("acceptedEpoch"))?.max(current_epoch);
+    let lacks_log = logs.is_empty();
+    Ok(ServerData { mirror, current_epoch, accepted_epoch, lacks_log, notes })
+}
+
+fn replay<R: Read>(
+    mirror: &mut Mirror,
+    logs: &[(Zxid, PathBuf)],
+    open: impl Fn(&Path) -> Result<R>,
+    notes: &mut Vec<String>,
+) -> Result<()> {
+    // The name of a log has its first zxid.
+    let first = logs.iter().rposition(|(zxid, _)| *zxid <= mirror.last_zxid()).unwrap_or(0);
+    for (_, file) in &logs[first..] {
+        let replayed = open(file).and_then(|mut source| {
+            let mut bytes = Vec::new();
+            source.read_to_end(&mut bytes)?;
+            log::read(&bytes, |txn| mirror.apply(&txn))
+        });
+        if let Some(position) = replayed.with_context(|| file.display().to_string())? {
+            notes.push(format!(
+                "{}: byte {position}: the last record is unfinished and left out",
+                file.display()
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The files with this prefix and a zxid in their name, oldest first.
+fn list(folder: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>> {
+    let entries = fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let numbered = |file: PathBuf| {
+        let digits = file
+            .file_name()?
+            .to_str()?
+            .strip_prefix(prefix)?
+            .trim_end_matches(".gz")
+            .trim_end_matches(".snappy");
+        Some((Zxid::from_wire(i64::from_str_radix(digits, 16).ok()?), file))
+    };
+    let entries = entries.with_context(|| format!("cannot list {}", folder.display()))?;
+    let mut files: Vec<_> = entries.iter().filter_map(|entry| numbered(entry.path())).collect();
+    files.sort();
+    Ok(files)
+}
+
+/// A single server has no such file, and epoch 0.
+fn read_epoch(file: &Path) -> Result<u64> {
+    let epoch = match fs::read_to_string(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Some(0),
+        text => text.with_context(|| format!("cannot read {}", file.display()))?.trim().parse::<u32>().ok(),
+    };
+    epoch.map(u64::from).with_context(|| format!("{} contains no epoch", file.display()))
+}

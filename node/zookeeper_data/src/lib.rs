@@ -1,0 +1,20 @@
+//! Reads and writes the data of ZooKeeper 3.4 to 3.9: its files, and the stream from its leader.
+//!
+//! Both sources begin with a snapshot and continue with transactions, and both fill a [`Mirror`].
+//! [`convert`] turns that into the records of Corral, and [`export`] goes the other way.
+
+mod compression;
+pub mod convert;
+pub mod export;
+pub mod folder;
+mod input;
+pub mod learner;
+pub mod log;
+mod mirror;
+mod password;
+pub mod snapshot;
+mod txn;
+
+pub use mirror::{Mirror, Verification};
+pub use password::session_password;
+pub use txn::Txn;

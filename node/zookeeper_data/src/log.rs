@@ -1,0 +1,72 @@
+//! Reads a transaction log: a header, records, and zeros up to the allocated size.
+//!
+//! A record has a checksum of 8 bytes, a length of 4, the transaction, and the letter `B`.
+use adler2::adler32_slice;
+use anyhow::{Context as _, Result, ensure};
+use bytes::Buf as _;
+
+use crate::txn::Txn;
+
+/// Magic, version 2, and the database id 0.
+const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
+const RECORD_END: u8 = b'B';
+const TXN_BYTES_MIN: usize = 32;
+
+/// Passes each transaction to `each`. Returns the position of a last record that a crash has cut
+/// off. The server has not acknowledged that one.
+///
+/// # Errors
+/// Names the byte at which a damaged record begins, or one that `each` rejects.
+pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<Option<usize>> {
+    let written = &file[..file.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)];
+    if HEADER.starts_with(written) {
+        return Ok(None);
+    }
+    let mut rest = written.strip_prefix(&HEADER).context("byte 0: the header is not that of a log")?;
+    while !rest.is_empty() {
+        let position = written.len() - rest.len();
+        let Some(record) = LogRecord::split_off(&mut rest) else {
+            ensure!(is_cut_off(&written[position..]), "byte {position}: the length of a record is damaged");
+            return Ok(Some(position));
+        };
+        record.decode().and_then(&mut each).with_context(|| format!("byte {position}"))?;
+    }
+    Ok(None)
+}
+
+struct LogRecord<'a> {
+    checksum: u64,
+    txn: &'a [u8],
+    end: u8,
+}
+
+impl<'a> LogRecord<'a> {
+    /// `None` if the bytes end within the record.
+    fn split_off(rest: &mut &'a [u8]) -> Option<Self> {
+        let (checksum, length) = (rest.try_get_u64().ok()?, rest.try_get_u32().ok()?);
+        Some(Self { checksum, txn: rest.split_off(..length as usize)?, end: rest.try_get_u8().ok()? })
+    }
+
+    fn is_plausible(&self) -> bool {
+        u32::try_from(self.checksum).is_ok() && self.txn.len() >= TXN_BYTES_MIN && self.end == RECORD_END
+    }
+
+    fn decode(&self) -> Result<Txn> {
+        let is_intact = self.is_plausible() && self.checksum == u64::from(adler32_slice(self.txn));
+        ensure!(is_intact, "the checksum of a record does not match");
+        Txn::decode(self.txn)
+    }
+}
+
+/// Tells an unfinished record from one whose length has grown by damage. The latter is complete, or
+/// other records follow it.
+fn is_cut_off(tail: &[u8]) -> bool {
+    let is_complete = match tail.split_first_chunk() {
+        Some((checksum, [_, _, _, _, txn @ .., _])) => {
+            u64::from_be_bytes(*checksum) == u64::from(adler32_slice(txn))
+        }
+        _ => false,
+    };
+    let mut later = (1..tail.len()).filter_map(|start| LogRecord::split_off(&mut &tail[start..]));
+    !is_complete && !later.any(|record| record.is_plausible())
+}

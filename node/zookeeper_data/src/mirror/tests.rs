@@ -1,0 +1,93 @@
+//! Tests the replay over fuzzy snapshots, and the comparison of digests.
+use fastrand::Rng;
+use proto::Permissions;
+
+use super::*;
+
+const SESSION: SessionId = SessionId::from_wire(-7);
+
+fn next_txn(mirror: &Mirror, effects: Vec<Effect>) -> Txn {
+    let zxid = mirror.last_zxid.next();
+    Txn { session: SESSION, zxid, time: zxid.to_wire(), effects, digest: None }
+}
+
+/// All paths of the tests, each after its parent.
+fn paths() -> Vec<ZnodePath> {
+    ["/", "/a", "/a/a", "/a/a/a", "/a/b", "/a-", "/a0", "/a0/a"]
+        .into_iter()
+        .flat_map(ZnodePath::parse)
+        .collect()
+}
+
+/// A change that a server would accept.
+fn random_effect(server: &Mirror, rng: &mut Rng) -> Option<Effect> {
+    let path = rng.choice(&paths()[1..])?.clone();
+    let acl = [Acl { permissions: Permissions::from_bits(rng.i32(..)), ..Acl::open() }].into();
+    let (data, parent) = (Some([rng.u8(..)].into()), server.znodes.get(path.parent()?)?);
+    Some(match (server.znodes.get(&path), rng.u8(..6)) {
+        (None, choice) if parent.owner == 0 => {
+            let owner = if choice == 0 { SESSION.to_wire() } else { 0 };
+            Effect::Create { path, data, acl, owner, siblings_created: parent.children_created + 1 }
+        }
+        (Some(old), 0) => Effect::SetData { path, data, version: old.version + 1 },
+        (Some(old), 1) => Effect::SetAcl { path, acl, version: old.aversion + 1 },
+        (Some(_), 2..) if server.descendants(&path).next().is_none() => Effect::Delete(path),
+        _ => Effect::CloseSession(server.owned.iter().map(|(_, path)| path.clone()).collect()),
+    })
+}
+
+#[test]
+fn replay_over_a_fuzzy_snapshot_gives_the_exact_state() {
+    for seed in 0..500 {
+        let (mut rng, mut server, mut log) = (Rng::with_seed(seed), Mirror::initial(), Vec::new());
+        server.remove_subtree(&ZnodePath::parse("/zookeeper").unwrap());
+        let (mut copy, mut known_acls) = (Mirror::default(), HashSet::new());
+        // The snapshot begins in the middle of the first multi, and copies one znode in each.
+        for path in paths() {
+            let mut multi = next_txn(&server, Vec::new());
+            for step in 0..20 {
+                let has_parent = path.parent().is_none_or(|parent| copy.znodes.contains_key(parent));
+                if let Some(mut znode) =
+                    server.znodes.get(&path).filter(|_| step == 10 && has_parent).cloned()
+                {
+                    if log.is_empty() {
+                        (copy.last_zxid, known_acls) =
+                            (multi.zxid, server.acls.iter().chain(&znode.acl).cloned().collect());
+                    }
+                    znode.acl.take_if(|acl| !known_acls.contains(acl));
+                    copy.insert(path.clone(), znode);
+                }
+                if let Some(effect) = random_effect(&server, &mut rng) {
+                    server.perform(&multi, effect.clone());
+                    multi.effects.push(effect);
+                }
+            }
+            server.last_zxid = multi.zxid;
+            log.push(Txn { digest: Some(server.digest), ..multi });
+        }
+        log.iter().for_each(|txn| copy.apply(txn).unwrap());
+        assert_eq!((&copy.znodes, &copy.owned), (&server.znodes, &server.owned), "seed {seed}");
+        assert_eq!(copy.verification, Verification::EqualAt(server.last_zxid), "seed {seed}");
+    }
+}
+
+#[test]
+fn first_transaction_with_another_digest_is_reported() {
+    let mut mirror = Mirror::initial();
+    for digest in [Some(mirror.digest), None, Some(1), None, Some(2)] {
+        mirror.apply(&Txn { digest, ..next_txn(&mirror, Vec::new()) }).unwrap();
+    }
+    assert_eq!(mirror.verification, Verification::DiffersSince(Zxid::new(3)));
+}
+
+#[test]
+fn only_a_new_epoch_may_skip_zxids() {
+    let applies = |zxid| {
+        let mut mirror = Mirror::at(Zxid::new(0x1_0000_0005));
+        mirror.apply(&Txn { zxid: Zxid::new(zxid), ..next_txn(&mirror, Vec::new()) }).is_ok()
+    };
+    assert_eq!(
+        [0x1_0000_0006, 0x1_0000_0007, 0x3_0000_0001, 0x3_0000_0002].map(applies),
+        [true, false, true, false]
+    );
+}

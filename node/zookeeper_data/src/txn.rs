@@ -1,0 +1,140 @@
+//! Decodes a transaction. Log files and the leader's packets have the same bytes for it.
+use anyhow::{Result, bail};
+use proto::{Acl, ArcSlice, SessionId, ZnodePath, Zxid};
+
+use crate::input::Input;
+
+const ERROR: i32 = -1;
+const CREATE_SESSION: i32 = -10;
+const CLOSE_SESSION: i32 = -11;
+const CREATE: i32 = 1;
+const DELETE: i32 = 2;
+const SET_DATA: i32 = 5;
+const SET_ACL: i32 = 7;
+const CHECK: i32 = 13;
+const MULTI: i32 = 14;
+const CREATE2: i32 = 15;
+const RECONFIG: i32 = 16;
+const CREATE_CONTAINER: i32 = 19;
+const DELETE_CONTAINER: i32 = 20;
+const CREATE_TTL: i32 = 21;
+
+/// The stored owner of a container.
+pub(crate) const CONTAINER_OWNER: i64 = i64::MIN;
+/// The stored owner of a TTL znode is this, plus the milliseconds in [`TTL_BITS`].
+pub(crate) const TTL_OWNER: i64 = 0xff << 56;
+pub(crate) const TTL_BITS: i64 = (1 << 40) - 1;
+
+/// The version before a digest of the tree.
+const DIGEST_VERSION: [u8; 4] = [0, 0, 0, 2];
+
+/// A transaction of ZooKeeper.
+#[derive(Clone, Debug)]
+pub struct Txn {
+    pub(crate) session: SessionId,
+    pub(crate) zxid: Zxid,
+    pub(crate) time: i64,
+    /// Empty if the request has failed.
+    pub(crate) effects: Vec<Effect>,
+    /// The digest of the tree afterwards, from ZooKeeper 3.6 on.
+    pub(crate) digest: Option<u64>,
+}
+
+/// One change. Its values are absolute, so it can be repeated.
+#[derive(Clone, Debug)]
+pub(crate) enum Effect {
+    Create {
+        path: ZnodePath,
+        data: Option<ArcSlice<u8>>,
+        acl: ArcSlice<Acl>,
+        owner: i64,
+        siblings_created: i32,
+    },
+    Delete(ZnodePath),
+    SetData {
+        path: ZnodePath,
+        data: Option<ArcSlice<u8>>,
+        version: i32,
+    },
+    SetAcl {
+        path: ZnodePath,
+        acl: ArcSlice<Acl>,
+        version: i32,
+    },
+    /// The new server lines.
+    Reconfig(String),
+    OpenSession {
+        timeout_ms: i32,
+    },
+    /// From ZooKeeper 3.6 on it lists the ephemeral znodes.
+    CloseSession(Vec<ZnodePath>),
+}
+
+impl Txn {
+    pub(crate) fn decode(entry: &[u8]) -> Result<Self> {
+        let input = &mut Input::new(entry);
+        let (session, _xid) = (SessionId::from_wire(input.long()?), input.int()?);
+        let (zxid, time) = (input.zxid()?, input.long()?);
+        let effects = match input.int()? {
+            MULTI => multi(input, session)?,
+            kind => Vec::from_iter(effect(kind, input, session)?),
+        };
+        let digest = digest(input.rest()).filter(|_| !effects.is_empty());
+        Ok(Self { session, zxid, time, effects, digest })
+    }
+
+    /// The new server lines, if this is a reconfiguration.
+    pub fn server_lines(&self) -> Option<&str> {
+        if let [Effect::Reconfig(lines)] = &self.effects[..] { Some(lines) } else { None }
+    }
+}
+
+/// A failed multi still contains the operations before the failed one.
+fn multi(input: &mut Input<&[u8]>, session: SessionId) -> Result<Vec<Effect>> {
+    let parts = input.vector(|input| Ok((input.int()?, input.buffer()?.unwrap_or_default())))?;
+    if parts.iter().any(|(kind, _)| *kind == ERROR) {
+        return Ok(Vec::new());
+    }
+    parts
+        .iter()
+        .filter_map(|(kind, body)| effect(*kind, &mut Input::new(body), session).transpose())
+        .collect()
+}
+
+fn effect(kind: i32, input: &mut Input<&[u8]>, session: SessionId) -> Result<Option<Effect>> {
+    Ok(Some(match kind {
+        CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL => create(kind, input, session)?,
+        DELETE | DELETE_CONTAINER => Effect::Delete(input.path()?),
+        SET_DATA => Effect::SetData { path: input.path()?, data: input.data()?, version: input.int()? },
+        SET_ACL => Effect::SetAcl { path: input.path()?, acl: input.acl()?, version: input.int()? },
+        RECONFIG => {
+            let (_path, lines, _version) = (input.path()?, input.text()?, input.int()?);
+            Effect::Reconfig(lines)
+        }
+        CREATE_SESSION => Effect::OpenSession { timeout_ms: input.int()? },
+        // A digest looks like a list of two paths, but is too short for one.
+        CLOSE_SESSION if input.rest().is_empty() || digest(input.rest()).is_some() => {
+            Effect::CloseSession(Vec::new())
+        }
+        CLOSE_SESSION => Effect::CloseSession(input.vector(Input::path)?),
+        CHECK | ERROR => return Ok(None),
+        _ => bail!("the transaction type {kind} is unknown"),
+    }))
+}
+
+fn create(kind: i32, input: &mut Input<&[u8]>, session: SessionId) -> Result<Effect> {
+    let (path, data, acl) = (input.path()?, input.data()?, input.acl()?);
+    let is_ephemeral = matches!(kind, CREATE | CREATE2) && input.array()? != [0];
+    let siblings_created = input.int()?;
+    let owner = match kind {
+        CREATE_CONTAINER => CONTAINER_OWNER,
+        CREATE_TTL => TTL_OWNER | input.long()?,
+        _ if is_ephemeral => session.to_wire(),
+        _ => 0,
+    };
+    Ok(Effect::Create { path, data, acl, owner, siblings_created })
+}
+
+fn digest(rest: &[u8]) -> Option<u64> {
+    rest.strip_prefix(&DIGEST_VERSION)?.try_into().ok().map(u64::from_be_bytes)
+}

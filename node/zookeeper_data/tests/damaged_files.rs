@@ -1,0 +1,103 @@
+//! Loads the files of a real server, with every single damage and with files missing.
+//!
+//! ZooKeeper 3.9.5 wrote them in four runs. Each began with a snapshot and a new log.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use proto::Zxid;
+use zookeeper_data::folder::{self, FOLDER, ServerData};
+use zookeeper_data::{Verification, log, snapshot};
+
+const SNAPSHOTS: [&str; 4] = ["snapshot.0", "snapshot.11", "snapshot.13.gz", "snapshot.15.snappy"];
+const LOGS: [&str; 4] = ["log.1", "log.12", "log.14", "log.16"];
+const COMPLETE: Verification = Verification::EqualAt(Zxid::new(0x17));
+
+fn sample(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/seeds/zookeeper_files").join(name)
+}
+
+/// Loads a folder with these files. In `damaged`, byte 100 is changed.
+fn load(snapshots: &[&str], logs: &[&str], damaged: &str) -> Result<ServerData, String> {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join(FOLDER)).unwrap();
+    for name in snapshots.iter().chain(logs) {
+        let mut bytes = fs::read(sample(name)).unwrap();
+        bytes[100] ^= u8::from(*name == damaged);
+        fs::write(dir.path().join(FOLDER).join(name), bytes).unwrap();
+    }
+    folder::load(dir.path(), dir.path(), |_, file| file).map_err(|error| format!("{error:#}"))
+}
+
+fn with_each_bit_turned(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    (0..8 * file.len()).map(|bit| {
+        let mut changed = file.to_vec();
+        changed[bit / 8] ^= 1 << (bit % 8);
+        changed
+    })
+}
+
+#[test]
+fn every_snapshot_and_none_lead_to_the_same_tree() {
+    for count in 0..=SNAPSHOTS.len() {
+        let data = load(&SNAPSHOTS[..count], &LOGS, "").unwrap();
+        assert_eq!((data.mirror.verification(), data.notes), (COMPLETE, Vec::new()));
+    }
+}
+
+#[test]
+fn damaged_snapshot_gives_way_to_an_older_one() {
+    let data = load(&SNAPSHOTS, &LOGS, "snapshot.15.snappy").unwrap();
+    assert_eq!(data.mirror.verification(), COMPLETE);
+    assert!(data.notes[0].contains("snapshot.15.snappy is unusable: byte "), "{:?}", data.notes);
+}
+
+#[test]
+fn missing_data_is_refused_with_its_place() {
+    for (loaded, expected) in [
+        (
+            load(&SNAPSHOTS[..1], &["log.1", "log.14"], ""),
+            "log.14: byte 16: the transactions between 0x11 and 0x14",
+        ),
+        (load(&SNAPSHOTS, &LOGS, "log.16"), "log.16: byte 77: the checksum"),
+        (load(&[], &LOGS[1..], ""), "no usable snapshot"),
+        (load(&SNAPSHOTS[1..2], &LOGS, "snapshot.11"), "snapshot.11 is unusable"),
+        (load(&SNAPSHOTS[..3], &LOGS[..1], "snapshot.13.gz"), "end at 0x11, but a snapshot reaches 0x13"),
+    ] {
+        let error = loaded.unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    assert!(load(&SNAPSHOTS, &[], "").unwrap().lacks_log);
+}
+
+#[test]
+fn damaged_snapshot_never_gives_another_state() {
+    let records = |file: &[u8]| {
+        snapshot::read(file, Zxid::ZERO).ok().map(|(mut mirror, _)| mirror.take_changes(usize::MAX))
+    };
+    for file in SNAPSHOTS.map(|name| fs::read(sample(name)).unwrap()) {
+        let expected = records(&file).unwrap();
+        for damaged in with_each_bit_turned(&file).chain((0..file.len()).map(|end| file[..end].to_vec())) {
+            assert!(records(&damaged).is_none_or(|found| found == expected));
+        }
+    }
+}
+
+#[test]
+fn log_may_be_cut_but_not_changed() {
+    let count = |file: &[u8]| {
+        let mut count = 0;
+        log::read(file, |_| {
+            count += 1;
+            Ok(())
+        })
+        .map(|_| count)
+    };
+    let file = fs::read(sample("log.1")).unwrap();
+    let counts: Vec<_> = (0..file.len()).map(|end| count(&file[..end]).unwrap()).collect();
+    assert!(counts.is_sorted() && counts.last() == Some(&17));
+    for damaged in with_each_bit_turned(&file) {
+        assert!(count(&damaged).ok().is_none_or(|count| count == 17));
+    }
+}
