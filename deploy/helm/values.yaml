@@ -9,6 +9,9 @@ replicas: 3
 # Further lines of zoo.cfg. They take precedence over those of the chart.
 config: ""
 
+# The zoo.cfg of a running ZooKeeper that the members follow and take over: see docs/migration.md.
+migrateFrom: ""
+
 # Secrets with key stores or passwords. Each is mounted at /secrets/NAME.
 secrets: []
 

@@ -19,3 +19,6 @@ data:
     server.{{ add1 . }}={{ include "corral.name" $ }}-{{ . }}.{{ include "corral.domain" $ }}:2888:3888
     {{- end }}
     {{- .Values.config | nindent 4 }}
+  {{- with .Values.migrateFrom }}
+  old.cfg: {{ toJson . }}
+  {{- end }}

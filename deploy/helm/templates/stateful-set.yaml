@@ -34,12 +34,15 @@ spec:
       containers:
         - name: corral
           {{- include "corral.container" . | nindent 10 }}
-          command: [sh, -c, "ZOO_MY_ID=$((${HOSTNAME##*-} + 1)) exec corral serve"]
+          {{- $action := empty .Values.migrateFrom | ternary "serve" "migrate --from /conf/old.cfg" }}
+          command: [sh, -c, "ZOO_MY_ID=$((${HOSTNAME##*-} + 1)) exec corral {{ $action }}"]
           ports:
             - { name: client, containerPort: 2181 }
             - { name: peer, containerPort: 2888 }
             - { name: metrics, containerPort: 7000 }
             - { name: admin, containerPort: 8080 }
+          {{- /* The client port is closed while a member follows ZooKeeper. */}}
+          {{- if not .Values.migrateFrom }}
           startupProbe:
             exec: { command: [corral, word, ruok] }
             periodSeconds: 2
@@ -50,6 +53,7 @@ spec:
             exec: { command: [corral, word, ruok] }
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- end }}
           readinessProbe:
             exec: { command: [corral, health, --in-sync] }
             periodSeconds: 3

@@ -15,7 +15,7 @@ fn cargo_install(folder: &Path) -> Command {
         "--quiet",
         "--locked",
         "--git",
-        &format!("file://{}", root().display()),
+        &format!("file://{}", folder.join("origin").display()),
         "corral",
     ]);
     cargo.arg("--root").arg(folder).arg("--target-dir").arg(folder.join("target")).current_dir(folder);
@@ -27,6 +27,12 @@ fn cargo_install(folder: &Path) -> Command {
 #[ignore = "run `make check-install`"]
 fn cargo_install_needs_only_a_compiler_and_says_so() {
     let folder = tempfile::tempdir().unwrap();
+    // A repository of its own, because cargo cannot fetch from a shallow clone.
+    let publish = "git init -q $0 && git archive HEAD | tar -x -C $0 && cd $0 && git add . && \
+                   git -c user.name=test -c user.email=test@localhost commit -qm test";
+    run_successfully(
+        Command::new("sh").args(["-c", publish]).arg(folder.path().join("origin")).current_dir(root()),
+    );
     let refused = cargo_install(folder.path()).env("CXX", "/missing").output().unwrap();
     let errors = String::from_utf8_lossy(&refused.stderr);
     assert!(!refused.status.success() && errors.contains("apt-get install g++"), "{errors}");

@@ -35,6 +35,13 @@ fn values_render_to_valid_resources() {
     let zoo_cfg = chart["ConfigMap"]["data"]["zoo.cfg"].as_str().unwrap();
     assert!(zoo_cfg.ends_with(&format!("server.5=zk-corral-4.{SERVICE}:2888:3888\na=b: #c\n")), "{zoo_cfg}");
     assert!(chart["CronJob"].is_null() && !zoo_cfg.contains("admin."));
+
+    let chart = render("migrateFrom=dataDir=/old");
+    let member = &chart["StatefulSet"]["spec"]["template"]["spec"]["containers"][0];
+    assert_eq!(chart["ConfigMap"]["data"]["old.cfg"], "dataDir=/old");
+    assert!(
+        command(member)[2].ends_with("migrate --from /conf/old.cfg") && member["livenessProbe"].is_null()
+    );
 }
 
 #[test]
