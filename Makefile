@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .PHONY: help run build packages test-packages test lint fmt deny doc bless image image-zkcli up down bench \
-	failover compare check-install check-watches faults kazoo go-zookeeper apache differ fuzz simulate simulate-sessions profile
+	failover compare check-install check-switches check-watches faults kazoo go-zookeeper apache differ fuzz simulate simulate-sessions profile
 
 # RocksDB and downloads are kept there, for all profiles and checkouts.
 export CORRAL_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/corral
@@ -25,7 +25,7 @@ run: build ## start three members on loopback in this terminal; Ctrl-C stops the
 	@exec $(BUILT) ensemble
 
 test-packages: ## install ZooKeeper, Java, Python and the clients that tests need
-	@deploy/build/prerequisites.sh image java test
+	@deploy/build/prerequisites.sh image java test go
 
 build: ## build the server, target/release/corral
 	@$(DATED) $(RELEASE) build --locked --release -p corral
@@ -46,11 +46,14 @@ check-install: packages test-packages ## install packages, image and chart in co
 	@deploy/build/prerequisites.sh installation
 	@CORRAL_BIN=$(TARGET)/static/corral cargo test --locked --workspace --test installation -- --ignored --test-threads 1
 
+check-switches: build test-packages ## migrate real clients from ZooKeeper and back: 20 minutes (SWITCHES=50 for each version)
+	@CORRAL_BIN=$(BUILT) CORRAL_SWITCHES=$(or $(SWITCHES),50) cargo test --locked --workspace --test migration -- --nocapture real_clients
+
 kazoo: test-packages ## run kazoo's own tests that pass against ZooKeeper 3.9.5, with one member and with three
 	@cargo test --locked -p tests --test clients kazoos_own -- --nocapture
 
 go-zookeeper: build test-packages ## run go-zookeeper's own tests against ZooKeeper 3.9.5 and Corral
-	@deploy/build/prerequisites.sh go && tests/clients/go/run.sh $(BUILT)
+	@tests/clients/go/run.sh $(BUILT)
 
 lint: fmt doc deny ## check formatting, lints, documentation and dependencies
 	@cargo clippy --locked --workspace --all-targets -- -D warnings
@@ -125,7 +128,7 @@ profile: ## renew the compiler profile before a release
 
 fuzz: ## fuzz all decoders of external input: 10 minutes each (FUZZ=60 for a minute)
 	@command -v cargo-fuzz >/dev/null || cargo install --locked --quiet cargo-fuzz
-	@for target in frames connect_request requests multi key_store entries config; do \
+	@for target in frames connect_request requests multi key_store zookeeper_files zookeeper_packets entries config; do \
 		mkdir -p tests/fuzz/corpus/$$target; \
 		case $$target in entries|config) features="--features server";; *) features="";; esac; \
 		cargo fuzz run --fuzz-dir tests/fuzz --sanitizer none --strip-dead-code $$features $$target \

@@ -28,6 +28,7 @@ mod options;
 pub mod ports;
 mod preload;
 mod probes;
+pub mod python;
 pub mod relay;
 mod server;
 pub mod session;

@@ -11,6 +11,8 @@ mod key_store;
 mod server;
 #[path = "../fuzz/src/wire.rs"]
 mod wire;
+#[path = "../fuzz/src/zookeeper.rs"]
+mod zookeeper;
 
 use std::path::Path;
 
@@ -77,4 +79,14 @@ fn configurations_parse_safely() {
 #[test]
 fn key_stores_decode_safely() {
     check_decoder("key_store", key_store::key_store);
+}
+
+#[test]
+fn zookeeper_files_decode_safely() {
+    check_decoder("zookeeper_files", zookeeper::zookeeper_files);
+}
+
+#[test]
+fn zookeeper_packets_decode_safely() {
+    check_decoder("zookeeper_packets", zookeeper::zookeeper_packets);
 }

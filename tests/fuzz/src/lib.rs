@@ -8,8 +8,10 @@ mod key_store;
 #[cfg(feature = "server")]
 mod server;
 mod wire;
+mod zookeeper;
 
 pub use key_store::key_store;
 #[cfg(feature = "server")]
 pub use server::{config, entries};
 pub use wire::{connect_request, frames, multi, requests};
+pub use zookeeper::{zookeeper_files, zookeeper_packets};

@@ -8,7 +8,7 @@ use harness::certificates::Certificates;
 use harness::{Ensemble, EnsembleOptions, java_class_path, scratch_directory};
 use tempfile::NamedTempFile;
 
-use crate::kazoo::python_with_kazoo;
+use harness::python::python_with_kazoo;
 
 /// Runs a client program and returns its output.
 #[track_caller]

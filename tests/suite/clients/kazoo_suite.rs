@@ -15,7 +15,7 @@ use harness::{Ensemble, EnsembleOptions, ServerKind, corral_binary, scratch_dire
 use serde_json::{Value, json};
 
 use crate::external_program::Program;
-use crate::kazoo::python_with_kazoo;
+use harness::python::python_with_kazoo;
 
 /// Time limit of one test in seconds. The longest waits half a minute for a ping.
 const TEST_SECONDS_MAX: u32 = 60;

@@ -34,7 +34,10 @@ fn data_of_zookeeper_is_not_served_as_an_empty_tree() {
         assert_refuses(
             &mut ensemble,
             1,
-            &format!("{} holds data of ZooKeeper", file.parent().unwrap().display()),
+            &format!(
+                "{} holds data of ZooKeeper. Convert it with `corral import`",
+                file.parent().unwrap().display()
+            ),
         );
         fs::remove_file(file).unwrap();
     }

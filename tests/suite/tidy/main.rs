@@ -18,11 +18,12 @@ use style::{check_head, leftovers, wide_comments};
 const LINES_MAX: usize = 450;
 
 /// Crates that a crate must not use, neither in its sources nor in its manifest.
-const FORBIDDEN: [(&str, &[&str]); 5] = [
+const FORBIDDEN: [(&str, &[&str]); 6] = [
     ("proto", &["tokio", "machine", "consensus", "node", "openraft", "rocksdb"]),
     ("machine", &["tokio", "rocksdb", "tonic", "openraft", "tracing", "rand", "consensus", "node"]),
     ("consensus", &["node"]),
     ("bench", &["tokio", "machine", "consensus", "node"]),
+    ("zookeeper_data", &["tokio", "consensus"]),
     ("node", &["openraft", "rocksdb"]),
 ];
 
@@ -162,12 +163,13 @@ fn assert_none(violations: &[String]) {
 }
 
 /// The crates that have layers, with their folders.
-fn crates() -> [(&'static str, &'static str); 5] {
+fn crates() -> [(&'static str, &'static str); 6] {
     [
         ("proto", "proto"),
         ("machine", "consensus/machine"),
         ("consensus", "consensus"),
         ("bench", "node/bench"),
+        ("zookeeper_data", "node/zookeeper_data"),
         ("node", "node"),
     ]
 }
