@@ -18,9 +18,10 @@ done
 [ -n "$merge" ] || { echo "llvm-profdata not found: run rustup component add llvm-tools, or apt-get install llvm-19" >&2; exit 1; }
 
 target=${CARGO_TARGET_DIR:-$PWD/target}/profiling
-# Build scripts are instrumented too; their counts are discarded.
+# Build scripts are instrumented too; their counts are discarded. The linker must be told to drop
+# unused code here, because that code refers to parts of RocksDB that are not compiled.
 LLVM_PROFILE_FILE=/dev/null CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUSTFLAGS=-Cprofile-generate \
-    cargo build --locked --release -p corral --target-dir "$target"
+    cargo rustc --locked --release -p corral --bin corral --target-dir "$target" -- -Clink-arg=-Wl,--gc-sections
 
 corral=$target/release/corral
 source tests/bench/ensemble.sh
