@@ -9,7 +9,7 @@ cd "$(dirname "$0")/../.."
 corral=${CORRAL_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/release/corral}
 jars=$(tests/packages/jars.sh)
 folder=$(mktemp -d)
-trap 'jobs -p | xargs -r kill; wait; rm -r "$folder"' EXIT
+trap 'jobs -p | xargs -r kill || true; wait; rm -r "$folder"' EXIT
 
 # Writes the files of the server $1, with the remaining arguments as the ids of its ensemble.
 configure() {
