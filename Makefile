@@ -9,8 +9,12 @@ export CORRAL_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/corral
 # Release builds are optimized with a profile from deploy/build/profile.sh. It also fits functions
 # that have changed a little, so the compiler does not warn about them.
 PROFILED = '-Cprofile-use=$(CURDIR)/deploy/build/corral.profdata', '-Cllvm-args=-no-pgo-warn-mismatch'
-OPTIMIZED = --config "target.x86_64-unknown-linux-gnu.rustflags=[$(PROFILED)]"
+OPTIMIZED = --config "target.x86_64-unknown-linux-gnu.rustflags=[$(PROFILED), '-Cdebuginfo=$(DEBUGINFO)']"
 RELEASE = cargo $(OPTIMIZED)
+# Line numbers cost build time, so only packages have them by default. This is a compiler flag,
+# because a change of Cargo's profile would rename the functions that the compiler profile lists.
+DEBUGINFO = none
+packages: DEBUGINFO = line-tables-only
 DATED = CORRAL_BUILT_ON="$$(TZ=UTC git log -1 --format=%cd --date='format-local:%F %R UTC' 2>/dev/null || date -u '+%F %R UTC')"
 # The simulation needs a special build of the crates below the client sessions.
 SIMULATED = RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/deploy/build/rustc_simulation.sh" cargo test --locked -p tests --test simulated

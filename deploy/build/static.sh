@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # Builds target/static/corral, which needs no shared library. The arguments are options for cargo.
-# Only the last step differs from `make build`, so both share all compiled crates.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
