@@ -20,6 +20,8 @@ fn cargo_install(folder: &Path) -> Command {
     ]);
     cargo.arg("--root").arg(folder).arg("--target-dir").arg(folder.join("target")).current_dir(folder);
     cargo.env("PROTOC", "/missing").env("LIBCLANG_PATH", "/missing");
+    // Optimization would take most of the time. The tests of the packages run an optimized binary.
+    cargo.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").env("CARGO_PROFILE_RELEASE_LTO", "off");
     cargo
 }
 
