@@ -1,7 +1,7 @@
 # Builds, runs and tests Corral. `make` without a target lists the targets.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help run build packages test-packages test lint fmt deny doc bless image image-zkcli up down bench \
+.PHONY: help run build packages test-packages test-programs test lint fmt deny doc bless image image-zkcli up down bench \
 	failover compare check-install check-switches check-watches faults kazoo go-zookeeper apache differ fuzz simulate simulate-sessions profile
 
 # RocksDB and downloads are kept there, for all profiles and checkouts.
@@ -39,9 +39,13 @@ packages: ## build a .deb, an .rpm and a .tar.gz in target/packages
 	@$(DATED) deploy/build/static.sh $(OPTIMIZED)
 	@deploy/packages/build.sh $(TARGET)/static/corral $(TARGET)/packages
 
-test: test-packages ## run all tests, with real processes and real clients
-	@cargo test --locked --workspace --no-run && \
-		CORRAL_FIRST_RELEASE="$$(deploy/build/released.sh)" \
+# A shallow clone lacks the first release, which the upgrade suite reports.
+test-programs: test-packages
+	@cargo test --locked --workspace --no-run
+	@if deploy/build/released.sh --check; then deploy/build/released.sh; fi > /dev/null
+
+test: test-programs ## run all tests, with real processes and real clients
+	@CORRAL_FIRST_RELEASE="$$(deploy/build/released.sh)" \
 		CORRAL_BIN=$(TARGET)/debug/corral cargo test --locked --workspace --no-fail-fast
 	@$(SIMULATED) --profile dev || { \
 		echo "simulated client sessions failed: repeat them with \`make simulate-sessions\`; cargo alone builds this suite empty" >&2; exit 1; }
