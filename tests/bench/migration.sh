@@ -12,11 +12,12 @@ folder=$(mktemp -d)
 trap 'jobs -p | xargs -r kill || true; wait; rm -r "$folder"' EXIT
 
 # Writes the files of the server $1, with the remaining arguments as the ids of its ensemble.
+# `snapCount` keeps ZooKeeper's periodic snapshots out of the measurements.
 configure() {
   mkdir "$folder/$1"
   echo "$1" > "$folder/$1/myid"
   {
-    printf '%s\n' tickTime=2000 initLimit=30 syncLimit=5 admin.enableServer=false \
+    printf '%s\n' tickTime=2000 initLimit=30 syncLimit=5 snapCount=100000000 admin.enableServer=false \
       "dataDir=$folder/$1" clientPortAddress=127.0.0.1 "clientPort=1218$1"
     for member in "${@:2}"; do echo "server.$member=127.0.0.1:1228$member:1238$member"; done
   } > "$folder/$1.cfg"
@@ -44,7 +45,7 @@ find_leader() {
 
 migration_status() { "$corral" migrate --status "$folder/4.cfg"; }
 is_following() { [[ $(migration_status) == following*'digest equal'* ]]; }
-measure_writes() { "$corral" bench write --servers "$leader" --rate 1000 --znodes 100 --warmup 0 --seconds 10; }
+measure_writes() { "$corral" bench write --servers "$leader" --rate 1000 --znodes 100 --warmup 0 --seconds 20; }
 
 for id in 1 2 3; do
   configure "$id" 1 2 3
