@@ -78,7 +78,10 @@ impl OldEnsemble {
     }
 
     async fn authenticate(&self, stream: TcpStream, host: &str) -> Result<Box<dyn PeerStream>> {
-        let checks_name = self.config.text("ssl.quorum.hostnameVerification") != Some("false");
+        let checks_name = self
+            .config
+            .text("ssl.quorum.hostnameVerification")
+            .is_none_or(|value| !value.eq_ignore_ascii_case("false"));
         let mut stream: Box<dyn PeerStream> = match &self.tls {
             Some(tls) => {
                 Box::new(tls.connect(stream, checks_name.then_some(host)).await.context("TLS failed")?)
