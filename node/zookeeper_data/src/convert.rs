@@ -11,12 +11,10 @@ use machine::{
 };
 use proto::{Attachment, ClusterId, MemberId, Seq, SessionId, Text, ZnodePath, Zxid};
 
+use crate::config_znode::{self, CONFIG};
 use crate::mirror::{Mirror, Znode};
 use crate::password::session_password;
 use crate::txn::{CONTAINER_OWNER, TTL_BITS, TTL_OWNER};
-
-/// Each server writes this znode for itself, so Corral begins with its own.
-pub(crate) const CONFIG: &str = "/zookeeper/config";
 
 /// Epochs that are skipped. An unnoticed election may have shown clients a newer one.
 const EPOCH_GAP: u64 = 16;
@@ -81,6 +79,7 @@ impl Mirror {
             warning("znodes above `jute.maxbuffer`, which clients cannot write again", large),
             warning("ephemeral znodes without a session, which are left out", orphans),
             warning("sessions with a timeout below 10 s, which may expire", short.map(|(id, _)| id)),
+            self.znodes.get(CONFIG).and_then(|znode| config_znode::acl_warning(znode.acl.as_deref()?)),
         ];
         Ok(warnings.into_iter().flatten().collect())
     }

@@ -1,5 +1,5 @@
 //! Writes Corral's state as a snapshot that ZooKeeper loads.
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Write};
 
 use adler2::Adler32;
@@ -8,7 +8,7 @@ use machine::{Machine, Record, ZnodeKind, ZnodeRecord};
 use proto::Acl;
 use proto::jute::write::Writer as _;
 
-use crate::convert::CONFIG;
+use crate::config_znode::{self, CONFIG};
 use crate::snapshot::{END_MARK, HEADER};
 use crate::txn::{CONTAINER_OWNER, TTL_OWNER};
 
@@ -18,11 +18,9 @@ use crate::txn::{CONTAINER_OWNER, TTL_OWNER};
 /// # Errors
 /// Errors of `file`.
 pub fn write_snapshot(machine: &Machine, mut file: impl Write) -> io::Result<()> {
-    let znodes = machine
-        .records()
-        .filter_map(|record| if let Record::Znode(znode) = record { Some(znode) } else { None });
-    let mut znodes: Vec<_> =
-        znodes.filter(|znode| znode.path.as_str() != CONFIG || znode.children_created != 0).collect();
+    let mut znodes: Vec<_> = znodes(machine)
+        .filter(|znode| znode.path.as_str() != CONFIG || znode.children_created != 0)
+        .collect();
     // A parent must come before its children.
     znodes.sort_unstable_by(|one, other| one.path.cmp(&other.path));
     let mut acl_keys: HashMap<&[Acl], i64> = HashMap::new();
@@ -45,6 +43,22 @@ pub fn write_snapshot(machine: &Machine, mut file: impl Write) -> io::Result<()>
     out.text(END_MARK);
     file.write_all(&out)?;
     file.flush()
+}
+
+/// Returns what the operator must do so that ZooKeeper treats the znodes as Corral does.
+pub fn warnings(machine: &Machine) -> BTreeSet<String> {
+    let warning = |znode: ZnodeRecord| match znode.kind {
+        ZnodeKind::Ttl(_) => {
+            Some("ZooKeeper deletes the TTL znodes unless it has `extendedTypesEnabled=true`".to_owned())
+        }
+        _ if znode.path.as_str() == CONFIG => config_znode::acl_warning(&znode.acl),
+        _ => None,
+    };
+    znodes(machine).filter_map(warning).collect()
+}
+
+fn znodes(machine: &Machine) -> impl Iterator<Item = ZnodeRecord> {
+    machine.records().filter_map(|record| if let Record::Znode(znode) = record { Some(znode) } else { None })
 }
 
 fn put_tables(out: &mut BytesMut, machine: &Machine, acl_keys: &HashMap<&[Acl], i64>) {

@@ -4,6 +4,7 @@
 //! [`convert`] turns that into the records of Corral, and [`export`] goes the other way.
 
 mod compression;
+mod config_znode;
 pub mod convert;
 pub mod export;
 pub mod folder;

@@ -8,7 +8,7 @@ use harness::tree::TreeSnapshot;
 use harness::{ConnectResponse, Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind};
 
 use crate::ensembles::{Ensembles, start_stopped, zookeeper};
-use crate::{assert_prints, create_all_kinds, file_of, perform};
+use crate::{assert_prints, corral, create_all_kinds, file_of, perform};
 
 fn resume(ensemble: &Ensemble, session: &ConnectResponse) -> (Connection, ConnectResponse) {
     Connection::connect(ensemble.address(1), &ConnectRequest::resume(session, 0))
@@ -85,6 +85,28 @@ fn single_server_goes_to_corral_and_back_in_its_own_folder() {
     for session in [imported, opened] {
         let (mut client, _) = resume(&server, &session);
         assert_eq!(client.call(&Op::get_acl("/new/ttl")).acl(), ["17 ip:127.0.0.1"]);
+    }
+}
+
+#[test]
+fn changed_acl_of_the_member_list_is_reported_in_both_directions() {
+    let options = zookeeper(ServerKind::Apache39).with_config_line("skipACL=yes");
+    let mut server = Ensemble::prepare(&EnsembleOptions { members: 1, ..options });
+    let [zoo_cfg, first, second] = ["zoo.cfg", "first", "second"].map(|name| file_of(&server, 1, name));
+    let steps: [(_, _, &[&str]); 4] = [
+        (ServerKind::Apache39, "/zookeeper", &["import", "--check", "--from", &zoo_cfg, &zoo_cfg]),
+        (ServerKind::Apache39, "/zookeeper/config", &["import", "--from", &zoo_cfg, &zoo_cfg]),
+        (ServerKind::Corral, "/zookeeper", &["export", "--to", &first, &zoo_cfg]),
+        (ServerKind::Corral, "/zookeeper/config", &["export", "--to", &second, &zoo_cfg]),
+    ];
+    for (kind, changed, command) in steps {
+        server.set_server(kind);
+        start_stopped(&mut server);
+        perform(server.address(1), &[Op::set_acl(changed, 17, "ip", "127.0.0.1")]);
+        server.stop(1);
+        let (code, output) = corral(command);
+        let warns = output.contains("the ACL of /zookeeper/config is not copied");
+        assert_eq!((code, warns), (0, changed == "/zookeeper/config"), "{command:?}: {output}");
     }
 }
 

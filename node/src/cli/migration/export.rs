@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use consensus::offline;
-use machine::{Machine, Record, StateStats, ZnodeKind};
+use machine::{Machine, StateStats};
 use node::config::RolloutStage;
-use zookeeper_data::export::write_snapshot;
+use zookeeper_data::export::{warnings, write_snapshot};
 use zookeeper_data::folder::FOLDER;
 use zookeeper_data::session_password;
 
@@ -47,9 +47,8 @@ pub(crate) fn run(options: &ExportOptions) -> Result<()> {
             "warning     {own} sessions will expire, because `corral.zookeeperPasswords` is not `send`"
         ));
     }
-    let has_ttl = |record| matches!(record, Record::Znode(znode) if matches!(znode.kind, ZnodeKind::Ttl(_)));
-    if machine.records().any(has_ttl) {
-        print("warning     ZooKeeper deletes the TTL znodes unless it has `extendedTypesEnabled=true`");
+    for warning in warnings(&machine) {
+        print(format_args!("warning     {warning}"));
     }
     Ok(())
 }
