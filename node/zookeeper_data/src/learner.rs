@@ -150,3 +150,15 @@ fn packet(kind: i32, zxid: Zxid, data: Option<&[u8]>) -> Bytes {
     out.int(-1);
     out.freeze()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn difference_since_zxid_0_begins_with_the_initial_tree() {
+        let sent = packet(DIFF, Zxid::ZERO, None);
+        let message = Learner::start(&sent[..], drop, 1_001, Zxid::ZERO).receive().unwrap();
+        assert!(matches!(message, LeaderMessage::Snapshot(mirror) if mirror.counts() == (3, 0)));
+    }
+}
