@@ -105,10 +105,10 @@ fn check_switches(server: ServerKind) {
         both.old.address(1),
         &["/held", "/signal", "/java", "/kazoo", "/c", "/go"].map(|path| Op::create(path, b"", PERSISTENT)),
     );
-    let clients = Client::start_all(
-        &format!("{},{}", both.old.connect_string(), both.new.connect_string()),
-        &both.old.directory(1),
-    );
+    // One address twice, as in the runbook: the C client tries only half of an even number.
+    let servers =
+        format!("{},{},{}", both.old.connect_string(), both.new.connect_string(), both.new.address(1));
+    let clients = Client::start_all(&servers, &both.old.directory(1));
     let held = check_clients(&clients, &both.old);
     assert_eq!(held.0.values().filter(|znode| znode.stat.ephemeral_owner != 0).count(), 7);
 

@@ -36,7 +36,10 @@ Steps:
   3. Stop all followers of ZooKeeper, and a moment later its leader.
 
 Each member then proves that it has every acknowledged write, and continues as `corral
-serve`. Until then, ZooKeeper's data is all that counts: stop this command to go back.")]
+serve`. Until then, ZooKeeper's data is all that counts: stop this command to go back.
+
+Give clients that use ZooKeeper's C library an odd number of addresses, if necessary one
+twice. They try only half of an even number, and may never find the new members.")]
 pub(crate) struct MigrateOptions {
     /// Follow the ensemble that this zoo.cfg of ZooKeeper describes
     #[arg(long, value_name = "OLD_ZOO_CFG", group = "action")]
