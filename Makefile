@@ -134,11 +134,11 @@ simulate-sessions: ## simulate ensembles with client sessions and watches (optio
 profile: ## renew the compiler profile before a release
 	@deploy/build/profile.sh
 
-fuzz: ## fuzz all decoders of external input: 10 minutes each (FUZZ=60 for a minute)
+fuzz: ## fuzz all decoders of external input: 10 minutes each (FUZZ=60 DECODERS="multi config")
 	@command -v cargo-fuzz >/dev/null || cargo install --locked --quiet cargo-fuzz
-	@for target in frames connect_request requests multi key_store zookeeper_files zookeeper_packets entries config; do \
+	@for target in $(or $(DECODERS),frames connect_request requests multi key_store zookeeper_files zookeeper_packets entries config); do \
 		mkdir -p tests/fuzz/corpus/$$target; \
 		case $$target in entries|config) features="--features server";; *) features="";; esac; \
-		cargo fuzz run --fuzz-dir tests/fuzz --sanitizer none --strip-dead-code $$features $$target \
+		cargo fuzz run --fuzz-dir tests/fuzz --strip-dead-code --sanitizer none $$features $$target \
 			tests/fuzz/corpus/$$target tests/fuzz/seeds/$$target -- -max_total_time=$(or $(FUZZ),600) -max_len=65536 || exit 1; \
 	done
