@@ -60,7 +60,8 @@ impl ServerContext {
     /// `wait_max`.
     pub(crate) async fn serves_within(&self, wait_max: Duration) -> bool {
         let mut serving = self.serving.clone();
-        let since = self.consensus.status().borrow().leaderless_since;
+        // By tokio's clock, which simulations control.
+        let since = self.consensus.status().borrow().leaderless_since.map(tokio::time::Instant::from_std);
         let wait_max = wait_max.saturating_sub(since.map_or(Duration::ZERO, |since| since.elapsed()));
         let serves = serving.wait_for(|serving| *serving != Serving::No);
         matches!(timeout(wait_max, serves).await, Ok(Ok(_)))
