@@ -2,7 +2,8 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .PHONY: help run build packages test-packages test-programs test lint fmt deny doc bless image image-zkcli up down bench \
-	failover compare check-install check-switches check-watches faults kazoo go-zookeeper apache differ fuzz simulate simulate-sessions profile
+	failover compare check-install check-switches check-watches faults kazoo go-zookeeper apache differ fuzz simulate simulate-sessions \
+	simulated-program profile
 
 # RocksDB and downloads are kept there, for all profiles and checkouts.
 export CORRAL_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/corral
@@ -43,6 +44,9 @@ packages: ## build a .deb, an .rpm and a .tar.gz in target/packages
 test-programs: test-packages
 	@cargo test --locked --workspace --no-run
 	@if deploy/build/released.sh --check; then deploy/build/released.sh; fi > /dev/null
+
+simulated-program:
+	@$(SIMULATED) --profile dev --no-run
 
 test: test-programs ## run all tests, with real processes and real clients
 	@CORRAL_FIRST_RELEASE="$$(deploy/build/released.sh)" \
