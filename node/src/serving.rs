@@ -38,8 +38,8 @@ fn may_serve_reads(status: &Status) -> bool {
 
 /// Returns how long clients stay connected without a leader. Each must be able to reach another
 /// member before its session expires, so the shortest session timeout decides.
-fn disconnect_after(smallest_in_use: Option<Duration>, timeout_min: Duration) -> Duration {
-    smallest_in_use.unwrap_or(timeout_min).max(timeout_min) / 3
+fn disconnect_after(shortest_in_use: Option<Duration>, timeout_min: Duration) -> Duration {
+    shortest_in_use.unwrap_or(timeout_min).max(timeout_min) / 3
 }
 
 /// Updates the serving state, and disconnects clients that another member can serve better.
@@ -74,33 +74,34 @@ impl ServingMonitor {
         status: &mut watch_channel::Receiver<Status>,
     ) -> Result<(), RecvError> {
         let wait_max = disconnect_after(self.registry.shortest_timeout(), self.timeout_min);
-        let mut hang_up = Some(Instant::now() + wait_max);
-        let mut reads = false;
+        let mut disconnect_at = Some(Instant::now() + wait_max);
+        let mut is_read_only = false;
         loop {
-            let now = status.borrow_and_update().clone();
-            if reads && !may_serve_reads(&now) {
-                reads = false;
-                self.leave_read_only_mode(&now);
+            let current = status.borrow_and_update().clone();
+            if is_read_only && !may_serve_reads(&current) {
+                is_read_only = false;
+                self.leave_read_only_mode(&current);
             }
-            if serves(&now) {
+            if serves(&current) {
                 return Ok(());
             }
-            if now.excluded {
+            if current.excluded {
                 // The ensemble has removed this member, so waiting for a leader is useless.
-                hang_up = hang_up.map(|_| Instant::now());
+                disconnect_at = disconnect_at.map(|_| Instant::now());
             }
-            let since =
-                now.leaderless_since.filter(|_| self.read_only_mode && !reads && may_serve_reads(&now));
-            let begin = since.map(|since| Instant::from_std(since) + READ_ONLY_MODE_DELAY);
+            let since = current
+                .leaderless_since
+                .filter(|_| self.read_only_mode && !is_read_only && may_serve_reads(&current));
+            let read_only_at = since.map(|since| Instant::from_std(since) + READ_ONLY_MODE_DELAY);
             tokio::select! {
                 biased;
                 changed = status.changed() => changed?,
-                () = sleep_until_some(begin), if begin.is_some() => {
-                    reads = true;
+                () = sleep_until_some(read_only_at), if read_only_at.is_some() => {
+                    is_read_only = true;
                     self.enter_read_only_mode();
                 }
-                () = sleep_until_some(hang_up), if hang_up.is_some() => {
-                    hang_up = None;
+                () = sleep_until_some(disconnect_at), if disconnect_at.is_some() => {
+                    disconnect_at = None;
                     // Once is enough: no session can be opened before the member serves again.
                     let connections = self.registry.close_all_replicated(CloseReason::NoLeader);
                     if connections > 0 {
@@ -134,10 +135,10 @@ impl ServingMonitor {
     }
 }
 
-/// Waits until `moment`. Returns at once if there is none.
-async fn sleep_until_some(moment: Option<Instant>) {
-    if let Some(moment) = moment {
-        sleep_until(moment).await;
+/// Waits until `deadline`. Returns at once if there is none.
+async fn sleep_until_some(deadline: Option<Instant>) {
+    if let Some(deadline) = deadline {
+        sleep_until(deadline).await;
     }
 }
 
@@ -155,9 +156,9 @@ mod tests {
     const MIN: Duration = Duration::from_secs(9);
     const MARGIN: Duration = Duration::from_millis(2);
 
-    fn status(led: bool) -> Status {
-        let leader = led.then_some(MemberId::new(1));
-        let leaderless_since = (!led).then(|| Instant::now().into_std());
+    fn status(has_leader: bool) -> Status {
+        let leader = has_leader.then_some(MemberId::new(1));
+        let leaderless_since = (!has_leader).then(|| Instant::now().into_std());
         Status { recovered: true, leader, leaderless_since, role: Role::Follower, ..Status::default() }
     }
 
@@ -169,14 +170,14 @@ mod tests {
     }
 
     impl Fixture {
-        async fn new(allows_reads: bool) -> Self {
+        async fn new(read_only_mode: bool) -> Self {
             let registry = Arc::new(Registry::new(MemberId::new(1), 1));
             let (status_sender, status) = watch_channel::channel(status(true));
             let (serving_sender, serving) = watch_channel::channel(Serving::No);
             let monitor = ServingMonitor {
                 registry: registry.clone(),
                 timeout_min: MIN,
-                read_only_mode: allows_reads,
+                read_only_mode,
                 serving: serving_sender,
             };
             tokio::spawn(monitor.run(status));
@@ -215,7 +216,7 @@ mod tests {
     async fn clients_are_disconnected_only_after_a_long_election() {
         let fixture = Fixture::new(false).await;
         let mailbox = Arc::new(Mailbox::default());
-        let _registration = fixture.registry.add_connection(mailbox.clone(), true);
+        let _slot = fixture.registry.add_connection(mailbox.clone(), true);
         fixture.status.send_replace(status(false));
         fixture.expect_after(MIN / 3 - MARGIN, Serving::No).await;
         fixture.status.send_replace(status(true));
@@ -262,7 +263,7 @@ mod tests {
     async fn removed_member_disconnects_its_clients_at_once() {
         let fixture = Fixture::new(true).await;
         let mailbox = Arc::new(Mailbox::default());
-        let _registration = fixture.registry.add_connection(mailbox.clone(), true);
+        let _slot = fixture.registry.add_connection(mailbox.clone(), true);
         fixture.status.send_replace(Status { excluded: true, ..status(false) });
         fixture.expect_after(MARGIN, Serving::No).await;
         assert_eq!(close_reason(&mailbox), Some(CloseReason::NoLeader));

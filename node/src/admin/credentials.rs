@@ -47,15 +47,15 @@ pub(super) fn check_credentials(
     let (scheme, secret, rest) = (parts.next().unwrap_or_default(), parts.next(), parts.next());
     let secret = secret.unwrap_or_default().to_owned();
     let auth = Auth { scheme: scheme.into(), credentials: secret.into() };
-    let mut proved = Vec::new();
+    let mut identities = Vec::new();
     if let ("x509", Some(subject)) = (scheme, &caller.subject) {
-        proved = auth::certificate_identities(subject.clone(), &context.config.auth);
-    } else if rest.is_some() || auth::authenticate(&auth, &context.config.auth, &mut proved).is_err() {
+        identities = auth::certificate_identities(subject.clone(), &context.config.auth);
+    } else if rest.is_some() || auth::authenticate(&auth, &context.config.auth, &mut identities).is_err() {
         return CredentialCheck::Invalid;
     }
     // The address authenticates only clients of the `ip` scheme.
     let address = if scheme == "ip" { Text::from(caller.address.to_string()) } else { Text::default() };
-    if proved.is_empty() && address.is_empty() {
+    if identities.is_empty() && address.is_empty() {
         return CredentialCheck::Invalid;
     }
     let is_permitted = context.consensus.read(|machine| {
@@ -64,9 +64,9 @@ pub(super) fn check_credentials(
         };
         // The scheme `digest` accepts every password. So an open root proves nothing for a login.
         if context.config.admin_security.requires_login && permits(&Text::default(), &[]) {
-            return proved.iter().any(|id| id.scheme == "super");
+            return identities.iter().any(|id| id.scheme == "super");
         }
-        permits(&address, &proved)
+        permits(&address, &identities)
     });
     if is_permitted { CredentialCheck::Authorized } else { CredentialCheck::Unauthorized }
 }

@@ -37,9 +37,9 @@ impl fmt::Display for GaugeValue {
 
 /// The gauges with ZooKeeper's names, in the order of `mntr`.
 pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
-    let mut numbers = Vec::new();
+    let mut gauges = Vec::new();
     let mut put =
-        |name: &'static str, value: GaugeValue, help: &'static str| numbers.push(Gauge { name, help, value });
+        |name: &'static str, value: GaugeValue, help: &'static str| gauges.push(Gauge { name, help, value });
     let Latency { min, average, max } = report.latency;
     let (stats, host) = (&report.state_stats, &report.host);
     put("avg_latency", GaugeValue::Float(average), "Mean request latency in milliseconds");
@@ -89,7 +89,7 @@ pub(super) fn zookeeper_gauges(report: &Report<'_>) -> Vec<Gauge> {
     } else if !report.config.standalone {
         put("synced_observers", GaugeValue::Integer(0), "Observers that are in sync");
     }
-    numbers
+    gauges
 }
 
 /// The gauges that ZooKeeper does not have.

@@ -83,8 +83,8 @@ fn directory_bytes(folder: &Path, depth: usize) -> u64 {
     entries
         .flatten()
         .map(|entry| match entry.metadata() {
-            Ok(about) if about.is_file() => about.len(),
-            Ok(about) if about.is_dir() && depth > 0 => directory_bytes(&entry.path(), depth - 1),
+            Ok(metadata) if metadata.is_file() => metadata.len(),
+            Ok(metadata) if metadata.is_dir() && depth > 0 => directory_bytes(&entry.path(), depth - 1),
             _ => 0,
         })
         .sum()

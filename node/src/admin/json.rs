@@ -61,7 +61,7 @@ pub(super) fn monitor(report: &Report<'_>) -> Value {
 
 pub(super) fn server_stats(report: &Report<'_>) -> Value {
     let level = |name: &str| {
-        report.samples.iter().find(|reading| reading.name == name).map_or(0, |reading| match reading.value {
+        report.samples.iter().find(|sample| sample.name == name).map_or(0, |sample| match sample.value {
             metrics::Value::Level(level) => level,
             _ => 0,
         })
@@ -102,20 +102,20 @@ pub(super) fn server_stats(report: &Report<'_>) -> Value {
 pub(super) fn stats(report: &Report<'_>) -> Value {
     let mut body = server_stats(report);
     body["connections"] =
-        report.connections.iter().map(|line| Value::Object(connection_summary(line))).collect();
+        report.connections.iter().map(|connection| Value::Object(connection_summary(connection))).collect();
     body["secure_connections"] = json!([]);
     body
 }
 
 pub(super) fn connections(report: &Report<'_>) -> Value {
-    let full = |line: &ConnectionStats| {
-        let mut body = connection_summary(line);
-        let session = line.session.as_ref();
+    let full = |connection: &ConnectionStats| {
+        let mut body = connection_summary(connection);
+        let session = connection.session.as_ref();
         let [last, min, mean, max] = session.map_or([0; 4], |session| session.latency_ms);
         for (key, value) in [
             ("session_id", Value::from(session.map_or(0, |session| session.id.to_wire()))),
             ("last_operation", Value::from(session.map_or("NA", |session| session.last_op))),
-            ("established", Value::from(line.established_ms)),
+            ("established", Value::from(connection.established_ms)),
             ("session_timeout", Value::from(session.map_or(0, |session| session.timeout_ms))),
             ("last_cxid", Value::from(session.and_then(|session| session.last_cxid).unwrap_or(-1))),
             (
@@ -135,15 +135,15 @@ pub(super) fn connections(report: &Report<'_>) -> Value {
     json!({ "connections": report.connections.iter().map(full).collect::<Vec<_>>(), "secure_connections": [] })
 }
 
-fn connection_summary(line: &ConnectionStats) -> Map<String, Value> {
+fn connection_summary(connection: &ConnectionStats) -> Map<String, Value> {
     let body = [
-        ("remote_socket_address", Value::from(line.address.to_string())),
+        ("remote_socket_address", Value::from(connection.address.to_string())),
         // 1 means that the server waits to read a request. Connections with a four-letter word do
         // not.
-        ("interest_ops", Value::from(u8::from(!line.is_four_letter_word))),
-        ("outstanding_requests", Value::from(line.queued)),
-        ("packets_received", Value::from(line.received)),
-        ("packets_sent", Value::from(line.sent)),
+        ("interest_ops", Value::from(u8::from(!connection.is_four_letter_word))),
+        ("outstanding_requests", Value::from(connection.queued)),
+        ("packets_received", Value::from(connection.received)),
+        ("packets_sent", Value::from(connection.sent)),
     ];
     body.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

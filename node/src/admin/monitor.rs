@@ -38,15 +38,15 @@ fn put_sample(all: &mut Vec<(String, GaugeValue)>, sample: &Sample) {
                 levels.iter().map(|(key, level)| (format!("{key}_{name}"), GaugeValue::Integer(*level))),
             );
         }
-        Value::Summary { unit, detail, distribution: (spread, quantiles) } => {
-            put_distribution(all, name, *unit, spread);
+        Value::Summary { unit, detail, distribution: (distribution, quantiles) } => {
+            put_distribution(all, name, *unit, distribution);
             if *detail == Detail::Advanced {
                 put_quantiles(all, name, *unit, quantiles);
             }
         }
         Value::KeyedSummary { unit, distributions } => {
-            for (key, spread) in distributions {
-                put_distribution(all, &format!("{key}_{name}"), *unit, spread);
+            for (key, distribution) in distributions {
+                put_distribution(all, &format!("{key}_{name}"), *unit, distribution);
             }
         }
     }
@@ -55,8 +55,8 @@ fn put_sample(all: &mut Vec<(String, GaugeValue)>, sample: &Sample) {
 /// The values that have other names with the Prometheus provider.
 fn with_prometheus_names(Sample { name, value, .. }: &Sample) -> Vec<(String, GaugeValue)> {
     let label = |key: &str| format!("{{key=\"{}\"}}", escaped(key));
-    let totals = |label: &str, unit: Unit, all: &Distribution| {
-        [("count", all.count), ("sum", all.sum / divisor(unit))]
+    let totals = |label: &str, unit: Unit, distribution: &Distribution| {
+        [("count", distribution.count), ("sum", distribution.sum / divisor(unit))]
             .map(|(form, amount)| (format!("{name}_{form}{label}"), integer(amount)))
     };
     let keyed = |key: &str, value| (format!("{name}{}", label(key)), value);
@@ -66,17 +66,18 @@ fn with_prometheus_names(Sample { name, value, .. }: &Sample) -> Vec<(String, Ga
         Value::KeyedLevel(levels) => {
             levels.iter().map(|(key, level)| keyed(key, GaugeValue::Integer(*level))).collect()
         }
-        Value::Summary { unit, detail, distribution: (all, quantiles) } => {
+        Value::Summary { unit, detail, distribution: (distribution, quantiles) } => {
             prometheus_quantiles(quantiles, *detail)
                 .map(|(quantile, amount)| {
                     (format!("{name}{{quantile=\"{quantile}\"}}"), integer(amount / divisor(*unit)))
                 })
-                .chain(totals("", *unit, all))
+                .chain(totals("", *unit, distribution))
                 .collect()
         }
-        Value::KeyedSummary { unit, distributions } => {
-            distributions.iter().flat_map(|(key, all)| totals(&label(key), *unit, all)).collect()
-        }
+        Value::KeyedSummary { unit, distributions } => distributions
+            .iter()
+            .flat_map(|(key, distribution)| totals(&label(key), *unit, distribution))
+            .collect(),
     }
 }
 
@@ -94,15 +95,20 @@ pub(super) fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-fn put_distribution(all: &mut Vec<(String, GaugeValue)>, name: &str, unit: Unit, spread: &Distribution) {
+fn put_distribution(
+    all: &mut Vec<(String, GaugeValue)>,
+    name: &str,
+    unit: Unit,
+    distribution: &Distribution,
+) {
     let divisor = divisor(unit);
     #[expect(clippy::cast_precision_loss, reason = "the divisor is 1 or 1,000")]
-    all.push((format!("avg_{name}"), GaugeValue::Float(spread.mean() / divisor as f64)));
-    for (form, amount) in [("min", spread.min_or_zero()), ("max", spread.max)] {
+    all.push((format!("avg_{name}"), GaugeValue::Float(distribution.mean() / divisor as f64)));
+    for (form, amount) in [("min", distribution.min_or_zero()), ("max", distribution.max)] {
         all.push((format!("{form}_{name}"), integer(amount / divisor)));
     }
-    all.push((format!("cnt_{name}"), integer(spread.count)));
-    all.push((format!("sum_{name}"), integer(spread.sum / divisor)));
+    all.push((format!("cnt_{name}"), integer(distribution.count)));
+    all.push((format!("sum_{name}"), integer(distribution.sum / divisor)));
 }
 
 fn put_quantiles(all: &mut Vec<(String, GaugeValue)>, name: &str, unit: Unit, quantiles: &Quantiles) {

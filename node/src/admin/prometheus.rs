@@ -102,7 +102,7 @@ fn put_sample(registry: &mut Registry, summaries: &mut String, sample: &Sample, 
         Value::KeyedSummary { unit, distributions } => {
             let distributions: Vec<_> = distributions
                 .iter()
-                .map(|(key, spread)| (Some(key.as_str()), (*spread, Quantiles::default())))
+                .map(|(key, distribution)| (Some(key.as_str()), (*distribution, Quantiles::default())))
                 .collect();
             let _ = write_summary(summaries, name, help, *unit, Detail::Basic, &distributions);
         }
@@ -146,23 +146,23 @@ fn write_summary(
     help: &str,
     unit: Unit,
     detail: Detail,
-    spreads: &[(Option<&str>, (Distribution, Quantiles))],
+    distributions: &[(Option<&str>, (Distribution, Quantiles))],
 ) -> fmt::Result {
     writeln!(out, "# HELP {name} {help}.\n# TYPE {name} summary")?;
     let shown = |amount: u64| in_unit(amount, unit);
-    for (key, (spread, quantiles)) in spreads {
+    for (key, (distribution, quantiles)) in distributions {
         let Some(key) = key else {
             for (quantile, amount) in prometheus_quantiles(quantiles, detail) {
                 // There is no median without values.
-                let amount = if spread.count == 0 { "NaN".to_owned() } else { shown(amount) };
+                let amount = if distribution.count == 0 { "NaN".to_owned() } else { shown(amount) };
                 writeln!(out, "{name}{{quantile=\"{quantile}\"}} {amount}")?;
             }
-            writeln!(out, "{name}_count {}\n{name}_sum {}", spread.count, shown(spread.sum))?;
+            writeln!(out, "{name}_count {}\n{name}_sum {}", distribution.count, shown(distribution.sum))?;
             continue;
         };
         let key = escaped(key);
-        writeln!(out, "{name}_count{{key=\"{key}\"}} {}", spread.count)?;
-        writeln!(out, "{name}_sum{{key=\"{key}\"}} {}", shown(spread.sum))?;
+        writeln!(out, "{name}_count{{key=\"{key}\"}} {}", distribution.count)?;
+        writeln!(out, "{name}_sum{{key=\"{key}\"}} {}", shown(distribution.sum))?;
     }
     Ok(())
 }

@@ -35,7 +35,7 @@ pub(super) fn ensemble() -> Config {
     config("server.1=zoo1:2888:3888\nserver.2=zoo2:2889:3889\nserver.3=zoo3:2890:3890\n")
 }
 
-/// Metrics of which all that ZooKeeper does not have differ in value.
+/// Metrics in which those that ZooKeeper does not have all differ in value.
 fn metrics() -> Metrics {
     let metrics = Metrics::default();
     metrics.counts.connection_rejected.inc_by(3);

@@ -46,10 +46,10 @@ impl consensus::ApplyListener for ApplyListener {
         let zxid = applied.zxid;
         self.count(machine, applied);
         self.watches.trigger(zxid, &applied.changes);
-        if let Some(over) = applied.over_quota.as_deref() {
-            self.watches.metrics().watches.over_quota(over.limit.hard).inc();
-            self.watches.metrics().quota_errors.record(over);
-            self.quota_log.exceeded(over);
+        if let Some(over_quota) = applied.over_quota.as_deref() {
+            self.watches.metrics().watches.over_quota(over_quota.limit.hard).inc();
+            self.watches.metrics().quota_errors.record(over_quota);
+            self.quota_log.exceeded(over_quota);
         }
         match &applied.outcome {
             Outcome::Answered { session, attachment, seq, result } => {
@@ -77,21 +77,14 @@ impl consensus::ApplyListener for ApplyListener {
                 self.registry.session_closed(*session, *attachment, *seq, zxid);
             }
             Outcome::Fenced { session, attachment, .. } => self.registry.write_fenced(*session, *attachment),
-            Outcome::WatchesUpdated {
-                session,
-                attachment,
-                number,
-                current,
-                late_watches: late,
-                rejected: left_out,
-            } => {
-                let reported = (*attachment, *number);
+            Outcome::WatchesUpdated { session, attachment, number, current, late_watches, rejected } => {
+                let update = (*attachment, *number);
                 let is_here =
-                    self.registry.watch_update_applied(*session, reported, *current, late.as_deref());
-                self.watches.metrics().watches.left_out.inc_by(*left_out as u64);
-                if is_here && *left_out > 0 && self.unreplicated_watch_log.allows(&()) {
+                    self.registry.watch_update_applied(*session, update, *current, late_watches.as_deref());
+                self.watches.metrics().watches.left_out.inc_by(*rejected as u64);
+                if is_here && *rejected > 0 && self.unreplicated_watch_log.allows(&()) {
                     tracing::warn!(
-                        %session, watches = left_out,
+                        %session, watches = rejected,
                         "limit of replicated watches reached: these watches are lost if their client moves to another member"
                     );
                 }
@@ -111,9 +104,9 @@ impl consensus::ApplyListener for ApplyListener {
         }
     }
 
-    fn measured(&self, amount: Measurement) {
+    fn measured(&self, measurement: Measurement) {
         let (counts, summaries) = (&self.watches.metrics().counts, &self.watches.metrics().summaries);
-        match amount {
+        match measurement {
             Measurement::Opened(took) => {
                 summaries.dbinittime.record_duration(took);
                 summaries.startup_snap_load_time.record_duration(took);

@@ -21,7 +21,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let observer = ApplyListener {
+        let listener = ApplyListener {
             watches: Arc::default(),
             registry: Arc::new(Registry::new(ME, BOOT)),
             recent_writers: Arc::default(),
@@ -31,7 +31,7 @@ impl Fixture {
             slow_sync_threshold: Duration::from_millis(20),
             unreplicated_watch_log: LogLimiter::default(),
         };
-        Self { machine: Machine::new(), listener: observer, last_seq: 0 }
+        Self { machine: Machine::new(), listener, last_seq: 0 }
     }
 
     fn connect(&self) -> (Arc<Mailbox>, ConnectionSlot) {
@@ -41,8 +41,8 @@ impl Fixture {
     }
 
     /// Applies an action, and notifies the apply listener.
-    fn apply(&mut self, act: Action) -> Applied {
-        let command = Command { time: 0, flags: EntryFlags::default(), action: act };
+    fn apply(&mut self, action: Action) -> Applied {
+        let command = Command { time: 0, flags: EntryFlags::default(), action };
         let applied = self.machine.apply(&command);
         consensus::ApplyListener::applied(&self.listener, &self.machine, &command, &applied);
         applied
@@ -62,10 +62,10 @@ impl Fixture {
 
     /// Replaces the state by a snapshot that contains these actions. The apply listener has not
     /// received them.
-    fn replace(&mut self, acts: impl IntoIterator<Item = Action>) {
+    fn replace(&mut self, actions: impl IntoIterator<Item = Action>) {
         let mut new = Machine::restore(self.machine.records()).expect("valid records");
-        for act in acts {
-            new.apply(&Command { time: 0, flags: EntryFlags::default(), action: act });
+        for action in actions {
+            new.apply(&Command { time: 0, flags: EntryFlags::default(), action });
         }
         let old = std::mem::replace(&mut self.machine, new);
         consensus::ApplyListener::replaced(&self.listener, &old, &self.machine);
@@ -217,7 +217,7 @@ fn late_watches_reach_the_present_connection_of_a_session() {
     let (mailbox, slot) = fixture.connect();
     let session = fixture.open(slot.id());
     take(&mailbox);
-    let report = |attachment, number| Action::UpdateWatches {
+    let update = |attachment, number| Action::UpdateWatches {
         session,
         attachment: Attachment::new(attachment),
         number,
@@ -229,13 +229,13 @@ fn late_watches_reach_the_present_connection_of_a_session() {
         }],
         seen: Zxid::ZERO,
     };
-    fixture.apply(report(1, 1));
+    fixture.apply(update(1, 1));
     assert_eq!(take(&mailbox).0, [Delivery::WatchUpdateApplied { number: 1 }]);
 
     let (second, slot) = fixture.connect();
     fixture.apply(attach(slot.id(), session));
     take(&second);
-    fixture.apply(report(1, 2));
+    fixture.apply(update(1, 2));
     let (deliveries, _) = take(&second);
     let [Delivery::LateWatches(late)] = &deliveries[..] else {
         panic!("expected late watches, got {deliveries:?}")
@@ -246,21 +246,21 @@ fn late_watches_reach_the_present_connection_of_a_session() {
 
 #[test]
 fn log_sync_is_slow_above_the_configured_threshold() {
-    let observer = Fixture::new().listener;
+    let listener = Fixture::new().listener;
     for (millis, slow) in [(1, 0), (20, 0), (21, 1), (2_000, 2)] {
         let took = Duration::from_millis(millis);
-        consensus::ApplyListener::measured(&observer, Measurement::LogSynced { took, entries: 3 });
-        assert_eq!(observer.stats.slow_syncs(), slow, "{millis} ms");
+        consensus::ApplyListener::measured(&listener, Measurement::LogSynced { took, entries: 3 });
+        assert_eq!(listener.stats.slow_syncs(), slow, "{millis} ms");
     }
 }
 
 #[test]
 fn longest_apply_is_remembered() {
-    let observer = Fixture::new().listener;
+    let listener = Fixture::new().listener;
     for (millis, longest) in [(3, 3), (250, 250), (7, 250)] {
         let measured = Measurement::Applied { took: Duration::from_millis(millis), zxid: Zxid::ZERO };
-        consensus::ApplyListener::measured(&observer, measured);
-        let samples = observer.watches.metrics().corral_samples();
+        consensus::ApplyListener::measured(&listener, measured);
+        let samples = listener.watches.metrics().corral_samples();
         let sample =
             samples.iter().find(|sample| sample.name == "corral_longest_apply_ms").expect("a metric");
         assert_eq!(sample.value, crate::metrics::Value::Level(longest));

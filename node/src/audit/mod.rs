@@ -106,9 +106,9 @@ impl AuditLog {
         if session.connection.boot != self.boot && command.time < self.recorded_until {
             return None;
         }
-        let proved =
+        let authenticated =
             if let Action::Write { identities, .. } = &command.action { &identities[..] } else { &[] };
-        let identities = auth::who_am_i(&session.address, &self.auth, proved);
+        let identities = auth::who_am_i(&session.address, &self.auth, authenticated);
         let names: Vec<&str> =
             identities.iter().filter(|id| id.scheme != "super").map(|id| &*id.id).collect();
         // The first identity is the address.

@@ -35,11 +35,15 @@ pub(crate) fn initial_identities(config: &AuthConfig) -> Vec<Id> {
     if config.skip_acl { vec![super_user()] } else { Vec::new() }
 }
 
-/// Checks credentials and adds the resulting identities to `proved`.
+/// Checks credentials and adds the resulting identities to `identities`.
 ///
 /// # Errors
 /// [`AuthError`] if the credentials are rejected.
-pub(crate) fn authenticate(auth: &Auth, config: &AuthConfig, proved: &mut Vec<Id>) -> Result<(), AuthError> {
+pub(crate) fn authenticate(
+    auth: &Auth,
+    config: &AuthConfig,
+    identities: &mut Vec<Id>,
+) -> Result<(), AuthError> {
     // Hashing long credentials would delay other clients.
     if auth.credentials.len() > CREDENTIALS_BYTES_MAX {
         return Err(AuthError::Rejected);
@@ -47,11 +51,11 @@ pub(crate) fn authenticate(auth: &Auth, config: &AuthConfig, proved: &mut Vec<Id
     match (&*auth.scheme, config.digest, &config.ensemble) {
         ("digest", Some(algorithm), _) => {
             let id = digest::identity(&auth.credentials, algorithm);
-            let is = |secret: &String| secret.as_bytes().ct_eq(id.as_bytes()).into();
-            if config.super_digest.as_ref().is_some_and(is) {
-                add_identity(super_user(), proved)?;
+            let is_same = |secret: &String| secret.as_bytes().ct_eq(id.as_bytes()).into();
+            if config.super_digest.as_ref().is_some_and(is_same) {
+                add_identity(super_user(), identities)?;
             }
-            add_identity(Id::new("digest", id), proved)
+            add_identity(Id::new("digest", id), identities)
         }
         // The address of a client is known without credentials.
         ("ip", ..) => Ok(()),
@@ -96,12 +100,12 @@ fn compare_ensemble(names: &BTreeSet<String>, name: &[u8]) -> ExpectedEnsemble {
 /// The identities for a certificate subject. The caller has verified the certificate.
 pub(crate) fn certificate_identities(subject: String, config: &AuthConfig) -> Vec<Id> {
     let is_super = config.x509_super.as_ref() == Some(&subject);
-    let all = is_super.then(|| Id::new("super", subject.clone()));
-    all.into_iter().chain([Id::new("x509", subject)]).collect()
+    let super_id = is_super.then(|| Id::new("super", subject.clone()));
+    super_id.into_iter().chain([Id::new("x509", subject)]).collect()
 }
 
 /// Processes the next SASL token of a client and returns the answer. Adds the resulting identities
-/// to `proved` when the exchange succeeds.
+/// to `identities` when the exchange succeeds.
 ///
 /// # Errors
 /// [`SaslFailed`] if the exchange has failed.
@@ -110,27 +114,27 @@ pub(crate) fn process_sasl_token(
     token: &[u8],
     config: &SaslConfig,
     nonce: impl FnOnce() -> String,
-    proved: &mut Vec<Id>,
+    identities: &mut Vec<Id>,
 ) -> Result<Vec<u8>, SaslFailed> {
     let sasl::SaslAnswer { token, user } = exchange.step(config, token, nonce)?;
     if let Some(user) = user {
         let any = config.any_user.as_ref().map(|any| Id::new(ANY_SASL_USER, any.clone()));
-        let all = config.super_users.contains(&user).then(super_user);
-        for id in [Id::new("sasl", user)].into_iter().chain(any).chain(all) {
-            add_identity(id, proved).map_err(|_| SaslFailed)?;
+        let super_id = config.super_users.contains(&user).then(super_user);
+        for id in [Id::new("sasl", user)].into_iter().chain(any).chain(super_id) {
+            add_identity(id, identities).map_err(|_| SaslFailed)?;
         }
     }
     Ok(token)
 }
 
 /// Whether a connection with these identities may send requests.
-pub(crate) fn may_send_requests(config: &AuthConfig, proved: &[Id]) -> bool {
+pub(crate) fn may_send_requests(config: &AuthConfig, identities: &[Id]) -> bool {
     // Every client has an address, so the scheme `ip` is always satisfied.
     config.required_schemes.is_empty()
         || config
             .required_schemes
             .iter()
-            .any(|scheme| scheme == "ip" || proved.iter().any(|id| id.scheme == *scheme))
+            .any(|scheme| scheme == "ip" || identities.iter().any(|id| id.scheme == *scheme))
 }
 
 /// Whether a client must authenticate by SASL.
@@ -139,10 +143,10 @@ pub(crate) fn requires_sasl(config: &AuthConfig) -> bool {
 }
 
 /// The answer to `whoAmI`: schemes and names, without secrets.
-pub(crate) fn who_am_i(address: &Text, config: &AuthConfig, proved: &[Id]) -> Vec<Id> {
+pub(crate) fn who_am_i(address: &Text, config: &AuthConfig, identities: &[Id]) -> Vec<Id> {
     // Leave out the identity that `skipACL` gives to all clients.
-    let from_the_start = initial_identities(config).len();
-    let visible = proved.iter().skip(from_the_start).filter(|id| id.scheme != ANY_SASL_USER);
+    let initial_count = initial_identities(config).len();
+    let visible = identities.iter().skip(initial_count).filter(|id| id.scheme != ANY_SASL_USER);
     let mut all = vec![Id::new("ip", java_address(address))];
     all.extend(visible.map(|id| match &*id.scheme {
         "digest" => Id::new("digest", id.id.split(':').next().unwrap_or_default()),
@@ -163,16 +167,16 @@ fn super_user() -> Id {
     Id::new("super", "")
 }
 
-fn add_identity(id: Id, proved: &mut Vec<Id>) -> Result<(), AuthError> {
-    if proved.contains(&id) {
+fn add_identity(id: Id, identities: &mut Vec<Id>) -> Result<(), AuthError> {
+    if identities.contains(&id) {
         return Ok(());
     }
     let bytes = |id: &Id| id.scheme.len() + id.id.len();
-    let all = proved.iter().map(bytes).sum::<usize>() + bytes(&id);
-    if proved.len() >= IDENTITIES_MAX || all > IDENTITIES_BYTES_MAX {
+    let total_bytes = identities.iter().map(bytes).sum::<usize>() + bytes(&id);
+    if identities.len() >= IDENTITIES_MAX || total_bytes > IDENTITIES_BYTES_MAX {
         return Err(AuthError::Rejected);
     }
-    proved.push(id);
+    identities.push(id);
     Ok(())
 }
 

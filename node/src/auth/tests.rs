@@ -19,14 +19,14 @@ fn check(steps: &[(&str, &str)], expected: &str) {
 
 #[track_caller]
 fn check_with(config: &AuthConfig, steps: &[(&str, &str)], expected: &str) {
-    let mut proved = initial_identities(config);
+    let mut identities = initial_identities(config);
     for (scheme, credentials) in steps {
         let auth = Auth { scheme: (*scheme).into(), credentials: credentials.as_bytes().to_vec().into() };
-        if let Err(denied) = authenticate(&auth, config, &mut proved) {
-            return assert_eq!(format!("{denied:?}"), expected);
+        if let Err(error) = authenticate(&auth, config, &mut identities) {
+            return assert_eq!(format!("{error:?}"), expected);
         }
     }
-    let shown: Vec<_> = proved.iter().map(ToString::to_string).collect();
+    let shown: Vec<_> = identities.iter().map(ToString::to_string).collect();
     assert_eq!(shown.join(" "), expected);
 }
 
@@ -89,26 +89,26 @@ fn client_of_another_ensemble_is_rejected() {
 #[test]
 fn skip_acl_gives_a_hidden_super_user() {
     let config = AuthConfig { skip_acl: true, ..config() };
-    let proved = initial_identities(&config);
-    assert_eq!(proved, [super_user()]);
-    assert_eq!(who_am_i(&"10.0.0.1".into(), &config, &proved), [Id::new("ip", "10.0.0.1")]);
+    let identities = initial_identities(&config);
+    assert_eq!(identities, [super_user()]);
+    assert_eq!(who_am_i(&"10.0.0.1".into(), &config, &identities), [Id::new("ip", "10.0.0.1")]);
 }
 
 #[test]
 fn who_am_i_contains_names_without_secrets() {
-    let proved =
+    let identities =
         [super_user(), Id::new("digest", "bob:secret"), Id::new(ANY_SASL_USER, "x"), Id::new("sasl", "bob")];
-    let visible = who_am_i(&"2001:db8::1".into(), &config(), &proved);
+    let visible = who_am_i(&"2001:db8::1".into(), &config(), &identities);
     let ip = Id::new("ip", "2001:db8:0:0:0:0:0:1");
     assert_eq!(visible, [ip, super_user(), Id::new("digest", "bob"), Id::new("sasl", "bob")]);
 }
 
 #[test]
 fn identities_have_a_size_limit() {
-    let mut proved = Vec::new();
+    let mut identities = Vec::new();
     let mut attempt = |name: usize| {
         let auth = Auth { scheme: "digest".into(), credentials: vec![b'u'; name].into() };
-        authenticate(&auth, &config(), &mut proved)
+        authenticate(&auth, &config(), &mut identities)
     };
     assert_eq!(attempt(IDENTITIES_BYTES_MAX), Err(AuthError::Rejected));
     assert_eq!(attempt(IDENTITIES_BYTES_MAX / 2), Ok(()));
@@ -117,10 +117,10 @@ fn identities_have_a_size_limit() {
 
 #[test]
 fn identities_have_a_count_limit() {
-    let mut proved = Vec::new();
+    let mut identities = Vec::new();
     let attempts = (0..=IDENTITIES_MAX).map(|n| {
         let auth = Auth { scheme: "digest".into(), credentials: format!("{n}:x").into() };
-        authenticate(&auth, &config(), &mut proved)
+        authenticate(&auth, &config(), &mut identities)
     });
     assert_eq!(attempts.filter(Result::is_err).count(), 1);
 }
@@ -133,14 +133,14 @@ fn sasl_user_may_be_super_user() {
         any_user: Some("anybody".to_owned()),
         ..SaslConfig::default()
     };
-    let (mut steps, mut proved) = (SaslExchange::default(), Vec::new());
+    let (mut exchange, mut identities) = (SaslExchange::default(), Vec::new());
     let nonce = || "OA6MG9tEQGm2hh".to_owned();
-    process_sasl_token(&mut steps, b"", &config, nonce, &mut proved).unwrap();
-    assert_eq!(proved, []);
+    process_sasl_token(&mut exchange, b"", &config, nonce, &mut identities).unwrap();
+    assert_eq!(identities, []);
     let response = "username=\"bob\",realm=\"zk-sasl-md5\",nonce=\"OA6MG9tEQGm2hh\",nc=00000001,cnonce=\"c\",\
         digest-uri=\"zookeeper/zk-sasl-md5\",response=c52340f10cf8afe7ec6cbef8603cc0ef";
-    process_sasl_token(&mut steps, response.as_bytes(), &config, nonce, &mut proved).unwrap();
-    assert_eq!(proved, [Id::new("sasl", "bob"), Id::new(ANY_SASL_USER, "anybody"), super_user()]);
+    process_sasl_token(&mut exchange, response.as_bytes(), &config, nonce, &mut identities).unwrap();
+    assert_eq!(identities, [Id::new("sasl", "bob"), Id::new(ANY_SASL_USER, "anybody"), super_user()]);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn one_required_scheme_is_enough() {
         ..config()
     };
     let bob = [super_user(), Id::new("sasl", "bob")];
-    for (schemes, proved, expected) in [
+    for (schemes, identities, expected) in [
         (&[][..], &[][..], true),
         (&["sasl"], &[], false),
         (&["sasl"], &bob, true),
@@ -158,7 +158,7 @@ fn one_required_scheme_is_enough() {
         (&["digest", "sasl"], &bob, true),
         (&["ip"], &[], true),
     ] {
-        assert_eq!(may_send_requests(&enforced(schemes), proved), expected, "{schemes:?} {proved:?}");
+        assert_eq!(may_send_requests(&enforced(schemes), identities), expected, "{schemes:?} {identities:?}");
     }
 }
 

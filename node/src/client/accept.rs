@@ -55,12 +55,12 @@ pub(super) async fn serve_client(
 async fn connect(
     context: &ServerContext,
     stream: &mut impl ClientStream,
-    IncomingConnection { peer, identities: proved, connect_deadline: until }: &IncomingConnection,
+    IncomingConnection { peer, identities: tls_identities, connect_deadline }: &IncomingConnection,
     inbox: &mut BytesMut,
 ) -> Result<ConnectedClient, ConnectionEnd> {
     let (request, request_bytes) = tokio::select! {
         biased;
-        request = timeout_at(*until, read_connect_request(context, stream, inbox)) => {
+        request = timeout_at(*connect_deadline, read_connect_request(context, stream, inbox)) => {
             request.map_err(|_| ConnectionEnd::ConnectTimeout)??
         }
         () = context.shutdown.cancelled() => return Err(ConnectionEnd::ClosedByServer(CloseReason::Shutdown)),
@@ -86,7 +86,7 @@ async fn connect(
         tokio::select! {
             biased;
             response = timeout(CONNECT_TIMEOUT, response) => Ok(response.map_err(|_| ConnectionEnd::ConnectTimeout)??),
-            gone = wait_for_disconnect(stream, inbox) => Err(gone),
+            end = wait_for_disconnect(stream, inbox) => Err(end),
         }
     };
     // The client may already be connecting to another member. A proposal that is sent later would
@@ -106,7 +106,7 @@ async fn connect(
     handshake::write_response(&mut outbox, &request, Some(&session));
     tracing::debug!(session = %session.session, attachment = %session.attachment, %peer, "session attached");
     let mut identities = auth::initial_identities(&context.config.auth);
-    identities.extend(proved.iter().cloned());
+    identities.extend(tls_identities.iter().cloned());
     let watcher = context.watches.add_watcher(mailbox.clone(), address.clone(), Arc::from(&*identities));
     let (zxid, received_zxid) = context.consensus.read(|machine| {
         let session = machine.session(session.session);

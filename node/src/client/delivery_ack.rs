@@ -39,10 +39,15 @@ impl DeliveryAck {
         self.has_unconfirmed_events = true;
     }
 
-    /// Records a read that emptied the socket. `is_out` says whether the socket has accepted
+    /// Records a read that emptied the socket. `is_all_sent` says whether the socket has accepted
     /// all encoded data. Returns the zxid up to which the client has certainly received all events,
     /// if that is new.
-    pub(super) fn request_read(&mut self, now: Instant, timeout: Duration, is_out: bool) -> Option<Zxid> {
+    pub(super) fn request_read(
+        &mut self,
+        now: Instant,
+        timeout: Duration,
+        is_all_sent: bool,
+    ) -> Option<Zxid> {
         match self.sample {
             Some((_, zxid)) if self.is_confirmable => {
                 (self.sample, self.is_confirmable) = (None, false);
@@ -52,7 +57,7 @@ impl DeliveryAck {
                 self.is_confirmable = now.saturating_duration_since(at) >= timeout;
                 None
             }
-            None if self.has_unconfirmed_events && is_out => {
+            None if self.has_unconfirmed_events && is_all_sent => {
                 self.has_unconfirmed_events = false;
                 self.sample = Some((now, self.last_reply));
                 None

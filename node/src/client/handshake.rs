@@ -71,7 +71,7 @@ pub(super) async fn open_or_attach(
     if is_ahead() {
         tokio::select! {
             biased;
-            passed = context.consensus.barrier() => passed?,
+            confirmed = context.consensus.barrier() => confirmed?,
             () = context.shutdown.cancelled() => return Err(ConnectError::Closed(CloseReason::Shutdown)),
         }
         if is_ahead() {
@@ -199,8 +199,8 @@ mod tests {
             (10_000, 10_000),
             (i32::MAX, 40_000),
         ];
-        for (requested, agreed) in rows {
-            assert_eq!(negotiate_timeout(requested, &config), agreed, "{requested}");
+        for (requested, negotiated) in rows {
+            assert_eq!(negotiate_timeout(requested, &config), negotiated, "{requested}");
         }
     }
 

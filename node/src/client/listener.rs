@@ -79,7 +79,7 @@ impl ClientListener {
     /// Accepts clients until the member shuts down. Each client is served by its own task in
     /// `tasks`.
     pub(crate) async fn run(self, context: Arc<ServerContext>, tasks: TaskTracker) {
-        let admissions = Arc::new(ConnectionLimits::new(&context.config.clients));
+        let limits = Arc::new(ConnectionLimits::new(&context.config.clients));
         let (refusal_log, file_limit_log) = (RefusalLog::default(), LogLimiter::default());
         loop {
             let accepted = tokio::select! {
@@ -97,9 +97,9 @@ impl ClientListener {
                 }
             };
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-            let Some(admission) = ConnectionLimits::admit(&admissions, peer.ip()) else {
+            let Some(connection_permit) = ConnectionLimits::admit(&limits, peer.ip()) else {
                 context.metrics.counts.connection_rejected.inc();
-                refusal_log.too_many_connections(peer, admissions.reached_limit());
+                refusal_log.too_many_connections(peer, limits.reached_limit());
                 continue;
             };
             let Ok(file_permit) = context.connection_permits.clone().try_acquire_owned() else {
@@ -115,7 +115,7 @@ impl ClientListener {
             };
             let (context, mode, refusal_log) = (context.clone(), self.mode.clone(), refusal_log.clone());
             tasks.spawn(async move {
-                let _permits = (admission, file_permit);
+                let _permits = (connection_permit, file_permit);
                 if let Err(error) = stream.set_nodelay(true) {
                     tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
                 }
@@ -147,7 +147,7 @@ async fn accept_tls(
     peer: SocketAddr,
     mode: ListenMode,
 ) -> Result<(), ConnectionEnd> {
-    let until = Instant::now() + CONNECT_TIMEOUT;
+    let connect_deadline = Instant::now() + CONNECT_TIMEOUT;
     let tls = match mode {
         ListenMode::Plain => None,
         ListenMode::Secure(tls) => Some(tls),
@@ -170,16 +170,16 @@ async fn accept_tls(
         return dispatch(
             context,
             stream,
-            IncomingConnection { peer, identities: Vec::new(), connect_deadline: until },
+            IncomingConnection { peer, identities: Vec::new(), connect_deadline },
         )
         .await;
     };
-    let (stream, until) = tokio::select! {
-        accepted = Box::pin(tls_handshake::accept(context, &tls, stream, until)) => accepted?,
+    let (stream, connect_deadline) = tokio::select! {
+        accepted = Box::pin(tls_handshake::accept(context, &tls, stream, connect_deadline)) => accepted?,
         () = context.shutdown.cancelled() => return Ok(()),
     };
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let proved = match certificate {
+    let identities = match certificate {
         None => Vec::new(),
         Some(certificate) => {
             let subject = subject(certificate).ok_or(ConnectionEnd::UnreadableCertificate)?;
@@ -188,12 +188,7 @@ async fn accept_tls(
     };
     // Boxed, because the future of a connection without TLS would otherwise reserve memory for a
     // TLS stream.
-    Box::pin(dispatch(
-        context,
-        stream,
-        IncomingConnection { peer, identities: proved, connect_deadline: until },
-    ))
-    .await
+    Box::pin(dispatch(context, stream, IncomingConnection { peer, identities, connect_deadline })).await
 }
 
 /// Reads the first four bytes: a four-letter word, or the length of a connect request.
@@ -245,8 +240,8 @@ pub(crate) async fn serve_stream(
     stream: tokio::io::DuplexStream,
     peer: SocketAddr,
 ) -> Result<(), String> {
-    let until = Instant::now() + CONNECT_TIMEOUT;
-    dispatch(context, stream, IncomingConnection { peer, identities: Vec::new(), connect_deadline: until })
+    let connect_deadline = Instant::now() + CONNECT_TIMEOUT;
+    dispatch(context, stream, IncomingConnection { peer, identities: Vec::new(), connect_deadline })
         .await
         .map_err(|end| end.to_string())
 }

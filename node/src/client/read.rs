@@ -126,16 +126,16 @@ pub(super) fn answer(
 /// Continues the SASL exchange. If this server has no passwords, the reply has no token, as in
 /// ZooKeeper, and the client decides whether to go on without authentication.
 fn continue_sasl(client: &mut ClientState, config: &AuthConfig, token: &[u8]) -> Reply {
-    let Some(users) = &config.sasl else { return Reply::SaslToken(None) };
+    let Some(sasl) = &config.sasl else { return Reply::SaslToken(None) };
     let nonce = || STANDARD.encode(secret::<NONCE_BYTES>());
-    let answer = auth::process_sasl_token(&mut client.sasl, token, users, nonce, &mut client.identities);
+    let answer = auth::process_sasl_token(&mut client.sasl, token, sasl, nonce, &mut client.identities);
     client.publish_identities(config);
     match answer {
         Ok(token) => Reply::SaslToken(Some(token.into())),
         Err(auth::SaslFailed) if auth::requires_sasl(config) => {
             Reply::SaslFailed(Code::SessionClosedRequireSaslAuth)
         }
-        Err(auth::SaslFailed) if users.failed_may_stay => Reply::SaslToken(None),
+        Err(auth::SaslFailed) if sasl.failed_may_stay => Reply::SaslToken(None),
         Err(auth::SaslFailed) => Reply::SaslFailed(Code::AuthFailed),
     }
 }

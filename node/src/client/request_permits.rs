@@ -27,9 +27,9 @@ pub(super) struct RequestPermits {
 
 impl RequestPermits {
     /// Creates the permits of a connection without requests.
-    pub(super) const fn new(load: Arc<RequestThrottle>) -> Self {
+    pub(super) const fn new(throttle: Arc<RequestThrottle>) -> Self {
         Self {
-            throttle: load,
+            throttle,
             in_flight: 0,
             large_bytes: 0,
             announced_bytes: 0,
@@ -111,10 +111,10 @@ impl RequestPermits {
             (self.stalled_since, self.retry_at) = (None, None);
             metrics.summaries.request_throttle_queue_time_ms.record_duration(waited(front.arrived.arrived));
             if let Some(max) = limit.wait_max {
-                let refused = pipeline.reject_overdue(|arrived| waited(arrived.arrived) > max);
-                metrics.counts.throttled_ops.inc_by(refused);
+                let rejected = pipeline.reject_overdue(|arrived| waited(arrived.arrived) > max);
+                metrics.counts.throttled_ops.inc_by(rejected);
             }
-        } else if self.retry_at.is_none_or(|again| again <= now) {
+        } else if self.retry_at.is_none_or(|retry_at| retry_at <= now) {
             self.retry_at = Some(now + limit.stall);
             metrics.counts.request_throttle_wait_count.inc();
         }
@@ -138,9 +138,9 @@ impl RequestPermits {
     pub(super) fn release_completed(&mut self, pipeline: &Pipeline<RequestInfo>) {
         let ThrottleConfig { requests, large, .. } = &self.throttle.limits;
         if requests.is_some() {
-            let begun = pipeline.in_flight_count().min(self.in_flight);
-            self.throttle.in_flight.fetch_sub(self.in_flight - begun, Relaxed);
-            self.in_flight = begun;
+            let in_flight = pipeline.in_flight_count().min(self.in_flight);
+            self.throttle.in_flight.fetch_sub(self.in_flight - in_flight, Relaxed);
+            self.in_flight = in_flight;
         }
         if large.is_some() {
             let large = (pipeline.large_bytes() + self.announced_bytes).min(self.large_bytes);

@@ -21,9 +21,11 @@ pub(super) async fn write_or_flush(
 }
 
 /// Waits for the read index. Waits for ever if none is in flight.
-pub(super) async fn read_index_confirmed(barrier: &mut Option<ReadIndexFuture>) -> Result<(), Unavailable> {
-    match barrier {
-        Some(barrier) => barrier.await,
+pub(super) async fn read_index_confirmed(
+    read_index: &mut Option<ReadIndexFuture>,
+) -> Result<(), Unavailable> {
+    match read_index {
+        Some(read_index) => read_index.await,
         None => std::future::pending().await,
     }
 }

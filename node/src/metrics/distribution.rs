@@ -117,13 +117,13 @@ impl WindowedDistribution {
     pub(crate) fn get(&self, now: Instant) -> (Distribution, Quantiles) {
         let mut recent = Self::default();
         recent.merge(self, now);
-        let Self { all, current: mut recent, previous: before, .. } = recent;
-        let _ = recent.add(&before);
+        let Self { all, current: mut recent, previous, .. } = recent;
+        let _ = recent.add(&previous);
         if recent.is_empty() {
             return (all, Quantiles::default());
         }
         // A histogram returns the upper end of a range, which may exceed the largest amount.
-        let quantile = |share: f64| recent.value_at_quantile(share).min(all.max);
+        let quantile = |fraction: f64| recent.value_at_quantile(fraction).min(all.max);
         let [p50, p90, p95, p99, p999] = [0.5, 0.9, 0.95, 0.99, 0.999].map(quantile);
         (all, Quantiles { p50, p90, p95, p99, p999 })
     }

@@ -13,8 +13,10 @@ pub(crate) struct QuotaErrors(Mutex<BTreeMap<String, u64>>);
 
 impl QuotaErrors {
     /// Counts a write above a quota, if the limit is a hard one.
-    pub(crate) fn record(&self, over: &OverQuota) {
-        let Some(namespace) = over.path.split('/').nth(1).filter(|_| over.limit.hard) else { return };
+    pub(crate) fn record(&self, over_quota: &OverQuota) {
+        let Some(namespace) = over_quota.path.split('/').nth(1).filter(|_| over_quota.limit.hard) else {
+            return;
+        };
         let mut counts = self.0.lock();
         if counts.len() < NAMESPACES_MEASURED_MAX || counts.contains_key(namespace) {
             *counts.entry(namespace.to_owned()).or_default() += 1;

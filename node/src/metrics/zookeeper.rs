@@ -133,8 +133,8 @@ impl Summary {
     }
 
     fn sample(&self, name: &'static str, help: &'static str, unit: Unit, detail: Detail) -> Sample {
-        let spread = self.0.lock().get(Instant::now());
-        Sample { name, help, value: Value::Summary { unit, detail, distribution: spread } }
+        let distribution = self.0.lock().get(Instant::now());
+        Sample { name, help, value: Value::Summary { unit, detail, distribution } }
     }
 }
 
@@ -244,8 +244,8 @@ mod tests {
         summaries.fsynctime.record_duration(Duration::from_millis(3));
         let sum = || {
             summaries.samples().into_iter().find_map(|sample| match sample.value {
-                Value::Summary { distribution: (spread, _), .. } if sample.name == "fsynctime" => {
-                    Some(spread.sum)
+                Value::Summary { distribution: (distribution, _), .. } if sample.name == "fsynctime" => {
+                    Some(distribution.sum)
                 }
                 _ => None,
             })

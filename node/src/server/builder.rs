@@ -73,7 +73,7 @@ impl ServerBuilder {
         self,
         consensus: Consensus,
     ) -> (Arc<ServerContext>, impl Future<Output = ()> + Send + use<>) {
-        let Self { config, metrics, watches, registry, recent_writers: writers, stats, audit: _ } = self;
+        let Self { config, metrics, watches, registry, recent_writers, stats, audit: _ } = self;
         let (serving_sender, serving) = watch_channel::channel(Serving::No);
         let monitor = ServingMonitor {
             registry: registry.clone(),
@@ -84,14 +84,14 @@ impl ServerBuilder {
         let monitoring = monitor.run(consensus.status());
         let leadership = Arc::new(LeadershipMetrics::default());
         let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
-        let ending = CancellationToken::new();
+        let shutdown = CancellationToken::new();
         let context = Arc::new(ServerContext {
             throttle: Arc::new(RequestThrottle::new(config.throttle)),
             config,
             consensus,
             watches,
             registry,
-            recent_writers: writers,
+            recent_writers,
             stats,
             metrics,
             leadership,
@@ -101,12 +101,12 @@ impl ServerBuilder {
             connection_permits: Arc::new(Semaphore::new(connections_max())),
             last_backup: parking_lot::Mutex::default(),
             digest_permit: Semaphore::new(1),
-            shutdown: ending.clone(),
+            shutdown: shutdown.clone(),
         });
         let background_tasks = async move {
             tokio::select! {
                 biased;
-                () = ending.cancelled() => {}
+                () = shutdown.cancelled() => {}
                 // Both run until consensus stops.
                 _ = async { tokio::join!(monitoring, measuring_leadership) } => {}
             }

@@ -61,12 +61,12 @@ impl Server {
         let [client_tls, peer_tls, admin_tls] = load_certificates(config)?;
         let sockets = bind_client_ports(config, client_tls.clone()).await?;
         let handshake = peer_handshake::configure(config, peer_tls.clone());
-        let filling = glibc::heap::BulkAllocation::begin();
+        let bulk_allocation = glibc::heap::BulkAllocation::begin();
         let consensus =
             Consensus::start(config.consensus.clone(), handshake, Arc::new(builder.apply_listener()))
                 .await
                 .context("cannot start consensus")?;
-        drop(filling);
+        drop(bulk_allocation);
         let audit = builder.audit.clone();
         let (context, background_tasks) = builder.build(consensus);
         let (tasks, shutdown) = (TaskTracker::new(), &context.shutdown);
@@ -84,8 +84,8 @@ impl Server {
         if let Some(listen) = &context.config.metrics {
             open_port("metrics", listen, metrics_routes(context.clone()), None, &tasks, shutdown).await;
         }
-        for (listening, address) in sockets {
-            tasks.spawn(listening.run(context.clone(), tasks.clone()));
+        for (listener, address) in sockets {
+            tasks.spawn(listener.run(context.clone(), tasks.clone()));
             // Test containers wait for these words of ZooKeeper.
             tracing::info!("binding to port {address}: listening for clients");
         }
@@ -163,22 +163,22 @@ async fn bind_client_ports(
 /// Opens a port for operators. The member also starts without it: the ensemble needs the member
 /// more than operators need the port.
 async fn open_port(
-    what: &str,
+    name: &str,
     listen: &ListenAddress,
     routes: Router,
     tls: Option<Arc<ReloadingTls>>,
     tasks: &TaskTracker,
-    ending: &CancellationToken,
+    shutdown: &CancellationToken,
 ) {
     let ListenAddress { host, port } = listen;
     match HttpServer::bind(listen, routes, tls).await {
-        Ok(open) => {
-            let address = open.address().map_or_else(|_| format!("{host}:{port}"), |at| at.to_string());
-            tracing::info!(%address, "listening for operators: {what}");
-            tasks.spawn(open.accept(tasks.clone(), ending.clone()));
+        Ok(server) => {
+            let address = server.address().map_or_else(|_| format!("{host}:{port}"), |at| at.to_string());
+            tracing::info!(%address, "listening for operators: {name}");
+            tasks.spawn(server.accept(tasks.clone(), shutdown.clone()));
         }
         Err(error) => {
-            tracing::error!(%host, port, %error, "cannot open the {what} port; the member runs without it");
+            tracing::error!(%host, port, %error, "cannot open the {name} port; the member runs without it");
         }
     }
 }

@@ -121,7 +121,7 @@ pub(crate) enum CloseReason {
     /// The client closed its session.
     #[error("client closed the session")]
     ClosedByClient,
-    /// The leader did not hear from the session within its timeout.
+    /// The leader received no touch for the session within its timeout.
     #[error("session expired")]
     SessionExpired,
     /// The session was attached to another connection.

@@ -18,8 +18,8 @@ pub(super) struct ReadOnlyPeriod {
 
 impl ReadOnlyPeriod {
     /// Begins a period.
-    pub(super) const fn new(time: u32, password: [u8; PASSWORD_BYTES]) -> Self {
-        Self { id: time, password, last_session: 0 }
+    pub(super) const fn new(id: u32, password: [u8; PASSWORD_BYTES]) -> Self {
+        Self { id, password, last_session: 0 }
     }
 
     /// Returns the id of a new session.
@@ -31,8 +31,8 @@ impl ReadOnlyPeriod {
     /// Returns whether the session belongs to this period, and `password` is correct. The
     /// comparison takes constant time.
     pub(super) fn authenticates(&self, session: SessionId, password: &[u8]) -> bool {
-        let given = SessionId::read_only(self.id, 1)..=SessionId::read_only(self.id, self.last_session);
-        given.contains(&session) && bool::from(self.password.ct_eq(password))
+        let opened = SessionId::read_only(self.id, 1)..=SessionId::read_only(self.id, self.last_session);
+        opened.contains(&session) && bool::from(self.password.ct_eq(password))
     }
 
     /// Returns the password, which all sessions of the period share.

@@ -93,22 +93,18 @@ impl Registry {
         Self { member, boot, state: Mutex::default() }
     }
 
-    /// Registers a connection that is about to request a session. `takes_reads` says whether
+    /// Registers a connection that is about to request a session. `accepts_read_only` says whether
     /// its client accepts a read-only session.
     pub(crate) fn add_connection(
         self: &Arc<Self>,
         mailbox: Arc<Mailbox>,
-        takes_reads: bool,
+        accepts_read_only: bool,
     ) -> ConnectionSlot {
         let mut state = self.state.lock();
         state.last_connection += 1;
         let connection = state.last_connection;
-        let connection_state = Connection {
-            mailbox,
-            session: None,
-            accepts_read_only: takes_reads,
-            has_read_only_session: false,
-        };
+        let connection_state =
+            Connection { mailbox, session: None, accepts_read_only, has_read_only_session: false };
         state.connections.insert(connection, connection_state);
         ConnectionSlot { registry: self.clone(), connection }
     }
@@ -131,8 +127,9 @@ impl Registry {
             let mailbox = connection.mailbox.clone();
             mailbox.push(Delivery::Connected(response));
             let ConnectResponse { session, attachment, timeout_ms, .. } = response;
-            let bound = AttachedSession { attachment, connection: connection_id.number, timeout_ms, mailbox };
-            state.sessions.insert(session, bound);
+            let attached =
+                AttachedSession { attachment, connection: connection_id.number, timeout_ms, mailbox };
+            state.sessions.insert(session, attached);
         }
     }
 
@@ -166,17 +163,18 @@ impl Registry {
         timeout_ms: u32,
     ) -> ReadOnlyConnect {
         let mut state = self.state.lock();
-        let State { read_only_period: read_only, connections, .. } = &mut *state;
-        let (Some(reads), Some(connection)) = (read_only, connections.get_mut(&connection_id.number)) else {
+        let State { read_only_period, connections, .. } = &mut *state;
+        let (Some(period), Some(connection)) = (read_only_period, connections.get_mut(&connection_id.number))
+        else {
             return ReadOnlyConnect::PeriodEnded;
         };
         let session = match named {
-            SessionId::NONE => reads.open_session(),
-            known if reads.authenticates(known, password) => known,
+            SessionId::NONE => period.open_session(),
+            known if period.authenticates(known, password) => known,
             _ => return ReadOnlyConnect::Rejected,
         };
         connection.has_read_only_session = true;
-        let (attachment, password) = (Attachment::new(0), reads.password());
+        let (attachment, password) = (Attachment::new(0), period.password());
         ReadOnlyConnect::Opened(ConnectResponse {
             session,
             attachment,
@@ -223,8 +221,8 @@ impl Registry {
         zxid: Zxid,
         result: &Result<Reply, Code>,
     ) {
-        if let Some(bound) = self.state.lock().attached_session(session, attachment) {
-            bound.mailbox.push(Delivery::WriteReply { seq, zxid, result: result.clone() });
+        if let Some(attached) = self.state.lock().attached_session(session, attachment) {
+            attached.mailbox.push(Delivery::WriteReply { seq, zxid, result: result.clone() });
         }
     }
 
@@ -237,20 +235,20 @@ impl Registry {
         zxid: Zxid,
     ) {
         let state = self.state.lock();
-        let Some(bound) = state.attached_session(session, attachment) else { return };
+        let Some(attached) = state.attached_session(session, attachment) else { return };
         match seq {
             Some(seq) => {
-                bound.mailbox.push(Delivery::WriteReply { seq, zxid, result: Ok(Reply::Empty) });
-                bound.mailbox.close(CloseReason::ClosedByClient);
+                attached.mailbox.push(Delivery::WriteReply { seq, zxid, result: Ok(Reply::Empty) });
+                attached.mailbox.close(CloseReason::ClosedByClient);
             }
-            None => bound.mailbox.close(CloseReason::SessionExpired),
+            None => attached.mailbox.close(CloseReason::SessionExpired),
         }
     }
 
     /// Closes a connection that the session has left: its writes are rejected at apply.
     pub(crate) fn write_fenced(&self, session: SessionId, attachment: Attachment) {
-        if let Some(bound) = self.state.lock().attached_session(session, attachment) {
-            bound.mailbox.close(CloseReason::SessionMoved);
+        if let Some(attached) = self.state.lock().attached_session(session, attachment) {
+            attached.mailbox.close(CloseReason::SessionMoved);
         }
     }
 
@@ -260,47 +258,47 @@ impl Registry {
     pub(crate) fn watch_update_applied(
         &self,
         session: SessionId,
-        reported: (Attachment, u64),
+        update: (Attachment, u64),
         current: Attachment,
         late: Option<&SetWatches>,
     ) -> bool {
         let state = self.state.lock();
-        let Some(bound) = state.attached_session(session, current) else { return false };
-        let (attachment, number) = reported;
+        let Some(attached) = state.attached_session(session, current) else { return false };
+        let (attachment, number) = update;
         if attachment == current {
-            bound.mailbox.push(Delivery::WatchUpdateApplied { number });
+            attached.mailbox.push(Delivery::WatchUpdateApplied { number });
         }
         if let Some(late) = late {
-            bound.mailbox.push(Delivery::LateWatches(Box::new(late.clone())));
+            attached.mailbox.push(Delivery::LateWatches(Box::new(late.clone())));
         }
         true
     }
 
     /// Records that the membership change of a session has passed its checks. It may take a while.
     pub(crate) fn reconfig_started(&self, session: SessionId, attachment: Attachment) {
-        if let Some(bound) = self.state.lock().attached_session(session, attachment) {
-            bound.mailbox.push(Delivery::ReconfigStarted);
+        if let Some(attached) = self.state.lock().attached_session(session, attachment) {
+            attached.mailbox.push(Delivery::ReconfigStarted);
         }
     }
 
     /// Updates all sessions after a snapshot replaced the replicated state.
     pub(crate) fn snapshot_installed(&self, old: &Machine, new: &Machine) {
         for session in new.sessions().filter(|session| self.is_of_this_member(session.connection)) {
-            let bound = self.state.lock().sessions.get(&session.id).map(|bound| bound.connection);
-            if bound != Some(session.connection.number) {
+            let attached = self.state.lock().sessions.get(&session.id).map(|attached| attached.connection);
+            if attached != Some(session.connection.number) {
                 self.session_attached(session.connection, ConnectResponse::for_session(session));
             }
         }
-        for (id, bound) in &self.state.lock().sessions {
+        for (id, attached) in &self.state.lock().sessions {
             match new.session(*id) {
-                None => bound.mailbox.close(CloseReason::SessionExpired),
-                Some(session) if session.attachment != bound.attachment => {
-                    bound.mailbox.close(CloseReason::SessionMoved);
+                None => attached.mailbox.close(CloseReason::SessionExpired),
+                Some(session) if session.attachment != attached.attachment => {
+                    attached.mailbox.close(CloseReason::SessionMoved);
                 }
                 Some(session) => {
-                    bound.mailbox.push(Delivery::SnapshotInstalled { next_seq: session.next_seq });
+                    attached.mailbox.push(Delivery::SnapshotInstalled { next_seq: session.next_seq });
                     if let Some(late) = late_watches(session, old, new) {
-                        bound.mailbox.push(Delivery::LateWatches(Box::new(late)));
+                        attached.mailbox.push(Delivery::LateWatches(Box::new(late)));
                     }
                 }
             }
@@ -310,8 +308,8 @@ impl Registry {
     /// Closes all connections that depend on a leader, and returns their number.
     pub(crate) fn close_all_replicated(&self, reason: CloseReason) -> usize {
         let state = self.state.lock();
-        let waiting = state.connections.values().filter(|connection| !connection.has_read_only_session);
-        waiting.map(|connection| connection.mailbox.close(reason)).count()
+        let replicated = state.connections.values().filter(|connection| !connection.has_read_only_session);
+        replicated.map(|connection| connection.mailbox.close(reason)).count()
     }
 
     /// Closes all connections.
@@ -323,7 +321,7 @@ impl Registry {
 
     /// Returns the shortest timeout of the sessions attached here.
     pub(crate) fn shortest_timeout(&self) -> Option<Duration> {
-        let smallest = self.state.lock().sessions.values().map(|bound| bound.timeout_ms).min()?;
+        let smallest = self.state.lock().sessions.values().map(|attached| attached.timeout_ms).min()?;
         Some(Duration::from_millis(smallest.into()))
     }
 
@@ -354,7 +352,7 @@ fn late_watches(session: &Session, old: &Machine, new: &Machine) -> Option<SetWa
 
 impl State {
     fn attached_session(&self, session: SessionId, attachment: Attachment) -> Option<&AttachedSession> {
-        self.sessions.get(&session).filter(|bound| bound.attachment == attachment)
+        self.sessions.get(&session).filter(|attached| attached.attachment == attachment)
     }
 }
 

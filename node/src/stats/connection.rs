@@ -192,9 +192,9 @@ impl PublishedStats {
 
 impl ConnectionTraffic {
     pub(super) fn new(stats: Arc<Stats>, id: u64, published: Arc<Mutex<PublishedStats>>) -> Self {
-        let (tally, last, last_cxid, queued, namespace) =
+        let (unpublished, last, last_cxid, queued, namespace) =
             (UnpublishedTraffic::default(), None, None, 0, None);
-        Self { stats, connection_id: id, published, unpublished: tally, last, last_cxid, queued, namespace }
+        Self { stats, connection_id: id, published, unpublished, last, last_cxid, queued, namespace }
     }
 
     /// Records that the connection has a session. For a new session, `new` has the latency and the
@@ -287,11 +287,11 @@ impl ConnectionTraffic {
         };
         let bytes = zookeeper_bytes(path, data, true);
         match self.unpublished.namespaces.last_mut() {
-            Some((last, spread)) if *last == namespace => spread.add(bytes, 1),
+            Some((last, distribution)) if *last == namespace => distribution.add(bytes, 1),
             _ => {
-                let mut spread = Distribution::default();
-                spread.add(bytes, 1);
-                self.unpublished.namespaces.push((namespace, spread));
+                let mut distribution = Distribution::default();
+                distribution.add(bytes, 1);
+                self.unpublished.namespaces.push((namespace, distribution));
             }
         }
     }
@@ -302,7 +302,7 @@ impl ConnectionTraffic {
             stats,
             connection_id: id,
             published,
-            unpublished: tally,
+            unpublished,
             last,
             last_cxid,
             queued: last_queued,
@@ -314,22 +314,22 @@ impl ConnectionTraffic {
             *last_queued = queued;
             published.lock().queued = queued;
         }
-        if tally.received == 0 && tally.sent == 0 && tally.runs.is_empty() {
+        if unpublished.received == 0 && unpublished.sent == 0 && unpublished.runs.is_empty() {
             return;
         }
-        stats.publish(*id, tally);
+        stats.publish(*id, unpublished);
         let published = &mut *published.lock();
-        published.received += tally.received;
-        published.sent += tally.sent;
-        if tally.received > 0 {
+        published.received += unpublished.received;
+        published.sent += unpublished.sent;
+        if unpublished.received > 0 {
             published.last_received = Instant::now();
         }
-        for run in &tally.runs {
+        for run in &unpublished.runs {
             published.latency.add(run.micros, run.times);
         }
         published.last = last.take().or(published.last);
         published.last_cxid = last_cxid.take().or(published.last_cxid);
-        tally.clear();
+        unpublished.clear();
     }
 }
 

@@ -71,10 +71,10 @@ mod tests {
     use crate::metrics::Value;
 
     fn recorded(metrics: &Metrics, name: &str) -> u64 {
-        let reading = metrics.samples().into_iter().find(|reading| reading.name == name).expect("a reading");
-        match reading.value {
+        let sample = metrics.samples().into_iter().find(|sample| sample.name == name).expect("a reading");
+        match sample.value {
             Value::Count(count) => count,
-            Value::Summary { distribution: (spread, _), .. } => spread.count,
+            Value::Summary { distribution: (distribution, _), .. } => distribution.count,
             other => panic!("{other:?}"),
         }
     }
@@ -88,14 +88,14 @@ mod tests {
             leader: leader.map(MemberId::new),
             ..Status::default()
         };
-        let mut look = |role, leader| leadership.update(&status(role, leader), &mut search, &metrics);
-        look(Role::Looking, None);
-        look(Role::Looking, None);
-        look(Role::Follower, Some(2));
-        look(Role::Follower, Some(2));
+        let mut update = |role, leader| leadership.update(&status(role, leader), &mut search, &metrics);
+        update(Role::Looking, None);
+        update(Role::Looking, None);
+        update(Role::Follower, Some(2));
+        update(Role::Follower, Some(2));
         assert_eq!(leadership.uptime(), None);
-        look(Role::Looking, None);
-        look(Role::Leader, Some(1));
+        update(Role::Looking, None);
+        update(Role::Leader, Some(1));
         assert!(leadership.uptime().is_some());
         for (name, times) in [
             ("looking_count", 2),
@@ -105,7 +105,7 @@ mod tests {
         ] {
             assert_eq!(recorded(&metrics, name), times, "{name}");
         }
-        look(Role::Follower, Some(2));
+        update(Role::Follower, Some(2));
         assert_eq!(leadership.uptime(), None);
     }
 }

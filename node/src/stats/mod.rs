@@ -143,8 +143,8 @@ impl Stats {
     /// Numbers of packets received and sent.
     pub(crate) fn packets(&self) -> (u64, u64) {
         self.all_parts().fold((0, 0), |(received, sent), part| {
-            let sums = part.0.lock();
-            (received + sums.received, sent + sums.sent)
+            let totals = part.0.lock();
+            (received + totals.received, sent + totals.sent)
         })
     }
 
@@ -182,23 +182,23 @@ impl Stats {
         let mut namespaces: Vec<Distribution> = Vec::new();
         let (mut received, mut events, mut replies) = (0, 0, 0);
         for part in self.all_parts() {
-            let sums = part.0.lock();
-            reads.merge(&sums.reads, now);
-            updates.merge(&sums.updates, now);
-            merge_each(&mut namespaces, &sums.namespaces);
-            received += sums.bytes_received;
-            events += sums.event_bytes;
-            replies += sums.reply_bytes;
+            let totals = part.0.lock();
+            reads.merge(&totals.reads, now);
+            updates.merge(&totals.updates, now);
+            merge_each(&mut namespaces, &totals.namespaces);
+            received += totals.bytes_received;
+            events += totals.event_bytes;
+            replies += totals.reply_bytes;
         }
         let count = |name, help, count| Sample { name, help, value: Value::Count(count) };
         let summary = |name, help, measured: &WindowedDistribution| {
             let (unit, detail) = (Unit::Micros, Detail::Advanced);
             Sample { name, help, value: Value::Summary { unit, detail, distribution: measured.get(now) } }
         };
-        let keyed = |name, help, spreads| Sample {
+        let keyed = |name, help, distributions| Sample {
             name,
             help,
-            value: Value::KeyedSummary { unit: Unit::Plain, distributions: spreads },
+            value: Value::KeyedSummary { unit: Unit::Plain, distributions },
         };
         vec![
             count("bytes_received_count", "Bytes received from clients", received),
@@ -280,28 +280,28 @@ impl Stats {
     }
 
     fn publish(&self, connection: u64, traffic: &UnpublishedTraffic) {
-        let sums = &mut *self.parts[usize::try_from(connection).unwrap_or(0) % PARTS].0.lock();
-        sums.received += traffic.received;
-        sums.sent += traffic.sent;
-        sums.bytes_received += traffic.bytes_received;
-        sums.reply_bytes += traffic.reply_bytes;
-        sums.reply_sizes.merge(&traffic.reply_sizes);
+        let totals = &mut *self.parts[usize::try_from(connection).unwrap_or(0) % PARTS].0.lock();
+        totals.received += traffic.received;
+        totals.sent += traffic.sent;
+        totals.bytes_received += traffic.bytes_received;
+        totals.reply_bytes += traffic.reply_bytes;
+        totals.reply_sizes.merge(&traffic.reply_sizes);
         if traffic.reply_sizes.count > 0 {
             self.last_reply.store(traffic.last_reply, Relaxed);
         }
-        sums.event_bytes += traffic.event_bytes;
+        totals.event_bytes += traffic.event_bytes;
         if !traffic.runs.is_empty() {
             let now = Instant::now();
             for run in &traffic.runs {
-                sums.latency.add(run.micros, run.times);
+                totals.latency.add(run.micros, run.times);
                 match run.kind {
-                    Kind::Read => sums.reads.add(run.micros, run.times, now),
-                    Kind::Update => sums.updates.add(run.micros, run.times, now),
+                    Kind::Read => totals.reads.add(run.micros, run.times, now),
+                    Kind::Update => totals.updates.add(run.micros, run.times, now),
                 }
             }
         }
-        for (namespace, spread) in &traffic.namespaces {
-            namespace.entry_in(&mut sums.namespaces).merge(spread);
+        for (namespace, distribution) in &traffic.namespaces {
+            namespace.entry_in(&mut totals.namespaces).merge(distribution);
         }
     }
 

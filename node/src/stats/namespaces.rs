@@ -31,11 +31,11 @@ pub(crate) struct Namespace(usize);
 
 impl Namespace {
     /// Returns the entry of this namespace.
-    pub(super) fn entry_in(self, spreads: &mut Vec<Distribution>) -> &mut Distribution {
-        if spreads.len() <= self.0 {
-            spreads.resize(self.0 + 1, Distribution::default());
+    pub(super) fn entry_in(self, distributions: &mut Vec<Distribution>) -> &mut Distribution {
+        if distributions.len() <= self.0 {
+            distributions.resize(self.0 + 1, Distribution::default());
         }
-        &mut spreads[self.0]
+        &mut distributions[self.0]
     }
 }
 
@@ -82,12 +82,12 @@ impl Namespaces {
     }
 
     /// Adds the names to distributions by number, sorted by name. Empty ones are left out.
-    pub(super) fn with_names(&self, spreads: Vec<Distribution>) -> Vec<(String, Distribution)> {
+    pub(super) fn with_names(&self, distributions: Vec<Distribution>) -> Vec<(String, Distribution)> {
         let names = self.names.read();
-        let all = names.in_order.iter().zip(spreads);
+        let all = names.in_order.iter().zip(distributions);
         let mut named: Vec<_> = all
-            .filter(|(_, spread)| spread.count > 0)
-            .map(|(name, spread)| (name.to_string(), spread))
+            .filter(|(_, distribution)| distribution.count > 0)
+            .map(|(name, distribution)| (name.to_string(), distribution))
             .collect();
         named.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         named
@@ -120,8 +120,10 @@ mod tests {
         namespaces.record_write("/b", 0);
         namespaces.record_write("/", 99);
         let written = namespaces.with_names(namespaces.written_bytes());
-        let written: Vec<_> =
-            written.iter().map(|(name, spread)| (name.as_str(), spread.count, spread.sum)).collect();
+        let written: Vec<_> = written
+            .iter()
+            .map(|(name, distribution)| (name.as_str(), distribution.count, distribution.sum))
+            .collect();
         assert_eq!(written, [("a", 1, 3), ("b", 2, 16)]);
         namespaces.reset();
         assert_eq!(namespaces.with_names(namespaces.written_bytes()), []);

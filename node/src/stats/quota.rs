@@ -14,16 +14,16 @@ pub(crate) struct QuotaLog(LogLimiter<OverQuota>);
 
 impl QuotaLog {
     /// Logs that a limit was exceeded or a write rejected, unless that was logged recently.
-    pub(crate) fn exceeded(&self, over: &OverQuota) {
-        if !self.0.allows(over) {
+    pub(crate) fn exceeded(&self, over_quota: &OverQuota) {
+        if !self.0.allows(over_quota) {
             return;
         }
-        let OverQuota { path, resource: what, limit } = over;
-        let most = limit.max;
+        let OverQuota { path, resource, limit } = over_quota;
+        let max = limit.max;
         if limit.hard {
-            tracing::warn!(quota = %path, what, most, "quota exceeded, write rejected");
+            tracing::warn!(quota = %path, what = resource, most = max, "quota exceeded, write rejected");
         } else {
-            tracing::warn!(quota = %path, what, most, "soft quota exceeded, write accepted");
+            tracing::warn!(quota = %path, what = resource, most = max, "soft quota exceeded, write accepted");
         }
     }
 }
@@ -32,12 +32,12 @@ impl QuotaLog {
 /// quotas. A value without a limit or count is -1.
 pub(crate) fn samples(quotas: impl Iterator<Item = Quota>) -> Vec<Sample> {
     let mut namespaces: BTreeMap<String, [i64; 4]> = BTreeMap::new();
-    let most = |limit: Option<QuotaLimit>| limit.map_or(-1, |limit| limit.max);
+    let max_of = |limit: Option<QuotaLimit>| limit.map_or(-1, |limit| limit.max);
     for quota in quotas.take(QUOTA_METRICS_MAX) {
         let limits = quota.limits;
         let sums = namespaces.entry(quota.namespace().to_owned()).or_default();
         for (sum, value) in
-            sums.iter_mut().zip([most(limits.count), most(limits.bytes), quota.count, quota.bytes])
+            sums.iter_mut().zip([max_of(limits.count), max_of(limits.bytes), quota.count, quota.bytes])
         {
             *sum = sum.saturating_add(value);
         }
@@ -66,11 +66,11 @@ mod tests {
     #[test]
     fn quotas_below_one_top_level_znode_are_summed() {
         let quota = |path: &str, count: Option<i64>, used: i64| {
-            let count = count.map(|most| QuotaLimit { max: most, hard: true });
+            let count = count.map(|max| QuotaLimit { max, hard: true });
             Quota { path: path.to_owned(), limits: QuotaLimits { count, bytes: None }, count: used, bytes: 7 }
         };
         let quotas = [quota("/b", None, 1), quota("/a/x", Some(5), 2), quota("/a/y", Some(6), 3)];
-        let values: Vec<_> = samples(quotas.into_iter()).into_iter().map(|reading| reading.value).collect();
+        let values: Vec<_> = samples(quotas.into_iter()).into_iter().map(|sample| sample.value).collect();
         let levels = |a, b| Value::KeyedLevel(vec![("a".to_owned(), a), ("b".to_owned(), b)]);
         assert_eq!(values, [levels(11, -1), levels(-2, -1), levels(5, 1), levels(14, 7)]);
     }

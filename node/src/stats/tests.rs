@@ -14,14 +14,14 @@ fn answer_request(traffic: &mut ConnectionTraffic, xid: i32, op: OpCode, millis:
 }
 
 fn sample_value(stats: &Stats, name: &str) -> Value {
-    stats.samples().into_iter().find(|reading| reading.name == name).expect("a reading").value
+    stats.samples().into_iter().find(|sample| sample.name == name).expect("a reading").value
 }
 
 fn distributions(stats: &Stats, name: &str) -> Vec<(String, u64, u64)> {
-    let Value::KeyedSummary { distributions: spreads, .. } = sample_value(stats, name) else {
+    let Value::KeyedSummary { distributions, .. } = sample_value(stats, name) else {
         panic!("{name} has no keys")
     };
-    spreads.into_iter().map(|(key, spread)| (key, spread.count, spread.sum)).collect()
+    distributions.into_iter().map(|(key, distribution)| (key, distribution.count, distribution.sum)).collect()
 }
 
 #[test]
@@ -41,20 +41,24 @@ fn totals_include_closed_connections() {
     assert_eq!((stats.packets(), stats.outstanding()), ((2, 2), 1));
     assert_eq!(sample_value(&stats, "bytes_received_count"), Value::Count(78));
     assert_eq!(sample_value(&stats, "response_bytes"), Value::Count(100));
-    let [line] = stats.connections()[..] else { panic!("one connection") };
-    assert_eq!((line.address, line.queued, line.received, line.sent), (address(), 1, 2, 2));
+    let [connection] = stats.connections()[..] else { panic!("one connection") };
+    assert_eq!(
+        (connection.address, connection.queued, connection.received, connection.sent),
+        (address(), 1, 2, 2)
+    );
     traffic.events_sent(2, 80);
     drop(traffic);
     assert_eq!((stats.packets(), stats.connections().len(), stats.outstanding()), ((2, 4), 0, 0));
     assert_eq!(sample_value(&stats, "watch_bytes"), Value::Count(72));
-    let took = stats.latency();
-    assert_eq!((took.min, took.max), (Duration::from_millis(1), Duration::from_millis(3)));
-    assert!((took.average_ms - 2.0).abs() < 1e-9);
+    let latency = stats.latency();
+    assert_eq!((latency.min, latency.max), (Duration::from_millis(1), Duration::from_millis(3)));
+    assert!((latency.average_ms - 2.0).abs() < 1e-9);
     for (name, micros) in [("readlatency", 1_000), ("updatelatency", 3_000)] {
-        let Value::Summary { distribution: (spread, quantiles), .. } = sample_value(&stats, name) else {
+        let Value::Summary { distribution: (distribution, quantiles), .. } = sample_value(&stats, name)
+        else {
             panic!("{name}")
         };
-        assert_eq!((spread.count, spread.sum, quantiles.p50), (1, micros, micros), "{name}");
+        assert_eq!((distribution.count, distribution.sum, quantiles.p50), (1, micros, micros), "{name}");
     }
     stats.reset();
     assert_eq!((stats.packets(), stats.latency().max), ((0, 0), Duration::ZERO));
@@ -64,10 +68,10 @@ fn totals_include_closed_connections() {
 fn connection_shows_the_last_operation_of_its_session() {
     let stats = Arc::new(Stats::new());
     let mut traffic = stats.add_connection(address(), 1_234);
-    let line = || stats.connections()[0];
-    assert_eq!((line().session, line().established_ms), (None, 1_234));
+    let connection = || stats.connections()[0];
+    assert_eq!((connection().session, connection().established_ms), (None, 1_234));
     traffic.session_opened(SessionId::from_wire(0x17), 4_000, Some((Duration::from_millis(2), Zxid::new(3))));
-    let session = line().session.expect("a session");
+    let session = connection().session.expect("a session");
     assert_eq!((session.id, session.timeout_ms), (SessionId::from_wire(0x17), 4_000));
     assert_eq!(
         (session.last_op, session.last_cxid, session.last_zxid),
@@ -80,16 +84,16 @@ fn connection_shows_the_last_operation_of_its_session() {
     // Authentication requests are not counted.
     answer_request(&mut traffic, -4, OpCode::Auth, 500);
     traffic.publish(0);
-    let session = line().session.expect("a session");
+    let session = connection().session.expect("a session");
     assert_eq!(
         (session.last_op, session.last_cxid, session.last_zxid),
         ("PING", Some(5), Some(Zxid::new(7)))
     );
     assert_eq!(session.latency_ms, [0, 0, 4, 10]);
     stats.reset_connections();
-    let session = line().session.expect("a session");
+    let session = connection().session.expect("a session");
     assert_eq!((session.last_op, session.last_cxid, session.last_zxid), ("NA", None, None));
-    assert_eq!((session.latency_ms, line().received), ([0; 4], 0));
+    assert_eq!((session.latency_ms, connection().received), ([0; 4], 0));
 }
 
 #[test]
@@ -127,8 +131,8 @@ fn requests_with_equal_latency_share_one_record() {
     }
     assert_eq!(traffic.unpublished.runs.len(), 1);
     traffic.publish(0);
-    let Value::Summary { distribution: (spread, _), .. } = sample_value(&stats, "readlatency") else {
+    let Value::Summary { distribution: (distribution, _), .. } = sample_value(&stats, "readlatency") else {
         panic!()
     };
-    assert_eq!(spread.count, 64);
+    assert_eq!(distribution.count, 64);
 }

@@ -25,13 +25,13 @@ struct LastWrite {
 
 impl RecentWriters {
     /// Records that a write of this session was applied.
-    pub(crate) fn record(&self, session: SessionId, at: Zxid) {
+    pub(crate) fn record(&self, session: SessionId, zxid: Zxid) {
         let mut latest = self.0.lock();
         let other = match *latest {
             Some(before) if before.session == session => before.other_session,
             before => before.map(|before| before.zxid),
         };
-        *latest = Some(LastWrite { session, zxid: at, other_session: other });
+        *latest = Some(LastWrite { session, zxid, other_session: other });
     }
 
     /// Returns whether another session has written recently.
@@ -39,8 +39,8 @@ impl RecentWriters {
         match *self.0.lock() {
             None => false,
             Some(latest) if latest.session != session => true,
-            Some(LastWrite { zxid: at, other_session: other, .. }) => {
-                other.is_some_and(|other| at.get().saturating_sub(other.get()) < RECENT_TRANSACTIONS)
+            Some(LastWrite { zxid, other_session: other, .. }) => {
+                other.is_some_and(|other| zxid.get().saturating_sub(other.get()) < RECENT_TRANSACTIONS)
             }
         }
     }

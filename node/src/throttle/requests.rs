@@ -36,9 +36,9 @@ impl RequestThrottle {
     pub(crate) fn admits_connection(&self, has_session: bool, metrics: &Metrics) -> bool {
         let Some(connections) = &self.connections else { return true };
         let mut connections = connections.lock();
-        let entry = connections.admit(has_session, Instant::now(), random::fraction());
+        let decision = connections.admit(has_session, Instant::now(), random::fraction());
         metrics.summaries.connection_token_deficit.record(connections.token_deficit().into());
-        entry == Decision::Accept
+        decision == Decision::Accept
     }
 
     /// Returns the probability that a new connection is dropped, from 0 to 1.

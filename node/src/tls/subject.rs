@@ -24,13 +24,13 @@ pub(crate) fn subject(certificate: &[u8]) -> Option<String> {
 }
 
 fn format_name(name: &Name) -> Option<String> {
-    let mut steps = Vec::new();
-    for step in name.iter_rdn() {
-        let attributes: Option<Vec<String>> = step.iter().map(format_attribute).collect();
-        steps.push(attributes?.join("+"));
+    let mut rdns = Vec::new();
+    for rdn in name.iter_rdn() {
+        let attributes: Option<Vec<String>> = rdn.iter().map(format_attribute).collect();
+        rdns.push(attributes?.join("+"));
     }
-    steps.reverse();
-    Some(steps.join(","))
+    rdns.reverse();
+    Some(rdns.join(","))
 }
 
 /// Formats an attribute. Attributes without a keyword or with a value that is no text are written

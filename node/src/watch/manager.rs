@@ -132,8 +132,8 @@ impl WatchManager {
     /// The caller holds the write lock on the replica.
     pub(crate) fn snapshot_installed(&self, old: &Machine, new: &Machine) {
         let mut state = self.state.lock();
-        let State { table, watchers: listeners, .. } = &mut *state;
-        for (id, watcher) in (0..).zip(listeners.iter()) {
+        let State { table, watchers, .. } = &mut *state;
+        for (id, watcher) in (0..).zip(watchers.iter()) {
             let Some(watcher) = watcher else { continue };
             let watches_before = watches_of(table, id, old);
             let identities = Identities { address: &watcher.address, authenticated: &watcher.identities };
@@ -192,18 +192,18 @@ impl State {
         acl: &ArcSlice<Acl>,
         acl_checks: &mut PermissionCache,
     ) -> u64 {
-        let Self { table, watchers: listeners, trigger_number: turn, .. } = self;
+        let Self { table, watchers, trigger_number, .. } = self;
         // Encoded when the first watcher is found, and shared by all.
         let mut frame = None;
         // Most znodes are readable by all clients, and then no identity is checked.
         let open = acl_checks.get_or_check(acl, None, || is_readable(acl));
         let mut sent = 0;
         table.trigger(side, path, |id| {
-            let Some(Some(watcher)) = listeners.get_mut(id as usize) else { return };
-            if watcher.last_trigger == *turn {
+            let Some(Some(watcher)) = watchers.get_mut(id as usize) else { return };
+            if watcher.last_trigger == *trigger_number {
                 return;
             }
-            watcher.last_trigger = *turn;
+            watcher.last_trigger = *trigger_number;
             let identities = Identities { address: &watcher.address, authenticated: &watcher.identities };
             if open
                 || acl_checks
@@ -262,13 +262,13 @@ impl Watcher {
 
     /// Returns whether the memory limit allows more watches of this connection. The limit is higher
     /// for the watches of a reconnected client.
-    pub(crate) fn may_add(&self, is_returning: bool) -> bool {
-        self.may_add_to(&self.manager.state.lock().table, is_returning)
+    pub(crate) fn may_add(&self, has_reconnected: bool) -> bool {
+        self.may_add_to(&self.manager.state.lock().table, has_reconnected)
     }
 
-    fn may_add_to(&self, table: &Table, is_returning: bool) -> bool {
+    fn may_add_to(&self, table: &Table, has_reconnected: bool) -> bool {
         let Some(max) = self.manager.bytes_max else { return true };
-        let max = max * if is_returning { RECONNECT_WATCHES_FACTOR } else { 1 };
+        let max = max * if has_reconnected { RECONNECT_WATCHES_FACTOR } else { 1 };
         let (all, own) = table.estimated_bytes(self.id);
         all < max && own < max / CONNECTION_WATCHES_DIVISOR
     }
@@ -278,7 +278,7 @@ impl Watcher {
     /// watched znodes.
     pub(crate) fn register(&self, watches: &mut Vec<(Text, WatchKind)>) -> bool {
         for kind in WatchKind::ALL {
-            let count = watches.iter().filter(|(_, armed)| *armed == kind).count();
+            let count = watches.iter().filter(|(_, watch_kind)| *watch_kind == kind).count();
             if count > 0 {
                 self.metrics().watches.armed_of(kind).inc_by(count as u64);
             }
@@ -314,9 +314,9 @@ impl Watcher {
     }
 
     /// Updates the identities of the connection. Later events are checked against them.
-    pub(crate) fn set_identities(&self, proved: Arc<[Id]>) {
+    pub(crate) fn set_identities(&self, identities: Arc<[Id]>) {
         if let Some(Some(watcher)) = self.manager.state.lock().watchers.get_mut(self.id as usize) {
-            watcher.identities = proved;
+            watcher.identities = identities;
         }
     }
 }

@@ -54,13 +54,13 @@ impl WatchReplicator {
     }
 
     /// Records that a watch was set or removed by a request whose reply shows the state at `zxid`.
-    pub(crate) fn record(&mut self, path: &str, kind: WatchKind, zxid: Zxid, armed: bool) {
+    pub(crate) fn record(&mut self, path: &str, kind: WatchKind, zxid: Zxid, is_set: bool) {
         // An invalid path can never have a znode, so its watch can never fire.
         if !self.is_disabled
             && let Ok(path) = ZnodePath::parse(path)
         {
             self.bytes += path.len();
-            self.queued.push_back(WatchChange { path, kind, zxid, is_set: armed });
+            self.queued.push_back(WatchChange { path, kind, zxid, is_set });
         }
     }
 
@@ -83,33 +83,33 @@ impl WatchReplicator {
             return None;
         }
         let mut bytes = 0;
-        let mut fits = |note: &WatchChange| {
+        let mut fits = |change: &WatchChange| {
             let is_first = bytes == 0;
-            bytes += note.path.len();
+            bytes += change.path.len();
             is_first || bytes <= WATCH_UPDATE_BYTES_MAX
         };
         let count =
-            self.queued.iter().take(WATCH_CHANGES_PER_UPDATE_MAX).take_while(|note| fits(note)).count();
-        let notes: Vec<_> = self.queued.drain(..count).collect();
+            self.queued.iter().take(WATCH_CHANGES_PER_UPDATE_MAX).take_while(|change| fits(change)).count();
+        let changes: Vec<_> = self.queued.drain(..count).collect();
         if self.queued.is_empty() {
             // Frees the memory: most connections set a few watches, and then none for a long time.
             self.queued = VecDeque::new();
         }
         self.last_number += 1;
-        let bytes = notes.iter().map(|note| note.path.len()).sum();
-        self.in_flight.push_back(UpdateInFlight { number: self.last_number, changes: notes.len(), bytes });
+        let bytes = changes.iter().map(|change| change.path.len()).sum();
+        self.in_flight.push_back(UpdateInFlight { number: self.last_number, changes: changes.len(), bytes });
         Some(WatchUpdate {
             number: self.last_number,
-            changes: notes,
+            changes,
             received_zxid: self.received_zxid.take().unwrap_or(Zxid::ZERO),
         })
     }
 
     /// Records that an update was applied.
     pub(crate) fn applied(&mut self, number: u64) {
-        let Some(position) = self.in_flight.iter().position(|report| report.number == number) else { return };
-        let arrived = self.in_flight.remove(position);
-        self.bytes -= arrived.map_or(0, |report| report.bytes);
+        let Some(position) = self.in_flight.iter().position(|update| update.number == number) else { return };
+        let applied = self.in_flight.remove(position);
+        self.bytes -= applied.map_or(0, |update| update.bytes);
     }
 
     /// Returns whether everything is replicated.
@@ -119,7 +119,7 @@ impl WatchReplicator {
 
     /// Returns the number of changes that are not replicated yet.
     pub(crate) fn pending_changes(&self) -> usize {
-        self.queued.len() + self.in_flight.iter().map(|report| report.changes).sum::<usize>()
+        self.queued.len() + self.in_flight.iter().map(|update| update.changes).sum::<usize>()
     }
 
     /// Returns whether the client must wait until some changes are replicated.
@@ -143,106 +143,106 @@ pub(crate) const fn watch_lists(watches: &SetWatches) -> [(WatchKind, &Vec<proto
 mod tests {
     use super::*;
 
-    fn record_watch(reports: &mut WatchReplicator, path: &str) {
-        reports.record(path, WatchKind::Data, Zxid::new(7), true);
+    fn record_watch(replicator: &mut WatchReplicator, path: &str) {
+        replicator.record(path, WatchKind::Data, Zxid::new(7), true);
     }
 
-    fn paths(report: Option<WatchUpdate>) -> (u64, Vec<String>) {
-        let report = report.expect("a report");
-        (report.number, report.changes.iter().map(|note| note.path.to_string()).collect())
+    fn paths(update: Option<WatchUpdate>) -> (u64, Vec<String>) {
+        let update = update.expect("a report");
+        (update.number, update.changes.iter().map(|change| change.path.to_string()).collect())
     }
 
     #[test]
     fn changes_are_collected_while_an_update_is_in_flight() {
-        let mut reports = WatchReplicator::default();
-        assert_eq!(reports.next_if_idle(), None);
-        record_watch(&mut reports, "/a");
-        assert_eq!(paths(reports.next_if_idle()), (1, vec!["/a".into()]));
-        record_watch(&mut reports, "/b");
-        record_watch(&mut reports, "no path");
-        record_watch(&mut reports, "/c");
-        assert_eq!((reports.next_if_idle(), reports.pending_changes()), (None, 3));
-        reports.applied(1);
-        assert_eq!(paths(reports.next_if_idle()), (2, vec!["/b".into(), "/c".into()]));
-        reports.applied(2);
-        assert_eq!((reports.next_if_idle(), reports.pending_changes()), (None, 0));
+        let mut replicator = WatchReplicator::default();
+        assert_eq!(replicator.next_if_idle(), None);
+        record_watch(&mut replicator, "/a");
+        assert_eq!(paths(replicator.next_if_idle()), (1, vec!["/a".into()]));
+        record_watch(&mut replicator, "/b");
+        record_watch(&mut replicator, "no path");
+        record_watch(&mut replicator, "/c");
+        assert_eq!((replicator.next_if_idle(), replicator.pending_changes()), (None, 3));
+        replicator.applied(1);
+        assert_eq!(paths(replicator.next_if_idle()), (2, vec!["/b".into(), "/c".into()]));
+        replicator.applied(2);
+        assert_eq!((replicator.next_if_idle(), replicator.pending_changes()), (None, 0));
     }
 
     #[test]
     fn pending_changes_can_be_taken_at_once() {
-        let mut reports = WatchReplicator::default();
-        record_watch(&mut reports, "/a");
-        assert_eq!(paths(reports.next_if_idle()).0, 1);
-        record_watch(&mut reports, "/b");
-        assert_eq!(paths(reports.next_update()), (2, vec!["/b".into()]));
-        assert_eq!(reports.next_update(), None);
-        reports.applied(2);
+        let mut replicator = WatchReplicator::default();
+        record_watch(&mut replicator, "/a");
+        assert_eq!(paths(replicator.next_if_idle()).0, 1);
+        record_watch(&mut replicator, "/b");
+        assert_eq!(paths(replicator.next_update()), (2, vec!["/b".into()]));
+        assert_eq!(replicator.next_update(), None);
+        replicator.applied(2);
         assert_eq!(
-            (reports.next_if_idle(), reports.pending_changes(), reports.is_all_replicated()),
+            (replicator.next_if_idle(), replicator.pending_changes(), replicator.is_all_replicated()),
             (None, 1, false)
         );
-        reports.applied(2);
-        reports.applied(1);
-        assert_eq!((reports.pending_changes(), reports.is_all_replicated()), (0, true));
+        replicator.applied(2);
+        replicator.applied(1);
+        assert_eq!((replicator.pending_changes(), replicator.is_all_replicated()), (0, true));
     }
 
     #[test]
     fn updates_and_pending_changes_are_limited_in_number() {
-        let mut reports = WatchReplicator::default();
+        let mut replicator = WatchReplicator::default();
         for n in 0..PENDING_WATCH_CHANGES_MAX - 1 {
-            record_watch(&mut reports, &format!("/{n}"));
+            record_watch(&mut replicator, &format!("/{n}"));
         }
-        assert_eq!(paths(reports.next_if_idle()).1.len(), WATCH_CHANGES_PER_UPDATE_MAX);
-        assert!(!reports.is_full());
-        record_watch(&mut reports, "/x");
-        assert!(reports.is_full(), "changes in flight count too");
-        reports.applied(1);
-        assert!(!reports.is_full());
+        assert_eq!(paths(replicator.next_if_idle()).1.len(), WATCH_CHANGES_PER_UPDATE_MAX);
+        assert!(!replicator.is_full());
+        record_watch(&mut replicator, "/x");
+        assert!(replicator.is_full(), "changes in flight count too");
+        replicator.applied(1);
+        assert!(!replicator.is_full());
     }
 
     #[test]
     fn updates_and_pending_changes_are_limited_in_bytes() {
-        let mut reports = WatchReplicator::default();
+        let mut replicator = WatchReplicator::default();
         let long = format!("/{}", "x".repeat(WATCH_UPDATE_BYTES_MAX / 2));
         for _ in 0..3 {
-            record_watch(&mut reports, &long);
+            record_watch(&mut replicator, &long);
         }
-        record_watch(&mut reports, &long.repeat(3));
-        assert_eq!(paths(reports.next_update()).1.len(), 1);
-        record_watch(&mut reports, "/a");
-        assert_eq!(paths(reports.next_update()).1.len(), 1);
-        assert_eq!(paths(reports.next_update()).1.len(), 1);
-        assert_eq!(paths(reports.next_update()).1.len(), 1, "a path that exceeds the limit travels alone");
-        assert_eq!(paths(reports.next_update()), (5, vec!["/a".into()]));
-        while !reports.is_full() {
-            record_watch(&mut reports, &long);
+        record_watch(&mut replicator, &long.repeat(3));
+        assert_eq!(paths(replicator.next_update()).1.len(), 1);
+        record_watch(&mut replicator, "/a");
+        assert_eq!(paths(replicator.next_update()).1.len(), 1);
+        assert_eq!(paths(replicator.next_update()).1.len(), 1);
+        assert_eq!(paths(replicator.next_update()).1.len(), 1, "a path that exceeds the limit travels alone");
+        assert_eq!(paths(replicator.next_update()), (5, vec!["/a".into()]));
+        while !replicator.is_full() {
+            record_watch(&mut replicator, &long);
         }
         assert!(
-            reports.pending_changes() <= 5 + 2 * PENDING_WATCH_CHANGES_BYTES_MAX / WATCH_UPDATE_BYTES_MAX
+            replicator.pending_changes() <= 5 + 2 * PENDING_WATCH_CHANGES_BYTES_MAX / WATCH_UPDATE_BYTES_MAX
         );
-        (1..=5).for_each(|number| reports.applied(number));
-        assert!(!reports.is_full());
+        (1..=5).for_each(|number| replicator.applied(number));
+        assert!(!replicator.is_full());
     }
 
     #[test]
     fn read_only_session_replicates_nothing() {
-        let mut reports = WatchReplicator::disabled();
-        record_watch(&mut reports, "/a");
-        reports.events_received(Zxid::new(9));
+        let mut replicator = WatchReplicator::disabled();
+        record_watch(&mut replicator, "/a");
+        replicator.events_received(Zxid::new(9));
         assert_eq!(
-            (reports.next_if_idle(), reports.next_update(), reports.pending_changes()),
+            (replicator.next_if_idle(), replicator.next_update(), replicator.pending_changes()),
             (None, None, 0)
         );
     }
 
     #[test]
     fn received_zxid_is_replicated_without_changes() {
-        let mut reports = WatchReplicator::default();
-        reports.events_received(Zxid::new(9));
+        let mut replicator = WatchReplicator::default();
+        replicator.events_received(Zxid::new(9));
         assert_eq!(
-            reports.next_if_idle(),
+            replicator.next_if_idle(),
             Some(WatchUpdate { number: 1, changes: Vec::new(), received_zxid: Zxid::new(9) })
         );
-        assert_eq!(reports.next_update(), None);
+        assert_eq!(replicator.next_update(), None);
     }
 }

@@ -131,7 +131,7 @@ impl PathWatchers {
     /// Calls `fired` for every connection that watches in one of the `wanted` modes. Removes
     /// one-shot watches if `remove_one_shot` is set.
     fn fire(&mut self, wanted: Modes, remove_one_shot: bool, mut fired: impl FnMut(WatcherId, FiredEntry)) {
-        let spent = |modes: &mut Modes| {
+        let fire_entry = |modes: &mut Modes| {
             let had = modes.has(Modes::ONCE);
             if remove_one_shot {
                 *modes = modes.without(Modes::ONCE);
@@ -142,7 +142,7 @@ impl PathWatchers {
             Self::None => {}
             Self::One(id, modes) => {
                 if modes.has(wanted) {
-                    fired(*id, spent(modes));
+                    fired(*id, fire_entry(modes));
                     if modes.is_empty() {
                         *self = Self::None;
                     }
@@ -151,7 +151,7 @@ impl PathWatchers {
             Self::Many(many) => {
                 many.retain(|id, modes| {
                     if modes.has(wanted) {
-                        fired(*id, spent(modes));
+                        fired(*id, fire_entry(modes));
                     }
                     !modes.is_empty()
                 });
@@ -244,7 +244,7 @@ impl WatchedPaths {
 /// * every entry has a mode, and every path in `nodes` has a watcher;
 /// * a path is in `paths` of a connection exactly if the connection watches it;
 /// * `recursive` counts the recursive watches, `entries` the entries of both tables, and
-///   `estimated_bytes` the estimated memory of all paths.
+///   `bytes` the estimated memory of all paths.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     nodes: HashMap<Arc<str>, PathEntry, Hashing>,
@@ -272,12 +272,12 @@ impl Table {
         let node = self.nodes.entry(path.clone()).or_default();
         let mut is_new = false;
         for &(side, mode) in kind.entries() {
-            let listeners = node.side_mut(side);
-            let modes = listeners.get(id);
+            let watchers = node.side_mut(side);
+            let modes = watchers.get(id);
             is_new |= !modes.has(mode);
             self.entries += usize::from(modes.is_empty());
             self.recursive += usize::from(mode == Modes::RECURSIVE && !modes.has(mode));
-            listeners.set(id, modes.with(mode));
+            watchers.set(id, modes.with(mode));
         }
         if is_new {
             self.bytes += self.paths[index].insert(path);
@@ -304,14 +304,14 @@ impl Table {
         let Some(node) = self.nodes.get_mut(path) else { return false };
         let mut found = false;
         for &(side, mode) in kind.entries() {
-            let listeners = node.side_mut(side);
-            let modes = listeners.get(id);
+            let watchers = node.side_mut(side);
+            let modes = watchers.get(id);
             if modes.has(mode) {
                 found = true;
                 let left = modes.without(mode);
                 self.entries -= usize::from(left.is_empty());
                 self.recursive -= usize::from(mode == Modes::RECURSIVE);
-                listeners.set(id, left);
+                watchers.set(id, left);
             }
         }
         if found && node.data.get(id).is_empty() && node.child.get(id).is_empty() {
@@ -333,11 +333,11 @@ impl Table {
                 Side::Data => (&mut node.data, &node.child),
                 Side::Child => (&mut node.child, &node.data),
             };
-            let (watches, paths, bytes) = (&mut self.entries, &mut self.paths, &mut self.bytes);
-            one.fire(any, true, |id, spent| {
+            let (entries, paths, bytes) = (&mut self.entries, &mut self.paths, &mut self.bytes);
+            one.fire(any, true, |id, entry| {
                 fired(id);
-                if spent.removed_one_shot && !spent.has_other_modes {
-                    *watches -= 1;
+                if entry.removed_one_shot && !entry.has_other_modes {
+                    *entries -= 1;
                     if other.get(id).is_empty() {
                         *bytes -= paths[id as usize].remove(path);
                     }
@@ -384,7 +384,7 @@ impl Table {
 
     #[cfg(test)]
     pub(super) fn assert_invariants(&self) {
-        let (mut watches, mut recursive, mut pairs) = (0, 0, 0);
+        let (mut entries, mut recursive, mut pairs) = (0, 0, 0);
         for (path, node) in &self.nodes {
             assert!(!node.is_empty(), "{path} has no watcher");
             let mut ids = std::collections::HashSet::<WatcherId>::new();
@@ -400,7 +400,7 @@ impl Table {
                         self.paths[id as usize].all.contains(path),
                         "{path} is missing from the paths of {id}"
                     );
-                    watches += 1;
+                    entries += 1;
                     recursive += usize::from(modes.has(Modes::RECURSIVE));
                     ids.insert(id);
                 }
@@ -411,6 +411,6 @@ impl Table {
         let of_all = |paths: &WatchedPaths| paths.all.iter().map(|path| estimated_bytes(path)).sum::<u64>();
         assert!(self.paths.iter().all(|paths| paths.bytes == of_all(paths)));
         assert_eq!(self.bytes, self.paths.iter().map(|paths| paths.bytes).sum::<u64>());
-        assert_eq!((watches, recursive), (self.entries, self.recursive));
+        assert_eq!((entries, recursive), (self.entries, self.recursive));
     }
 }

@@ -167,7 +167,7 @@ pub(super) fn answer(name: &str, request: CommandRequest<'_>, report: &Report<'_
         return CommandAnswer::MethodNotAllowed;
     }
     let body = match command {
-        Command::Watching(form) => return CommandAnswer::Watching(primary, *form),
+        Command::Watching(format) => return CommandAnswer::Watching(primary, *format),
         Command::Dump => return CommandAnswer::Dump(primary),
         Command::Digest => return CommandAnswer::Digest(primary),
         Command::FeatureLevel => return CommandAnswer::FeatureLevels(primary, false),

@@ -84,8 +84,8 @@ fn answers_contain_the_primary_command_name() {
                     let answer: Value = serde_json::from_str(&text).expect("JSON");
                     assert_eq!((&answer["command"], &answer["error"]), (&json!(names[0]), &Value::Null));
                 }
-                CommandAnswer::Watching(primary, form) => {
-                    assert_eq!((primary, Command::Watching(form)), (names[0], command));
+                CommandAnswer::Watching(primary, format) => {
+                    assert_eq!((primary, Command::Watching(format)), (names[0], command));
                 }
                 CommandAnswer::Dump(primary) => assert_eq!((primary, command), (names[0], Command::Dump)),
                 CommandAnswer::Digest(primary) => assert_eq!((primary, command), (names[0], Command::Digest)),
@@ -111,13 +111,13 @@ fn rejected_commands_have_an_error() {
         ask("wchx", &serving),
         "{\n  \"command\": \"wchx\",\n  \"error\": \"Unknown command: wchx\"\n}\n"
     );
-    let silent = Report { serving: Serving::No, ..report(&config, Role::Looking) };
+    let not_serving = Report { serving: Serving::No, ..report(&config, Role::Looking) };
     for name in ["srvr", "wchs", "ruok", "snapshot"] {
-        let answer: Value = serde_json::from_str(&ask(name, &silent)).expect("JSON");
+        let answer: Value = serde_json::from_str(&ask(name, &not_serving)).expect("JSON");
         assert_eq!(answer, json!({ "command": name, "error": NOT_SERVING }));
     }
     for name in ["env", "gtmk", "mntr", "sysp", "zabstate"] {
-        assert!(ask(name, &silent).contains("\"error\": null"), "{name}");
+        assert!(ask(name, &not_serving).contains("\"error\": null"), "{name}");
     }
     let posted = CommandRequest { is_post: true, ..CommandRequest::default() };
     assert_eq!(answer("ruok", posted, &serving), CommandAnswer::MethodNotAllowed);
@@ -144,42 +144,42 @@ fn trace_mask_must_be_a_number() {
 fn backups_need_all_permissions_on_the_root() {
     let config = ensemble();
     let report = report(&config, Role::Follower);
-    for (name, posts) in [("snapshot", false), ("restore", true)] {
+    for (name, is_post) in [("snapshot", false), ("restore", true)] {
         for (credentials, status) in [
             (CredentialCheck::Missing, 401),
             (CredentialCheck::Invalid, 401),
             (CredentialCheck::Unauthorized, 403),
         ] {
-            let request = CommandRequest { is_post: posts, credentials, ..CommandRequest::default() };
+            let request = CommandRequest { is_post, credentials, ..CommandRequest::default() };
             let (found, answer) = parsed(&answer(name, request, &report));
             assert_eq!((found, &answer["command"]), (status, &json!(name)));
             assert!(answer["error"].is_string(), "{answer}");
         }
         let request = CommandRequest {
-            is_post: !posts,
+            is_post: !is_post,
             credentials: CredentialCheck::Authorized,
             ..CommandRequest::default()
         };
         assert_eq!(answer(name, request, &report), CommandAnswer::MethodNotAllowed);
     }
-    let enough = CommandRequest { credentials: CredentialCheck::Authorized, ..CommandRequest::default() };
-    for (streaming, whole) in [(None, true), (Some("true"), true), (Some("false"), false)] {
-        let request = CommandRequest { streaming, ..enough };
+    let authorized = CommandRequest { credentials: CredentialCheck::Authorized, ..CommandRequest::default() };
+    for (streaming, sends_data) in [(None, true), (Some("true"), true), (Some("false"), false)] {
+        let request = CommandRequest { streaming, ..authorized };
         assert_eq!(
             answer("snap", request, &report),
-            CommandAnswer::Snapshot("snapshot", whole, StaleBackup::Refused)
+            CommandAnswer::Snapshot("snapshot", sends_data, StaleBackup::Refused)
         );
     }
-    let stale = CommandRequest { stale: Some("true"), ..enough };
-    let as_it_is = CommandAnswer::Snapshot("snapshot", true, StaleBackup::Accepted);
-    assert_eq!(answer("snap", stale, &report), as_it_is);
-    let alone = Report { serving: Serving::No, ..report.clone() };
-    assert_eq!(answer("snap", stale, &alone), as_it_is);
-    assert!(parsed(&answer("snap", enough, &alone)).1["error"].is_string());
-    assert_eq!(parsed(&answer("rest", CommandRequest { is_post: true, ..enough }, &report)).0, 503);
-    let silent = crate::admin::test_report::config("admin.snapshot.enabled=false\n");
-    let report = crate::admin::test_report::report(&silent, Role::Follower);
-    assert_eq!(parsed(&answer("snapshot", enough, &report)).0, 503);
+    let stale = CommandRequest { stale: Some("true"), ..authorized };
+    let stale_backup = CommandAnswer::Snapshot("snapshot", true, StaleBackup::Accepted);
+    assert_eq!(answer("snap", stale, &report), stale_backup);
+    let leaderless = Report { serving: Serving::No, ..report.clone() };
+    assert_eq!(answer("snap", stale, &leaderless), stale_backup);
+    assert!(parsed(&answer("snap", authorized, &leaderless)).1["error"].is_string());
+    assert_eq!(parsed(&answer("rest", CommandRequest { is_post: true, ..authorized }, &report)).0, 503);
+    let backups_disabled = crate::admin::test_report::config("admin.snapshot.enabled=false\n");
+    let report = crate::admin::test_report::report(&backups_disabled, Role::Follower);
+    assert_eq!(parsed(&answer("snapshot", authorized, &report)).0, 503);
 }
 
 #[test]

@@ -35,13 +35,13 @@ impl SessionDump {
     /// [`super::watch_listing`] does.
     pub(crate) fn collect(context: &ServerContext) -> Self {
         let wall = consensus::wall();
-        let mut known: Vec<(SessionId, u32)> = Vec::new();
+        let mut timeouts: Vec<(SessionId, u32)> = Vec::new();
         context.consensus.read(|machine| {
-            known.extend(machine.sessions().map(|session| (session.id, session.timeout_ms)));
+            timeouts.extend(machine.sessions().map(|session| (session.id, session.timeout_ms)));
         });
-        known.sort_unstable();
+        timeouts.sort_unstable();
         let mut ephemerals = Vec::new();
-        let mut rest = known.iter().peekable();
+        let mut rest = timeouts.iter().peekable();
         while rest.peek().is_some() {
             context.consensus.read(|machine| {
                 let mut budget = limits::LISTING_WATCHES_PER_LOCK_MAX;
@@ -56,13 +56,13 @@ impl SessionDump {
         }
         let sessions = match context.consensus.session_deadlines() {
             Some(deadlines) => Sessions::ByExpiry(group_by_second(wall, deadlines)),
-            None => Sessions::WithTimeouts(known),
+            None => Sessions::WithTimeouts(timeouts),
         };
-        let due = |line: ConnectionStats| {
-            let timeout = line
+        let due = |connection: ConnectionStats| {
+            let timeout = connection
                 .session
                 .map_or(CONNECT_TIMEOUT, |session| Duration::from_millis(session.timeout_ms.into()));
-            (timeout.saturating_sub(line.silent), line)
+            (timeout.saturating_sub(connection.silent), connection)
         };
         let connections = group_by_second(wall, context.stats.connections().into_iter().map(due));
         Self { sessions, ephemerals, connections }
@@ -78,20 +78,21 @@ impl SessionDump {
                         .chain(sessions.into_iter().map(|session| format!("\t{session}\n")))
                 }),
             )),
-            Sessions::WithTimeouts(known) => Box::new(
-                once(format!("Global Sessions({}):\n", known.len()))
-                    .chain(known.into_iter().map(|(session, timeout)| format!("{session}\t{timeout}ms\n"))),
-            ),
+            Sessions::WithTimeouts(timeouts) => {
+                Box::new(once(format!("Global Sessions({}):\n", timeouts.len())).chain(
+                    timeouts.into_iter().map(|(session, timeout)| format!("{session}\t{timeout}ms\n")),
+                ))
+            }
         };
         let with_ephemerals = format!("Sessions with Ephemerals ({}):\n", ephemerals.len());
         let ephemerals = ephemerals.into_iter().flat_map(|(session, paths)| {
             once(format!("{session}:\n")).chain(paths.into_iter().map(|path| format!("\t{path}\n")))
         });
         let sets = heading("Connections Sets", &connections);
-        let connections = connections.into_iter().flat_map(|(second, lines)| {
-            once(expiry_heading(lines.len(), second)).chain(lines.into_iter().map(|line| {
-                let session = line.session.map_or(SessionId::NONE, |session| session.id);
-                format!("\tip: /{} sessionId: {session}\n", line.address)
+        let connections = connections.into_iter().flat_map(|(second, group)| {
+            once(expiry_heading(group.len(), second)).chain(group.into_iter().map(|connection| {
+                let session = connection.session.map_or(SessionId::NONE, |session| session.id);
+                format!("\tip: /{} sessionId: {session}\n", connection.address)
             }))
         });
         in_chunks(
@@ -136,8 +137,8 @@ impl SessionDump {
 fn group_by_second<T>(wall: i64, due: impl IntoIterator<Item = (Duration, T)>) -> BTreeMap<u64, Vec<T>> {
     let now = Duration::from_millis(u64::try_from(wall).unwrap_or(0));
     let mut rows: BTreeMap<u64, Vec<T>> = BTreeMap::new();
-    for (wait, what) in due {
-        rows.entry((now + wait).as_secs() + EXPIRY_GROUP.as_secs()).or_default().push(what);
+    for (wait, value) in due {
+        rows.entry((now + wait).as_secs() + EXPIRY_GROUP.as_secs()).or_default().push(value);
     }
     rows
 }

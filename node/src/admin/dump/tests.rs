@@ -5,7 +5,7 @@ use crate::stats::SessionStats;
 const A: SessionId = SessionId::from_wire(0x100_0001_06bf_0000);
 const B: SessionId = SessionId::from_wire(0x100_0001_06bf_0001);
 
-fn line(session: Option<SessionId>) -> ConnectionStats {
+fn connection(session: Option<SessionId>) -> ConnectionStats {
     let session = session.map(|id| SessionStats {
         id,
         timeout_ms: 30_000,
@@ -32,7 +32,7 @@ fn dump(sessions: Sessions) -> SessionDump {
     let connections = group_by_second(
         0,
         [(10, None), (30, Some(A)), (30, Some(B))]
-            .map(|(seconds, session)| (Duration::from_secs(seconds), line(session))),
+            .map(|(seconds, session)| (Duration::from_secs(seconds), connection(session))),
     );
     SessionDump {
         sessions,
@@ -41,7 +41,7 @@ fn dump(sessions: Sessions) -> SessionDump {
     }
 }
 
-fn due() -> Sessions {
+fn by_expiry() -> Sessions {
     // Sunday, 6 November 1994.
     let wall = 784_111_000_000;
     Sessions::ByExpiry(group_by_second(
@@ -52,13 +52,13 @@ fn due() -> Sessions {
 
 #[test]
 fn dump_of_a_leader() {
-    insta::assert_snapshot!(dump(due()).text().collect::<String>());
+    insta::assert_snapshot!(dump(by_expiry()).text().collect::<String>());
 }
 
 #[test]
 fn dump_of_a_follower() {
-    let known = Sessions::WithTimeouts(vec![(A, 30_000), (B, 4_000)]);
-    insta::assert_snapshot!(dump(known).text().collect::<String>());
+    let sessions = Sessions::WithTimeouts(vec![(A, 30_000), (B, 4_000)]);
+    insta::assert_snapshot!(dump(sessions).text().collect::<String>());
 }
 
 #[test]
@@ -69,6 +69,6 @@ fn dump_as_json() {
         "expiry_time_to_session_ids": { "784111021000": [a, b] },
         "session_id_to_ephemeral_paths": ephemerals,
     });
-    assert_eq!(dump(due()).json(), expected);
+    assert_eq!(dump(by_expiry()).json(), expected);
     assert_eq!(dump(Sessions::WithTimeouts(vec![])).json()["expiry_time_to_session_ids"], json!({}));
 }

@@ -125,7 +125,7 @@ pub(crate) fn answer_word(word: FourLetterWord, report: &Report<'_>) -> WordAnsw
         (FourLetterWord::Isro, Serving::ReadWrite) => "rw".to_owned(),
         (FourLetterWord::Hash, Serving::No) => NOT_SERVING.to_owned(),
         (_, Serving::No) => format!("{NOT_SERVING}\n"),
-        (FourLetterWord::Watching(form), _) => return WordAnswer::Watching(form),
+        (FourLetterWord::Watching(format), _) => return WordAnswer::Watching(format),
         (FourLetterWord::Dump, _) => return WordAnswer::Dump,
         (FourLetterWord::Crst, _) => {
             return WordAnswer::Action(OperatorAction::ResetConnections, "Connection stats reset.\n");

@@ -61,7 +61,7 @@ async fn write_answer(
     };
     let listing = async {
         let chunks = stream_listing(context.clone(), move |context| match answer {
-            WordAnswer::Watching(form) => WatchListing::of_replica(context).text(form),
+            WordAnswer::Watching(format) => WatchListing::of_replica(context).text(format),
             _ => SessionDump::collect(context).text(),
         });
         for chunk in chunks.await {

@@ -110,11 +110,11 @@ fn words_outside_the_whitelist_are_rejected() {
 fn watch_words_select_their_format() {
     let config = ensemble();
     let report = report(&config, Role::Follower);
-    for (word, form) in
+    for (word, format) in
         [(b"wchc", WatchFormat::BySession), (b"wchp", WatchFormat::ByPath), (b"wchs", WatchFormat::Summary)]
     {
         let word = FourLetterWord::from_bytes(*word).expect("a word");
-        assert_eq!(answer_word(word, &report), WordAnswer::Watching(form));
+        assert_eq!(answer_word(word, &report), WordAnswer::Watching(format));
     }
 }
 

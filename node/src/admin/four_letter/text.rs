@@ -62,8 +62,8 @@ pub(crate) fn cons(report: &Report<'_>) -> String {
 /// 1 (read) for clients, 0 for connections with a four-letter word.
 fn connection_prefix(connection: &ConnectionStats) -> String {
     let ConnectionStats { address, queued, received, sent, .. } = connection;
-    let waits_for = u8::from(!connection.is_four_letter_word);
-    format!(" /{address}[{waits_for}](queued={queued},recved={received},sent={sent}")
+    let interest_ops = u8::from(!connection.is_four_letter_word);
+    format!(" /{address}[{interest_ops}](queued={queued},recved={received},sent={sent}")
 }
 
 fn header(report: &Report<'_>) -> String {

@@ -79,10 +79,10 @@ async fn command(
             action.perform(&context);
             (200, Body::from(text))
         }
-        CommandAnswer::Watching(name, form) => (
+        CommandAnswer::Watching(name, format) => (
             200,
             streamed_body(
-                stream_listing(context, move |context| WatchListing::of_replica(context).json(name, form))
+                stream_listing(context, move |context| WatchListing::of_replica(context).json(name, format))
                     .await,
             ),
         ),
@@ -130,11 +130,11 @@ async fn snapshot(
     long_request.0.store(true, Relaxed);
     let backup = match context.consensus.backup(leaderless).await {
         Ok(backup) => backup,
-        Err(why @ BackupError::NoLeader) => {
-            tracing::warn!(reason = %why, "backup request rejected");
+        Err(error @ BackupError::NoLeader) => {
+            tracing::warn!(reason = %error, "backup request rejected");
             let text = commands::failure(
                 name,
-                &format!("{why}; use `--stale` or `stale=true` to accept what this member has"),
+                &format!("{error}; use `--stale` or `stale=true` to accept what this member has"),
             );
             return json(StatusCode::SERVICE_UNAVAILABLE, text).into_response();
         }
@@ -151,13 +151,13 @@ async fn snapshot(
         return (headers, json(StatusCode::OK, commands::success(name, serde_json::json!({}))))
             .into_response();
     }
-    let kind = [
+    let content_headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_LENGTH, bytes.to_string()),
     ];
     let mut chunks = backup.stream();
     let chunks = futures_util::stream::poll_fn(move |cx| chunks.poll_recv(cx));
-    (headers, kind, Body::from_stream(chunks)).into_response()
+    (headers, content_headers, Body::from_stream(chunks)).into_response()
 }
 
 /// Returns whether the rate limit allows a backup now. If so, the backup counts as requested.

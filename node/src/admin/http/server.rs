@@ -61,8 +61,8 @@ impl HttpServer {
         self.listener.local_addr()
     }
 
-    /// Accepts connections until `ending` is cancelled. Each runs in its own task in `tasks`.
-    pub(crate) async fn accept(self, tasks: TaskTracker, ending: CancellationToken) {
+    /// Accepts connections until `shutdown` is cancelled. Each runs in its own task in `tasks`.
+    pub(crate) async fn accept(self, tasks: TaskTracker, shutdown: CancellationToken) {
         let permits = Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX));
         let log_limiter = LogLimiter::default();
         loop {
@@ -72,7 +72,7 @@ impl HttpServer {
             };
             let (permit, accepted) = tokio::select! {
                 accepted = accepted => accepted,
-                () = ending.cancelled() => return,
+                () = shutdown.cancelled() => return,
             };
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
@@ -85,7 +85,7 @@ impl HttpServer {
                 }
             };
             let (routes, tls, log_limiter) = (self.routes.clone(), self.tls.clone(), log_limiter.clone());
-            tasks.spawn(ending.clone().run_until_cancelled_owned(async move {
+            tasks.spawn(shutdown.clone().run_until_cancelled_owned(async move {
                 let (_permit, from) = (permit, peer.ip().to_canonical());
                 match timeout(ADMIN_REQUEST_TIMEOUT, handshake(stream, from, tls)).await {
                     Ok(Ok((stream, caller))) => serve(stream, caller, routes).await,

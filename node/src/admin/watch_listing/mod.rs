@@ -49,23 +49,23 @@ pub(crate) enum WatchFormat {
 pub(crate) type Chunks = Box<dyn Iterator<Item = String> + Send>;
 
 impl WatchListing {
-    /// Collects the watches in several steps. `look` calls its argument with the state machine
-    /// while it holds the replica's lock, and releases the lock afterwards. The result is therefore
-    /// no snapshot, but contains every watch that exists during the whole time.
+    /// Collects the watches in several steps. `read_state` calls its argument with the state
+    /// machine while it holds the replica's lock, and releases the lock afterwards. The result is
+    /// therefore no snapshot, but contains every watch that exists during the whole time.
     ///
     /// Each step is bounded. The first copies the ids of all sessions, 8 bytes each. Every other
     /// step visits [`limits::LISTING_WATCHES_PER_LOCK_MAX`] watches and copies references to their
     /// paths.
-    pub(crate) fn collect(look: impl Fn(&mut dyn FnMut(&Machine))) -> Self {
+    pub(crate) fn collect(read_state: impl Fn(&mut dyn FnMut(&Machine))) -> Self {
         let mut sessions: Vec<SessionId> = Vec::new();
-        look(&mut |machine| sessions.extend(machine.sessions().map(|session| session.id)));
+        read_state(&mut |machine| sessions.extend(machine.sessions().map(|session| session.id)));
         sessions.sort_unstable();
-        let mut watching = Self::default();
+        let mut listing = Self::default();
         let mut rest = sessions.into_iter();
         // The current session, and the path after which to continue.
         let mut unfinished: Option<(SessionWatches, ZnodePath)> = None;
         while unfinished.is_some() || rest.len() > 0 {
-            look(&mut |machine| {
+            read_state(&mut |machine| {
                 let mut budget = limits::LISTING_WATCHES_PER_LOCK_MAX;
                 while budget > 0 {
                     let next = unfinished.take().map(|(watcher, after)| (watcher, Some(after)));
@@ -76,24 +76,24 @@ impl WatchListing {
                     budget -= 1;
                     match watcher.visit(machine, after.as_ref(), &mut budget) {
                         Some(after) => unfinished = Some((watcher, after)),
-                        None => watching.sessions.extend((watcher.watches > 0).then_some(watcher)),
+                        None => listing.sessions.extend((watcher.watches > 0).then_some(watcher)),
                     }
                 }
             });
         }
-        watching
+        listing
     }
 
     /// Collects the watches from this member's replica.
     pub(crate) fn of_replica(context: &ServerContext) -> Self {
-        Self::collect(|look| context.consensus.read(look))
+        Self::collect(|read| context.consensus.read(read))
     }
 
     /// The text answers of `wchs`, `wchc` and `wchp`. `wchs` adds a line for each member after
     /// ZooKeeper's lines. The other two have exactly ZooKeeper's format, because scripts take every
     /// line for a session or a path.
-    pub(crate) fn text(self, form: WatchFormat) -> Chunks {
-        match form {
+    pub(crate) fn text(self, format: WatchFormat) -> Chunks {
+        match format {
             WatchFormat::Summary => Box::new(once(self.summary_text())),
             WatchFormat::BySession => {
                 let watchers =
@@ -115,12 +115,12 @@ impl WatchListing {
 
     /// The JSON answers of the AdminServer. As in ZooKeeper, session ids are decimal numbers. The
     /// member of each session is added.
-    pub(crate) fn json(self, command: &str, form: WatchFormat) -> Chunks {
+    pub(crate) fn json(self, command: &str, format: WatchFormat) -> Chunks {
         let head = format!("{{\n  \"command\": {},\n  \"error\": null,\n", Value::from(command));
-        match form {
+        match format {
             WatchFormat::Summary => Box::new(once(self.summary_json(command))),
             WatchFormat::BySession => {
-                let homes = self.members_json();
+                let members = self.members_json();
                 let sessions = self.sessions.into_iter().enumerate().flat_map(|(n, watcher)| {
                     let SessionWatches { session, paths, .. } = watcher;
                     let before = if n == 0 { "\n" } else { "\n    ],\n" };
@@ -130,11 +130,11 @@ impl WatchListing {
                     });
                     once(format!("{before}    \"{}\": [", session.to_wire())).chain(paths)
                 });
-                let open = once(format!("{head}{homes}  \"session_id_to_watched_paths\": {{"));
+                let open = once(format!("{head}{members}  \"session_id_to_watched_paths\": {{"));
                 in_chunks(close_lists(open, sessions))
             }
             WatchFormat::ByPath => {
-                let homes = self.members_json();
+                let members = self.members_json();
                 let paths = self.by_path().enumerate().map(|(n, (path, session))| {
                     let session = session.to_wire();
                     match path {
@@ -145,7 +145,7 @@ impl WatchListing {
                         None => format!(",\n      {session}"),
                     }
                 });
-                let open = once(format!("{head}{homes}  \"path_to_session_ids\": {{"));
+                let open = once(format!("{head}{members}  \"path_to_session_ids\": {{"));
                 in_chunks(close_lists(open, paths))
             }
         }
@@ -156,31 +156,31 @@ impl WatchListing {
     fn summary(&self) -> (usize, usize, usize, BTreeMap<MemberId, [usize; 2]>) {
         let paths: HashSet<&ZnodePath, foldhash::fast::RandomState> =
             self.sessions.iter().flat_map(|watcher| &watcher.paths).collect();
-        let mut homes: BTreeMap<MemberId, [usize; 2]> = BTreeMap::new();
+        let mut members: BTreeMap<MemberId, [usize; 2]> = BTreeMap::new();
         for watcher in &self.sessions {
-            let [sessions, watches] = homes.entry(watcher.member).or_default();
+            let [sessions, watches] = members.entry(watcher.member).or_default();
             *sessions += 1;
             *watches += watcher.watches;
         }
-        (self.sessions.len(), paths.len(), homes.values().map(|[_, watches]| watches).sum(), homes)
+        (self.sessions.len(), paths.len(), members.values().map(|[_, watches]| watches).sum(), members)
     }
 
     fn summary_text(&self) -> String {
-        let (sessions, paths, watches, homes) = self.summary();
+        let (sessions, paths, watches, members) = self.summary();
         let mut text = format!("{sessions} connections watching {paths} paths\nTotal watches:{watches}\n");
-        for (home, [sessions, watches]) in homes {
+        for (member, [sessions, watches]) in members {
             // Writing to a String cannot fail.
-            let _ = writeln!(text, "Member {home}: {sessions} connections, {watches} watches");
+            let _ = writeln!(text, "Member {member}: {sessions} connections, {watches} watches");
         }
         text
     }
 
     fn summary_json(&self, command: &str) -> String {
-        let (sessions, paths, watches, homes) = self.summary();
-        let homes: serde_json::Map<String, Value> = homes
+        let (sessions, paths, watches, members) = self.summary();
+        let members: serde_json::Map<String, Value> = members
             .into_iter()
-            .map(|(home, [sessions, watches])| {
-                (home.to_string(), json!({ "num_connections": sessions, "num_total_watches": watches }))
+            .map(|(member, [sessions, watches])| {
+                (member.to_string(), json!({ "num_connections": sessions, "num_total_watches": watches }))
             })
             .collect();
         let answer = json!({
@@ -189,20 +189,20 @@ impl WatchListing {
             "num_connections": sessions,
             "num_paths": paths,
             "num_total_watches": watches,
-            "home_members": homes,
+            "home_members": members,
         });
         format!("{answer:#}\n")
     }
 
     fn members_json(&self) -> String {
-        let homes: Vec<String> = self
+        let members: Vec<String> = self
             .sessions
             .iter()
-            .map(|SessionWatches { session, member: home, .. }| {
-                format!("\n    \"{}\": {home}", session.to_wire())
+            .map(|SessionWatches { session, member, .. }| {
+                format!("\n    \"{}\": {member}", session.to_wire())
             })
             .collect();
-        format!("  \"session_id_to_home_member\": {{{}\n  }},\n", homes.join(","))
+        format!("  \"session_id_to_home_member\": {{{}\n  }},\n", members.join(","))
     }
 
     /// All pairs of path and session in order of paths. Only the first pair of a path contains the
@@ -281,13 +281,13 @@ fn close_lists(
 pub(super) fn in_chunks(lines: impl Iterator<Item = String> + Send + 'static) -> Chunks {
     let mut lines = lines;
     Box::new(std::iter::from_fn(move || {
-        let mut piece = lines.next()?;
-        while piece.len() < limits::LISTING_CHUNK_BYTES
+        let mut chunk = lines.next()?;
+        while chunk.len() < limits::LISTING_CHUNK_BYTES
             && let Some(line) = lines.next()
         {
-            piece.push_str(&line);
+            chunk.push_str(&line);
         }
-        Some(piece)
+        Some(chunk)
     }))
 }
 

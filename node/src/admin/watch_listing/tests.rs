@@ -19,8 +19,8 @@ impl WatchedState {
         Self { machine: Machine::new(), connections: 0, writes: Seq::new(1) }
     }
 
-    fn apply(&mut self, act: Action) -> Outcome {
-        self.machine.apply(&Command { time: 1, flags: EntryFlags::default(), action: act }).outcome
+    fn apply(&mut self, action: Action) -> Outcome {
+        self.machine.apply(&Command { time: 1, flags: EntryFlags::default(), action }).outcome
     }
 
     fn open(&mut self, member: u64) -> SessionId {
@@ -50,20 +50,15 @@ impl WatchedState {
 
     fn watch(&mut self, session: SessionId, watches: &[(&str, WatchKind)]) {
         let zxid = self.machine.last_zxid();
-        let note = |&(path, kind): &(&str, WatchKind)| {
+        let change = |&(path, kind): &(&str, WatchKind)| {
             let path = ZnodePath::parse(path).expect("a path");
             WatchChange { path, kind, zxid, is_set: true }
         };
-        let notes = watches.iter().map(note).collect();
+        let changes = watches.iter().map(change).collect();
         let attachment = Attachment::new(1);
         let number = self.machine.session(session).map_or(1, |session| session.last_watch_report + 1);
-        let outcome = self.apply(Action::UpdateWatches {
-            session,
-            attachment,
-            number,
-            changes: notes,
-            seen: Zxid::ZERO,
-        });
+        let outcome =
+            self.apply(Action::UpdateWatches { session, attachment, number, changes, seen: Zxid::ZERO });
         assert!(matches!(outcome, Outcome::WatchesUpdated { rejected: 0, .. }), "{outcome:?}");
     }
 
@@ -79,16 +74,16 @@ impl WatchedState {
         assert!(matches!(outcome, Outcome::Answered { result: Ok(_), .. }), "{outcome:?}");
     }
 
-    fn gather(&self) -> WatchListing {
-        WatchListing::collect(|look| look(&self.machine))
+    fn listing(&self) -> WatchListing {
+        WatchListing::collect(|read| read(&self.machine))
     }
 
-    fn text(&self, form: WatchFormat) -> String {
-        self.gather().text(form).collect()
+    fn text(&self, format: WatchFormat) -> String {
+        self.listing().text(format).collect()
     }
 
-    fn json(&self, form: WatchFormat) -> Value {
-        let text: String = self.gather().json("a_command", form).collect();
+    fn json(&self, format: WatchFormat) -> Value {
+        let text: String = self.listing().json("a_command", format).collect();
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error} in\n{text}"))
     }
 }
@@ -125,12 +120,12 @@ fn wchp() {
 
 #[test]
 fn watch_commands_answer_json() {
-    for (name, form) in [
+    for (name, format) in [
         ("watch_summary", WatchFormat::Summary),
         ("watches", WatchFormat::BySession),
         ("watches_by_path", WatchFormat::ByPath),
     ] {
-        let text: String = watched_state().gather().json(name, form).collect();
+        let text: String = watched_state().listing().json(name, format).collect();
         let _: Value = serde_json::from_str(&text).expect("JSON");
         insta::assert_snapshot!(name, text);
     }
@@ -162,15 +157,15 @@ fn each_lock_covers_a_limited_number_of_watches() {
     for _ in 0..limits::LISTING_WATCHES_PER_LOCK_MAX + 1 {
         state.open(1);
     }
-    let holds = Cell::new(0);
-    let watching = WatchListing::collect(|look| {
-        holds.set(holds.get() + 1);
-        look(&state.machine);
+    let locks = Cell::new(0);
+    let listing = WatchListing::collect(|read| {
+        locks.set(locks.get() + 1);
+        read(&state.machine);
     });
-    assert_eq!((watching.sessions.len(), watching.summary().2), (10, 10 * each));
+    assert_eq!((listing.sessions.len(), listing.summary().2), (10, 10 * each));
     // One step for the ids, then steps for the watches and for the lookup of each session.
     let work = 10 * each + 10 + limits::LISTING_WATCHES_PER_LOCK_MAX + 1;
-    assert_eq!(holds.get(), 1 + work.div_ceil(limits::LISTING_WATCHES_PER_LOCK_MAX));
+    assert_eq!(locks.get(), 1 + work.div_ceil(limits::LISTING_WATCHES_PER_LOCK_MAX));
 }
 
 #[test]
@@ -179,20 +174,20 @@ fn session_with_many_watches_takes_several_locks() {
     let session = state.open(1);
     let paths: Vec<String> =
         (0..3 * limits::LISTING_WATCHES_PER_LOCK_MAX).map(|n| format!("/many/{n:04}")).collect();
-    let stays: Vec<_> = paths.iter().map(|path| (path.as_str(), WatchKind::Persistent)).collect();
-    state.watch(session, &stays);
+    let watches: Vec<_> = paths.iter().map(|path| (path.as_str(), WatchKind::Persistent)).collect();
+    state.watch(session, &watches);
     state.watch(session, &[("/many/0000", WatchKind::Child), ("/many/1023", WatchKind::Child)]);
     let state = RefCell::new(state);
-    let holds = Cell::new(0);
-    let watching = WatchListing::collect(|look| {
-        look(&state.borrow().machine);
+    let locks = Cell::new(0);
+    let listing = WatchListing::collect(|read| {
+        read(&state.borrow().machine);
         // Changes before the position do not affect where the next step continues.
-        holds.set(holds.get() + 1);
-        let path = format!("/a/{}", holds.get());
+        locks.set(locks.get() + 1);
+        let path = format!("/a/{}", locks.get());
         state.borrow_mut().watch(session, &[(&path, WatchKind::Data)]);
     });
-    assert_eq!(holds.get(), 1 + 4);
-    let found = &watching.sessions[0];
+    assert_eq!(locks.get(), 1 + 4);
+    let found = &listing.sessions[0];
     assert!(paths.iter().all(|path| found.paths.iter().filter(|it| it.as_str() == path).count() == 1));
     // The first additional watch was set after the ids were copied and before the watches were.
     assert_eq!((found.paths.len(), found.watches), (paths.len() + 1, paths.len() + 2 + 1));
@@ -205,12 +200,12 @@ fn sessions_that_end_meanwhile_are_left_out() {
     state.watch(stays, &[("/a", WatchKind::Data)]);
     state.watch(ends, &[("/a", WatchKind::Data)]);
     let state = RefCell::new(state);
-    let watching = WatchListing::collect(|look| {
-        look(&state.borrow().machine);
+    let listing = WatchListing::collect(|read| {
+        read(&state.borrow().machine);
         let attachment = Attachment::new(1);
         state.borrow_mut().apply(Action::ExpireSession { session: ends, attachment });
     });
-    assert_eq!(watching.sessions.iter().map(|it| it.session).collect::<Vec<_>>(), [stays]);
+    assert_eq!(listing.sessions.iter().map(|it| it.session).collect::<Vec<_>>(), [stays]);
 }
 
 #[test]
@@ -220,8 +215,8 @@ fn listings_are_sent_in_chunks() {
     let long = "x".repeat(limits::LISTING_CHUNK_BYTES / 4);
     let paths: Vec<String> = (0..10).map(|n| format!("/{long}{n}")).collect();
     state.watch(session, &paths.iter().map(|path| (path.as_str(), WatchKind::Data)).collect::<Vec<_>>());
-    let pieces: Vec<String> = state.gather().text(WatchFormat::BySession).collect();
-    assert_eq!(pieces.len(), 3);
-    assert!(pieces.iter().all(|piece| piece.len() < 2 * limits::LISTING_CHUNK_BYTES));
-    assert_eq!(pieces.concat(), format!("{session}\n\t{}\n\n", paths.join("\n\t")));
+    let chunks: Vec<String> = state.listing().text(WatchFormat::BySession).collect();
+    assert_eq!(chunks.len(), 3);
+    assert!(chunks.iter().all(|chunk| chunk.len() < 2 * limits::LISTING_CHUNK_BYTES));
+    assert_eq!(chunks.concat(), format!("{session}\n\t{}\n\n", paths.join("\n\t")));
 }

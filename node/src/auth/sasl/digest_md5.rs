@@ -219,8 +219,8 @@ mod tests {
 
     #[track_caller]
     fn check(token: &str, expected: Option<&str>) {
-        let judged = verify(token.as_bytes(), NONCE, &users());
-        assert_eq!(judged.as_ref().map(|(user, _)| user.as_str()), expected, "{token}");
+        let verified = verify(token.as_bytes(), NONCE, &users());
+        assert_eq!(verified.as_ref().map(|(user, _)| user.as_str()), expected, "{token}");
     }
 
     /// The expected values come from Python's `hashlib`, with the formulas of the RFC.

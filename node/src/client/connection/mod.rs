@@ -158,8 +158,8 @@ impl<'a> Connection<'a> {
             let pipeline_was_full = accepts_requests && self.queue_requests(inbox)?;
             let more = accepts_requests && self.start_requests()?;
             let more = self.encode()? || more;
-            if let Some(report) = self.client.watch_replicator.next_if_idle() {
-                self.propose_watch_update(report);
+            if let Some(update) = self.client.watch_replicator.next_if_idle() {
+                self.propose_watch_update(update);
             }
             self.publish_pending_changes();
             // If the client does not read its replies, only requests in flight count against the
@@ -194,9 +194,9 @@ impl<'a> Connection<'a> {
                     }
                 }
                 () = self.mailbox.wait() => {}
-                passed = read_index_confirmed(&mut self.read_index) => {
+                confirmed = read_index_confirmed(&mut self.read_index) => {
                     self.read_index = None;
-                    passed?;
+                    confirmed?;
                     self.pipeline.read_index_confirmed();
                 }
                 read = reader.read_buf(inbox), if reading => {
@@ -207,9 +207,9 @@ impl<'a> Connection<'a> {
                     self.touch();
                     // A client that fills the buffer has more to send.
                     let filled = inbox.len() == inbox.capacity();
-                    let is_out = self.is_all_sent() && self.taken.is_empty();
+                    let is_all_sent = self.is_all_sent() && self.taken.is_empty();
                     if !filled
-                        && let Some(zxid) = self.delivery_ack.request_read(last_read.into_std(), self.timeout, is_out)
+                        && let Some(zxid) = self.delivery_ack.request_read(last_read.into_std(), self.timeout, is_all_sent)
                     {
                         self.client.watch_replicator.events_received(zxid);
                     }

@@ -169,7 +169,7 @@ impl<N: Copy> Pipeline<N> {
 
     /// Returns the first queued request.
     pub(crate) fn first_queued(&self) -> Option<RequestInfo<N>> {
-        self.queued.front().map(|waiting| waiting.info)
+        self.queued.front().map(|queued| queued.info)
     }
 
     /// Returns the size of all unanswered large requests.
@@ -179,11 +179,11 @@ impl<N: Copy> Pipeline<N> {
 
     /// Rejects the queued requests that have waited too long, and returns their number. Pings,
     /// credentials and the close of the session are never rejected.
-    pub(crate) fn reject_overdue(&mut self, has_waited: impl Fn(&N) -> bool) -> u64 {
-        let mut refused = 0;
-        for QueuedRequest { info: done, kind: what, .. } in &mut self.queued {
-            let is_heard = matches!(
-                what,
+    pub(crate) fn reject_overdue(&mut self, is_overdue: impl Fn(&N) -> bool) -> u64 {
+        let mut rejected = 0;
+        for QueuedRequest { info, kind, .. } in &mut self.queued {
+            let is_exempt = matches!(
+                kind,
                 RequestKind::Local(
                     LocalRequest::Ping
                         | LocalRequest::Auth(_)
@@ -195,12 +195,12 @@ impl<N: Copy> Pipeline<N> {
                     | RequestKind::Sync(_, Progress::InFlight | Progress::Done)
                     | RequestKind::Removal(_, _, Progress::InFlight | Progress::Done)
             );
-            if !is_heard && has_waited(&done.arrived) {
-                *what = RequestKind::Local(LocalRequest::Rejected(Code::ThrottledOp));
-                refused += 1;
+            if !is_exempt && is_overdue(&info.arrived) {
+                *kind = RequestKind::Local(LocalRequest::Rejected(Code::ThrottledOp));
+                rejected += 1;
             }
         }
-        refused
+        rejected
     }
 
     const fn release_bytes(&mut self, bytes: usize) {
@@ -216,7 +216,7 @@ impl<N: Copy> Pipeline<N> {
         if self.closing {
             return;
         }
-        let what = match request {
+        let kind = match request {
             Ok(Request::Write(OpCode::CloseSession, _)) if self.read_only => {
                 self.closing = true;
                 RequestKind::Local(LocalRequest::Close)
@@ -254,12 +254,12 @@ impl<N: Copy> Pipeline<N> {
         if bytes > self.large_threshold {
             self.large_bytes += bytes;
         }
-        let waiting = QueuedRequest { info: RequestInfo { xid, arrived }, bytes, kind: what };
-        if self.reconfig_started && waiting.is_ping() {
-            let pings = self.queued.iter().take_while(|waiting| waiting.is_ping()).count();
-            self.queued.insert(pings, waiting);
+        let queued = QueuedRequest { info: RequestInfo { xid, arrived }, bytes, kind };
+        if self.reconfig_started && queued.is_ping() {
+            let pings = self.queued.iter().take_while(|queued| queued.is_ping()).count();
+            self.queued.insert(pings, queued);
         } else {
-            self.queued.push_back(waiting);
+            self.queued.push_back(queued);
         }
     }
 
@@ -281,9 +281,9 @@ impl<N: Copy> Pipeline<N> {
             RequestKind::Write(..) => self.start_write(),
             RequestKind::Sync(_, Progress::Needed) if !self.read_index_in_flight => {
                 // One read index serves all syncs that are queued when it starts.
-                for waiting in &mut self.queued {
-                    if let RequestKind::Sync(_, state) = &mut waiting.kind {
-                        *state = Progress::InFlight;
+                for queued in &mut self.queued {
+                    if let RequestKind::Sync(_, progress) = &mut queued.kind {
+                        *progress = Progress::InFlight;
                     }
                 }
                 self.read_index_in_flight = true;
@@ -303,11 +303,11 @@ impl<N: Copy> Pipeline<N> {
     }
 
     fn start_write(&mut self) -> Option<Step> {
-        let QueuedRequest { info: done, bytes, kind: what } = self.queued.pop_front()?;
-        let RequestKind::Write(op, body) = what else { return None };
+        let QueuedRequest { info, bytes, kind } = self.queued.pop_front()?;
+        let RequestKind::Write(op, body) = kind else { return None };
         let seq = self.next_seq;
         self.next_seq = seq.next();
-        self.in_flight.push_back((done, seq, bytes));
+        self.in_flight.push_back((info, seq, bytes));
         self.in_flight_bytes += bytes;
         if op == OpCode::Reconfig || may_change_quotas(op, &body) {
             self.blocking_write = Some(seq);
@@ -319,9 +319,11 @@ impl<N: Copy> Pipeline<N> {
     fn start_removals(&mut self) -> Step {
         self.removals_in_flight = true;
         let mut removals = Vec::new();
-        for waiting in &mut self.queued {
-            let RequestKind::Removal(path, kind, stage @ Progress::Needed) = &mut waiting.kind else { break };
-            *stage = Progress::InFlight;
+        for queued in &mut self.queued {
+            let RequestKind::Removal(path, kind, progress @ Progress::Needed) = &mut queued.kind else {
+                break;
+            };
+            *progress = Progress::InFlight;
             removals.push((path.clone(), *kind));
         }
         Step::ReplicateRemovals(removals)
@@ -339,13 +341,13 @@ impl<N: Copy> Pipeline<N> {
         if !answerable {
             return None;
         }
-        let QueuedRequest { info: done, bytes, kind: what } = self.queued.pop_front()?;
+        let QueuedRequest { info, bytes, kind } = self.queued.pop_front()?;
         self.release_bytes(bytes);
-        match what {
-            RequestKind::Local(request) => Some((done, request)),
-            RequestKind::Sync(path, _) => Some((done, LocalRequest::Synced(path))),
+        match kind {
+            RequestKind::Local(request) => Some((info, request)),
+            RequestKind::Sync(path, _) => Some((info, LocalRequest::Synced(path))),
             RequestKind::Removal(path, kind, _) => {
-                Some((done, LocalRequest::FindWatches { path, kind, remove: true }))
+                Some((info, LocalRequest::FindWatches { path, kind, remove: true }))
             }
             RequestKind::Write(..) => None,
         }
@@ -354,13 +356,13 @@ impl<N: Copy> Pipeline<N> {
     /// Completes a write. Returns `None` if it is not the oldest one in flight, which the order
     /// of the log rules out.
     pub(crate) fn complete_write(&mut self, seq: Seq) -> Option<RequestInfo<N>> {
-        let (done, _, bytes) = self.in_flight.pop_front_if(|(_, oldest, _)| *oldest == seq)?;
+        let (info, _, bytes) = self.in_flight.pop_front_if(|(_, oldest, _)| *oldest == seq)?;
         self.in_flight_bytes -= bytes;
         self.release_bytes(bytes);
         if self.blocking_write.take_if(|blocking| *blocking == seq).is_some() {
             self.reconfig_started = false;
         }
-        Some(done)
+        Some(info)
     }
 
     /// Records that the `reconfig` in flight has passed its checks, and that all earlier writes are
@@ -369,7 +371,7 @@ impl<N: Copy> Pipeline<N> {
     pub(crate) fn reconfig_started(&mut self) {
         self.reconfig_started = self.blocking_write.is_some();
         if self.reconfig_started {
-            self.queued.make_contiguous().sort_by_key(|waiting| !waiting.is_ping());
+            self.queued.make_contiguous().sort_by_key(|queued| !queued.is_ping());
         }
     }
 
@@ -381,18 +383,18 @@ impl<N: Copy> Pipeline<N> {
     /// Records that the read index is confirmed.
     pub(crate) fn read_index_confirmed(&mut self) {
         self.read_index_in_flight = false;
-        for waiting in &mut self.queued {
-            if let RequestKind::Sync(_, state @ Progress::InFlight) = &mut waiting.kind {
-                *state = Progress::Done;
+        for queued in &mut self.queued {
+            if let RequestKind::Sync(_, progress @ Progress::InFlight) = &mut queued.kind {
+                *progress = Progress::Done;
             }
         }
     }
 
     /// Records that the removals are applied. Returns whether a request waited for that.
     pub(crate) fn removals_applied(&mut self) -> bool {
-        for waiting in &mut self.queued {
-            if let RequestKind::Removal(_, _, stage @ Progress::InFlight) = &mut waiting.kind {
-                *stage = Progress::Done;
+        for queued in &mut self.queued {
+            if let RequestKind::Removal(_, _, progress @ Progress::InFlight) = &mut queued.kind {
+                *progress = Progress::Done;
             }
         }
         std::mem::take(&mut self.removals_in_flight)
@@ -402,17 +404,17 @@ impl<N: Copy> Pipeline<N> {
     /// requests are lost, because the client has disconnected.
     pub(crate) fn take_final_writes(&mut self) -> Vec<Step> {
         let closes =
-            |waiting: &QueuedRequest<N>| matches!(waiting.kind, RequestKind::Write(OpCode::CloseSession, _));
+            |queued: &QueuedRequest<N>| matches!(queued.kind, RequestKind::Write(OpCode::CloseSession, _));
         if !self.queued.back().is_some_and(closes) {
             return Vec::new();
         }
         // Writes after unprocessed credentials would run without these identities, so they are
         // dropped.
-        let mut is_proved = true;
-        self.queued.retain(|waiting| {
-            is_proved &=
-                !matches!(waiting.kind, RequestKind::Local(LocalRequest::Auth(_) | LocalRequest::Sasl(_)));
-            closes(waiting) || is_proved && matches!(waiting.kind, RequestKind::Write(..))
+        let mut has_identities = true;
+        self.queued.retain(|queued| {
+            has_identities &=
+                !matches!(queued.kind, RequestKind::Local(LocalRequest::Auth(_) | LocalRequest::Sasl(_)));
+            closes(queued) || has_identities && matches!(queued.kind, RequestKind::Write(..))
         });
         std::iter::from_fn(|| self.start_write()).collect()
     }
@@ -420,8 +422,8 @@ impl<N: Copy> Pipeline<N> {
     /// Drops all queued requests, and accepts no more.
     pub(crate) fn close(&mut self) {
         self.closing = true;
-        while let Some(waiting) = self.queued.pop_front() {
-            self.release_bytes(waiting.bytes);
+        while let Some(queued) = self.queued.pop_front() {
+            self.release_bytes(queued.bytes);
         }
     }
 }

@@ -48,7 +48,7 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
                 pipeline.push(Xid::new(xid), request, 1, ());
             }
             (None, Some(seq)) => match pipeline.complete_write(Seq::new(seq.parse().unwrap())) {
-                Some(done) => steps.push(format!("answered {}", done.xid)),
+                Some(info) => steps.push(format!("answered {}", info.xid)),
                 None => steps.push("out of order".to_owned()),
             },
             (None, None) => match word {
@@ -69,15 +69,15 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
                 Step::ReadIndex => steps.push("read index".to_owned()),
                 Step::ReplicateRemovals(removals) => steps.push(format!("removals {}", removals.len())),
                 Step::AnswerLocal => {
-                    let (done, request) = pipeline.take_local_request().expect("a request can be answered");
-                    let what = match request {
-                        LocalRequest::Rejected(code) => format!("reject {} {}", done.xid, code.to_wire()),
-                        LocalRequest::Forbidden(code) => format!("forbid {} {}", done.xid, code.to_wire()),
-                        LocalRequest::Synced(_) => format!("synced {}", done.xid),
-                        LocalRequest::FindWatches { .. } => format!("removed {}", done.xid),
-                        _ => format!("answer {}", done.xid),
+                    let (info, request) = pipeline.take_local_request().expect("a request can be answered");
+                    let description = match request {
+                        LocalRequest::Rejected(code) => format!("reject {} {}", info.xid, code.to_wire()),
+                        LocalRequest::Forbidden(code) => format!("forbid {} {}", info.xid, code.to_wire()),
+                        LocalRequest::Synced(_) => format!("synced {}", info.xid),
+                        LocalRequest::FindWatches { .. } => format!("removed {}", info.xid),
+                        _ => format!("answer {}", info.xid),
                     };
-                    steps.push(what);
+                    steps.push(description);
                 }
             }
         }
@@ -448,8 +448,8 @@ fn overdue_requests_are_rejected_in_order() {
     assert_eq!(pipeline.next_step(), None, "they wait for the write before them");
     assert!(pipeline.complete_write(Seq::new(1)).is_some());
     let mut answered = Vec::new();
-    while let Some((done, request)) = pipeline.take_local_request() {
-        answered.push((done.xid.get(), request == LocalRequest::Rejected(Code::ThrottledOp)));
+    while let Some((info, request)) = pipeline.take_local_request() {
+        answered.push((info.xid.get(), request == LocalRequest::Rejected(Code::ThrottledOp)));
     }
     assert_eq!(answered, [(2, false), (3, true), (4, true), (5, true), (6, false)]);
     assert!(matches!(pipeline.next_step(), Some(Step::Propose { op: OpCode::CloseSession, .. })));
@@ -462,11 +462,11 @@ fn large_requests_count_until_they_are_answered() {
         pipeline.push(Xid::new(1), Ok(Request::Ping), bytes, ());
     }
     pipeline.push(Xid::new(1), Ok(Request::Write(OpCode::SetData, Bytes::new())), 100, ());
-    let mut weights = vec![pipeline.large_bytes()];
+    let mut large_bytes = vec![pipeline.large_bytes()];
     while pipeline.take_local_request().is_some() {
-        weights.push(pipeline.large_bytes());
+        large_bytes.push(pipeline.large_bytes());
     }
-    assert_eq!(weights, [123, 123, 112, 100]);
+    assert_eq!(large_bytes, [123, 123, 112, 100]);
     assert!(matches!(pipeline.next_step(), Some(Step::Propose { .. })));
     assert_eq!(pipeline.large_bytes(), 100);
     assert!(pipeline.complete_write(Seq::new(1)).is_some());
