@@ -69,29 +69,30 @@ enum Fault {
 fn main() {
     let Arguments { fault, times, tree, sync_delay } = Arguments::parse();
     let is_apache = ServerKind::under_test().is_apache();
-    let mut plan = EnsembleOptions {
+    let mut options = EnsembleOptions {
         tick_ms: TICK_MS,
         uses_relays: fault == Fault::CutOff,
         ..EnsembleOptions::members(3)
     };
     // The values of ZooKeeper's sample configuration, and enough memory for the tree.
-    plan = plan.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag("-Xmx2g");
-    plan = plan.with_sync_delay(Duration::from_millis(sync_delay));
-    let mut ensemble = Ensemble::start(&plan);
+    options =
+        options.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag("-Xmx2g");
+    options = options.with_sync_delay(Duration::from_millis(sync_delay));
+    let mut ensemble = Ensemble::start(&options);
     create_tree(ensemble.address(ensemble.wait_for_leader()), tree);
     let background = Load::start(&ensemble.addresses(), BACKGROUND_SESSIONS);
     background.wait_for_progress(100);
 
-    let mut found = Results::default();
-    for time in 1..=times {
+    let mut results = Results::default();
+    for number in 1..=times {
         let leader = ensemble.wait_for_leader();
         let survivors: Vec<SocketAddr> =
             ensemble.ids().filter(|id| *id != leader).map(|id| ensemble.address(id)).collect();
         let probes: Vec<Probe> = survivors.iter().map(|member| Probe::start(&[*member], 20_000)).collect();
-        let mut moving = vec![ensemble.address(leader)];
-        moving.extend(&survivors);
-        let moving = Probe::start(&moving, LEADER_CLIENT_TIMEOUT_MS);
-        for probe in probes.iter().chain([&moving]) {
+        let mut leader_first = vec![ensemble.address(leader)];
+        leader_first.extend(&survivors);
+        let leader_probe = Probe::start(&leader_first, LEADER_CLIENT_TIMEOUT_MS);
+        for probe in probes.iter().chain([&leader_probe]) {
             probe.wait_for_writes(20);
         }
         let others: Vec<usize> = ensemble.ids().filter(|id| *id != leader).collect();
@@ -103,16 +104,16 @@ fn main() {
             Fault::CutOff => ensemble.isolate(leader),
             Fault::Leave => assert!(ensemble.stop(leader).success() || is_apache, "member {leader} failed"),
         }
-        for probe in probes.iter().chain([&moving]) {
+        for probe in probes.iter().chain([&leader_probe]) {
             probe.wait_for_writes(20);
         }
-        let own_gap = longest_gap(&moving.stop().0, failed, Instant::now());
+        let leader_gap = longest_gap(&leader_probe.stop().0, failed, Instant::now());
 
         // An isolated leader may still report that it leads, so ask the others only.
         let leads = || survivors.iter().find(|member| is_leader(**member)).copied();
         let successor = wait::until("another member led", leads);
         let outage_sync = slowest_sync(&ensemble, &others);
-        let back = Instant::now();
+        let returned = Instant::now();
         match fault {
             Fault::Kill | Fault::Leave => ensemble.start_member(leader),
             Fault::Freeze => ensemble.resume(leader),
@@ -120,25 +121,25 @@ fn main() {
         }
         ensemble.wait_until_serving();
         background.wait_for_progress(20);
-        found.elections += usize::from(!is_leader(successor));
+        results.elections += usize::from(!is_leader(successor));
         let (mut gaps, mut return_gaps) = (Vec::new(), Vec::new());
         for probe in probes {
-            let (acknowledged, breaks) = probe.stop();
-            found.broken_connections += breaks;
-            gaps.push(longest_gap(&acknowledged, failed, back));
-            return_gaps.push(longest_gap(&acknowledged, back, Instant::now()));
+            let (acknowledged, connections_lost) = probe.stop();
+            results.broken_connections += connections_lost;
+            gaps.push(longest_gap(&acknowledged, failed, returned));
+            return_gaps.push(longest_gap(&acknowledged, returned, Instant::now()));
         }
         println!(
-            "fault {time:>3}, member {leader}: {}; its own client {} ms; at its return {}; slowest syncs \
+            "fault {number:>3}, member {leader}: {}; its own client {} ms; at its return {}; slowest syncs \
              {outage_sync} and {} ms",
             format_gaps(&gaps),
-            own_gap.as_millis(),
+            leader_gap.as_millis(),
             format_gaps(&return_gaps),
             slowest_sync(&ensemble, &others)
         );
-        found.other_clients.extend(gaps);
-        found.leader_clients.push(own_gap);
-        found.return_gaps.extend(return_gaps);
+        results.other_clients.extend(gaps);
+        results.leader_clients.push(leader_gap);
+        results.return_gaps.extend(return_gaps);
     }
 
     let znodes = check_load(&ensemble.addresses(), &background.pause());
@@ -147,11 +148,11 @@ fn main() {
          slower; gaps in ms"
     );
     println!("{:<32} {:>6} {:>8} {:>8} {:>8}", "clients", "gaps", "median", "p99", "max");
-    print_row("of other members", &mut found.other_clients);
-    print_row("of the leader", &mut found.leader_clients);
-    print_row("of other members, at its return", &mut found.return_gaps);
-    println!("elections after its return: {}", found.elections);
-    println!("broken connections of other members' clients: {}", found.broken_connections);
+    print_row("of other members", &mut results.other_clients);
+    print_row("of the leader", &mut results.leader_clients);
+    print_row("of other members, at its return", &mut results.return_gaps);
+    println!("elections after its return: {}", results.elections);
+    println!("broken connections of other members' clients: {}", results.broken_connections);
     println!(
         "all acknowledged writes exist on all members: {} writes, {znodes} znodes",
         background.acknowledged()
@@ -251,7 +252,7 @@ impl Probe {
                     Err(SessionLost::Expired) if timeout_ms == LEADER_CLIENT_TIMEOUT_MS => {
                         session = Session::open(&members, timeout_ms).expect("open a measuring session");
                     }
-                    Err(gone) => panic!("a measuring session ended: {gone:?}"),
+                    Err(lost) => panic!("a measuring session ended: {lost:?}"),
                 }
                 counted.store(acknowledged.len() as u64, Ordering::SeqCst);
             }

@@ -86,7 +86,7 @@ fn main() -> ExitCode {
     println!("first seed: {first}");
     let mut areas = if arguments.areas.is_empty() { Area::all().to_vec() } else { arguments.areas.clone() };
     areas.retain(|area| !arguments.without.contains(area));
-    let round = Run {
+    let run = Run {
         arguments,
         areas,
         first,
@@ -97,70 +97,70 @@ fn main() -> ExitCode {
         differences: Mutex::new(BTreeMap::new()),
     };
     std::thread::scope(|scope| {
-        for number in 0..round.arguments.pairs {
-            let round = &round;
-            scope.spawn(move || run_pair(round, round.arguments.first_pair + number));
+        for number in 0..run.arguments.pairs {
+            let run = &run;
+            scope.spawn(move || run_pair(run, run.arguments.first_pair + number));
         }
     });
-    let total = round.total.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let found = round.differences.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let total = run.total.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let differences = run.differences.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     println!("{total}");
     if !total.unseen().is_empty() {
         println!("intended differences that did not occur: {}", total.unseen().join(", "));
     }
-    println!("first seed: {first}, {} s", round.started.elapsed().as_secs());
-    println!("unintended differences: {}", found.values().sum::<u64>());
-    for (kind, count) in &found {
+    println!("first seed: {first}, {} s", run.started.elapsed().as_secs());
+    println!("unintended differences: {}", differences.values().sum::<u64>());
+    for (kind, count) in &differences {
         println!("  {count:>6} {kind}");
     }
-    if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if differences.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn run_pair(round: &Run, pair_number: usize) {
-    let server = match round.arguments.server {
+fn run_pair(run: &Run, pair_number: usize) {
+    let server = match run.arguments.server {
         Reference::Apache39 => ServerKind::Apache39,
         Reference::Apache => ServerKind::Apache,
     };
-    let mut plans = [server_options(server, 1), server_options(ServerKind::Corral, round.arguments.members)];
+    let mut pair_options =
+        [server_options(server, 1), server_options(ServerKind::Corral, run.arguments.members)];
     if pair_number % 2 == 1 {
         // Servers reject reconfig in two ways, by their configuration and by the ACL.
         let lines = ["reconfigEnabled=true", "enforce.auth.enabled=true", "enforce.auth.schemes=digest"];
-        plans.iter_mut().for_each(|plan| plan.config_lines.extend(lines.map(str::to_owned)));
+        pair_options.iter_mut().for_each(|options| options.config_lines.extend(lines.map(str::to_owned)));
     }
-    let mut pair = ServerPair::start_with(plans);
+    let mut pair = ServerPair::start_with(pair_options);
     loop {
-        let number = round.next.fetch_add(1, Ordering::Relaxed);
-        let is_over = round
-            .arguments
-            .seconds
-            .is_some_and(|bound| round.started.elapsed() >= Duration::from_secs(bound));
-        if number >= round.arguments.seeds || is_over || round.stop.load(Ordering::Relaxed) {
+        let number = run.next.fetch_add(1, Ordering::Relaxed);
+        let is_over =
+            run.arguments.seconds.is_some_and(|bound| run.started.elapsed() >= Duration::from_secs(bound));
+        if number >= run.arguments.seeds || is_over || run.stop.load(Ordering::Relaxed) {
             break;
         }
-        let seed = round.first.wrapping_add(number);
-        let steps = steps(seed, round.arguments.requests, &round.areas);
+        let seed = run.first.wrapping_add(number);
+        let steps = steps(seed, run.arguments.requests, &run.areas);
         if let Err(difference) = pair.run(&steps, None) {
             let is_new = {
-                let mut found = round.differences.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-                let count = found.entry(difference.summary.clone()).or_default();
+                let mut differences =
+                    run.differences.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+                let count = differences.entry(difference.summary.clone()).or_default();
                 *count += 1;
                 *count == 1
             };
             println!("seed {seed}, pair {pair_number}, step {}: {}", difference.step, difference.summary);
-            if is_new && round.arguments.shrink > 0 {
-                let time_limit = Duration::from_secs(round.arguments.shrink);
+            if is_new && run.arguments.shrink > 0 {
+                let time_limit = Duration::from_secs(run.arguments.shrink);
                 println!("{}", shorten(&mut pair, &steps, &difference, time_limit));
             } else if is_new {
                 println!("  {}\n{}", steps[difference.step], difference.exchange);
             }
-            if !round.arguments.keep_going {
-                round.stop.store(true, Ordering::Relaxed);
+            if !run.arguments.keep_going {
+                run.stop.store(true, Ordering::Relaxed);
             }
         }
-        let mut total = round.total.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut total = run.total.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         total.merge(&std::mem::take(&mut pair.coverage));
         if number % 20 == 19 {
-            println!("{:>6} s: {} requests", round.started.elapsed().as_secs(), total.requests());
+            println!("{:>6} s: {} requests", run.started.elapsed().as_secs(), total.requests());
         }
     }
 }

@@ -77,87 +77,88 @@ struct Summary {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    if let Some(kept) = &arguments.judge {
-        return check_saved_history(kept);
+    if let Some(path) = &arguments.judge {
+        return check_saved_history(path);
     }
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..));
     println!("seed {seed}; to repeat: {}", repeat_command(&arguments, seed, arguments.life));
     let kinds = if arguments.kinds.is_empty() { FaultKind::ALL.to_vec() } else { arguments.kinds.clone() };
-    let (began, time) = (Instant::now(), Duration::from_secs(arguments.minutes * 60));
-    let mut table = Summary::default();
-    let mut life = arguments.life;
+    let (started, time) = (Instant::now(), Duration::from_secs(arguments.minutes * 60));
+    let mut summary = Summary::default();
+    let mut ensemble_number = arguments.life;
     let mut is_clean = true;
-    while is_clean && began.elapsed() < time {
-        let members = arguments.members.unwrap_or(if life % 2 == 0 { 3 } else { 5 });
-        let kinds = kinds_for_ensemble(&kinds, life);
-        let mut ensemble = Ensemble::start(&ensemble_options(members, &kinds, life));
+    while is_clean && started.elapsed() < time {
+        let members = arguments.members.unwrap_or(if ensemble_number % 2 == 0 { 3 } else { 5 });
+        let kinds = kinds_for_ensemble(&kinds, ensemble_number);
+        let mut ensemble = Ensemble::start(&ensemble_options(members, &kinds, ensemble_number));
         for number in 0..arguments.rounds {
-            if began.elapsed() >= time {
+            if started.elapsed() >= time {
                 break;
             }
-            let seed = seed.wrapping_add((life - arguments.life) * arguments.rounds + number);
-            let (clean, is_kept) = run_round(&arguments, &kinds, seed, &mut ensemble, &mut table);
+            let seed = seed.wrapping_add((ensemble_number - arguments.life) * arguments.rounds + number);
+            let (clean, has_log) = run_round(&arguments, &kinds, seed, &mut ensemble, &mut summary);
             is_clean = clean;
             println!(
                 "{:>6} s, {members} members, round {}: {}",
-                began.elapsed().as_secs(),
-                table.rounds,
-                table.counts
+                started.elapsed().as_secs(),
+                summary.rounds,
+                summary.counts
             );
             if !is_clean {
-                println!("seed {seed}; to repeat: {}", repeat_command(&arguments, seed, life));
+                println!("seed {seed}; to repeat: {}", repeat_command(&arguments, seed, ensemble_number));
             }
-            if !is_clean || !is_kept {
+            if !is_clean || !has_log {
                 break;
             }
         }
-        table.snapshots += received_snapshots(&ensemble);
-        life += 1;
+        summary.snapshots += received_snapshots(&ensemble);
+        ensemble_number += 1;
     }
     println!("{:<11} {:>6} {:>14}", "fault", "times", "recovery");
-    for (kind, (times, longest)) in &table.faults {
+    for (kind, (times, longest)) in &summary.faults {
         println!("{kind:<11} {times:>6} {:>11} ms", longest.as_millis());
     }
     println!(
         "seed {seed}: {} s, {} rounds, {} of them not checked for lack of a log; {} snapshots received; {}",
-        began.elapsed().as_secs(),
-        table.rounds,
-        table.unchecked_rounds,
-        table.snapshots,
-        table.counts
+        started.elapsed().as_secs(),
+        summary.rounds,
+        summary.unchecked_rounds,
+        summary.snapshots,
+        summary.counts
     );
-    let is_judged = table.unchecked_rounds < table.rounds;
-    if is_clean && is_judged { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let is_checked = summary.unchecked_rounds < summary.rounds;
+    if is_clean && is_checked { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Returns the kinds of faults for one ensemble. Members that are reconfigured reach each other
 /// directly, so network faults need other ensembles.
-fn kinds_for_ensemble(kinds: &[FaultKind], life: u64) -> Vec<FaultKind> {
-    let changes = kinds.contains(&FaultKind::Reconfiguration)
-        && (life % 3 == 2 || kinds.iter().all(|kind| !kind.needs_relays()));
-    let is_for_now =
-        |kind: &FaultKind| if changes { !kind.needs_relays() } else { *kind != FaultKind::Reconfiguration };
-    kinds.iter().copied().filter(is_for_now).collect()
+fn kinds_for_ensemble(kinds: &[FaultKind], ensemble_number: u64) -> Vec<FaultKind> {
+    let reconfigures = kinds.contains(&FaultKind::Reconfiguration)
+        && (ensemble_number % 3 == 2 || kinds.iter().all(|kind| !kind.needs_relays()));
+    let applies = |kind: &FaultKind| {
+        if reconfigures { !kind.needs_relays() } else { *kind != FaultKind::Reconfiguration }
+    };
+    kinds.iter().copied().filter(applies).collect()
 }
 
 /// Returns the options of an ensemble. The log is compacted every few seconds, or several times a
 /// second.
-fn ensemble_options(members: usize, kinds: &[FaultKind], life: u64) -> EnsembleOptions {
-    let mut plan = EnsembleOptions::members(members)
+fn ensemble_options(members: usize, kinds: &[FaultKind], ensemble_number: u64) -> EnsembleOptions {
+    let mut options = EnsembleOptions::members(members)
         .with_reference_observer()
         .with_admin()
         .with_clock_shifts()
         .with_disk_faults();
-    plan = plan.with_config_line("znode.container.checkIntervalMs=1000");
+    options = options.with_config_line("znode.container.checkIntervalMs=1000");
     // Keep enough log for the observer, even on a busy machine.
-    let retention = if life % 4 < 2 { [1_000, 2_000, 1_024] } else { [300, 1_000, 64] };
+    let retention = if ensemble_number % 4 < 2 { [1_000, 2_000, 1_024] } else { [300, 1_000, 64] };
     for (key, bound) in ["snapshotEvery", "logKeep", "logMaxMiB"].into_iter().zip(retention) {
-        plan = plan.with_config_line(&format!("corral.{key}={bound}"));
+        options = options.with_config_line(&format!("corral.{key}={bound}"));
     }
     if kinds.contains(&FaultKind::Reconfiguration) {
-        RECONFIG_CONFIG_LINES.into_iter().fold(plan, EnsembleOptions::with_config_line)
+        RECONFIG_CONFIG_LINES.into_iter().fold(options, EnsembleOptions::with_config_line)
     } else {
-        plan.with_relays()
+        options.with_relays()
     }
 }
 
@@ -173,7 +174,7 @@ fn run_round(
     kinds: &[FaultKind],
     seed: u64,
     ensemble: &mut Ensemble,
-    table: &mut Summary,
+    summary: &mut Summary,
 ) -> (bool, bool) {
     let settings =
         RoundSettings { seed, clients: arguments.clients, pause: Duration::from_millis(arguments.rest) };
@@ -181,44 +182,44 @@ fn run_round(
     let time = Duration::from_secs(arguments.round);
     let mut faults: Vec<InjectedFault> = Vec::new();
     let mut outcome = round::run(ensemble, &settings, |ensemble| {
-        faults = inject_faults(ensemble, kinds, &mut rng, time, |done| {
+        faults = inject_faults(ensemble, kinds, &mut rng, time, |fault| {
             if arguments.tell {
-                println!("{:>9} ms {:<11} {}", done.started_at.as_millis(), done.kind, done.description);
+                println!("{:>9} ms {:<11} {}", fault.started_at.as_millis(), fault.kind, fault.description);
             }
         });
     });
-    for done in &faults {
-        let (times, longest) = table.faults.entry(done.kind).or_default();
+    for fault in &faults {
+        let (times, longest) = summary.faults.entry(fault.kind).or_default();
         *times += 1;
-        *longest = done.recovery_time.max(*longest);
+        *longest = fault.recovery_time.max(*longest);
     }
-    table.rounds += 1;
+    summary.rounds += 1;
     if let Some(why) = &outcome.missing_log_reason {
-        table.unchecked_rounds += 1;
+        summary.unchecked_rounds += 1;
         println!("the replies of this round are not checked: {why}");
         // These checks need only the replies, not the log.
-        let is_certain = |rule| {
+        let is_certain = |kind| {
             matches!(
-                rule,
+                kind,
                 ViolationKind::ZxidDecreased | ViolationKind::ReplyOrder | ViolationKind::StaleSync
             )
         };
         outcome.verdict.violations.retain(|violation| is_certain(violation.kind));
     } else {
-        table.counts.add(&outcome.verdict.counts);
+        summary.counts.add(&outcome.verdict.counts);
     }
     if arguments.without_log && outcome.is_clean() {
         check_without_log(&outcome, ensemble, seed);
     }
     if !outcome.is_clean() {
         println!("{}\n{:#?}", outcome.verdict, outcome.differences);
-        for done in &faults {
+        for fault in &faults {
             println!(
                 "{:>9} ms {:<11} {}, for {} ms",
-                done.started_at.as_millis(),
-                done.kind,
-                done.description,
-                done.recovery_time.as_millis()
+                fault.started_at.as_millis(),
+                fault.kind,
+                fault.description,
+                fault.recovery_time.as_millis()
             );
         }
         save_history(&outcome, &ensemble.keep_files(), seed);
@@ -247,8 +248,8 @@ fn save_history(outcome: &RoundResult, folder: &Path, seed: u64) {
 }
 
 /// Checks a saved history.
-fn check_saved_history(kept: &Path) -> ExitCode {
-    let mut history = match history_file::read(kept) {
+fn check_saved_history(path: &Path) -> ExitCode {
+    let mut history = match history_file::read(path) {
         Ok(history) => history,
         Err(error) => {
             println!("{error:#}");
@@ -264,13 +265,13 @@ fn check_saved_history(kept: &Path) -> ExitCode {
 }
 
 /// Returns the `make` command that repeats a round with the same ensemble.
-fn repeat_command(arguments: &Arguments, seed: u64, life: u64) -> String {
+fn repeat_command(arguments: &Arguments, seed: u64, ensemble_number: u64) -> String {
     let Arguments { minutes, clients, rest, round, rounds, .. } = arguments;
     let kinds: Vec<String> = arguments.kinds.iter().map(ToString::to_string).collect();
     let kinds = if kinds.is_empty() { String::new() } else { format!(" --kinds {}", kinds.join(",")) };
     let members = arguments.members.map_or_else(String::new, |members| format!(" --members {members}"));
     format!(
-        "make faults FAULTS=\"--seed {seed} --life {life} --minutes {minutes} --clients {clients} \
+        "make faults FAULTS=\"--seed {seed} --life {ensemble_number} --minutes {minutes} --clients {clients} \
          --rest {rest} --round {round} --rounds {rounds}{kinds}{members} --tell\""
     )
 }

@@ -95,7 +95,7 @@ fn main() -> ExitCode {
     };
     let mut faults = arguments.faults.unwrap_or_else(|| FAULTS.to_vec());
     faults.retain(|fault| !(server.is_apache() && fault.needs_relays()));
-    let mut plan = EnsembleOptions {
+    let mut options = EnsembleOptions {
         server,
         uses_relays: !server.is_apache(),
         ..EnsembleOptions::members(arguments.members)
@@ -103,15 +103,17 @@ fn main() -> ExitCode {
     if !server.is_apache() {
         // Keep a short log, so that members that were down for long receive a snapshot with the
         // watches.
-        plan = plan.with_config_line("corral.snapshotEvery=300").with_config_line("corral.logKeep=100");
+        options = options.with_config_line("corral.snapshotEvery=300").with_config_line("corral.logKeep=100");
     }
-    let mut ensemble = Ensemble::start(&plan);
-    let habits = if arguments.habits.is_empty() { ReconnectBehavior::ALL.to_vec() } else { arguments.habits };
+    let mut ensemble = Ensemble::start(&options);
+    let behaviors =
+        if arguments.habits.is_empty() { ReconnectBehavior::ALL.to_vec() } else { arguments.habits };
 
-    let began = Instant::now();
-    let (mut tally, mut kills, mut others, mut left) = (EventCounts::default(), 0, 0, arguments.words);
+    let started = Instant::now();
+    let (mut counts, mut kills, mut other_faults, mut left_to_print) =
+        (EventCounts::default(), 0, 0, arguments.words);
     for number in 0.. {
-        if began.elapsed() >= Duration::from_secs(arguments.seconds) && kills >= arguments.kills {
+        if started.elapsed() >= Duration::from_secs(arguments.seconds) && kills >= arguments.kills {
             break;
         }
         let outcome = round::run(
@@ -121,33 +123,36 @@ fn main() -> ExitCode {
                 watchers: arguments.sessions,
                 writers: arguments.writers,
                 pause: Duration::from_millis(arguments.rest),
-                reconnect_behaviors: habits.clone(),
+                reconnect_behaviors: behaviors.clone(),
                 faults: faults.clone(),
                 duration: Duration::from_secs(arguments.round.min(arguments.seconds)),
                 injected_bug: None,
             },
         );
         kills += outcome.history.faults.iter().filter(|fault| fault.is_kill).count();
-        others += outcome.history.faults.iter().filter(|fault| !fault.is_kill).count();
-        tally.merge(&outcome.verdict.counts);
-        let total = tally.total();
+        other_faults += outcome.history.faults.iter().filter(|fault| !fault.is_kill).count();
+        counts.merge(&outcome.verdict.counts);
+        let total = counts.total();
         println!(
             "{:>5} s: {} events expected, {} received, {} lost; {kills} kills, \
-             {others} freezes and partitions",
-            began.elapsed().as_secs(),
+             {other_faults} freezes and partitions",
+            started.elapsed().as_secs(),
             total.expected,
             total.received,
             total.missing
         );
-        for violation in outcome.verdict.violations.iter().take(left) {
+        for violation in outcome.verdict.violations.iter().take(left_to_print) {
             println!("  {:?}: {}", violation.kind, violation.text);
             if arguments.stories {
                 print!("{}", explain(&outcome.paths, &outcome.history, violation));
             }
         }
-        left -= left.min(outcome.verdict.violations.len());
+        left_to_print -= left_to_print.min(outcome.verdict.violations.len());
     }
-    println!("{tally}");
-    println!("seed {seed}: {} s, {kills} kills, {others} freezes and partitions", began.elapsed().as_secs());
-    if tally.violations.is_empty() || server.is_apache() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    println!("{counts}");
+    println!(
+        "seed {seed}: {} s, {kills} kills, {other_faults} freezes and partitions",
+        started.elapsed().as_secs()
+    );
+    if counts.violations.is_empty() || server.is_apache() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

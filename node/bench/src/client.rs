@@ -57,7 +57,7 @@ struct RequestInFlight {
 pub(crate) struct Client {
     number: u32,
     stream: TcpStream,
-    arrived: BytesMut,
+    received: BytesMut,
     out: BytesMut,
     in_flight: VecDeque<RequestInFlight>,
     next_xid: i32,
@@ -76,7 +76,7 @@ impl Client {
         Ok(Self {
             number,
             stream,
-            arrived: BytesMut::new(),
+            received: BytesMut::new(),
             out: BytesMut::new(),
             in_flight: VecDeque::new(),
             next_xid: 1,
@@ -90,7 +90,8 @@ impl Client {
     /// Drops the requests in flight after a connection failure. Returns their number.
     pub(crate) fn abandon_requests(&mut self) -> usize {
         // The outcome of the deletes in flight is unknown. They were for the oldest znodes.
-        let deleting = self.in_flight.iter().filter(|asked| asked.kind == SampleKind::Delete).count() as u64;
+        let deleting =
+            self.in_flight.iter().filter(|request| request.kind == SampleKind::Delete).count() as u64;
         let oldest = self.created.front().copied().unwrap_or(self.next_created);
         (oldest.saturating_sub(deleting)..oldest).rev().for_each(|number| self.created.push_front(number));
         let count = self.in_flight.len();
@@ -103,7 +104,7 @@ impl Client {
         let stream = connection::open(server, SESSION_TIMEOUT)?;
         stream.set_nonblocking(true)?;
         self.stream = stream;
-        self.arrived.clear();
+        self.received.clear();
         self.out.clear();
         Ok(())
     }
@@ -200,32 +201,36 @@ impl Client {
 
     /// Reads all received replies and watch events by means of a [`chunk`], and records them.
     /// Returns their numbers.
-    pub(crate) fn receive(&mut self, chunk: &mut [u8], record: &mut Measurements) -> io::Result<(u64, u64)> {
-        let (mut answers, mut events) = (0, 0);
+    pub(crate) fn receive(
+        &mut self,
+        chunk: &mut [u8],
+        measurements: &mut Measurements,
+    ) -> io::Result<(u64, u64)> {
+        let (mut replies, mut events) = (0, 0);
         loop {
             let count = match self.stream.read(chunk) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(count) => count,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok((answers, events)),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok((replies, events)),
                 Err(error) => return Err(error),
             };
             let now = Instant::now();
-            self.arrived.extend_from_slice(&chunk[..count]);
-            while let Some(arrival) = connection::next_message(&mut self.arrived)? {
-                match arrival {
+            self.received.extend_from_slice(&chunk[..count]);
+            while let Some(message) = connection::next_message(&mut self.received)? {
+                match message {
                     ServerMessage::Reply { xid, code } => {
-                        let asked = self.in_flight.pop_front().filter(|asked| asked.xid == xid);
-                        let asked = asked
+                        let request = self.in_flight.pop_front().filter(|request| request.xid == xid);
+                        let request = request
                             .ok_or_else(|| io::Error::other("the server sent replies in the wrong order"))?;
-                        record.record_reply(asked.kind, asked.since, now, code);
-                        answers += 1;
+                        measurements.record_reply(request.kind, request.since, now, code);
+                        replies += 1;
                     }
                     ServerMessage::Event => events += 1,
                     ServerMessage::Pong => {}
                 }
             }
             if count < chunk.len() {
-                return Ok((answers, events));
+                return Ok((replies, events));
             }
         }
     }
@@ -233,7 +238,7 @@ impl Client {
     /// Closes the session without waiting for the requests in flight.
     pub(crate) fn close(mut self) {
         // If this fails, the server expires the session.
-        let _ended = self.stream.set_nonblocking(false).and_then(|()| {
+        let _closed = self.stream.set_nonblocking(false).and_then(|()| {
             Op::close_session().put(&mut self.out, self.next_xid);
             self.stream.write_all(&self.out)
         });

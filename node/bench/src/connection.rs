@@ -29,8 +29,8 @@ pub(crate) enum ServerMessage {
 }
 
 /// Removes and decodes the next complete message from the received bytes.
-pub(crate) fn next_message(arrived: &mut BytesMut) -> io::Result<Option<ServerMessage>> {
-    let Some(packet) = frame::take(arrived, REPLY_BYTES_MAX).map_err(io::Error::other)? else {
+pub(crate) fn next_message(received: &mut BytesMut) -> io::Result<Option<ServerMessage>> {
+    let Some(packet) = frame::take(received, REPLY_BYTES_MAX).map_err(io::Error::other)? else {
         return Ok(None);
     };
     let read = |packet: Bytes| {
@@ -60,12 +60,12 @@ pub(crate) fn open(server: SocketAddr, timeout: Duration) -> io::Result<TcpStrea
     };
     op::put_connect_request(&mut out, &request);
     stream.write_all(&out)?;
-    let mut arrived = BytesMut::new();
+    let mut received = BytesMut::new();
     let response = loop {
-        if let Some(response) = frame::take(&mut arrived, REPLY_BYTES_MAX).map_err(io::Error::other)? {
+        if let Some(response) = frame::take(&mut received, REPLY_BYTES_MAX).map_err(io::Error::other)? {
             break response;
         }
-        receive(&mut stream, &mut arrived)?;
+        receive(&mut stream, &mut received)?;
     };
     let session = |response: Bytes| {
         let mut reader = Reader::new(response);
@@ -83,24 +83,24 @@ pub(crate) fn open(server: SocketAddr, timeout: Duration) -> io::Result<TcpStrea
 
 /// Sends a request and returns the error code of its reply. The socket must be in blocking mode.
 pub(crate) fn call(stream: &mut TcpStream, request: &Op) -> io::Result<i32> {
-    let (mut out, mut arrived) = (BytesMut::new(), BytesMut::new());
+    let (mut out, mut received) = (BytesMut::new(), BytesMut::new());
     request.put(&mut out, 1);
     stream.write_all(&out)?;
     loop {
-        if let Some(ServerMessage::Reply { code, .. }) = next_message(&mut arrived)? {
+        if let Some(ServerMessage::Reply { code, .. }) = next_message(&mut received)? {
             return Ok(code);
         }
-        receive(stream, &mut arrived)?;
+        receive(stream, &mut received)?;
     }
 }
 
 /// Receives more bytes. The socket must be in blocking mode.
-fn receive(stream: &mut TcpStream, arrived: &mut BytesMut) -> io::Result<()> {
+fn receive(stream: &mut TcpStream, received: &mut BytesMut) -> io::Result<()> {
     let mut chunk = [0; 4 << 10];
     match stream.read(&mut chunk)? {
         0 => Err(ErrorKind::UnexpectedEof.into()),
         count => {
-            arrived.extend_from_slice(&chunk[..count]);
+            received.extend_from_slice(&chunk[..count]);
             Ok(())
         }
     }
@@ -116,7 +116,7 @@ pub(crate) fn exchange(
     progress: &ProgressBar,
 ) -> io::Result<()> {
     let mut requests = requests.peekable();
-    let (mut out, mut arrived) = (BytesMut::new(), BytesMut::new());
+    let (mut out, mut received) = (BytesMut::new(), BytesMut::new());
     while requests.peek().is_some() {
         out.clear();
         let mut unanswered = 0;
@@ -127,7 +127,7 @@ pub(crate) fn exchange(
         stream.write_all(&out)?;
         progress.inc(unanswered);
         while unanswered > 0 {
-            match next_message(&mut arrived)? {
+            match next_message(&mut received)? {
                 Some(ServerMessage::Reply { code, .. }) if accepted.contains(&code) => unanswered -= 1,
                 Some(ServerMessage::Reply { code, .. }) => {
                     return Err(io::Error::other(format!(
@@ -135,7 +135,7 @@ pub(crate) fn exchange(
                     )));
                 }
                 Some(_) => {}
-                None => receive(stream, &mut arrived)?,
+                None => receive(stream, &mut received)?,
             }
         }
     }

@@ -35,24 +35,25 @@ pub(crate) fn run(
     let (read, write) = (Op::get_data(&path, true), Op::set_data(&path, &settings.data, -1));
 
     let start = Instant::now() + options.warmup;
-    let (mut record, mut aside) = (Measurements::new(start), Measurements::new(start));
+    let (mut measurements, mut unreported) = (Measurements::new(start), Measurements::new(start));
     while Instant::now() < start + options.seconds {
         watchers.send(SampleKind::Get, &read)?;
-        watchers.wait(&mut aside, |answers, _| answers == u64::from(options.connections()), |_| {})?;
-        let asked = Instant::now();
+        watchers.wait(&mut unreported, |replies, _| replies == u64::from(options.connections()), |_| {})?;
+        let sent_at = Instant::now();
         writer.send(SampleKind::Set, &write)?;
         let on_events = |count| {
             done.fetch_add(count, Ordering::Relaxed);
-            (0..count).for_each(|_| record.record_reply(SampleKind::WatchEvent, asked, Instant::now(), 0));
+            (0..count)
+                .for_each(|_| measurements.record_reply(SampleKind::WatchEvent, sent_at, Instant::now(), 0));
         };
-        watchers.wait(&mut aside, |_, events| events == u64::from(options.connections()), on_events)?;
-        record.record_reply(SampleKind::LastWatchEvent, asked, Instant::now(), 0);
-        writer.wait(&mut aside, |answers, _| answers == 1, |_| {})?;
+        watchers.wait(&mut unreported, |_, events| events == u64::from(options.connections()), on_events)?;
+        measurements.record_reply(SampleKind::LastWatchEvent, sent_at, Instant::now(), 0);
+        writer.wait(&mut unreported, |replies, _| replies == 1, |_| {})?;
     }
-    record.events = aside.events;
+    measurements.events = unreported.events;
     watchers.close();
     writer.close();
-    Ok(record)
+    Ok(measurements)
 }
 
 /// Clients that act together.
@@ -65,8 +66,8 @@ struct ClientGroup {
 impl ClientGroup {
     fn new(clients: Vec<Client>) -> io::Result<Self> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        for (place, client) in clients.iter().enumerate() {
-            epoll::add(&epoll, client.stream(), EventData::new_u64(place as u64), EventFlags::IN)?;
+        for (index, client) in clients.iter().enumerate() {
+            epoll::add(&epoll, client.stream(), EventData::new_u64(index as u64), EventFlags::IN)?;
         }
         Ok(Self { clients, chunk: chunk(), epoll })
     }
@@ -84,14 +85,14 @@ impl ClientGroup {
     /// with the number of new events.
     fn wait(
         &mut self,
-        record: &mut Measurements,
+        measurements: &mut Measurements,
         done: impl Fn(u64, u64) -> bool,
         mut on_events: impl FnMut(u64),
     ) -> io::Result<()> {
         let end = Instant::now() + EVENT_TIMEOUT;
-        let (mut answers, mut events) = (0, 0);
+        let (mut replies, mut events) = (0, 0);
         let mut ready = Vec::with_capacity(self.clients.len());
-        while !done(answers, events) {
+        while !done(replies, events) {
             if Instant::now() >= end {
                 return Err(io::Error::new(
                     io::ErrorKind::TimedOut,
@@ -107,10 +108,10 @@ impl ClientGroup {
                 else {
                     continue;
                 };
-                let (answered, new_events) = client.receive(&mut self.chunk, record)?;
-                answers += answered;
+                let (new_replies, new_events) = client.receive(&mut self.chunk, measurements)?;
+                replies += new_replies;
                 events += new_events;
-                record.events += new_events;
+                measurements.events += new_events;
                 if new_events > 0 {
                     on_events(new_events);
                 }

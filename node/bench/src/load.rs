@@ -30,7 +30,7 @@ const POLL_TIMEOUT_MAX: Duration = Duration::from_millis(200);
 /// The result of a load.
 #[derive(Debug)]
 pub(crate) struct LoadResult {
-    pub(crate) record: Measurements,
+    pub(crate) measurements: Measurements,
     /// Paths that the clients have created and not deleted.
     pub(crate) left_paths: Vec<String>,
 }
@@ -99,7 +99,7 @@ pub(crate) fn run(
         match &mut all {
             None => all = Some(outcome),
             Some(all) => {
-                all.record.add(&outcome.record);
+                all.measurements.add(&outcome.measurements);
                 all.left_paths.extend(outcome.left_paths);
             }
         }
@@ -119,7 +119,7 @@ struct Driver<'a> {
     epoll: OwnedFd,
     slots: Vec<Slot>,
     chunk: Box<[u8]>,
-    record: Measurements,
+    measurements: Measurements,
     end: Instant,
 }
 
@@ -148,11 +148,11 @@ impl<'a> Driver<'a> {
         let now = Instant::now();
         let count = clients.len().max(1) as f64;
         let mut slots = Vec::new();
-        for (place, client) in clients.into_iter().enumerate() {
-            epoll::add(&epoll, client.stream(), EventData::new_u64(place as u64), EventFlags::IN)?;
+        for (index, client) in clients.into_iter().enumerate() {
+            epoll::add(&epoll, client.stream(), EventData::new_u64(index as u64), EventFlags::IN)?;
             // Spread the first requests over one interval.
             let due = now
-                + parameters.rate.map_or(Duration::ZERO, |rate| interval(rate).mul_f64(place as f64 / count));
+                + parameters.rate.map_or(Duration::ZERO, |rate| interval(rate).mul_f64(index as f64 / count));
             slots.push(Slot { client, due, broken_since: None, waits_to_send: false, reconnects: 0 });
         }
         Ok(Self {
@@ -162,23 +162,23 @@ impl<'a> Driver<'a> {
             epoll,
             slots,
             chunk: chunk(),
-            record: Measurements::new(start),
+            measurements: Measurements::new(start),
             end: start + parameters.seconds,
         })
     }
 
     fn run(mut self, done: &AtomicU64) -> io::Result<LoadResult> {
         let mut events = Vec::with_capacity(self.slots.len().max(1));
-        (0..self.slots.len()).for_each(|place| self.handle(place, done, false));
+        (0..self.slots.len()).for_each(|index| self.handle(index, done, false));
         let mut checked_at = Instant::now();
         loop {
             let now = Instant::now();
-            let owes = |slot: &Slot| {
+            let has_pending_requests = |slot: &Slot| {
                 let is_behind = self.parameters.rate.is_some() && slot.due < self.end;
                 slot.broken_since.is_none() && (is_behind || slot.client.in_flight_count() > 0)
             };
-            let owed = self.slots.iter().any(owes);
-            if now >= self.end && (!owed || now >= self.end + LAST_REPLIES_TIMEOUT) {
+            let is_pending = self.slots.iter().any(has_pending_requests);
+            if now >= self.end && (!is_pending || now >= self.end + LAST_REPLIES_TIMEOUT) {
                 break;
             }
             events.clear();
@@ -197,18 +197,18 @@ impl<'a> Driver<'a> {
                 || events.is_empty()
                 || checked_at.elapsed() >= RECONNECT_INTERVAL
             {
-                (0..self.slots.len()).for_each(|place| self.handle(place, done, false));
+                (0..self.slots.len()).for_each(|index| self.handle(index, done, false));
                 checked_at = Instant::now();
             }
         }
-        let left =
+        let left_paths =
             self.slots.iter().flat_map(|slot| slot.client.created_paths(&self.settings.znodes)).collect();
         for slot in &self.slots {
-            self.record.unanswered +=
+            self.measurements.unanswered +=
                 slot.client.in_flight_count() as u64 + slot.unsent(self.parameters, self.end);
         }
         self.slots.into_iter().for_each(|slot| slot.client.close());
-        Ok(LoadResult { record: self.record, left_paths: left })
+        Ok(LoadResult { measurements: self.measurements, left_paths })
     }
 
     /// Returns how long to wait for events at most.
@@ -218,16 +218,16 @@ impl<'a> Driver<'a> {
     }
 
     /// Handles received data, if there is any, and sends further requests.
-    fn handle(&mut self, place: usize, done: &AtomicU64, arrived: bool) {
-        if self.slots.get(place).is_some_and(|slot| slot.broken_since.is_some()) {
-            self.reconnect(place);
+    fn handle(&mut self, index: usize, done: &AtomicU64, is_readable: bool) {
+        if self.slots.get(index).is_some_and(|slot| slot.broken_since.is_some()) {
+            self.reconnect(index);
         }
-        let Some(slot) = self.slots.get_mut(place).filter(|slot| slot.broken_since.is_none()) else { return };
+        let Some(slot) = self.slots.get_mut(index).filter(|slot| slot.broken_since.is_none()) else { return };
         let result = (|| {
-            if arrived {
-                let (answers, events) = slot.client.receive(&mut self.chunk, &mut self.record)?;
-                self.record.events += events;
-                done.fetch_add(answers, Ordering::Relaxed);
+            if is_readable {
+                let (replies, events) = slot.client.receive(&mut self.chunk, &mut self.measurements)?;
+                self.measurements.events += events;
+                done.fetch_add(replies, Ordering::Relaxed);
             }
             let now = Instant::now();
             // At a fixed rate, requests that were due before the end are sent even after it.
@@ -236,23 +236,23 @@ impl<'a> Driver<'a> {
             }
             slot.client.send(now)
         })();
-        let held_up = slot.client.has_unsent_bytes();
+        let has_unsent_bytes = slot.client.has_unsent_bytes();
         if result.is_err() {
-            let _gone = epoll::delete(&self.epoll, slot.client.stream());
-            self.record.broken_connections += 1;
-            self.record.unanswered += slot.client.abandon_requests() as u64;
+            let _deleted = epoll::delete(&self.epoll, slot.client.stream());
+            self.measurements.broken_connections += 1;
+            self.measurements.unanswered += slot.client.abandon_requests() as u64;
             slot.broken_since = Some(Instant::now());
-        } else if held_up != slot.waits_to_send {
-            slot.waits_to_send = held_up;
-            let flags = if held_up { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
-            let _same =
-                epoll::modify(&self.epoll, slot.client.stream(), EventData::new_u64(place as u64), flags);
+        } else if has_unsent_bytes != slot.waits_to_send {
+            slot.waits_to_send = has_unsent_bytes;
+            let flags = if has_unsent_bytes { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
+            let _modified =
+                epoll::modify(&self.epoll, slot.client.stream(), EventData::new_u64(index as u64), flags);
         }
     }
 
     /// Reconnects to the next server, if it is time.
-    fn reconnect(&mut self, place: usize) {
-        let Some(slot) = self.slots.get_mut(place) else { return };
+    fn reconnect(&mut self, index: usize) {
+        let Some(slot) = self.slots.get_mut(index) else { return };
         let now = Instant::now();
         let is_time =
             slot.broken_since.is_some_and(|since| now.saturating_duration_since(since) >= RECONNECT_INTERVAL);
@@ -260,9 +260,9 @@ impl<'a> Driver<'a> {
             return;
         }
         slot.reconnects += 1;
-        let number = u32::try_from(place).unwrap_or_default() + slot.reconnects;
+        let number = u32::try_from(index).unwrap_or_default() + slot.reconnects;
         let opened = slot.client.reconnect(server(self.servers, number)).and_then(|()| {
-            let data = EventData::new_u64(place as u64);
+            let data = EventData::new_u64(index as u64);
             Ok(epoll::add(&self.epoll, slot.client.stream(), data, EventFlags::IN)?)
         });
         slot.broken_since = opened.is_err().then_some(now);

@@ -32,7 +32,7 @@ pub(crate) struct Measurements {
 }
 
 impl Measurements {
-    /// Creates an empty record for a measurement that begins at `start`.
+    /// Creates empty measurements that begin at `start`.
     pub(crate) const fn new(start: Instant) -> Self {
         Self {
             start,
@@ -68,21 +68,21 @@ impl Measurements {
 
     /// Adds the measurements of another thread.
     pub(crate) fn add(&mut self, other: &Self) {
-        for (mine, its) in self.latencies.iter_mut().zip(&other.latencies) {
-            if let Some(its) = its {
+        for (mine, theirs) in self.latencies.iter_mut().zip(&other.latencies) {
+            if let Some(theirs) = theirs {
                 // Cannot fail, because both histograms have the same bounds.
-                let _same = mine.get_or_insert_with(|| Box::new(histogram())).add(&**its);
+                let _added = mine.get_or_insert_with(|| Box::new(histogram())).add(&**theirs);
             }
         }
         self.slices.resize(self.slices.len().max(other.slices.len()), 0);
-        for (mine, its) in self.slices.iter_mut().zip(&other.slices) {
-            *mine += its;
+        for (mine, theirs) in self.slices.iter_mut().zip(&other.slices) {
+            *mine += theirs;
         }
         self.events += other.events;
         self.add_errors(other);
     }
 
-    /// Adds only the errors of another record.
+    /// Adds only the errors of other measurements.
     pub(crate) fn add_errors(&mut self, other: &Self) {
         for (code, count) in &other.errors_by_code {
             *self.errors_by_code.entry(*code).or_default() += count;
@@ -103,7 +103,7 @@ impl Measurements {
     pub(crate) fn all(&self) -> Histogram<u64> {
         let mut all = histogram();
         for (_, latencies) in self.latencies() {
-            let _same = all.add(latencies);
+            let _added = all.add(latencies);
         }
         all
     }
@@ -143,13 +143,13 @@ mod tests {
     #[test]
     fn replies_before_the_start_are_ignored() {
         let start = Instant::now() + Duration::from_secs(1);
-        let mut record = Measurements::new(start);
-        record.record_reply(
+        let mut measurements = Measurements::new(start);
+        measurements.record_reply(
             SampleKind::Get,
             start,
             start.checked_sub(Duration::from_millis(1)).unwrap_or(start),
             0,
         );
-        assert_eq!((record.all().len(), record.slices().len()), (0, 0));
+        assert_eq!((measurements.all().len(), measurements.slices().len()), (0, 0));
     }
 }

@@ -98,10 +98,10 @@ impl Mix {
 
     /// Chooses the type of the next request.
     pub fn draw(&self, rng: &mut impl Rng) -> SampleKind {
-        let mut place = rng.random_range(0..self.sum);
+        let mut offset = rng.random_range(0..self.sum);
         for (kind, weight) in &self.parts {
-            match place.checked_sub(*weight) {
-                Some(rest) => place = rest,
+            match offset.checked_sub(*weight) {
+                Some(rest) => offset = rest,
                 None => return *kind,
             }
         }
@@ -135,11 +135,11 @@ impl FromStr for Mix {
 
     fn from_str(text: &str) -> Result<Self, MixError> {
         let part = |part: &str| {
-            let no_form = || MixError::InvalidPart(part.to_owned());
-            let (name, weight) = part.split_once('=').ok_or_else(no_form)?;
+            let invalid = || MixError::InvalidPart(part.to_owned());
+            let (name, weight) = part.split_once('=').ok_or_else(invalid)?;
             let weight = weight.parse().ok().filter(|weight| (1..=1_000_000).contains(weight));
             let kind = SampleKind::ALL.into_iter().find(|kind| kind.can_be_in_mix() && kind.name() == name);
-            Ok((kind.ok_or_else(|| MixError::UnknownKind(name.to_owned()))?, weight.ok_or_else(no_form)?))
+            Ok((kind.ok_or_else(|| MixError::UnknownKind(name.to_owned()))?, weight.ok_or_else(invalid)?))
         };
         text.split(',').map(part).collect::<Result<Vec<_>, _>>().map(|parts| Self::new(&parts))
     }

@@ -15,20 +15,21 @@ const SIZE: (u32, u32) = (900, 500);
 type ChartError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Draws the latency distribution of each request type: the share of requests that took longer.
-pub(crate) fn latencies(path: &Path, record: &Measurements) -> Result<(), ChartError> {
-    let all: Vec<(&str, &Histogram<u64>)> = record.latencies().map(|(kind, it)| (kind.name(), it)).collect();
+pub(crate) fn latencies(path: &Path, measurements: &Measurements) -> Result<(), ChartError> {
+    let all: Vec<(&str, &Histogram<u64>)> =
+        measurements.latencies().map(|(kind, it)| (kind.name(), it)).collect();
     let longest = all.iter().map(|(_, it)| it.max()).max().unwrap_or(1) as f64 / 1e3;
     let shortest = all.iter().map(|(_, it)| it.min()).min().unwrap_or(1).max(1) as f64 / 1e3;
     let area = area(path)?;
     let mut chart = builder(&area, "Latency")
         .build_cartesian_2d((shortest..longest * 1.1).log_scale(), (1e-5..1.0).log_scale())?;
     chart.configure_mesh().x_desc("µs").y_desc("share of requests that took longer").draw()?;
-    for (place, (name, it)) in all.into_iter().enumerate() {
+    for (index, (name, it)) in all.into_iter().enumerate() {
         let points = it.iter_recorded().map(|step| {
             let longer = 1.0 - step.quantile_iterated_to();
             (step.value_iterated_to() as f64 / 1e3, longer.max(1e-5))
         });
-        let style = Palette99::pick(place).stroke_width(2);
+        let style = Palette99::pick(index).stroke_width(2);
         chart
             .draw_series(LineSeries::new(points, style))?
             .label(name)
@@ -40,11 +41,11 @@ pub(crate) fn latencies(path: &Path, record: &Measurements) -> Result<(), ChartE
 }
 
 /// Draws the number of replies over time.
-pub(crate) fn throughput(path: &Path, record: &Measurements) -> Result<(), ChartError> {
-    let each = SLICE.as_secs_f64();
+pub(crate) fn throughput(path: &Path, measurements: &Measurements) -> Result<(), ChartError> {
+    let slice_seconds = SLICE.as_secs_f64();
     let points: Vec<(f64, f64)> = (0..)
-        .map(|slice| f64::from(slice) * each)
-        .zip(record.slices().iter().map(|count| *count as f64 / each))
+        .map(|slice| f64::from(slice) * slice_seconds)
+        .zip(measurements.slices().iter().map(|count| *count as f64 / slice_seconds))
         .collect();
     line(path, "Throughput", ("s", "answers/s"), &points)
 }

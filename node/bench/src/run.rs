@@ -55,7 +55,7 @@ struct ErrorCount {
 /// # Errors
 /// If the servers cannot be reached, reject the preparation, or the results cannot be written.
 pub fn run(options: &BenchOptions) -> Result<String> {
-    let begun = Instant::now();
+    let started = Instant::now();
     if options.rate.is_some()
         && matches!(options.workload, Workload::Fanout | Workload::Sessions | Workload::Idle)
     {
@@ -77,20 +77,20 @@ pub fn run(options: &BenchOptions) -> Result<String> {
             .with_context(|| format!("create the znodes at {}", options.servers[0]))?;
         bar.finish_and_clear();
     }
-    let (record, rows, left) = measure(options, &servers, &settings)?;
+    let (measurements, rows, left_paths) = measure(options, &servers, &settings)?;
     if let Some(path) = &options.json {
-        let results = results(options, &record, &rows, begun);
+        let results = results(options, &measurements, &rows, started);
         let text = serde_json::to_string_pretty(&results).context("write the results as JSON")?;
         std::fs::write(path, text).with_context(|| format!("write {}", path.display()))?;
     }
     if let Some(folder) = &options.plots {
-        write_charts(folder, options, &record, &rows)?;
+        write_charts(folder, options, &measurements, &rows)?;
     }
-    let mut report = format_report(options, &record, &rows);
+    let mut report = format_report(options, &measurements, &rows);
     // A failed cleanup does not invalidate the results.
     if needs_znodes && !options.keep {
         let bar = bar("delete", 0);
-        if let Err(error) = settings.znodes.delete_all(&servers, &left, options.connections(), &bar) {
+        if let Err(error) = settings.znodes.delete_all(&servers, &left_paths, options.connections(), &bar) {
             report.push_str(&format!(
                 "\ncannot delete all znodes below {}: {error}; delete the rest by hand",
                 settings.znodes.root()
@@ -107,19 +107,21 @@ fn measure(
     settings: &ClientSettings,
 ) -> Result<(Measurements, Vec<Row>, Vec<String>)> {
     let done = AtomicU64::new(0);
-    let rows = |record: &Measurements| table::rows(record, options.connections(), options.seconds);
+    let rows =
+        |measurements: &Measurements| table::rows(measurements, options.connections(), options.seconds);
     Ok(match options.workload {
         Workload::Fanout => {
-            let record = with_progress(options, &done, || fanout::run(servers, options, settings, &done))
-                .context("measure watch events")?;
-            let rows = rows(&record);
-            (record, rows, Vec::new())
+            let measurements =
+                with_progress(options, &done, || fanout::run(servers, options, settings, &done))
+                    .context("measure watch events")?;
+            let rows = rows(&measurements);
+            (measurements, rows, Vec::new())
         }
         Workload::Sessions => {
-            let record = with_progress(options, &done, || sessions::run(servers, options, &done))
+            let measurements = with_progress(options, &done, || sessions::run(servers, options, &done))
                 .context("open and close sessions")?;
-            let rows = rows(&record);
-            (record, rows, Vec::new())
+            let rows = rows(&measurements);
+            (measurements, rows, Vec::new())
         }
         Workload::Ladder => {
             let (mut all, mut last) = (Vec::new(), None::<Measurements>);
@@ -128,12 +130,12 @@ fn measure(
                 let mut outcome =
                     with_progress(options, &done, || load::run(servers, parameters, settings, &done))
                         .with_context(|| format!("measure with {clients} clients"))?;
-                all.extend(table::rows(&outcome.record, clients, options.seconds));
+                all.extend(table::rows(&outcome.measurements, clients, options.seconds));
                 // The clients of the next step use the same names.
                 znodes::delete(servers, outcome.left_paths.into_iter(), &ProgressBar::hidden())
                     .with_context(|| format!("delete the znodes of {clients} clients"))?;
-                last.iter().for_each(|before| outcome.record.add_errors(before));
-                last = Some(outcome.record);
+                last.iter().for_each(|before| outcome.measurements.add_errors(before));
+                last = Some(outcome.measurements);
             }
             (last.context("the number of connections is 0")?, all, Vec::new())
         }
@@ -144,38 +146,38 @@ fn measure(
             }
             let outcome = with_progress(options, &done, || load::run(servers, parameters, settings, &done))
                 .context("run the load")?;
-            let rows = rows(&outcome.record);
-            (outcome.record, rows, outcome.left_paths)
+            let rows = rows(&outcome.measurements);
+            (outcome.measurements, rows, outcome.left_paths)
         }
     })
 }
 
-/// Returns 1, 2, 4 … and finally `most`.
-fn ladder_steps(most: u32) -> impl Iterator<Item = u32> {
-    let below = std::iter::successors(Some(1_u32), |rung| rung.checked_mul(2));
-    below.take_while(move |rung| *rung < most).chain([most])
+/// Returns 1, 2, 4 … and finally `max`.
+fn ladder_steps(max: u32) -> impl Iterator<Item = u32> {
+    let below = std::iter::successors(Some(1_u32), |step| step.checked_mul(2));
+    below.take_while(move |step| *step < max).chain([max])
 }
 
 /// Shows the progress while `work` runs.
 fn with_progress<T: Send>(options: &BenchOptions, done: &AtomicU64, work: impl FnOnce() -> T + Send) -> T {
     let total = options.warmup + options.seconds;
     let bar = bar("measure", u64::try_from(total.as_millis()).unwrap_or(u64::MAX));
-    let over = AtomicBool::new(false);
+    let finished = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let (begun, mut before) = (Instant::now(), done.load(Ordering::Relaxed));
-            while !over.load(Ordering::SeqCst) {
+            let (started, mut before) = (Instant::now(), done.load(Ordering::Relaxed));
+            while !finished.load(Ordering::SeqCst) {
                 std::thread::park_timeout(PROGRESS_INTERVAL);
                 let now = done.load(Ordering::Relaxed);
                 let rate = now.saturating_sub(before) as f64 / PROGRESS_INTERVAL.as_secs_f64();
                 before = now;
-                bar.set_position(u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX));
+                bar.set_position(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
                 bar.set_message(format!("{rate:.0} replies/s"));
             }
             bar.finish_and_clear();
         });
         let result = work();
-        over.store(true, Ordering::SeqCst);
+        finished.store(true, Ordering::SeqCst);
         result
     })
 }
@@ -203,9 +205,9 @@ fn resolve(servers: &[String]) -> Result<Vec<SocketAddr>> {
 
 fn results<'a>(
     options: &'a BenchOptions,
-    record: &'a Measurements,
+    measurements: &'a Measurements,
     rows: &'a [Row],
-    begun: Instant,
+    started: Instant,
 ) -> Results<'a> {
     Results {
         workload: format!("{:?}", options.workload).to_lowercase(),
@@ -215,22 +217,31 @@ fn results<'a>(
         rate: options.rate,
         size: options.size,
         znodes: options.znodes,
-        preparing_ms: record.start().saturating_duration_since(begun).as_secs_f64() * 1e3,
+        preparing_ms: measurements.start().saturating_duration_since(started).as_secs_f64() * 1e3,
         seconds: options.seconds.as_secs_f64(),
         rows,
-        answers_by_slice: record.slices(),
+        answers_by_slice: measurements.slices(),
         slice_ms: u64::try_from(SLICE.as_millis()).unwrap_or_default(),
-        refused: record.errors_by_code.iter().map(|(&code, &count)| ErrorCount { code, count }).collect(),
-        unanswered: record.unanswered,
-        broken_connections: record.broken_connections,
-        notifications: record.events,
+        refused: measurements
+            .errors_by_code
+            .iter()
+            .map(|(&code, &count)| ErrorCount { code, count })
+            .collect(),
+        unanswered: measurements.unanswered,
+        broken_connections: measurements.broken_connections,
+        notifications: measurements.events,
     }
 }
 
-fn write_charts(folder: &Path, options: &BenchOptions, record: &Measurements, rows: &[Row]) -> Result<()> {
+fn write_charts(
+    folder: &Path,
+    options: &BenchOptions,
+    measurements: &Measurements,
+    rows: &[Row],
+) -> Result<()> {
     std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-    let drawn = plot::latencies(&folder.join("latency.svg"), record)
-        .and_then(|()| plot::throughput(&folder.join("throughput.svg"), record))
+    let drawn = plot::latencies(&folder.join("latency.svg"), measurements)
+        .and_then(|()| plot::throughput(&folder.join("throughput.svg"), measurements))
         .and_then(|()| match options.workload {
             Workload::Ladder => plot::ladder(&folder.join("ladder.svg"), rows),
             _ => Ok(()),
@@ -238,18 +249,18 @@ fn write_charts(folder: &Path, options: &BenchOptions, record: &Measurements, ro
     drawn.map_err(|error| anyhow::anyhow!("write charts to {}: {error}", folder.display()))
 }
 
-fn format_report(options: &BenchOptions, record: &Measurements, rows: &[Row]) -> String {
+fn format_report(options: &BenchOptions, measurements: &Measurements, rows: &[Row]) -> String {
     let mut report = table::table(rows);
     if options.workload == Workload::Idle {
         report.push_str(&format!("\n{} idle sessions", options.connections()));
     }
-    for (code, count) in &record.errors_by_code {
+    for (code, count) in &measurements.errors_by_code {
         report.push_str(&format!("\nerror code {code}: {count} replies"));
     }
-    if record.broken_connections > 0 || record.unanswered > 0 {
+    if measurements.broken_connections > 0 || measurements.unanswered > 0 {
         report.push_str(&format!(
             "\nfailed connections: {}; requests without a reply: {}",
-            record.broken_connections, record.unanswered
+            measurements.broken_connections, measurements.unanswered
         ));
     }
     report

@@ -21,17 +21,17 @@ pub(crate) fn run(
 ) -> io::Result<Measurements> {
     let start = Instant::now() + options.warmup;
     let end = start + options.seconds;
-    let records: Vec<io::Result<Measurements>> = std::thread::scope(|scope| {
+    let results: Vec<io::Result<Measurements>> = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..options.connections())
             .map(|number| {
                 scope.spawn(move || {
-                    let mut record = Measurements::new(start);
+                    let mut measurements = Measurements::new(start);
                     let server = servers[number as usize % servers.len()];
                     while Instant::now() < end {
-                        open_and_close(server, &mut record)?;
+                        open_and_close(server, &mut measurements)?;
                         done.fetch_add(2, Ordering::Relaxed);
                     }
-                    Ok(record)
+                    Ok(measurements)
                 })
             })
             .collect();
@@ -41,18 +41,18 @@ pub(crate) fn run(
             .collect()
     });
     let mut all = Measurements::new(start);
-    for record in records {
-        all.add(&record?);
+    for measurements in results {
+        all.add(&measurements?);
     }
     Ok(all)
 }
 
-fn open_and_close(server: SocketAddr, record: &mut Measurements) -> io::Result<()> {
-    let begun = Instant::now();
+fn open_and_close(server: SocketAddr, measurements: &mut Measurements) -> io::Result<()> {
+    let started = Instant::now();
     let mut stream = connection::open(server, SESSION_TIMEOUT)?;
     let opened = Instant::now();
-    record.record_reply(SampleKind::Open, begun, opened, 0);
+    measurements.record_reply(SampleKind::Open, started, opened, 0);
     let code = connection::call(&mut stream, &Op::close_session())?;
-    record.record_reply(SampleKind::Close, opened, Instant::now(), code);
+    measurements.record_reply(SampleKind::Close, opened, Instant::now(), code);
     Ok(())
 }

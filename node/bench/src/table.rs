@@ -31,8 +31,8 @@ pub(crate) struct Row {
 }
 
 /// Returns a row for each request type, and one for all if there are several.
-pub(crate) fn rows(record: &Measurements, connections: u32, seconds: Duration) -> Vec<Row> {
-    let line = |kind: &str, it: &Histogram<u64>, rate: f64| {
+pub(crate) fn rows(measurements: &Measurements, connections: u32, seconds: Duration) -> Vec<Row> {
+    let row_of = |kind: &str, it: &Histogram<u64>, rate: f64| {
         let at = |quantile| it.value_at_quantile(quantile) as f64 / 1e3;
         Row {
             kind: kind.to_owned(),
@@ -50,14 +50,14 @@ pub(crate) fn rows(record: &Measurements, connections: u32, seconds: Duration) -
     // Replies after the end belong to requests sent before it. They count for latency, not for
     // throughput.
     let full = usize::try_from(seconds.as_millis() / SLICE.as_millis()).unwrap_or(usize::MAX);
-    let in_time: u64 = record.slices().iter().take(full).sum();
-    let all = record.all();
+    let in_time: u64 = measurements.slices().iter().take(full).sum();
+    let all = measurements.all();
     let share = in_time as f64 / all.len().max(1) as f64 / seconds.as_secs_f64();
     let mut rows: Vec<Row> =
-        record.latencies().map(|(kind, it)| line(kind.name(), it, it.len() as f64 * share)).collect();
+        measurements.latencies().map(|(kind, it)| row_of(kind.name(), it, it.len() as f64 * share)).collect();
     // A sum of all watch events and of the last event of each change has no meaning.
     if rows.len() != 1 && !rows.iter().any(|row| row.kind == SampleKind::LastWatchEvent.name()) {
-        rows.push(line("all", &all, all.len() as f64 * share));
+        rows.push(row_of("all", &all, all.len() as f64 * share));
     }
     rows
 }
@@ -105,14 +105,14 @@ mod tests {
     fn summarizes_latency_by_kind_and_in_total() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
-        let mut record = Measurements::new(start);
+        let mut measurements = Measurements::new(start);
         for millis in 1..=100 {
-            record.record_reply(SampleKind::Get, at(0), at(millis), 0);
+            measurements.record_reply(SampleKind::Get, at(0), at(millis), 0);
         }
-        record.record_reply(SampleKind::Set, at(0), at(950), 0);
+        measurements.record_reply(SampleKind::Set, at(0), at(950), 0);
         // After the end.
-        record.record_reply(SampleKind::Set, at(0), at(1_050), 0);
-        let rows = rows(&record, 8, Duration::from_secs(1));
+        measurements.record_reply(SampleKind::Set, at(0), at(1_050), 0);
+        let rows = rows(&measurements, 8, Duration::from_secs(1));
         let summary: Vec<_> =
             rows.iter().map(|row| (row.kind.as_str(), row.answers, row.p50_us.round())).collect();
         assert_eq!(summary[0].0, "get");

@@ -62,8 +62,8 @@ impl Znodes {
         let data = data(size);
         let create = |path: &str, data: &[u8]| Op::create(path, data, PERSISTENT);
         let root = std::iter::once(create(&self.root, b""));
-        let owned = (0..clients).map(|client| create(&self.client_parent(client), b""));
-        let lists = (0..self.znodes)
+        let client_parents = (0..clients).map(|client| create(&self.client_parent(client), b""));
+        let parents = (0..self.znodes)
             .step_by(CHILDREN_PER_PARENT as usize)
             .map(|number| create(&self.parent(number), b""));
         let znodes = (0..self.znodes).map(|number| create(&self.znode(number), &data));
@@ -73,7 +73,7 @@ impl Znodes {
         let mut stream = open(server, SESSION_TIMEOUT)?;
         exchange(
             &mut stream,
-            root.chain(owned).chain(lists).chain(znodes),
+            root.chain(client_parents).chain(parents).chain(znodes),
             REQUESTS_IN_FLIGHT,
             &[0],
             progress,
@@ -85,15 +85,22 @@ impl Znodes {
     pub(crate) fn delete_all(
         &self,
         servers: &[SocketAddr],
-        left: &[String],
+        left_paths: &[String],
         clients: u32,
         progress: &ProgressBar,
     ) -> io::Result<()> {
         let znodes = (0..self.znodes).map(|number| self.znode(number));
-        let lists = (0..self.znodes).step_by(CHILDREN_PER_PARENT as usize).map(|number| self.parent(number));
-        let owned = (0..clients).map(|client| self.client_parent(client));
-        progress.set_length(left.len() as u64 + u64::from(self.znodes));
-        let all = left.iter().cloned().chain(znodes).chain(lists).chain(owned).chain([self.root.clone()]);
+        let parents =
+            (0..self.znodes).step_by(CHILDREN_PER_PARENT as usize).map(|number| self.parent(number));
+        let client_parents = (0..clients).map(|client| self.client_parent(client));
+        progress.set_length(left_paths.len() as u64 + u64::from(self.znodes));
+        let all = left_paths
+            .iter()
+            .cloned()
+            .chain(znodes)
+            .chain(parents)
+            .chain(client_parents)
+            .chain([self.root.clone()]);
         delete(servers, all, progress)
     }
 }

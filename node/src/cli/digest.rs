@@ -112,13 +112,13 @@ fn member_data(member: &Path) -> anyhow::Result<MemberData> {
 }
 
 fn print_stopped(comparison: &Comparison) -> DigestResult {
-    let Comparison { position: at, members, difference } = comparison;
+    let Comparison { position, members, difference } = comparison;
     let mut outcome = DigestResult::Same;
-    for ComparedMember { name, member, applied, zxid, digest, at_position: brought } in members {
+    for ComparedMember { name, member, applied, zxid, digest, at_position } in members {
         let member = member.map_or_else(String::new, |member| format!(", member {member}"));
         let applied = applied.map_or_else(|| "no entry".to_owned(), |applied| applied.to_string());
         print(format_args!("{name}{member}: state at {applied}, zxid {zxid}, digest {digest:016x}"));
-        match brought {
+        match at_position {
             Ok(StateAtPosition { entries: 0, .. }) => {}
             Ok(StateAtPosition { entries, by_another_log, zxid, digest }) => {
                 let owner = if *by_another_log { "another member's" } else { "its own" };
@@ -140,8 +140,9 @@ fn print_stopped(comparison: &Comparison) -> DigestResult {
         return DigestResult::Differ;
     }
     if outcome == DigestResult::Same && members.len() > 1 {
-        let at = at.map_or_else(|| "the start of the log".to_owned(), |at| at.to_string());
-        print(format_args!("all {} members are identical at {at}", members.len()));
+        let position =
+            position.map_or_else(|| "the start of the log".to_owned(), |position| position.to_string());
+        print(format_args!("all {} members are identical at {position}", members.len()));
     }
     outcome
 }
@@ -174,7 +175,7 @@ async fn request_from(address: &str, url: &str) -> anyhow::Result<Value> {
 
 fn print_running(answer: &Value) -> anyhow::Result<DigestResult> {
     let members = answer["members"].as_array().context("unexpected answer: no list of members")?;
-    let mut found: BTreeMap<(u64, String), Vec<u64>> = BTreeMap::new();
+    let mut ids_by_digest: BTreeMap<(u64, String), Vec<u64>> = BTreeMap::new();
     let mut outcome = DigestResult::Same;
     for member in members {
         let id = member["member"].as_u64().unwrap_or_default();
@@ -192,11 +193,11 @@ fn print_running(answer: &Value) -> anyhow::Result<DigestResult> {
             text("zxid"),
             number("records")
         ));
-        found.entry((index, digest)).or_default().push(id);
+        ids_by_digest.entry((index, digest)).or_default().push(id);
     }
     anyhow::ensure!(!members.is_empty(), "the answer contains no members");
-    if found.len() > 1 {
-        let groups: Vec<String> = found
+    if ids_by_digest.len() > 1 {
+        let groups: Vec<String> = ids_by_digest
             .values()
             .map(|ids| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(" and "))
             .collect();
@@ -222,11 +223,11 @@ mod tests {
         let mut two = one.clone();
         two["member"] = json!(2);
         let silent = json!({ "member": 3, "error": "unreachable" });
-        let judge = |members: &[&Value]| print_running(&json!({ "members": members })).ok();
-        assert_eq!(judge(&[&one, &two]), Some(DigestResult::Same));
-        assert_eq!(judge(&[&one, &two, &silent]), Some(DigestResult::Unknown));
+        let result_of = |members: &[&Value]| print_running(&json!({ "members": members })).ok();
+        assert_eq!(result_of(&[&one, &two]), Some(DigestResult::Same));
+        assert_eq!(result_of(&[&one, &two, &silent]), Some(DigestResult::Unknown));
         two["digest"] = json!("cd");
-        assert_eq!(judge(&[&one, &two, &silent]), Some(DigestResult::Differ));
-        assert_eq!(judge(&[]), None);
+        assert_eq!(result_of(&[&one, &two, &silent]), Some(DigestResult::Differ));
+        assert_eq!(result_of(&[]), None);
     }
 }

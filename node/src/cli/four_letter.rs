@@ -45,7 +45,7 @@ pub(super) fn run(word: &str, address: &str) -> ExitCode {
 /// Sends the word and reads until the member closes the connection.
 ///
 /// # Errors
-/// Network errors, and `TimedOut` after `wait`.
+/// Network errors, and `TimedOut` after `limit`.
 pub(super) async fn send_word(word: &str, address: &str, limit: Duration) -> io::Result<String> {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await?;

@@ -57,8 +57,8 @@ pub(super) fn run(address: Option<String>, in_sync: bool) -> ExitCode {
             }
         };
         match health {
-            Health::Serves(how) => {
-                print(how);
+            Health::Serves(text) => {
+                print(text);
                 return ExitCode::SUCCESS;
             }
             Health::DoesNotServe(why) => {

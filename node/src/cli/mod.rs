@@ -142,25 +142,25 @@ variables. Without either, /etc/corral/zoo.cfg or /etc/zookeeper/conf/zoo.cfg is
 pub(crate) fn run() -> ExitCode {
     match Cli::parse().command {
         Command::Serve { zoo_cfg, until_stdin_ends } => serve::run(zoo_cfg.as_deref(), until_stdin_ends),
-        Command::Ensemble(plan) => ensemble::run(&plan),
+        Command::Ensemble(options) => ensemble::run(&options),
         Command::Health { address, in_sync } => health::run(address, in_sync),
-        Command::Member(members) => member::run(&members),
+        Command::Member(options) => member::run(&options),
         Command::Word { word, address } => {
             let (OwnAddress::Plain(address) | OwnAddress::Secure(address)) =
                 address.map_or_else(own_address, OwnAddress::Plain);
             four_letter::run(&word, &address)
         }
         Command::Bench(options) => bench::run(&options),
-        Command::Recover(wanted) => recover::run(&wanted),
-        Command::Inspect(wanted) => inspect::run(&wanted),
-        Command::Backup(wanted) => backup::backup(&wanted),
-        Command::Restore(wanted) => backup::restore(&wanted),
+        Command::Recover(options) => recover::run(&options),
+        Command::Inspect(options) => inspect::run(&options),
+        Command::Backup(options) => backup::backup(&options),
+        Command::Restore(options) => backup::restore(&options),
         Command::Import(options) => migration::exit_code(migration::import::run(&options)),
         Command::Migrate(options) => migration::exit_code(migration::live::run(&options)),
         Command::Compare(options) => migration::compare::run(&options),
         Command::Export(options) => migration::exit_code(migration::export::run(&options)),
-        Command::Digest(wanted) => digest::run(&wanted),
-        Command::Level(wanted) => level::run(&wanted),
+        Command::Digest(options) => digest::run(&options),
+        Command::Level(options) => level::run(&options),
         Command::Completions { shell } => manual::print_completions(Cli::command(), shell),
         Command::Manual { folder } => manual::write_pages(Cli::command(), &folder),
         Command::Version => {
@@ -208,9 +208,9 @@ mod tests {
     #[test]
     fn help_of_commands_that_move_data() {
         let mut command = Cli::command();
-        for verb in ["backup", "restore", "import", "migrate", "compare", "export"] {
-            let subcommand = command.find_subcommand_mut(verb).expect("the command exists");
-            insta::assert_snapshot!(format!("help_of_{verb}"), subcommand.render_help());
+        for name in ["backup", "restore", "import", "migrate", "compare", "export"] {
+            let subcommand = command.find_subcommand_mut(name).expect("the command exists");
+            insta::assert_snapshot!(format!("help_of_{name}"), subcommand.render_help());
         }
     }
 

@@ -83,11 +83,11 @@ pub(super) fn random_cluster_id() -> ClusterId {
 }
 
 fn print_recovered(member: u64, recovered: &Recovered) {
-    let Recovered { damage, old_dirs: aside, cluster } = recovered;
-    for what in damage {
-        print(format_args!("found: {what}"));
+    let Recovered { damage, old_dirs, cluster } = recovered;
+    for finding in damage {
+        print(format_args!("found: {finding}"));
     }
-    for folder in aside {
+    for folder in old_dirs {
         print(format_args!("moved aside: {}", folder.display()));
     }
     match cluster {

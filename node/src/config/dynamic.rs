@@ -6,18 +6,18 @@ use super::host::HostEnvironment;
 use super::settings::Settings;
 use super::{keys, properties};
 
-/// Reads the file. `place` is where the key `dynamicConfigFile` was set.
+/// Reads the file. `location` is where the key `dynamicConfigFile` was set.
 ///
 /// # Errors
 /// The file cannot be read, or contains other keys than those of members.
 pub(super) fn read(
     file: &Path,
-    place: &SettingLocation,
+    location: &SettingLocation,
     host: &dyn HostEnvironment,
 ) -> Result<Settings, ConfigError> {
     let text = host
         .read(file)
-        .map_err(|error| ConfigError::at(place, format!("cannot read {} ({error})", file.display())))?;
+        .map_err(|error| ConfigError::at(location, format!("cannot read {} ({error})", file.display())))?;
     let lines = properties::parse(&text, file)?;
     for line in &lines {
         let key = keys::unprefixed(&line.key);

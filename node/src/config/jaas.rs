@@ -108,10 +108,10 @@ impl Tokenizer<'_> {
         }
     }
 
-    fn expect(&mut self, mark: char) -> Result<(), ConfigError> {
+    fn expect(&mut self, symbol: char) -> Result<(), ConfigError> {
         match self.next()? {
-            Some(Token::Symbol(found)) if found == mark => Ok(()),
-            _ => Err(self.error(&format!("expected `{mark}`"))),
+            Some(Token::Symbol(found)) if found == symbol => Ok(()),
+            _ => Err(self.error(&format!("expected `{symbol}`"))),
         }
     }
 

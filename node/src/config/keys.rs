@@ -375,16 +375,16 @@ pub(super) fn look_up(key: &str) -> Option<KeySupport> {
 pub(super) fn nearest(key: &str) -> Option<&'static str> {
     let lower = key.to_lowercase();
     let letters = lower.chars().count();
-    let most = |name: &str| name.len().min(key.len()) / 3;
+    let distance_max = |name: &str| name.len().min(key.len()) / 3;
     KEYS.iter()
         .filter(|(name, _)| !name.ends_with('*'))
         // The difference in length is a lower bound of the distance. Computing the distance takes
         // time proportional to the product of both lengths, and a file may contain thousands of
         // keys, or a key of thousands of letters.
-        .filter(|(name, _)| name.len().abs_diff(letters) <= most(name))
+        .filter(|(name, _)| name.len().abs_diff(letters) <= distance_max(name))
         .map(|(name, _)| (strsim::osa_distance(&lower, &name.to_lowercase()), *name))
         .min()
-        .filter(|(distance, name)| *distance <= most(name))
+        .filter(|(distance, name)| *distance <= distance_max(name))
         .map(|(_, name)| name)
 }
 

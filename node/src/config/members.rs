@@ -21,8 +21,8 @@ pub(super) fn servers(
                 format!("`{}` is not allowed here: `dynamicConfigFile` contains the members", property.key);
             return Err(ConfigError::at(&property.location, message));
         }
-        let place = settings.location("dynamicConfigFile").clone();
-        settings.add_defaults(dynamic::read(&file, &place, host)?);
+        let location = settings.location("dynamicConfigFile").clone();
+        settings.add_defaults(dynamic::read(&file, &location, host)?);
     }
 
     let mut servers = BTreeMap::new();
@@ -37,9 +37,9 @@ pub(super) fn servers(
         let line = ServerLine::parse(&property.value).map_err(refuse)?;
         for address in line.addresses() {
             for port in [address.peer_port, address.election_port] {
-                let at = format!("{}:{port}", with_brackets(&address.host));
-                if let Some(other) = used_addresses.insert(at.clone(), id) {
-                    return Err(refuse(format!("{at} is already used by server.{other}")));
+                let host_and_port = format!("{}:{port}", with_brackets(&address.host));
+                if let Some(other) = used_addresses.insert(host_and_port.clone(), id) {
+                    return Err(refuse(format!("{host_and_port} is already used by server.{other}")));
                 }
             }
         }

@@ -28,12 +28,12 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<Vec<Property>, ConfigErro
     for line in PropertiesIter::new_with_encoding(whole.as_bytes(), encoding_rs::UTF_8) {
         match line {
             Ok(line) => {
-                let place = SettingLocation::Line(file.to_owned(), line.line_number());
+                let location = SettingLocation::Line(file.to_owned(), line.line_number());
                 if let LineContent::KVPair(key, value) = line.consume_content() {
                     properties.push(Property {
                         key: key.trim().to_owned(),
                         value: value.trim().to_owned(),
-                        location: place,
+                        location,
                     });
                 }
             }

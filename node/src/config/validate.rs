@@ -72,10 +72,10 @@ pub(super) fn validate(
         ));
     }
     let auth = auth::validate(settings, flags, host, has_secure_port)?;
-    let auth_rules = auth.entry_flags();
+    let auth_flags = auth.entry_flags();
     let slow_sync_ms = settings.number("fsync.warningthresholdms", 0..=u64::from(u32::MAX))?;
     let read_only_mode = settings.flag("readonlymode.enabled")?.unwrap_or(false);
-    let words = Whitelist::parse(settings.text("4lw.commands.whitelist").unwrap_or("srvr"));
+    let whitelist = Whitelist::parse(settings.text("4lw.commands.whitelist").unwrap_or("srvr"));
     let admin = admin(settings)?;
     Ok(Config {
         text: String::new(),
@@ -101,7 +101,7 @@ pub(super) fn validate(
         slow_sync_threshold: Duration::from_millis(slow_sync_ms.unwrap_or(1_000)),
         read_only_mode,
         // Read-only clients use this word to find a member that also accepts writes.
-        four_letter_words: if read_only_mode { words.with("isro") } else { words },
+        four_letter_words: if read_only_mode { whitelist.with("isro") } else { whitelist },
         admin,
         metrics: metrics(settings)?,
         metrics_total_suffix: settings.flag("corral.metricsTotalSuffix")?.unwrap_or(false),
@@ -119,7 +119,7 @@ pub(super) fn validate(
             tick,
             retention: retention(settings)?,
             sync_delay: settings.millis("corral.syncDelayMs", 10_000)?.unwrap_or_default(),
-            entry_flags: entry_flags(settings)? | auth_rules,
+            entry_flags: entry_flags(settings)? | auth_flags,
             container_cleanup: container_cleanup(settings)?,
             state_bytes_max: memory::memory_limit(settings, host)?,
             feature_levels: feature_levels(settings)?,
@@ -246,21 +246,22 @@ fn admin(settings: &Settings) -> Result<Option<AdminConfig>, ConfigError> {
     let port = settings.number("admin.serverPort", 0..=u16::MAX)?.unwrap_or(8080);
     let commands_url = settings.text("admin.commandURL").unwrap_or("/commands").to_owned();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~/".contains(c);
-    let steps = commands_url.strip_prefix('/').map(|rest| rest.split('/').all(|step| !step.is_empty()));
-    if steps != Some(true) || !commands_url.chars().all(is_plain) || commands_url == "/metrics" {
+    let has_valid_segments =
+        commands_url.strip_prefix('/').map(|rest| rest.split('/').all(|segment| !segment.is_empty()));
+    if has_valid_segments != Some(true) || !commands_url.chars().all(is_plain) || commands_url == "/metrics" {
         return Err(settings.invalid("admin.commandURL", "must be a path such as `/commands`"));
     }
     let is_enabled = settings.flag("admin.enableServer")?.unwrap_or(true);
-    let gives_snapshots = settings.flag("admin.snapshot.enabled")?.unwrap_or(true);
+    let backups_enabled = settings.flag("admin.snapshot.enabled")?.unwrap_or(true);
     let interval = settings.number("admin.rateLimiterIntervalInMS", 0..=u64::from(u32::MAX))?;
-    let snapshot_interval = Duration::from_millis(interval.unwrap_or(BACKUP_INTERVAL_MS));
+    let backup_interval = Duration::from_millis(interval.unwrap_or(BACKUP_INTERVAL_MS));
     let listen = ListenAddress { host, port };
     Ok(is_enabled.then_some(AdminConfig {
         listen,
         serves_other_hosts: configured_host.is_some(),
         commands_url,
-        backups_enabled: gives_snapshots,
-        backup_interval: snapshot_interval,
+        backups_enabled,
+        backup_interval,
     }))
 }
 
@@ -287,7 +288,7 @@ fn clients(settings: &Settings) -> Result<ClientLimits, ConfigError> {
     // A negative value means no limit, as 0 does.
     let bound = |key: &str| -> Result<Option<usize>, ConfigError> {
         let given = settings.number(key, i64::MIN..=i64::MAX)?;
-        Ok(given.map(|most| usize::try_from(most).unwrap_or(0)))
+        Ok(given.map(|limit| usize::try_from(limit).unwrap_or(0)))
     };
     Ok(ClientLimits {
         per_address: bound("maxClientCnxns")?.unwrap_or(60),

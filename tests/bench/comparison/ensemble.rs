@@ -19,10 +19,11 @@ pub(crate) const HEAP: &str = "-Xmx2g";
 /// Returns the options of the members.
 pub(crate) fn ensemble_options(side: Side, delay: Duration) -> EnsembleOptions {
     // The values of ZooKeeper's sample configuration.
-    let plan = EnsembleOptions { tick_ms: 2_000, server: side.server(), ..EnsembleOptions::members(3) };
-    let plan = plan.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag(HEAP);
+    let options = EnsembleOptions { tick_ms: 2_000, server: side.server(), ..EnsembleOptions::members(3) };
+    let options =
+        options.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag(HEAP);
     // The delay applies to all syncs of a member, not only to those of its log, as on a slow disk.
-    plan.with_sync_delay(delay)
+    options.with_sync_delay(delay)
 }
 
 /// Returns the client addresses, beginning with a follower and ending with the leader. So a single
@@ -37,8 +38,8 @@ pub(crate) fn client_addresses(ensemble: &Ensemble) -> Vec<SocketAddr> {
 /// Returns the processes of all running members.
 pub(crate) fn member_processes(ensemble: &Ensemble) -> Vec<Process> {
     let leader = ensemble.wait_for_leader();
-    let observed = |id| Some(Process { id, leads: id == leader, pid: ensemble.pid(id)? });
-    ensemble.ids().filter_map(observed).collect()
+    let process = |id| Some(Process { id, leads: id == leader, pid: ensemble.pid(id)? });
+    ensemble.ids().filter_map(process).collect()
 }
 
 /// Log syncs of members since their start.

@@ -50,7 +50,7 @@ impl Environment {
     /// If Corral is a debug build and this is not a small run.
     pub(crate) fn collect(turns: u32, seconds: f64, warmup: f64, small: bool) -> Result<Self> {
         let mut version = Command::new(corral_binary()?);
-        let about = Self {
+        let environment = Self {
             date: first_output_line(Command::new("date").args(["-u", "+%F %H:%M UTC"])),
             processor: read_proc("cpuinfo", "model name"),
             cores: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
@@ -73,13 +73,13 @@ impl Environment {
             small,
             ..Self::default()
         };
-        let is_debug = about.corral.contains(DEBUG_BUILD);
+        let is_debug = environment.corral.contains(DEBUG_BUILD);
         ensure!(
             small || !is_debug,
             "{} is a {DEBUG_BUILD}; build it with --release, or use --small",
             corral_binary()?.display()
         );
-        Ok(about)
+        Ok(environment)
     }
 
     /// Records the options that a ZooKeeper member really runs with.

@@ -21,12 +21,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// Creates the znodes, measures the memory of the members, and restarts a follower.
 pub(crate) fn measure(ensemble: &mut Ensemble, znodes: u32, scale: Scale) -> Result<Measured> {
     let before = ensemble::log_syncs(ensemble)?;
-    let observed = ensemble::member_processes(ensemble);
-    let mut log = UsageLog::start(&observed)?;
+    let processes = ensemble::member_processes(ensemble);
+    let mut log = UsageLog::start(&processes)?;
     let initial = log.total();
     let creation_started = Instant::now();
     create_znodes(ensemble, znodes)?;
-    let creation_started = creation_started.elapsed();
+    let creation_time = creation_started.elapsed();
     std::thread::sleep(scale.settle_time());
     log.sample()?;
     let members = log.total();
@@ -34,14 +34,14 @@ pub(crate) fn measure(ensemble: &mut Ensemble, znodes: u32, scale: Scale) -> Res
 
     let follower = ensemble.follower();
     ensemble.stop(follower);
-    let begun = Instant::now();
+    let restart_started = Instant::now();
     ensemble.start_member(follower);
-    let end = begun + wait::TIMEOUT;
+    let end = restart_started + wait::TIMEOUT;
     while !accepts_sessions(ensemble.address(follower)) {
         anyhow::ensure!(Instant::now() < end, "member {follower} does not serve after its restart");
         std::thread::sleep(CHECK_INTERVAL);
     }
-    let restart = begun.elapsed();
+    let restart = restart_started.elapsed();
 
     let resident = largest_memory(&members);
     let figures = BTreeMap::from([
@@ -52,7 +52,7 @@ pub(crate) fn measure(ensemble: &mut Ensemble, znodes: u32, scale: Scale) -> Res
     ]);
     let raw = json!({
         "znodes": znodes,
-        "planting_ms": creation_started.as_millis() as u64,
+        "planting_ms": creation_time.as_millis() as u64,
         "resident_bytes_before": initial.iter().map(|member| member.resident_bytes).collect::<Vec<_>>(),
     });
     Ok(Measured { figures, members, syncs: syncs.count, sync_mean_ms: syncs.mean_ms(), raw })

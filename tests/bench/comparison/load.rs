@@ -62,7 +62,7 @@ struct BenchOutput {
 }
 
 /// Runs a load to its end.
-pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], observed: &[Process]) -> Result<LoadResults> {
+pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], processes: &[Process]) -> Result<LoadResults> {
     let folder = tempfile::tempdir().context("create a directory for the results")?;
     let (json, stderr) = (folder.path().join("results.json"), folder.path().join("stderr"));
     let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
@@ -84,8 +84,8 @@ pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], observed: &[Process
         .stderr(File::create(&stderr).context("create a file")?);
 
     let mut child = command.spawn().context("start `corral bench`")?;
-    let own = Process { id: 0, leads: false, pid: child.id() };
-    let mut log = UsageLog::start(&[observed, &[own]].concat())?;
+    let generator = Process { id: 0, leads: false, pid: child.id() };
+    let mut log = UsageLog::start(&[processes, &[generator]].concat())?;
     let status = loop {
         match child.try_wait().context("wait for `corral bench`")? {
             Some(status) => break status,
@@ -109,16 +109,16 @@ pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], observed: &[Process
         results.broken_connections,
         results.unanswered
     );
-    let before = Duration::from_secs_f64(results.preparing_ms / 1e3);
-    let mut members = log.between(before, load.seconds);
-    let own_cpus = members.pop().map_or(0.0, |own| own.cpu_s() / load.seconds.as_secs_f64());
-    Ok(LoadResults { preparation: before, operations: results.rows, members, load_cpus: own_cpus, raw })
+    let preparation = Duration::from_secs_f64(results.preparing_ms / 1e3);
+    let mut members = log.between(preparation, load.seconds);
+    let load_cpus = members.pop().map_or(0.0, |generator| generator.cpu_s() / load.seconds.as_secs_f64());
+    Ok(LoadResults { preparation, operations: results.rows, members, load_cpus, raw })
 }
 
 impl LoadResults {
     /// Returns the results of one kind of operation.
     pub(crate) fn operation(&self, kind: &str) -> Result<&OperationStats> {
-        let line = self.operations.iter().find(|line| line.kind == kind);
-        line.with_context(|| format!("the results of `corral bench` lack `{kind}`"))
+        let stats = self.operations.iter().find(|stats| stats.kind == kind);
+        stats.with_context(|| format!("the results of `corral bench` lack `{kind}`"))
     }
 }

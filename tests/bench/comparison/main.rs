@@ -93,8 +93,8 @@ fn main() -> Result<()> {
 
 /// Runs all measurements. The results file is updated after each one.
 fn measure(arguments: &Arguments, file: &Path) -> Result<Results> {
-    let seconds = |asked: Option<f64>, usual, small| {
-        Duration::try_from_secs_f64(asked.unwrap_or(if arguments.small { small } else { usual }))
+    let seconds = |given: Option<f64>, default, small| {
+        Duration::try_from_secs_f64(given.unwrap_or(if arguments.small { small } else { default }))
     };
     let scale = Scale {
         seconds: seconds(arguments.seconds, 20.0, 0.5).context("invalid --seconds")?,
@@ -102,23 +102,24 @@ fn measure(arguments: &Arguments, file: &Path) -> Result<Results> {
         small: arguments.small,
     };
     let steps = planned_runs(arguments)?;
-    let (measured, warm) = (scale.seconds.as_secs_f64(), scale.warmup.as_secs_f64());
-    let about = Environment::collect(arguments.turns, measured, warm, arguments.small)?;
-    let about = Environment { peer_tls: arguments.peer_tls, ..about };
-    let mut results = Results { about, takes: Vec::new(), failures: Vec::new() };
+    let (measured, warmup_s) = (scale.seconds.as_secs_f64(), scale.warmup.as_secs_f64());
+    let environment = Environment::collect(arguments.turns, measured, warmup_s, arguments.small)?;
+    let environment = Environment { peer_tls: arguments.peer_tls, ..environment };
+    let mut results = Results { about: environment, takes: Vec::new(), failures: Vec::new() };
     let bar = progress_bar(steps.len() as u64);
-    for (row, delay_ms, turn, side) in steps {
-        bar.set_message(format!("{} with {}, run {turn}", row.id, side.name()));
+    for (scenario, delay_ms, turn, side) in steps {
+        bar.set_message(format!("{} with {}, run {turn}", scenario.id, side.name()));
         let delay = Duration::try_from_secs_f64(delay_ms / 1e3).context("invalid --delays")?;
         // A run takes long, so continue after an error and report it at the end.
-        match measure::measure(row, side, delay, scale, &mut results.about) {
+        match measure::measure(scenario, side, delay, scale, &mut results.about) {
             Ok(None) => {}
             Ok(Some(measured)) => {
-                bar.suspend(|| println!("{}", format_run(row, delay_ms, turn, side, &measured)));
-                results.takes.push(Run { row: row.id.to_owned(), delay_ms, turn, side, measured });
+                bar.suspend(|| println!("{}", format_run(scenario, delay_ms, turn, side, &measured)));
+                results.takes.push(Run { row: scenario.id.to_owned(), delay_ms, turn, side, measured });
             }
             Err(error) => {
-                let why = format!("{} with {}, {delay_ms} ms, run {turn}: {error:#}", row.id, side.name());
+                let why =
+                    format!("{} with {}, {delay_ms} ms, run {turn}: {error:#}", scenario.id, side.name());
                 bar.suspend(|| println!("failed: {why}"));
                 results.failures.push(why);
             }
@@ -139,9 +140,9 @@ fn planned_runs(arguments: &Arguments) -> Result<Vec<(&'static Scenario, f64, u3
     };
     let mut steps = Vec::new();
     for delay_ms in &arguments.delays {
-        for row in wanted.iter().filter(|row| row.waits_for_syncs || *delay_ms == 0.0) {
+        for scenario in wanted.iter().filter(|scenario| scenario.waits_for_syncs || *delay_ms == 0.0) {
             for turn in 1..=arguments.turns {
-                steps.extend(Side::BOTH.map(|side| (*row, *delay_ms, turn, side)));
+                steps.extend(Side::BOTH.map(|side| (*scenario, *delay_ms, turn, side)));
             }
         }
     }
@@ -149,13 +150,19 @@ fn planned_runs(arguments: &Arguments) -> Result<Vec<(&'static Scenario, f64, u3
     Ok(steps)
 }
 
-fn format_run(row: &Scenario, delay_ms: f64, turn: u32, side: Side, measured: &results::Measured) -> String {
+fn format_run(
+    scenario: &Scenario,
+    delay_ms: f64,
+    turn: u32,
+    side: Side,
+    measured: &results::Measured,
+) -> String {
     let figures = measured.figures.iter();
     let figures = figures.map(|(figure, value)| {
         format!("{} {}", labels::figure_name(*figure), labels::format_value(*figure, *value))
     });
     let figures: Vec<String> = figures.collect();
-    format!("{:<13} {delay_ms} ms, run {turn}, {:<9}: {}", row.id, side.name(), figures.join("; "))
+    format!("{:<13} {delay_ms} ms, run {turn}, {:<9}: {}", scenario.id, side.name(), figures.join("; "))
 }
 
 fn progress_bar(steps: u64) -> ProgressBar {

@@ -26,12 +26,17 @@ const TIMEOUT_MS: i32 = 60_000;
 const READS_PER_TURN: usize = 1_000;
 
 /// Lets each session read each znode with a watch.
-pub(crate) fn measure(ensemble: &Ensemble, sessions: u32, of_each: u32, scale: Scale) -> Result<Measured> {
+pub(crate) fn measure(
+    ensemble: &Ensemble,
+    sessions: u32,
+    per_session: u32,
+    scale: Scale,
+) -> Result<Measured> {
     let before = ensemble::log_syncs(ensemble)?;
     let servers = ensemble::client_addresses(ensemble);
     let path = |number: u32| format!("{ROOT}/{number:05}");
     let (mut first, _) = Connection::open(servers[0], TIMEOUT_MS);
-    let znodes = (0..of_each).map(|number| Op::create(&path(number), &[b'x'; 100], PERSISTENT));
+    let znodes = (0..per_session).map(|number| Op::create(&path(number), &[b'x'; 100], PERSISTENT));
     let creates: Vec<Op> = [Op::create(ROOT, b"", PERSISTENT)].into_iter().chain(znodes).collect();
     ensure_success(&pipeline(&mut first, &creates).context("create the watched znodes")?)?;
     first.disconnect();
@@ -40,37 +45,37 @@ pub(crate) fn measure(ensemble: &Ensemble, sessions: u32, of_each: u32, scale: S
     for number in 0..sessions as usize {
         watchers.push(Connection::open(servers[number % servers.len()], TIMEOUT_MS).0);
     }
-    let reads: Vec<Op> = (0..of_each).map(|number| Op::get_data(&path(number), true)).collect();
+    let reads: Vec<Op> = (0..per_session).map(|number| Op::get_data(&path(number), true)).collect();
     // The read must not reach a member that lacks some of the znodes.
     for watcher in &mut watchers {
         ensure_success(&pipeline(watcher, &[Op::sync(ROOT)]).context("wait for the znodes")?)?;
     }
     let mut log = UsageLog::start(&ensemble::member_processes(ensemble))?;
     let initial = log.total();
-    let arming = Instant::now();
+    let started = Instant::now();
     // Take turns, so that no session is silent until it expires.
     for batch in reads.chunks(READS_PER_TURN) {
         for watcher in &mut watchers {
             ensure_success(&pipeline(watcher, batch).context("set watches")?)?;
         }
     }
-    let arming = arming.elapsed();
+    let elapsed = started.elapsed();
     std::thread::sleep(scale.settle_time());
     log.sample()?;
     let members = log.total();
     let syncs = ensemble::log_syncs(ensemble)?.since(before);
 
     let known: i64 = ensemble.ids().map(|id| ensemble.metric(id, "watch_count")).sum();
-    ensure!(known == i64::from(sessions) * i64::from(of_each), "the members report {known} watches");
-    let watches = f64::from(sessions) * f64::from(of_each);
+    ensure!(known == i64::from(sessions) * i64::from(per_session), "the members report {known} watches");
+    let watches = f64::from(sessions) * f64::from(per_session);
     let figures = BTreeMap::from([
         (Figure::Resident, largest_memory(&members)),
         (Figure::CpuPerMillion, total_cpu_s(&members) / watches * 1e6),
-        (Figure::Rate, watches / arming.as_secs_f64()),
+        (Figure::Rate, watches / elapsed.as_secs_f64()),
     ]);
     let raw = json!({
         "sessions": sessions,
-        "of_each": of_each,
+        "of_each": per_session,
         "resident_bytes_before": initial.iter().map(|member| member.resident_bytes).collect::<Vec<_>>(),
     });
     watchers.into_iter().for_each(Connection::disconnect);

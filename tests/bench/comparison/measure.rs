@@ -36,27 +36,27 @@ impl Scale {
 
 /// Measures a scenario. Returns `None` if it does not apply to this server.
 pub(crate) fn measure(
-    row: &Scenario,
+    scenario: &Scenario,
     side: Side,
     delay: Duration,
     scale: Scale,
-    about: &mut Environment,
+    environment: &mut Environment,
 ) -> Result<Option<Measured>> {
-    let work = if scale.small { row.workload.small() } else { row.workload };
-    let certificates = about.peer_tls.then(Certificates::new);
-    let start = |about: &mut Environment| -> Result<Ensemble> {
+    let work = if scale.small { scenario.workload.small() } else { scenario.workload };
+    let certificates = environment.peer_tls.then(Certificates::new);
+    let start = |environment: &mut Environment| -> Result<Ensemble> {
         let mut options = ensemble::ensemble_options(side, delay);
         if let Some(certificates) = &certificates {
             let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
             options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
         }
         let ensemble = Ensemble::start(&options);
-        about.record_server(side, &ensemble)?;
+        environment.record_server(side, &ensemble)?;
         Ok(ensemble)
     };
     let measured = match work {
         Workload::Bench { workload, connections, depth, reported, cpu_operation } => {
-            let ensemble = start(about)?;
+            let ensemble = start(environment)?;
             let load = LoadOptions {
                 workload,
                 connections,
@@ -68,12 +68,12 @@ pub(crate) fn measure(
             };
             measure_workload(&ensemble, load, reported, cpu_operation)?
         }
-        Workload::LargeTree { znodes } => large_tree::measure(&mut start(about)?, znodes, scale)?,
-        Workload::ManyWatches { sessions, per_session: of_each } => {
-            many_watches::measure(&start(about)?, sessions, of_each, scale)?
+        Workload::LargeTree { znodes } => large_tree::measure(&mut start(environment)?, znodes, scale)?,
+        Workload::ManyWatches { sessions, per_session } => {
+            many_watches::measure(&start(environment)?, sessions, per_session, scale)?
         }
         Workload::LargeWriter { connections, bytes } => {
-            noisy_neighbor::measure(&start(about)?, connections, bytes, scale)?
+            noisy_neighbor::measure(&start(environment)?, connections, bytes, scale)?
         }
         Workload::MemberJoin { connections, depth, znodes } => {
             if side == Side::ZooKeeper {
@@ -89,7 +89,7 @@ pub(crate) fn measure(
         }
     };
     // A server that acknowledges writes before they are on disk cannot be compared.
-    ensure!(!row.waits_for_syncs || measured.syncs > 0, "{} synced no write to disk", side.name());
+    ensure!(!scenario.waits_for_syncs || measured.syncs > 0, "{} synced no write to disk", side.name());
     // ZooKeeper reports whole milliseconds.
     let (mean, least) = (measured.sync_mean_ms.unwrap_or_default(), delay.as_millis() as f64);
     ensure!(mean >= least, "a sync of {} took {mean} ms, which is less than the delay", side.name());
@@ -106,16 +106,16 @@ fn measure_workload(
     let outcome =
         load::run(load, &ensemble::client_addresses(ensemble), &ensemble::member_processes(ensemble))?;
     let syncs = ensemble::log_syncs(ensemble)?.since(before);
-    let (cpu, line) = (total_cpu_s(&outcome.members), outcome.operation(reported)?);
+    let (cpu, stats) = (total_cpu_s(&outcome.members), outcome.operation(reported)?);
     let mut figures = BTreeMap::from([
         (Figure::Cpus, cpu / load.seconds.as_secs_f64()),
         (Figure::LoadCpus, outcome.load_cpus),
         (Figure::Resident, largest_memory(&outcome.members)),
     ]);
-    if line.answers > 0 {
-        figures.insert(Figure::Rate, line.rate);
-        figures.insert(Figure::P50Us, line.p50_us);
-        figures.insert(Figure::P99Us, line.p99_us);
+    if stats.answers > 0 {
+        figures.insert(Figure::Rate, stats.rate);
+        figures.insert(Figure::P50Us, stats.p50_us);
+        figures.insert(Figure::P99Us, stats.p99_us);
         let operations = outcome.operation(cpu_operation)?.answers;
         figures.insert(Figure::CpuPerMillion, cpu / operations.max(1) as f64 * 1e6);
     }

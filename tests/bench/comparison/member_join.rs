@@ -34,20 +34,20 @@ pub(crate) fn measure(connections: u32, depth: u32, znodes: u32, scale: Scale) -
     // Keep hardly any log, so that a member with an empty disk needs a snapshot. An entry contains
     // many writes.
     let (every, log_kept) = if scale.small { (20, 10) } else { (1_000, 1_000) };
-    let plan = ensemble::ensemble_options(Side::Corral, Duration::ZERO);
-    let plan = plan
+    let options = ensemble::ensemble_options(Side::Corral, Duration::ZERO);
+    let options = options
         .with_config_line(&format!("corral.snapshotEvery={every}"))
         .with_config_line(&format!("corral.logKeep={log_kept}"));
-    let mut ensemble = Ensemble::start(&plan);
+    let mut ensemble = Ensemble::start(&options);
     create_znodes(&ensemble, znodes)?;
     for id in ensemble.ids() {
         wait::until("the log was compacted", || (ensemble.metric(id, COMPACTED_METRIC) > 0).then_some(()));
     }
     let joining = ensemble.follower();
-    let (mut servers, mut observed) =
+    let (mut servers, mut processes) =
         (ensemble::client_addresses(&ensemble), ensemble::member_processes(&ensemble));
     servers.retain(|server| *server != ensemble.address(joining));
-    observed.retain(|member| member.id != joining);
+    processes.retain(|member| member.id != joining);
     let load = LoadOptions {
         workload: "write",
         connections,
@@ -57,20 +57,20 @@ pub(crate) fn measure(connections: u32, depth: u32, znodes: u32, scale: Scale) -
         seconds: scale.seconds,
         keep_znodes: false,
     };
-    let without = load::run(load, &servers, &observed).context("run the load without joining members")?;
+    let without = load::run(load, &servers, &processes).context("run the load without joining members")?;
 
     ensemble.kill(joining);
     // Do not count the syncs of the joining member from here on, because its counters restart with
     // it.
     let before = ensemble::log_syncs(&ensemble)?;
-    let over = AtomicBool::new(false);
+    let finished = AtomicBool::new(false);
     let (with, joins) = std::thread::scope(|scope| {
         let loading = scope.spawn(|| {
-            let outcome = load::run(load, &servers, &observed);
-            over.store(true, Ordering::SeqCst);
+            let outcome = load::run(load, &servers, &processes);
+            finished.store(true, Ordering::SeqCst);
             outcome
         });
-        let joins = join_repeatedly(&mut ensemble, joining, &over);
+        let joins = join_repeatedly(&mut ensemble, joining, &finished);
         let outcome = loading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         joins.and_then(|joins| Ok((outcome?, joins)))
     })
@@ -92,15 +92,15 @@ pub(crate) fn relative_figures(
     with: LoadResults,
     syncs: LogSyncs,
 ) -> Result<Measured> {
-    let (alone, beside) = (without.operation("set")?, with.operation("set")?);
+    let (baseline, disturbed) = (without.operation("set")?, with.operation("set")?);
     let cpu = total_cpu_s(&with.members);
     let figures = BTreeMap::from([
-        (Figure::RateKept, beside.rate / alone.rate),
-        (Figure::P99Times, beside.p99_us / alone.p99_us),
-        (Figure::Rate, beside.rate),
-        (Figure::P50Us, beside.p50_us),
-        (Figure::P99Us, beside.p99_us),
-        (Figure::CpuPerMillion, cpu / beside.answers.max(1) as f64 * 1e6),
+        (Figure::RateKept, disturbed.rate / baseline.rate),
+        (Figure::P99Times, disturbed.p99_us / baseline.p99_us),
+        (Figure::Rate, disturbed.rate),
+        (Figure::P50Us, disturbed.p50_us),
+        (Figure::P99Us, disturbed.p99_us),
+        (Figure::CpuPerMillion, cpu / disturbed.answers.max(1) as f64 * 1e6),
         (Figure::LoadCpus, with.load_cpus),
         (Figure::Resident, largest_memory(&with.members)),
     ]);
@@ -110,15 +110,15 @@ pub(crate) fn relative_figures(
 
 /// Restarts the member with an empty disk until the load has ended. Returns how often it came to
 /// serve.
-fn join_repeatedly(ensemble: &mut Ensemble, joining: usize, over: &AtomicBool) -> Result<u32> {
+fn join_repeatedly(ensemble: &mut Ensemble, joining: usize, finished: &AtomicBool) -> Result<u32> {
     let mut joins = 0;
-    while !over.load(Ordering::SeqCst) {
+    while !finished.load(Ordering::SeqCst) {
         delete_data(ensemble, joining)?;
         ensemble.start_member(joining);
         let address = ensemble.address(joining);
         let served = wait::within(wait::TIMEOUT, || {
             let serves = accepts_sessions(address);
-            (serves || over.load(Ordering::SeqCst)).then_some(serves)
+            (serves || finished.load(Ordering::SeqCst)).then_some(serves)
         });
         joins += u32::from(served.context("the joining member does not serve in time")?);
         ensemble.kill(joining);

@@ -31,7 +31,7 @@ const TIMEOUT_MS: i32 = 30_000;
 /// the same member as the first clients of the load.
 pub(crate) fn measure(ensemble: &Ensemble, connections: u32, bytes: usize, scale: Scale) -> Result<Measured> {
     let before = ensemble::log_syncs(ensemble)?;
-    let (servers, observed) = (ensemble::client_addresses(ensemble), ensemble::member_processes(ensemble));
+    let (servers, processes) = (ensemble::client_addresses(ensemble), ensemble::member_processes(ensemble));
     let load = LoadOptions {
         workload: "write",
         connections,
@@ -42,47 +42,50 @@ pub(crate) fn measure(ensemble: &Ensemble, connections: u32, bytes: usize, scale
         seconds: scale.seconds,
         keep_znodes: false,
     };
-    let without = load::run(load, &servers, &observed).context("run the load alone")?;
+    let without = load::run(load, &servers, &processes).context("run the load alone")?;
 
-    let over = AtomicBool::new(false);
+    let finished = AtomicBool::new(false);
     let (with, written) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| write_until(servers[0], bytes, &over));
-        let begun = Instant::now();
-        let outcome = load::run(load, &servers, &observed);
-        over.store(true, Ordering::SeqCst);
+        let writer = scope.spawn(|| write_until(servers[0], bytes, &finished));
+        let started = Instant::now();
+        let outcome = load::run(load, &servers, &processes);
+        finished.store(true, Ordering::SeqCst);
         let written = writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         let (written, outcome) = (written?, outcome?);
         // The CPU time of the members is known for this interval only.
-        let measured = begun + outcome.preparation..begun + outcome.preparation + load.seconds;
+        let measured = started + outcome.preparation..started + outcome.preparation + load.seconds;
         let written = written.iter().filter(|answered| measured.contains(answered)).count() as u64;
         anyhow::Ok((outcome, written))
     })
     .context("run the load together with large writes")?;
     let syncs = ensemble::log_syncs(ensemble)?.since(before);
 
-    let (alone, beside) = (without.operation("set")?, with.operation("set")?);
+    let (baseline, disturbed) = (without.operation("set")?, with.operation("set")?);
     let figures = BTreeMap::from([
-        (Figure::P50Times, beside.p50_us / alone.p50_us),
-        (Figure::P99Times, beside.p99_us / alone.p99_us),
-        (Figure::Rate, beside.rate),
-        (Figure::P50Us, beside.p50_us),
-        (Figure::P99Us, beside.p99_us),
-        (Figure::CpuPerMillion, total_cpu_s(&with.members) / (beside.answers + written).max(1) as f64 * 1e6),
+        (Figure::P50Times, disturbed.p50_us / baseline.p50_us),
+        (Figure::P99Times, disturbed.p99_us / baseline.p99_us),
+        (Figure::Rate, disturbed.rate),
+        (Figure::P50Us, disturbed.p50_us),
+        (Figure::P99Us, disturbed.p99_us),
+        (
+            Figure::CpuPerMillion,
+            total_cpu_s(&with.members) / (disturbed.answers + written).max(1) as f64 * 1e6,
+        ),
         (Figure::Resident, largest_memory(&with.members)),
     ]);
     let raw = json!({ "without": without.raw, "with": with.raw, "written_by_the_greedy_one": written });
     Ok(Measured { figures, members: with.members, syncs: syncs.count, sync_mean_ms: syncs.mean_ms(), raw })
 }
 
-/// Writes until `over` is set, and returns the time of each reply.
-fn write_until(server: SocketAddr, bytes: usize, over: &AtomicBool) -> Result<Vec<Instant>> {
+/// Writes until `finished` is set, and returns the time of each reply.
+fn write_until(server: SocketAddr, bytes: usize, finished: &AtomicBool) -> Result<Vec<Instant>> {
     let (mut connection, _) = Connection::open(server, TIMEOUT_MS);
     let data = vec![b'x'; bytes];
     connection.send(&Op::create(PATH, &data, PERSISTENT))?;
     let change = Op::set_data(PATH, &data, -1);
     let (mut in_flight, mut answered) = (1, Vec::new());
     while in_flight > 0 {
-        while in_flight < IN_FLIGHT && !over.load(Ordering::SeqCst) {
+        while in_flight < IN_FLIGHT && !finished.load(Ordering::SeqCst) {
             connection.send(&change)?;
             in_flight += 1;
         }

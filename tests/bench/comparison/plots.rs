@@ -41,9 +41,10 @@ type DrawingError = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) fn draw_all(folder: &Path, results: &Results) -> Result<Vec<(String, String)>> {
     let mut charts = Vec::new();
     for delay_ms in delays(results) {
-        let lines = summarize(results, delay_ms);
+        let summaries = summarize(results, delay_ms);
         for (figure, stem) in CHARTS {
-            let of_figure: Vec<&FigureSummary> = lines.iter().filter(|line| line.figure == figure).collect();
+            let of_figure: Vec<&FigureSummary> =
+                summaries.iter().filter(|summary| summary.figure == figure).collect();
             if of_figure.is_empty() {
                 continue;
             }
@@ -65,12 +66,13 @@ fn draw_chart(
     path: &Path,
     title: &str,
     figure: Figure,
-    lines: &[&FigureSummary],
+    summaries: &[&FigureSummary],
 ) -> Result<(), DrawingError> {
-    let rows = u32::try_from(lines.len())?;
+    let rows = u32::try_from(summaries.len())?;
     let area = SVGBackend::new(path, (WIDTH, rows * ROW_HEIGHT + MARGIN_HEIGHT)).into_drawing_area();
     area.fill(&WHITE)?;
-    let spreads = || lines.iter().flat_map(|line| Side::BOTH.map(|side| line.of_server(side))).flatten();
+    let spreads =
+        || summaries.iter().flat_map(|summary| Side::BOTH.map(|side| summary.of_server(side))).flatten();
     let least = spreads().map(|it| it.min).fold(f64::INFINITY, f64::min).max(1e-3);
     let greatest = spreads().map(|it| it.max).fold(least, f64::max);
     let mut chart = ChartBuilder::on(&area)
@@ -83,9 +85,9 @@ fn draw_chart(
     chart.configure_mesh().disable_y_mesh().x_label_formatter(&label).draw()?;
     for (side, colour, height) in [(Side::ZooKeeper, RED, 0.65), (Side::Corral, BLUE, 0.35)] {
         let mut points = Vec::new();
-        for (place, line) in (1..=rows).zip(lines) {
-            let Some(spread) = line.of_server(side) else { continue };
-            let y = f64::from(rows - place) + height;
+        for (index, summary) in (1..=rows).zip(summaries) {
+            let Some(spread) = summary.of_server(side) else { continue };
+            let y = f64::from(rows - index) + height;
             let from_to = vec![(spread.min.max(least), y), (spread.max.max(least), y)];
             chart.draw_series([PathElement::new(from_to, colour.stroke_width(2))])?;
             points.push((spread, y));
@@ -109,7 +111,7 @@ fn draw_chart(
         .border_style(BLACK)
         .background_style(WHITE)
         .draw()?;
-    draw_names(&area, lines, |place| chart.backend_coord(&(greatest, f64::from(rows - place) - 0.5)).1)?;
+    draw_names(&area, summaries, |index| chart.backend_coord(&(greatest, f64::from(rows - index) - 0.5)).1)?;
     area.present()?;
     Ok(())
 }
@@ -117,12 +119,16 @@ fn draw_chart(
 /// Writes the names of the scenarios beside their lines.
 fn draw_names(
     area: &DrawingArea<SVGBackend<'_>, Shift>,
-    lines: &[&FigureSummary],
+    summaries: &[&FigureSummary],
     height: impl Fn(u32) -> i32,
 ) -> Result<(), DrawingError> {
     let style = ("sans-serif", 12).into_font().color(&BLACK).pos(Pos::new(HPos::Right, VPos::Center));
-    for (place, line) in (0..).zip(lines) {
-        area.draw(&Text::new(line.row.id, (i32::try_from(NAMES_WIDTH)? - 8, height(place)), style.clone()))?;
+    for (index, summary) in (0..).zip(summaries) {
+        area.draw(&Text::new(
+            summary.scenario.id,
+            (i32::try_from(NAMES_WIDTH)? - 8, height(index)),
+            style.clone(),
+        ))?;
     }
     Ok(())
 }

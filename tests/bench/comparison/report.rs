@@ -15,38 +15,38 @@ pub(crate) fn report(results: &Results, charts: &[(String, String)]) -> String {
     let mut out = String::from("# Comparison of Corral and Apache ZooKeeper\n\n");
     out.push_str(&header(&results.about));
     for delay_ms in delays(results) {
-        // CPU time and memory without a goal are in the table of `costs`.
-        let mut lines = summarize(results, delay_ms);
-        lines.retain(|line| {
-            line.goal.is_some() || matches!(line.figure, Figure::Rate | Figure::P50Us | Figure::P99Us)
+        // CPU time and memory without a goal are in the resource table.
+        let mut summaries = summarize(results, delay_ms);
+        summaries.retain(|it| {
+            it.goal.is_some() || matches!(it.figure, Figure::Rate | Figure::P50Us | Figure::P99Us)
         });
         let _written = write!(out, "\n## {}\n\n", delay_heading(delay_ms));
         out.push_str("Medians of all runs, with minimum and maximum if there were several.\n\n");
         out.push_str("| load | figure | ZooKeeper | Corral | Corral / ZooKeeper | goal | reached |\n");
         out.push_str("|---|---|---:|---:|---:|---:|---|\n");
-        lines.iter().for_each(|line| out.push_str(&table_row(line)));
+        summaries.iter().for_each(|it| out.push_str(&table_row(it)));
         out.push_str(&resource_table::table(results, delay_ms));
     }
     if !charts.is_empty() {
         out.push_str("\n## Charts\n\n");
     }
-    for (what, path) in charts {
-        let _written = writeln!(out, "![{what}]({path})");
+    for (title, path) in charts {
+        let _written = writeln!(out, "![{title}]({path})");
     }
     out.push_str(&summary(results));
     out
 }
 
-fn header(about: &Environment) -> String {
+fn header(environment: &Environment) -> String {
     let mut out = String::new();
     let mut line = |text: String| out.extend([&text, "\n"]);
-    if about.peer_tls {
+    if environment.peer_tls {
         line("The members use TLS between each other.\n".into());
     }
-    if about.small {
+    if environment.small {
         line("**A small run, as in the test suite: its figures mean nothing.**\n".into());
     }
-    if about.is_cold() {
+    if environment.is_cold() {
         line(
             "**ZooKeeper was not warmed up**, so its figures are too low: its three JVMs were still \
              compiling code on the same cores. On two cores, it answered twice as many requests after \
@@ -54,18 +54,22 @@ fn header(about: &Environment) -> String {
                 .into(),
         );
     }
-    if about.is_debug() {
+    if environment.is_debug() {
         line("**Corral is a debug build.**\n".into());
     }
-    line(format!("* Measured on {}, commit {}", about.date, about.commit));
+    line(format!("* Measured on {}, commit {}", environment.date, environment.commit));
     line(format!(
         "* Machine: {}, {} cores, {:.1} GiB of memory, {}; it runs the three members and the load generator, \
          with one disk for all; load average before the start {}",
-        about.processor, about.cores, about.memory_gib, about.kernel, about.load_average
+        environment.processor,
+        environment.cores,
+        environment.memory_gib,
+        environment.kernel,
+        environment.load_average
     ));
-    line(format!("* Corral: {}", about.corral));
-    line(format!("* ZooKeeper: {}, {}", about.zookeeper, about.java));
-    line(format!("* JVM options of each ZooKeeper member: `{}`", about.jvm.join(" ")));
+    line(format!("* Corral: {}", environment.corral));
+    line(format!("* ZooKeeper: {}, {}", environment.zookeeper, environment.java));
+    line(format!("* JVM options of each ZooKeeper member: `{}`", environment.jvm.join(" ")));
     line(
         "* Both servers: `tickTime` 2000, `initLimit` 10, `syncLimit` 5, otherwise defaults; every write is \
          synced to disk"
@@ -74,7 +78,7 @@ fn header(about: &Environment) -> String {
     line(format!(
         "* Runs of each load: {} with each server, in turn, with new members and empty disks; {} s measured \
          after {} s of warm-up",
-        about.turns, about.seconds, about.warmup
+        environment.turns, environment.seconds, environment.warmup
     ));
     line(format!(
         "* The load generator is `corral bench` with {THREADS} threads; if it uses as many cores, it is the \
@@ -90,11 +94,12 @@ fn delay_heading(delay_ms: f64) -> String {
     if delay_ms == 0.0 { "Disk at full speed".into() } else { format!("Each sync {delay_ms} ms slower") }
 }
 
-fn table_row(line: &FigureSummary) -> String {
-    let side = |side| line.of_server(side).map_or_else(|| "–".into(), |it| format_spread(line.figure, it));
-    let ratio = line.ratio().map_or_else(|| "–".into(), |ratio| format!("{ratio:.2}"));
-    let goal = line.goal.map_or_else(String::new, format_goal);
-    let reached = match (line.goal, line.reached()) {
+fn table_row(summary: &FigureSummary) -> String {
+    let side =
+        |side| summary.of_server(side).map_or_else(|| "–".into(), |it| format_spread(summary.figure, it));
+    let ratio = summary.ratio().map_or_else(|| "–".into(), |ratio| format!("{ratio:.2}"));
+    let goal = summary.goal.map_or_else(String::new, format_goal);
+    let reached = match (summary.goal, summary.reached()) {
         (None, _) => "",
         (_, Some(true)) => "yes",
         (_, Some(false)) => "**no**",
@@ -102,8 +107,8 @@ fn table_row(line: &FigureSummary) -> String {
     };
     format!(
         "| {} | {} | {} | {} | {ratio} | {goal} | {reached} |\n",
-        line.row.description,
-        figure_name(line.figure),
+        summary.scenario.description,
+        figure_name(summary.figure),
         side(Side::ZooKeeper),
         side(Side::Corral)
     )
@@ -125,12 +130,12 @@ fn format_goal(goal: Goal) -> String {
 fn summary(results: &Results) -> String {
     let all: Vec<FigureSummary> =
         delays(results).into_iter().flat_map(|delay| summarize(results, delay)).collect();
-    let goals = all.iter().filter(|line| line.goal.is_some());
-    let reached = goals.clone().filter(|line| line.reached() == Some(true)).count();
+    let goals = all.iter().filter(|summary| summary.goal.is_some());
+    let reached = goals.clone().filter(|summary| summary.reached() == Some(true)).count();
     let missing: Vec<&str> = SCENARIOS
         .iter()
-        .filter(|row| all.iter().all(|line| line.row.id != row.id))
-        .map(|row| row.description)
+        .filter(|scenario| all.iter().all(|summary| summary.scenario.id != scenario.id))
+        .map(|scenario| scenario.description)
         .collect();
     let mut out = format!("\n## Summary\n\n{reached} of {} goals were reached.\n", goals.count());
     if !missing.is_empty() {
@@ -153,7 +158,7 @@ mod tests {
     use crate::resource_usage::MemberUsage;
     use crate::results::{Measured, Run};
 
-    fn take(row: &str, delay_ms: f64, turn: u32, side: Side, figures: &[(Figure, f64)]) -> Run {
+    fn run(row: &str, delay_ms: f64, turn: u32, side: Side, figures: &[(Figure, f64)]) -> Run {
         let member = |id, user_s, mebibytes: u64| MemberUsage {
             id,
             leads: id == 1,
@@ -176,16 +181,16 @@ mod tests {
         use Side::{Corral, ZooKeeper};
         let set =
             |rate, p99, cpu| [(Rate, rate), (P99Us, p99), (CpuPerMillion, cpu), (Resident, 314_572_800.0)];
-        let takes = vec![
-            take("set-32x16", 0.0, 1, ZooKeeper, &set(20_000.0, 30_000.0, 60.0)),
-            take("set-32x16", 0.0, 1, Corral, &set(110_000.0, 9_000.0, 12.0)),
-            take("set-32x16", 0.0, 2, ZooKeeper, &set(22_000.0, 33_000.0, 66.0)),
-            take("set-32x16", 0.0, 2, Corral, &set(100_000.0, 900.0, 18.0)),
-            take("set-32x16", 2.0, 1, ZooKeeper, &set(10_000.0, 30_000.0, 60.0)),
-            take("set-32x16", 2.0, 1, Corral, &set(40_000.0, 12_000.0, 12.0)),
-            take("tree", 0.0, 1, Corral, &[(Resident, 524_288_000.0), (ResidentPerZnode, 359.1)]),
+        let runs = vec![
+            run("set-32x16", 0.0, 1, ZooKeeper, &set(20_000.0, 30_000.0, 60.0)),
+            run("set-32x16", 0.0, 1, Corral, &set(110_000.0, 9_000.0, 12.0)),
+            run("set-32x16", 0.0, 2, ZooKeeper, &set(22_000.0, 33_000.0, 66.0)),
+            run("set-32x16", 0.0, 2, Corral, &set(100_000.0, 900.0, 18.0)),
+            run("set-32x16", 2.0, 1, ZooKeeper, &set(10_000.0, 30_000.0, 60.0)),
+            run("set-32x16", 2.0, 1, Corral, &set(40_000.0, 12_000.0, 12.0)),
+            run("tree", 0.0, 1, Corral, &[(Resident, 524_288_000.0), (ResidentPerZnode, 359.1)]),
         ];
-        let about = Environment {
+        let environment = Environment {
             date: "2027-01-02 03:04 UTC".into(),
             processor: "A processor".into(),
             cores: 4,
@@ -205,17 +210,17 @@ mod tests {
         };
         let failures = vec!["told-1000 with ZooKeeper, 0 ms, run 1: a watcher received no event".to_owned()];
         let charts = [("per second".to_owned(), "report/throughput-0ms.svg".to_owned())];
-        insta::assert_snapshot!(report(&Results { about, takes, failures }, &charts));
+        insta::assert_snapshot!(report(&Results { about: environment, takes: runs, failures }, &charts));
     }
 
     #[test]
     fn report_warns_of_small_cold_and_debug_runs() {
-        let about = Environment {
+        let environment = Environment {
             small: true,
             corral: "corral 0.1.0 (a debug build)".into(),
             ..Environment::default()
         };
-        let text = report(&Results { about, takes: Vec::new(), failures: Vec::new() }, &[]);
+        let text = report(&Results { about: environment, takes: Vec::new(), failures: Vec::new() }, &[]);
         for warning in ["**A small run", "**ZooKeeper was not warmed up**", "**Corral is a debug build.**"] {
             assert!(text.contains(warning), "the report lacks {warning}: {text}");
         }

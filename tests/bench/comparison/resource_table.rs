@@ -28,24 +28,27 @@ pub(crate) fn table(results: &Results, delay_ms: f64) -> String {
     out.push_str("mean duration of a log sync as the members report it (ZooKeeper in whole milliseconds). ");
     out.push_str("The values of followers are means.\n\n");
     let _written = writeln!(out, "| {} |\n|---|---|---|{}", HEADER.join(" | "), "---:|".repeat(7));
-    SCENARIOS.iter().for_each(|row| out.push_str(&scenario_rows(results, row, delay_ms)));
+    SCENARIOS.iter().for_each(|scenario| out.push_str(&scenario_rows(results, scenario, delay_ms)));
     out
 }
 
-fn scenario_rows(results: &Results, row: &Scenario, delay_ms: f64) -> String {
-    let (takes, mut out) = (runs(results, row, delay_ms), String::new());
+fn scenario_rows(results: &Results, scenario: &Scenario, delay_ms: f64) -> String {
+    let (scenario_runs, mut out) = (runs(results, scenario, delay_ms), String::new());
     for side in Side::BOTH {
-        let of_side: Vec<_> = takes.iter().filter(|take| take.side == side).collect();
+        let of_side: Vec<_> = scenario_runs.iter().filter(|run| run.side == side).collect();
         if of_side.is_empty() {
             continue;
         }
-        let each = |of: &dyn Fn(&Measured) -> Option<f64>| {
-            Spread::of(of_side.iter().filter_map(|take| of(&take.measured)).collect())
+        let spread_of = |of: &dyn Fn(&Measured) -> Option<f64>| {
+            Spread::of(of_side.iter().filter_map(|run| of(&run.measured)).collect())
         };
         let used = |leads| {
-            each(&|it| Some(mean_by_role(&it.members, leads, MemberUsage::cpu_s)? * per_million_factor(it)?))
+            spread_of(&|it| {
+                Some(mean_by_role(&it.members, leads, MemberUsage::cpu_s)? * per_million_factor(it)?)
+            })
         };
-        let resident = |leads| each(&|it| mean_by_role(&it.members, leads, |it| it.resident_bytes as f64));
+        let resident =
+            |leads| spread_of(&|it| mean_by_role(&it.members, leads, |it| it.resident_bytes as f64));
         let shown =
             |figure, of: Option<Spread>| of.map_or_else(|| "–".into(), |it| format_spread(figure, it));
         let cpu = |of| shown(Figure::CpuPerMillion, of);
@@ -53,16 +56,16 @@ fn scenario_rows(results: &Results, row: &Scenario, delay_ms: f64) -> String {
         let _written = writeln!(
             out,
             "| {} | {} | {} | {} | {} | {} | {} | {} | {} | {} |",
-            row.description,
-            row.cpu_unit,
+            scenario.description,
+            scenario.cpu_unit,
             side.name(),
-            cpu(each(&|it| Some(total_cpu_s(&it.members) * per_million_factor(it)?))),
+            cpu(spread_of(&|it| Some(total_cpu_s(&it.members) * per_million_factor(it)?))),
             cpu(used(true)),
             cpu(used(false)),
             memory(resident(true)),
             memory(resident(false)),
-            shown(Figure::LoadCpus, each(&|it| it.figures.get(&Figure::LoadCpus).copied())),
-            shown(Figure::P50Us, each(&|it| it.sync_mean_ms.map(|millis| millis * 1e3))),
+            shown(Figure::LoadCpus, spread_of(&|it| it.figures.get(&Figure::LoadCpus).copied())),
+            shown(Figure::P50Us, spread_of(&|it| it.sync_mean_ms.map(|millis| millis * 1e3))),
         );
     }
     out

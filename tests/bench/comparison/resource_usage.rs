@@ -67,8 +67,8 @@ pub(crate) struct UsageLog {
 
 impl UsageLog {
     /// Starts with a first sample.
-    pub(crate) fn start(observed: &[Process]) -> Result<Self> {
-        let mut log = Self { started: Instant::now(), processes: observed.to_vec(), samples: Vec::new() };
+    pub(crate) fn start(processes: &[Process]) -> Result<Self> {
+        let mut log = Self { started: Instant::now(), processes: processes.to_vec(), samples: Vec::new() };
         log.sample()?;
         Ok(log)
     }
@@ -83,17 +83,17 @@ impl UsageLog {
 
     /// Returns the resources used in an interval that begins `from` after the start. The samples
     /// nearest to its ends are used.
-    pub(crate) fn between(&self, from: Duration, lasting: Duration) -> Vec<MemberUsage> {
+    pub(crate) fn between(&self, from: Duration, duration: Duration) -> Vec<MemberUsage> {
         let nearest = |at: Duration| {
             let moment = self.started + at;
             let distance = |when: Instant| when.max(moment) - when.min(moment);
             self.samples.iter().min_by_key(|(when, _)| distance(*when)).map(|(_, used)| used)
         };
-        let (Some(first), Some(last)) = (nearest(from), nearest(from + lasting)) else { return Vec::new() };
+        let (Some(first), Some(last)) = (nearest(from), nearest(from + duration)) else { return Vec::new() };
         let pairs = first.iter().zip(last);
-        let member = |(of, (first, last)): (&Process, (&ProcessUsage, &ProcessUsage))| MemberUsage {
-            id: of.id,
-            leads: of.leads,
+        let member = |(process, (first, last)): (&Process, (&ProcessUsage, &ProcessUsage))| MemberUsage {
+            id: process.id,
+            leads: process.leads,
             user_s: last.user_s - first.user_s,
             system_s: last.system_s - first.system_s,
             resident_bytes: last.resident_bytes,
@@ -144,13 +144,13 @@ mod tests {
 
     #[test]
     fn usage_outside_the_interval_is_excluded() {
-        let begun = Instant::now();
+        let started = Instant::now();
         let at = |second: u64, user_s: f64| {
             let used = ProcessUsage { user_s, system_s: 0.0, resident_bytes: second };
-            (begun + Duration::from_secs(second), vec![used])
+            (started + Duration::from_secs(second), vec![used])
         };
         let log = UsageLog {
-            started: begun,
+            started,
             processes: vec![Process { id: 1, leads: true, pid: 1 }],
             samples: vec![at(0, 1.0), at(10, 5.0), at(20, 8.0), at(30, 100.0)],
         };

@@ -307,7 +307,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
 
 /// Returns the scenario with this name.
 pub(crate) fn find(id: &str) -> Option<&'static Scenario> {
-    SCENARIOS.iter().find(|row| row.id == id)
+    SCENARIOS.iter().find(|scenario| scenario.id == id)
 }
 
 impl Workload {
@@ -336,9 +336,9 @@ mod tests {
 
     #[test]
     fn scenario_names_are_unique() {
-        let ids: BTreeSet<&str> = SCENARIOS.iter().map(|row| row.id).collect();
+        let ids: BTreeSet<&str> = SCENARIOS.iter().map(|scenario| scenario.id).collect();
         assert_eq!(ids.len(), SCENARIOS.len());
-        assert_eq!(find("set-1").map(|row| row.description), Some("set, 1 client, one at a time"));
+        assert_eq!(find("set-1").map(|scenario| scenario.description), Some("set, 1 client, one at a time"));
         assert!(find("set").is_none());
     }
 

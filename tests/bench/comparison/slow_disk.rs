@@ -16,10 +16,10 @@ use crate::results::{Measured, Side};
 pub(crate) fn measure(connections: u32, depth: u32, delay_ms: u32, scale: Scale) -> Result<Measured> {
     let mut ensemble = Ensemble::start(&ensemble::ensemble_options(Side::Corral, Duration::ZERO));
     let slow = ensemble.follower();
-    let (mut servers, mut observed) =
+    let (mut servers, mut processes) =
         (ensemble::client_addresses(&ensemble), ensemble::member_processes(&ensemble));
     servers.retain(|server| *server != ensemble.address(slow));
-    observed.retain(|member| member.id != slow);
+    processes.retain(|member| member.id != slow);
     let load = LoadOptions {
         workload: "write",
         connections,
@@ -29,13 +29,13 @@ pub(crate) fn measure(connections: u32, depth: u32, delay_ms: u32, scale: Scale)
         seconds: scale.seconds,
         keep_znodes: false,
     };
-    let without = load::run(load, &servers, &observed).context("run the load with normal disks")?;
+    let without = load::run(load, &servers, &processes).context("run the load with normal disks")?;
     ensemble.stop(slow);
     ensemble.append_config_line(slow, &format!("corral.syncDelayMs={delay_ms}"));
     ensemble.start_member(slow);
     ensemble.wait_until_serving();
     let before = ensemble::log_syncs(&ensemble)?;
-    let with = load::run(load, &servers, &observed).context("run the load with a slow disk")?;
+    let with = load::run(load, &servers, &processes).context("run the load with a slow disk")?;
     let syncs = ensemble::log_syncs(&ensemble)?.since(before);
     relative_figures(&without, with, syncs)
 }

@@ -25,7 +25,7 @@ impl Spread {
 /// One figure of a scenario, for both servers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FigureSummary {
-    pub(crate) row: &'static Scenario,
+    pub(crate) scenario: &'static Scenario,
     pub(crate) figure: Figure,
     pub(crate) zookeeper: Option<Spread>,
     pub(crate) corral: Option<Spread>,
@@ -60,46 +60,48 @@ impl FigureSummary {
 
 /// Returns the sync delays of the results in milliseconds, in ascending order.
 pub(crate) fn delays(results: &Results) -> Vec<f64> {
-    let mut delays: Vec<f64> = results.takes.iter().map(|take| take.delay_ms).collect();
+    let mut delays: Vec<f64> = results.takes.iter().map(|run| run.delay_ms).collect();
     delays.sort_by(f64::total_cmp);
     delays.dedup();
     delays
 }
 
 /// Returns the results of a scenario with this sync delay.
-pub(crate) fn runs<'a>(results: &'a Results, row: &Scenario, delay_ms: f64) -> Vec<&'a Run> {
-    let id = row.id;
-    results.takes.iter().filter(|take| take.row == id && take.delay_ms.total_cmp(&delay_ms).is_eq()).collect()
+pub(crate) fn runs<'a>(results: &'a Results, scenario: &Scenario, delay_ms: f64) -> Vec<&'a Run> {
+    let id = scenario.id;
+    results.takes.iter().filter(|run| run.row == id && run.delay_ms.total_cmp(&delay_ms).is_eq()).collect()
 }
 
 /// Returns the figures of all scenarios with this sync delay. Those with goals come first in each
 /// scenario.
 pub(crate) fn summarize(results: &Results, delay_ms: f64) -> Vec<FigureSummary> {
-    SCENARIOS.iter().flat_map(|row| summarize_scenario(row, &runs(results, row, delay_ms))).collect()
+    SCENARIOS
+        .iter()
+        .flat_map(|scenario| summarize_scenario(scenario, &runs(results, scenario, delay_ms)))
+        .collect()
 }
 
-fn summarize_scenario(row: &'static Scenario, takes: &[&Run]) -> Vec<FigureSummary> {
-    if takes.is_empty() {
+fn summarize_scenario(scenario: &'static Scenario, runs: &[&Run]) -> Vec<FigureSummary> {
+    if runs.is_empty() {
         return Vec::new();
     }
     let spread = |side, figure| {
-        let of_side = takes.iter().filter(|take| take.side == side);
-        Spread::of(of_side.filter_map(|take| take.measured.figures.get(&figure).copied()).collect())
+        let of_side = runs.iter().filter(|run| run.side == side);
+        Spread::of(of_side.filter_map(|run| run.measured.figures.get(&figure).copied()).collect())
     };
-    let line = |figure, goal| FigureSummary {
-        row,
+    let summary = |figure, goal| FigureSummary {
+        scenario,
         figure,
         zookeeper: spread(Side::ZooKeeper, figure),
         corral: spread(Side::Corral, figure),
         goal,
     };
-    let mut others: Vec<Figure> =
-        takes.iter().flat_map(|take| take.measured.figures.keys().copied()).collect();
+    let mut others: Vec<Figure> = runs.iter().flat_map(|run| run.measured.figures.keys().copied()).collect();
     others.sort_unstable();
     others.dedup();
-    others.retain(|figure| row.goals.iter().all(|goal| goal.figure != *figure));
-    let goals = row.goals.iter().map(|goal| line(goal.figure, Some(*goal)));
-    goals.chain(others.into_iter().map(|figure| line(figure, None))).collect()
+    others.retain(|figure| scenario.goals.iter().all(|goal| goal.figure != *figure));
+    let goals = scenario.goals.iter().map(|goal| summary(goal.figure, Some(*goal)));
+    goals.chain(others.into_iter().map(|figure| summary(figure, None))).collect()
 }
 
 #[cfg(test)]
@@ -110,31 +112,31 @@ mod tests {
     use crate::environment::Environment;
     use crate::results::Measured;
 
-    fn results(row: &str, figure: Figure, zookeeper: &[f64], corral: &[f64]) -> Results {
-        let take = |side, value: &f64| Run {
-            row: row.into(),
+    fn results(scenario: &str, figure: Figure, zookeeper: &[f64], corral: &[f64]) -> Results {
+        let run = |side, value: &f64| Run {
+            row: scenario.into(),
             delay_ms: 0.0,
             turn: 1,
             side,
             measured: Measured { figures: BTreeMap::from([(figure, *value)]), ..Measured::default() },
         };
-        let takes = zookeeper.iter().map(|value| take(Side::ZooKeeper, value));
-        let takes = takes.chain(corral.iter().map(|value| take(Side::Corral, value))).collect();
-        Results { about: Environment::default(), takes, failures: Vec::new() }
+        let runs = zookeeper.iter().map(|value| run(Side::ZooKeeper, value));
+        let runs = runs.chain(corral.iter().map(|value| run(Side::Corral, value))).collect();
+        Results { about: Environment::default(), takes: runs, failures: Vec::new() }
     }
 
     /// Checks the ratio of a figure, and whether its first goal was reached.
     #[track_caller]
     fn check(
-        row: &str,
+        scenario: &str,
         figure: Figure,
         zookeeper: &[f64],
         corral: &[f64],
         expected: (Option<f64>, Option<bool>),
     ) {
-        let lines = summarize(&results(row, figure, zookeeper, corral), 0.0);
-        let line = lines.iter().find(|line| line.figure == figure).expect("a line");
-        assert_eq!((line.ratio(), line.reached()), expected);
+        let summaries = summarize(&results(scenario, figure, zookeeper, corral), 0.0);
+        let summary = summaries.iter().find(|summary| summary.figure == figure).expect("a line");
+        assert_eq!((summary.ratio(), summary.reached()), expected);
     }
 
     #[test]

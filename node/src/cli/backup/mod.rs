@@ -86,10 +86,10 @@ pub(super) fn backup(options: &BackupOptions) -> ExitCode {
 }
 
 fn print_backup(backup: &BackupDescription) {
-    let BackupDescription { cluster, member, time, position: at, zxid, digest, znodes, stale } = backup;
+    let BackupDescription { cluster, member, time, position, zxid, digest, znodes, stale } = backup;
     let ensemble = cluster.map_or_else(|| "unknown".to_owned(), |cluster| cluster.to_string());
     print(format_args!("backup      ensemble {ensemble}, saved by member {member} on {}", date(*time)));
-    print(format_args!("contains    {znodes} znodes, up to {at}, zxid {zxid}"));
+    print(format_args!("contains    {znodes} znodes, up to {position}, zxid {zxid}"));
     print(format_args!("digest      {digest:016x}, verified"));
     if *stale {
         print(format_args!("STALE       saved without a leader: acknowledged writes may be missing"));

@@ -87,9 +87,9 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
 }
 
 fn print_restored(member: u64, restored: &Restored) {
-    let Restored { backup, cluster, zxid, digest, znodes, sessions, old_dirs: aside } = restored;
+    let Restored { backup, cluster, zxid, digest, znodes, sessions, old_dirs } = restored;
     print_backup(backup);
-    for folder in aside {
+    for folder in old_dirs {
         print(format_args!("moved aside {}", folder.display()));
     }
     print(format_args!("restored    member {member} of the new ensemble {cluster}, with {znodes} znodes"));

@@ -199,13 +199,13 @@ mod tests {
 
     use super::*;
 
-    fn plan(dir: &Path, members: u16) -> EnsembleOptions {
+    fn options(dir: &Path, members: u16) -> EnsembleOptions {
         EnsembleOptions { members, dir: dir.to_owned(), client_port: 2181, peer_port: 2888, admin_port: 8080 }
     }
 
     #[test]
     fn configuration_of_a_member() {
-        insta::assert_snapshot!(plan(Path::new("corral-data"), 3).zoo_cfg(
+        insta::assert_snapshot!(options(Path::new("corral-data"), 3).zoo_cfg(
             2,
             true,
             Path::new("/srv/corral-data/2")
@@ -216,7 +216,7 @@ mod tests {
     fn written_configuration_is_valid() {
         let folder = tempfile::tempdir().expect("a directory");
         let dir = folder.path().join("größe \\ 1");
-        let member = plan(&dir, 3).write_member(3, true).expect("must write the files");
+        let member = options(&dir, 3).write_member(3, true).expect("must write the files");
         let config = config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config;
         assert_eq!(config.member.get(), 3);
         assert_eq!(config.client_listen.unwrap().port, 2183);
@@ -227,18 +227,18 @@ mod tests {
 
     #[test]
     fn paths_are_shell_expansions() {
-        let plan = plan(Path::new("corral-data"), 3);
-        assert_eq!(plan.connect_string(), "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183");
-        assert_eq!(plan.logs(), "corral-data/{1,2,3}/corral.log");
+        let options = options(Path::new("corral-data"), 3);
+        assert_eq!(options.connect_string(), "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183");
+        assert_eq!(options.logs(), "corral-data/{1,2,3}/corral.log");
     }
 
     #[test]
     fn port_in_use_is_reported() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = listener.local_addr().expect("an address").port();
-        let plan = EnsembleOptions { client_port: port, ..plan(Path::new("nowhere"), 1) };
+        let options = EnsembleOptions { client_port: port, ..options(Path::new("nowhere"), 1) };
         assert_eq!(
-            plan.prepare().expect_err("must fail"),
+            options.prepare().expect_err("must fail"),
             format!(
                 "port {port} is in use; is another server running? Choose other ports with --client-port"
             )
@@ -250,14 +250,14 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let folder = tempfile::tempdir().expect("a directory");
         // Port 0 selects any free port.
-        let plan = EnsembleOptions {
+        let options = EnsembleOptions {
             client_port: 0,
             peer_port: 0,
             admin_port: listener.local_addr().expect("an address").port(),
-            ..plan(folder.path(), 1)
+            ..options(folder.path(), 1)
         };
-        let admin = plan.check_ports().expect("the others are free");
-        let member = plan.write_member(1, admin).expect("must write the files");
+        let admin = options.check_ports().expect("the others are free");
+        let member = options.write_member(1, admin).expect("must write the files");
         assert_eq!(member.admin_port, None);
         assert_eq!(config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config.admin, None);
     }
@@ -266,10 +266,10 @@ mod tests {
     fn number_of_members_cannot_change() {
         let folder = tempfile::tempdir().expect("a directory");
         for number in 1..=3 {
-            plan(folder.path(), 3).write_member(number, false).expect("must write the files");
+            options(folder.path(), 3).write_member(number, false).expect("must write the files");
         }
-        assert_eq!(plan(folder.path(), 3).check_size(), Ok(()));
-        let refusal = plan(folder.path(), 5).check_size().expect_err("must fail");
+        assert_eq!(options(folder.path(), 3).check_size(), Ok(()));
+        let refusal = options(folder.path(), 5).check_size().expect_err("must fail");
         assert!(
             refusal.ends_with("contains an ensemble of 3 members, not 5: choose another --dir, or remove it"),
             "{refusal}"

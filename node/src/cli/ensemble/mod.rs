@@ -28,8 +28,8 @@ const LEADER_WAIT: Duration = Duration::from_secs(15);
 const LEADERLESS_WAIT: Duration = Duration::from_secs(2);
 
 /// Runs the ensemble until it receives a signal or all members have ended.
-pub(super) fn run(plan: &EnsembleOptions) -> ExitCode {
-    let members = match plan.prepare() {
+pub(super) fn run(options: &EnsembleOptions) -> ExitCode {
+    let members = match options.prepare() {
         Ok(members) => members,
         Err(message) => {
             print_error(message);
@@ -59,14 +59,14 @@ pub(super) fn run(plan: &EnsembleOptions) -> ExitCode {
             }
         }
         let now = Instant::now();
-        Ensemble { plan, children, leader: None, leader_seen: now, started: now, has_started: false }
+        Ensemble { options, children, leader: None, leader_seen: now, started: now, has_started: false }
             .watch(terminate, interrupt)
             .await
     })
 }
 
 struct Ensemble<'a> {
-    plan: &'a EnsembleOptions,
+    options: &'a EnsembleOptions,
     children: Vec<MemberProcess>,
     /// The last known leader.
     leader: Option<u64>,
@@ -80,7 +80,7 @@ struct Ensemble<'a> {
 impl Ensemble<'_> {
     /// Reports leader changes and ended members, until a signal arrives.
     async fn watch(mut self, mut terminate: Signal, mut interrupt: Signal) -> ExitCode {
-        print(format_args!("starting {} members in {}", self.children.len(), self.plan.dir.display()));
+        print(format_args!("starting {} members in {}", self.children.len(), self.options.dir.display()));
         let mut warned = false;
         let code = loop {
             let pause = if self.leader.is_some() { LEADER_CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL };
@@ -96,7 +96,10 @@ impl Ensemble<'_> {
             if !self.has_started && !warned && self.started.elapsed() > LEADER_WAIT {
                 warned = true;
                 let seconds = self.started.elapsed().as_secs();
-                print(format_args!("no leader after {seconds} s; look for errors in {}", self.plan.logs()));
+                print(format_args!(
+                    "no leader after {seconds} s; look for errors in {}",
+                    self.options.logs()
+                ));
             }
         };
         if code == ExitCode::SUCCESS {
@@ -113,14 +116,14 @@ impl Ensemble<'_> {
     /// if all have ended.
     fn report_ended_members(&mut self) -> Option<ExitCode> {
         for child in &mut self.children {
-            let Some(ProcessEnd { status: how, log_lines: last_lines }) = child.take_end() else { continue };
+            let Some(ProcessEnd { status, log_lines }) = child.take_end() else { continue };
             let member = child.member();
             print(format_args!(
-                "member {} has ended ({how}); last lines of {}:",
+                "member {} has ended ({status}); last lines of {}:",
                 member.id,
                 member.log.display()
             ));
-            for line in last_lines {
+            for line in log_lines {
                 print(format_args!("    {line}"));
             }
             if self.has_started {
@@ -129,8 +132,8 @@ impl Ensemble<'_> {
                 return Some(ExitCode::from(EXIT_FAILURE));
             }
         }
-        let all_gone = self.children.iter().all(|child| !child.is_running());
-        all_gone.then(|| ExitCode::from(EXIT_FAILURE))
+        let all_ended = self.children.iter().all(|child| !child.is_running());
+        all_ended.then(|| ExitCode::from(EXIT_FAILURE))
     }
 
     /// Finds the leader by four-letter words, and reports a change.
@@ -165,7 +168,7 @@ impl Ensemble<'_> {
 
     fn print_addresses(&mut self, leader: u64) {
         self.has_started = true;
-        let connect = self.plan.connect_string();
+        let connect = self.options.connect_string();
         print(format_args!(
             "member {leader} is the leader, {:.1} s after the start",
             self.started.elapsed().as_secs_f64()
@@ -179,8 +182,8 @@ impl Ensemble<'_> {
                 print("  AdminServer     disabled: its ports are in use; choose others with --admin-port");
             }
         }
-        print(format_args!("  data            {}", self.plan.data()));
-        print(format_args!("  logs            {}", self.plan.logs()));
+        print(format_args!("  data            {}", self.options.data()));
+        print(format_args!("  logs            {}", self.options.logs()));
         print("  stop            Ctrl-C");
         print("");
     }

@@ -66,17 +66,14 @@ impl MemberProcess {
         if self.end_reported {
             return None;
         }
-        let how = match self.process.try_wait() {
+        let status = match self.process.try_wait() {
             Ok(None) => return None,
             Ok(Some(status)) => describe(status),
             Err(error) => error.to_string(),
         };
         self.end_reported = true;
         let log = std::fs::read(&self.member.log).unwrap_or_default();
-        Some(ProcessEnd {
-            status: how,
-            log_lines: last_lines(&String::from_utf8_lossy(&log), LOG_LINES_SHOWN),
-        })
+        Some(ProcessEnd { status, log_lines: last_lines(&String::from_utf8_lossy(&log), LOG_LINES_SHOWN) })
     }
 
     /// Sends SIGTERM.

@@ -63,8 +63,8 @@ struct DirectoryOptions {
 /// its state is visible.
 pub(super) fn run(options: &InspectOptions) -> ExitCode {
     let result = match &options.command {
-        InspectCommand::Log(place) => log(place),
-        InspectCommand::State(place) => state(place),
+        InspectCommand::Log(options) => log(options),
+        InspectCommand::State(options) => state(options),
         InspectCommand::Transactions { dir, json } => transactions::run(&subdirectory(dir, "log"), *json),
     };
     match result {
@@ -82,18 +82,18 @@ pub(super) fn subdirectory(dir: &Path, name: &str) -> PathBuf {
     if inner.is_dir() { inner } else { dir.to_owned() }
 }
 
-fn log(place: &DirectoryOptions) -> Result<(), Fault> {
+fn log(options: &DirectoryOptions) -> Result<(), Fault> {
     let mut entries = 0_u64;
-    let mut acts = 0;
-    let summary = inspect_log(&subdirectory(&place.dir, "log"), |entry| {
+    let mut commands = 0;
+    let summary = inspect_log(&subdirectory(&options.dir, "log"), |entry| {
         entries += 1;
-        acts += entry.commands.len();
-        if !place.summary {
-            print_entry(&entry, place.json);
+        commands += entry.commands.len();
+        if !options.summary {
+            print_entry(&entry, options.json);
         }
     })?;
-    let LogDescription { member, cluster, purged, last, committed, vote, is_recovering: is_new } = summary;
-    if place.json {
+    let LogDescription { member, cluster, purged, last, committed, vote, is_recovering } = summary;
+    if options.json {
         print(json!({
             "member": member.map(proto::MemberId::get),
             "ensemble": cluster.map(|cluster| cluster.to_string()),
@@ -101,56 +101,56 @@ fn log(place: &DirectoryOptions) -> Result<(), Fault> {
             "last": position_json(last),
             "committed": position_json(committed),
             "vote": vote.map(|(member, term, leads)| json!({"member": member.get(), "term": term, "leads": leads})),
-            "has_no_vote_yet": is_new,
+            "has_no_vote_yet": is_recovering,
             "entries": entries,
-            "acts": acts,
+            "acts": commands,
         }));
         return Ok(());
     }
     let or_none = |text: Option<String>| text.unwrap_or_else(|| "none".to_owned());
     print(format_args!("member      {}", or_none(member.map(|member| member.to_string()))));
     print(format_args!("ensemble    {}", or_none(cluster.map(|cluster| cluster.to_string()))));
-    print(format_args!("purged      {}", or_none(purged.map(|place| format!("up to {place}")))));
-    print(format_args!("last        {}", or_none(last.map(|place| place.to_string()))));
-    print(format_args!("committed   {}", or_none(committed.map(|place| format!("up to {place}")))));
+    print(format_args!("purged      {}", or_none(purged.map(|position| format!("up to {position}")))));
+    print(format_args!("last        {}", or_none(last.map(|position| position.to_string()))));
+    print(format_args!("committed   {}", or_none(committed.map(|position| format!("up to {position}")))));
     let vote = vote.map(|(member, term, leads)| {
         format!("for member {member} in term {term}{}", if leads { ", which is the leader" } else { "" })
     });
     print(format_args!(
         "vote        {}{}",
         or_none(vote),
-        if is_new { "; this member may not vote yet" } else { "" }
+        if is_recovering { "; this member may not vote yet" } else { "" }
     ));
-    print(format_args!("entries     {entries}, with {acts} commands"));
+    print(format_args!("entries     {entries}, with {commands} commands"));
     Ok(())
 }
 
 fn print_entry(entry: &EntryDescription, as_json: bool) {
-    let EntryDescription { position: place, time, commands: acts } = entry;
+    let EntryDescription { position, time, commands } = entry;
     if as_json {
-        print(json!({ "term": place.term, "index": place.index, "time": time, "acts": acts }));
+        print(json!({ "term": position.term, "index": position.index, "time": time, "acts": commands }));
         return;
     }
-    for act in acts {
-        print(format_args!("{}.{} {act}", place.term, place.index));
+    for command in commands {
+        print(format_args!("{}.{} {command}", position.term, position.index));
     }
 }
 
-fn position_json(place: Option<LogPosition>) -> Value {
-    place.map_or(Value::Null, |place| json!({ "term": place.term, "index": place.index }))
+fn position_json(position: Option<LogPosition>) -> Value {
+    position.map_or(Value::Null, |position| json!({ "term": position.term, "index": position.index }))
 }
 
-fn state(place: &DirectoryOptions) -> Result<(), Fault> {
-    let found = inspect_state(&subdirectory(&place.dir, "state"))?;
-    if !place.summary {
+fn state(options: &DirectoryOptions) -> Result<(), Fault> {
+    let found = inspect_state(&subdirectory(&options.dir, "state"))?;
+    if !options.summary {
         let mut records: Vec<Record> = found.machine.records().collect();
         records.sort_by_key(Record::key);
         for record in &records {
-            print_record(record, place.json);
+            print_record(record, options.json);
         }
     }
     let StateDescription { cluster, applied, zxid, digest, members, stats, .. } = &found;
-    if place.json {
+    if options.json {
         print(json!({
             "ensemble": cluster.map(|cluster| cluster.to_string()),
             "applied": position_json(*applied),
@@ -172,7 +172,7 @@ fn state(place: &DirectoryOptions) -> Result<(), Fault> {
     ));
     print(format_args!(
         "applied     {}",
-        applied.map_or_else(|| "no entry".to_owned(), |place| format!("up to {place}"))
+        applied.map_or_else(|| "no entry".to_owned(), |position| format!("up to {position}"))
     ));
     print(format_args!("zxid        {zxid}"));
     print(format_args!("digest      {digest:016x}"));

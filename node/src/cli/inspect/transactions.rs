@@ -13,29 +13,29 @@ use crate::cli::output::print;
 /// Replays the log and prints every command that got a zxid, in order.
 pub(super) fn run(dir: &Path, as_json: bool) -> Result<(), Fault> {
     let mut transactions = 0_u64;
-    let end = replay_log(dir, |place, command, applied| {
-        let Some((session, act, error)) = transaction_outcome(applied) else { return };
+    let end = replay_log(dir, |position, command, applied| {
+        let Some((session, kind, error)) = transaction_outcome(applied) else { return };
         transactions += 1;
         let request = request_json(&command.action);
         if as_json {
             print(json!({
                 "zxid": applied.zxid.to_string(),
-                "index": place.index,
+                "index": position.index,
                 "time": command.time,
                 "session": session.map(|session| session.to_string()),
-                "act": act,
+                "act": kind,
                 "request": request,
                 "refusal": error.map(|code| code as i32),
             }));
             return;
         }
         let session_text = session.map_or_else(String::new, |session| format!(" session {session}"));
-        let request_text = request.map_or_else(|| act.to_owned(), |request| summary(&request));
+        let request_text = request.map_or_else(|| kind.to_owned(), |request| summary(&request));
         let error_text = error.map_or_else(String::new, |code| format!(": {code}"));
         print(format_args!("{}{session_text} {request_text}{error_text}", applied.zxid));
     })?;
     if !as_json {
-        let end = end.map_or_else(|| "nothing".to_owned(), |place: LogPosition| place.to_string());
+        let end = end.map_or_else(|| "nothing".to_owned(), |position: LogPosition| position.to_string());
         print(format_args!("{transactions} transactions up to {end}"));
     }
     Ok(())
@@ -58,8 +58,8 @@ fn transaction_outcome(applied: &Applied) -> Option<(Option<SessionId>, &'static
 }
 
 /// The request of a write, or the removal of an expired znode.
-fn request_json(act: &Action) -> Option<Value> {
-    match act {
+fn request_json(action: &Action) -> Option<Value> {
+    match action {
         Action::Write { operation, .. } => Some(match &operation.write {
             Some(write) => write_json(write),
             None => json!({ "op": "malformed" }),

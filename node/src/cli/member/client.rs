@@ -57,8 +57,8 @@ impl MemberClient {
     fn open_session(stream: TcpStream, auth: &str) -> anyhow::Result<Self> {
         stream.set_read_timeout(Some(ANSWER_WAIT))?;
         stream.set_nodelay(true)?;
-        let mut call = Self { stream, received: BytesMut::new(), xid: 0 };
-        call.send(|out| {
+        let mut client = Self { stream, received: BytesMut::new(), xid: 0 };
+        client.send(|out| {
             out.int(0);
             out.long(0);
             out.int(SESSION_TIMEOUT_MS);
@@ -66,20 +66,20 @@ impl MemberClient {
             out.buffer(Some(&[0; 16]));
             out.boolean(false);
         })?;
-        let response = call.receive(Instant::now() + ANSWER_WAIT);
+        let response = client.receive(Instant::now() + ANSWER_WAIT);
         let mut response =
             Reader::new(response.context("the member gave no session: does it serve clients?")?);
         let (_version, timeout_ms) = (response.int()?, response.int()?);
         anyhow::ensure!(timeout_ms > 0, "the member rejected the session");
         // The client must send a ping within the session timeout, or the member closes the
         // connection.
-        call.stream.set_read_timeout(Some(Duration::from_millis(timeout_ms.unsigned_abs().into()) / 3))?;
+        client.stream.set_read_timeout(Some(Duration::from_millis(timeout_ms.unsigned_abs().into()) / 3))?;
         if let Some((scheme, credentials)) = auth.split_once(':') {
-            call.authenticate(scheme, credentials)?;
+            client.authenticate(scheme, credentials)?;
         } else {
             anyhow::ensure!(auth.is_empty(), "--auth must have the form scheme:credentials");
         }
-        Ok(call)
+        Ok(client)
     }
 
     fn authenticate(&mut self, scheme: &str, credentials: &str) -> anyhow::Result<()> {
@@ -149,11 +149,11 @@ impl MemberClient {
 
     /// The body or the error code of a reply. Replies must be taken in the order of their requests.
     pub(crate) fn receive_result(&mut self, xid: i32) -> anyhow::Result<Result<Reader, i32>> {
-        let until = Instant::now() + ANSWER_WAIT;
+        let deadline = Instant::now() + ANSWER_WAIT;
         loop {
-            let mut answer = Reader::new(self.receive(until)?);
-            let (of, _zxid, error) = (answer.int()?, answer.long()?, answer.int()?);
-            if of != xid {
+            let mut answer = Reader::new(self.receive(deadline)?);
+            let (reply_xid, _zxid, error) = (answer.int()?, answer.long()?, answer.int()?);
+            if reply_xid != xid {
                 continue;
             }
             return Ok(if error == 0 { Ok(answer) } else { Err(error) });
@@ -174,22 +174,22 @@ impl MemberClient {
         })
     }
 
-    fn receive(&mut self, until: Instant) -> anyhow::Result<Bytes> {
+    fn receive(&mut self, deadline: Instant) -> anyhow::Result<Bytes> {
         loop {
             if let Some(frame) = frame::take(&mut self.received, ANSWER_BYTES_MAX)? {
                 return Ok(frame);
             }
-            let mut piece = [0; 4_096];
-            let read = match self.stream.read(&mut piece) {
+            let mut chunk = [0; 4_096];
+            let read = match self.stream.read(&mut chunk) {
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                    anyhow::ensure!(Instant::now() < until, "no answer within {ANSWER_WAIT:?}");
+                    anyhow::ensure!(Instant::now() < deadline, "no answer within {ANSWER_WAIT:?}");
                     self.ping()?;
                     continue;
                 }
                 read => read?,
             };
             anyhow::ensure!(read > 0, "the member closed the connection");
-            self.received.extend_from_slice(&piece[..read]);
+            self.received.extend_from_slice(&chunk[..read]);
         }
     }
 }

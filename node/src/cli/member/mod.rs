@@ -79,8 +79,8 @@ enum MemberCommand {
 }
 
 /// Runs the command and prints the resulting member list.
-pub(super) fn run(members: &MemberOptions) -> ExitCode {
-    let version = match members.version.as_deref().map(|version| i64::from_str_radix(version, 16)) {
+pub(super) fn run(options: &MemberOptions) -> ExitCode {
+    let version = match options.version.as_deref().map(|version| i64::from_str_radix(version, 16)) {
         None => -1,
         Some(Ok(version)) => version,
         Some(Err(_)) => {
@@ -92,26 +92,26 @@ pub(super) fn run(members: &MemberOptions) -> ExitCode {
     };
     // Other users of this machine can read a secret on the command line, but not in the
     // environment.
-    let auth = members.auth.clone().or_else(|| std::env::var("CORRAL_AUTH").ok()).unwrap_or_default();
-    let done = MemberClient::connect(&with_client_port(&members.server), &auth).and_then(|mut call| {
-        let members_text = call.members()?;
-        match reconfig_request(&members.command, &members_text)? {
+    let auth = options.auth.clone().or_else(|| std::env::var("CORRAL_AUTH").ok()).unwrap_or_default();
+    let result = MemberClient::connect(&with_client_port(&options.server), &auth).and_then(|mut client| {
+        let members_text = client.members()?;
+        match reconfig_request(&options.command, &members_text)? {
             // The new line is based on the list that was just read. The version check keeps it from
             // undoing a concurrent change.
-            Some(request) if version == -1 && changes_role(&members.command) => {
-                call.reconfigure(&request, list_version(&members_text)?)
+            Some(request) if version == -1 && changes_role(&options.command) => {
+                client.reconfigure(&request, list_version(&members_text)?)
             }
-            Some(request) => call.reconfigure(&request, version),
+            Some(request) => client.reconfigure(&request, version),
             None => Ok(members_text),
         }
     });
-    match done {
+    match result {
         Ok(text) => {
             print(text);
             ExitCode::SUCCESS
         }
         Err(error) => {
-            print_error(format_args!("{}: {error:#}", members.server));
+            print_error(format_args!("{}: {error:#}", options.server));
             ExitCode::from(EXIT_FAILURE)
         }
     }
@@ -119,18 +119,18 @@ pub(super) fn run(members: &MemberOptions) -> ExitCode {
 
 /// The reconfiguration request for a command; `None` for `list`. `members_text` is the current
 /// member list.
-fn reconfig_request(verb: &MemberCommand, members_text: &str) -> anyhow::Result<Option<ReconfigRequest>> {
+fn reconfig_request(command: &MemberCommand, members_text: &str) -> anyhow::Result<Option<ReconfigRequest>> {
     let ids = |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
-    Ok(Some(match verb {
+    Ok(Some(match command {
         MemberCommand::List => return Ok(None),
         MemberCommand::Add { lines } => {
             let lines: Vec<String> =
                 lines.iter().map(|line| parse_line(line).map(format_line)).collect::<anyhow::Result<_>>()?;
             ReconfigRequest { joining: lines.join(","), leaving: String::new() }
         }
-        MemberCommand::Remove { ids: gone } => {
-            gone.iter().try_for_each(|id| server_line(members_text, *id).map(drop))?;
-            ReconfigRequest { joining: String::new(), leaving: ids(gone) }
+        MemberCommand::Remove { ids: leaving_ids } => {
+            leaving_ids.iter().try_for_each(|id| server_line(members_text, *id).map(drop))?;
+            ReconfigRequest { joining: String::new(), leaving: ids(leaving_ids) }
         }
         MemberCommand::Replace { id, line } => {
             server_line(members_text, *id)?;
@@ -146,8 +146,8 @@ fn reconfig_request(verb: &MemberCommand, members_text: &str) -> anyhow::Result<
 }
 
 /// Whether the request contains a modified line of the current member list.
-const fn changes_role(verb: &MemberCommand) -> bool {
-    matches!(verb, MemberCommand::Promote { .. } | MemberCommand::Demote { .. })
+const fn changes_role(command: &MemberCommand) -> bool {
+    matches!(command, MemberCommand::Promote { .. } | MemberCommand::Demote { .. })
 }
 
 /// The version in a member list.
@@ -192,11 +192,11 @@ fn format_line((id, line): (u64, ServerLine)) -> String {
 mod tests {
     use super::*;
 
-    const NOW: &str = "server.1=a:1:2:participant;0.0.0.0:3\nserver.2=b:1:2:observer\nversion=1f";
+    const MEMBERS: &str = "server.1=a:1:2:participant;0.0.0.0:3\nserver.2=b:1:2:observer\nversion=1f";
 
     #[track_caller]
-    fn check(verb: &MemberCommand, expected: &str) {
-        let found = match reconfig_request(verb, NOW) {
+    fn check(command: &MemberCommand, expected: &str) {
+        let found = match reconfig_request(command, MEMBERS) {
             Ok(Some(ReconfigRequest { joining, leaving })) => format!("+{joining} -{leaving}"),
             Ok(None) => "nothing".to_owned(),
             Err(error) => error.to_string(),

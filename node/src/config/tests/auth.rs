@@ -8,7 +8,7 @@ const JAAS: &str = "Server {\n a.DigestLoginModule required user_bob=\"bobsecret
 /// description.
 #[track_caller]
 fn check_jaas(lines: &str, expected: &str) {
-    let zoo_cfg = format!("{ALONE}java.security.auth.login.config=jaas.conf\n{lines}");
+    let zoo_cfg = format!("{STANDALONE}java.security.auth.login.config=jaas.conf\n{lines}");
     let text = read(&zoo_cfg, &[("jaas.conf", JAAS)]);
     assert!(text.contains(expected), "`{expected}` is not in\n{text}");
     assert!(!text.contains("secret\""), "a password is shown in\n{text}");
@@ -39,7 +39,7 @@ fn reads_users_from_jaas_file() {
 
 #[test]
 fn jaas_file_without_server_section_disables_sasl() {
-    let zoo_cfg = format!("{ALONE}java.security.auth.login.config=jaas.conf\n");
+    let zoo_cfg = format!("{STANDALONE}java.security.auth.login.config=jaas.conf\n");
     let text = read(&zoo_cfg, &[("jaas.conf", "Client { a.B required; };")]);
     assert!(text.contains("SASL is disabled: the file has no section `Server`"), "{text}");
 }
@@ -98,7 +98,7 @@ fn reads_tls_settings() {
     let stores =
         "ssl.keyStore.location=/key.pem\nssl.keyStore.password=hidden\nssl.trustStore.location=/trust.p12\n";
     check(stores, r#"auth: """#);
-    let text = read(&format!("{ALONE}secureClientPort=2281\n{stores}"), &[]);
+    let text = read(&format!("{STANDALONE}secureClientPort=2281\n{stores}"), &[]);
     for part in [
         r#"listen: Some(ListenAddress { host: "0.0.0.0", port: 2281 }), unified: false"#,
         r#"key_store: KeyStoreConfig { file: "/key.pem", password: (secret), password_file: None }"#,
@@ -112,7 +112,7 @@ fn reads_tls_settings() {
     assert!(!text.contains("hidden"), "{text}");
 
     let text =
-        read(&format!("{ALONE}client.portUnification=true\n{stores}ssl.enabledProtocols=TLSv1.3"), &[]);
+        read(&format!("{STANDALONE}client.portUnification=true\n{stores}ssl.enabledProtocols=TLSv1.3"), &[]);
     assert!(text.contains("listen: None, unified: true"), "{text}");
     assert!(text.contains("tls12: false, tls13: true"), "{text}");
     assert!(text.contains(r#"auth: """#), "{text}");
@@ -133,7 +133,7 @@ fn invalid_tls_version_is_reported_with_its_own_key() {
             "zoo.cfg:6: `ssl.enabledProtocols=SSLv3`: the value must contain TLSv1.2 or TLSv1.3",
         ),
     ] {
-        let text = read(&format!("{ALONE}{keys}{line}"), &[]);
+        let text = read(&format!("{STANDALONE}{keys}{line}"), &[]);
         assert!(text.contains(expected), "{line}: `{expected}` is not in\n{text}");
     }
 }

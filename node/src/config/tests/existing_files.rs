@@ -24,7 +24,7 @@ fn invalid_system_property_gives_a_warning_and_a_usable_value() {
         ("skipACL=maybe", "auth: \"\""),
         ("admin.enableServer=0", "AdminServer address: Some"),
     ] {
-        let (zoo_cfg, key) = (format!("{ALONE}{line}"), line.split('=').next().unwrap());
+        let (zoo_cfg, key) = (format!("{STANDALONE}{line}"), line.split('=').next().unwrap());
         check_with(&zoo_cfg, &[], effect);
         check_with(&zoo_cfg, &[], &format!("note on {key}: \"zoo.cfg:3: "));
     }
@@ -39,20 +39,20 @@ fn line_that_could_lose_data_or_open_access_is_refused() {
         ("standaloneEnabled=false", "needs `server.N` lines"),
         ("dataLogDir=/log\ndatadir.autocreate=false", "zoo.cfg:3: `dataLogDir=/log`: the value must exist"),
     ] {
-        check_with(&format!("{ALONE}{line}"), &[], expected);
+        check_with(&format!("{STANDALONE}{line}"), &[], expected);
     }
     for variable in
         [("JVMFLAGS", "-Dzookeeper.datadir.autocreate=false"), ("ZOO_DATADIR_AUTOCREATE_DISABLE", "1")]
     {
         check_with("dataDir=/other\nclientPort=1", &[variable], "the value must exist");
-        check_with(ALONE, &[variable], "standalone: true");
+        check_with(STANDALONE, &[variable], "standalone: true");
     }
 }
 
 #[test]
 fn misplaced_prefix_never_opens_access() {
     check("zookeeper.skipACL=yes", "auth: \"\"");
-    check_with(ALONE, &[("JVMFLAGS", "-DskipACL=yes")], "auth: \"\"");
+    check_with(STANDALONE, &[("JVMFLAGS", "-DskipACL=yes")], "auth: \"\"");
     check("zookeeper.enforce.auth.enabled=true\nenforce.auth.schemes=ip", r#"auth: "enforced [\"ip\"]""#);
     check("zookeeper.dataDir=/other", "state directory: \"/data\"");
 }
@@ -65,7 +65,7 @@ fn flags_are_read_from_the_scripts_beside_the_file() {
         ("./environment", "JAVA_OPTS='-Djute.maxbuffer=77'"),
         ("./java.env", "JVMFLAGS=-Djute.maxbuffer=77\nif x; then\n JVMFLAGS=\"$JVMFLAGS -Xmx1g\"\nfi"),
     ] {
-        check_with(ALONE, &[script], "frame_bytes: 77");
+        check_with(STANDALONE, &[script], "frame_bytes: 77");
     }
     for script in [
         "if x; then\nJVMFLAGS=-Djute.maxbuffer=77\nfi",
@@ -73,9 +73,9 @@ fn flags_are_read_from_the_scripts_beside_the_file() {
         "SIZE=1; x && SIZE=2\nJVMFLAGS=-Djute.maxbuffer=$SIZE",
         ". /sizes\nJVMFLAGS=-Djute.maxbuffer=$SIZE",
     ] {
-        check_with(ALONE, &[("./java.env", script)], "java.env:2: `-Djute.maxbuffer` depends on");
+        check_with(STANDALONE, &[("./java.env", script)], "java.env:2: `-Djute.maxbuffer` depends on");
     }
-    check_with(ALONE, &[("./java.env", ". /etc/flags")], "java.env:1: other scripts are not read");
+    check_with(STANDALONE, &[("./java.env", ". /etc/flags")], "java.env:1: other scripts are not read");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn addresses_agree_if_they_mean_the_same() {
         ("clientPortAddress=10.0.0.1\nserver.1=a:1:2;2181", "\"10.0.0.1:2181\""),
         ("clientPortAddress=localhost\nserver.1=a:1:2;127.0.0.1:2181", "\"127.0.0.1:2181\""),
     ] {
-        check_with(&format!("{ALONE}{lines}"), &[], expected);
+        check_with(&format!("{STANDALONE}{lines}"), &[], expected);
     }
 }
 
@@ -120,7 +120,8 @@ fn jaas_file_may_be_a_url_and_contain_system_properties() {
     let password = |flags: &str| {
         let flags = format!("-Djava.security.auth.login.config={flags}");
         let jaas = ("/jaas.conf", "Server { a.B required user_bob=\"a${one}$c\"; };");
-        let loaded = load(Path::new("zoo.cfg"), &FakeHost(&[("zoo.cfg", ALONE), ("JVMFLAGS", &flags), jaas]));
+        let loaded =
+            load(Path::new("zoo.cfg"), &FakeHost(&[("zoo.cfg", STANDALONE), ("JVMFLAGS", &flags), jaas]));
         loaded.map(|loaded| loaded.config.auth.sasl.unwrap().users["bob"].0.clone())
     };
     for file in ["/jaas.conf", "=/jaas.conf", "file:/jaas.conf", "file:///jaas.conf"] {

@@ -52,9 +52,9 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         session,
         clients,
         throttle,
-        slow_sync_threshold: slow_sync,
+        slow_sync_threshold,
         read_only_mode,
-        four_letter_words: words,
+        four_letter_words,
         admin,
         metrics,
         auth,
@@ -88,13 +88,13 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     if !consensus.sync_delay.is_zero() {
         fact("sync delay", &consensus.sync_delay);
     }
-    if slow_sync != Duration::from_secs(1) {
-        fact("slow sync warning", &slow_sync);
+    if slow_sync_threshold != Duration::from_secs(1) {
+        fact("slow sync warning", &slow_sync_threshold);
     }
     if read_only_mode {
         fact("read-only mode", &true);
     }
-    fact("four-letter words", &words);
+    fact("four-letter words", &four_letter_words);
     fact(
         "AdminServer address",
         &admin.map(|AdminConfig { listen: ListenAddress { host, port }, commands_url, .. }| {
@@ -106,9 +106,12 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         fact("metrics total suffix", &true);
     }
     fact("auth", &describe_auth(&auth));
-    fact("voters", &consensus.members.iter().map(|(id, at)| format!("{id}={at}")).collect::<Vec<_>>());
+    fact(
+        "voters",
+        &consensus.members.iter().map(|(id, address)| format!("{id}={address}")).collect::<Vec<_>>(),
+    );
     if !consensus.observers.is_empty() {
-        let observers = consensus.observers.iter().map(|(id, at)| format!("{id}={at}"));
+        let observers = consensus.observers.iter().map(|(id, address)| format!("{id}={address}"));
         fact("observers", &observers.collect::<Vec<_>>());
     }
     fact("peer address", &consensus.listen);
@@ -146,7 +149,7 @@ fn describe_auth(auth: &AuthConfig) -> String {
         sasl,
         x509_super,
         ensemble,
-        required_schemes: enforced,
+        required_schemes,
         sasl_acls,
         x509_acls,
     } = auth;
@@ -162,7 +165,7 @@ fn describe_auth(auth: &AuthConfig) -> String {
     add(sasl.is_some(), format!("{sasl:?}"));
     add(x509_super.is_some(), format!("super subject {x509_super:?}"));
     add(ensemble.is_some(), format!("ensemble names {ensemble:?}"));
-    add(!enforced.is_empty(), format!("enforced {enforced:?}"));
+    add(!required_schemes.is_empty(), format!("enforced {required_schemes:?}"));
     add(*sasl_acls, "SASL in ACLs".to_owned());
     add(*x509_acls, "X.509 in ACLs".to_owned());
     differences.join("; ")
@@ -172,14 +175,14 @@ fn read(zoo_cfg: &str, files: &[(&str, &str)]) -> String {
     describe(load(Path::new("zoo.cfg"), &FakeHost(&[files, &[("zoo.cfg", zoo_cfg)]].concat())))
 }
 
-const ALONE: &str = "dataDir=/data\nclientPort=2181\n";
+const STANDALONE: &str = "dataDir=/data\nclientPort=2181\n";
 const THREE: &str = "dataDir=/data\nclientPort=2181\n\
     server.1=zoo1:2888:3888\nserver.2=zoo2:2888:3888\nserver.3=zoo3:2888:3888\n";
 
 /// Checks that a standalone server with these additional lines has `expected` in its description.
 #[track_caller]
 fn check(lines: &str, expected: &str) {
-    let text = read(&format!("{ALONE}{lines}"), &[]);
+    let text = read(&format!("{STANDALONE}{lines}"), &[]);
     assert!(text.lines().any(|line| line == expected), "`{expected}` is not in\n{text}");
 }
 
@@ -192,7 +195,7 @@ fn check_member(lines: &str, expected: &str) {
 
 #[test]
 fn two_lines_configure_a_standalone_server() {
-    insta::assert_snapshot!(read(ALONE, &[]));
+    insta::assert_snapshot!(read(STANDALONE, &[]));
 }
 
 #[test]
@@ -253,11 +256,11 @@ fn reads_throttle_settings() {
     check("", "outstanding requests: 1000");
     check("globalOutstandingLimit=70", "outstanding requests: 70");
     let three = "globalOutstandingLimit=70\nserver.1=zoo1:1:2\nserver.2=zoo2:1:2\nserver.3=zoo3:1:2";
-    let text = read(&format!("{ALONE}{three}"), &[("/data/myid", "1")]);
+    let text = read(&format!("{STANDALONE}{three}"), &[("/data/myid", "1")]);
     assert!(text.contains("outstanding requests: 35\n"), "{text}");
     let four = format!("{three}\nserver.4=zoo4:1:2:observer");
     for (member, requests) in [("1", 35), ("4", 70)] {
-        let text = read(&format!("{ALONE}{four}"), &[("/data/myid", member)]);
+        let text = read(&format!("{STANDALONE}{four}"), &[("/data/myid", member)]);
         assert!(text.contains(&format!("outstanding requests: {requests}\n")), "{text}");
     }
 
@@ -418,24 +421,24 @@ fn unknown_keys_are_reported_and_unsupported_ones_rejected() {
 
 #[test]
 fn missing_settings_are_reported() {
-    let row = |text: &str| read(text, &[]);
-    assert_eq!(row("clientPort=2181"), "`dataDir` is missing: set the directory for the state");
+    let read_with = |text: &str| read(text, &[]);
+    assert_eq!(read_with("clientPort=2181"), "`dataDir` is missing: set the directory for the state");
     assert_eq!(
-        row("dataDir=/data"),
+        read_with("dataDir=/data"),
         "`clientPort` is missing, and this member's server line has no client port"
     );
     assert_eq!(
-        row("dataDir=/data\nclientPortAddress=127.0.0.1"),
+        read_with("dataDir=/data\nclientPortAddress=127.0.0.1"),
         "zoo.cfg:2: `clientPortAddress` needs `clientPort`"
     );
     assert_eq!(
-        row(THREE),
+        read_with(THREE),
         "/data/myid: cannot read the file (entity not found): it must contain the number of this member's server line"
     );
-    let row = |myid: &str| read(THREE, &[("/data/myid", myid)]);
-    assert_eq!(row("two"), "/data/myid: `two` is not a member id");
+    let read_with = |myid: &str| read(THREE, &[("/data/myid", myid)]);
+    assert_eq!(read_with("two"), "/data/myid: `two` is not a member id");
     assert_eq!(
-        row("4\n"),
+        read_with("4\n"),
         "/data/myid: the member id is 4, but the configured members are server.1, server.2, server.3"
     );
 }
@@ -443,28 +446,32 @@ fn missing_settings_are_reported() {
 #[test]
 fn single_server_line_is_standalone_by_default() {
     let one = "dataDir=/data\nserver.1=localhost:2888:3888;2181\n";
-    let row = |text: &str| read(text, &[("/data/myid", "1")]);
-    assert!(row(one).contains("standalone: true\nclient address: \"0.0.0.0:2181\"\n"), "{}", row(one));
+    let read_with = |text: &str| read(text, &[("/data/myid", "1")]);
+    assert!(
+        read_with(one).contains("standalone: true\nclient address: \"0.0.0.0:2181\"\n"),
+        "{}",
+        read_with(one)
+    );
     let ensemble = format!("{one}standaloneEnabled=false");
-    assert!(row(&ensemble).contains("standalone: false\n"), "{}", row(&ensemble));
+    assert!(read_with(&ensemble).contains("standalone: false\n"), "{}", read_with(&ensemble));
 }
 
 #[test]
 fn client_port_must_match_the_server_line() {
-    let row = |lines: &str| {
+    let read_with = |lines: &str| {
         let text = format!("dataDir=/data\n{lines}\nserver.2=zoo2:2888:3888\n");
         read(&text, &[("/data/myid", "1")])
     };
     let line = "server.1=zoo1:2888:3888;10.0.0.1:2181";
-    assert!(row(line).contains("client address: \"10.0.0.1:2181\""), "{}", row(line));
+    assert!(read_with(line).contains("client address: \"10.0.0.1:2181\""), "{}", read_with(line));
     let agreed = format!("clientPort=2181\n{line}");
-    assert!(row(&agreed).contains("client address: \"10.0.0.1:2181\""), "{}", row(&agreed));
+    assert!(read_with(&agreed).contains("client address: \"10.0.0.1:2181\""), "{}", read_with(&agreed));
     assert_eq!(
-        row(&format!("clientPort=2182\n{line}")),
+        read_with(&format!("clientPort=2182\n{line}")),
         "zoo.cfg:2: `clientPort` is 2182, but this member's server line has 2181"
     );
     assert_eq!(
-        row(&format!("clientPort=2181\nclientPortAddress=10.0.0.2\n{line}")),
+        read_with(&format!("clientPort=2181\nclientPortAddress=10.0.0.2\n{line}")),
         "zoo.cfg:3: `clientPortAddress` is 10.0.0.2, but this member's server line has 10.0.0.1"
     );
 }
@@ -473,16 +480,16 @@ fn client_port_must_match_the_server_line() {
 fn listens_for_peers_on_own_address_or_all_interfaces() {
     check_member("", "peer address: Some(\"zoo1:2888\")");
     check_member("quorumListenOnAllIPs=true", "peer address: Some(\"0.0.0.0:2888\")");
-    let row = |own: &str| {
-        let text = format!("{ALONE}server.1={own}\nserver.2=zoo2:2888:3888\n");
+    let read_with = |own: &str| {
+        let text = format!("{STANDALONE}server.1={own}\nserver.2=zoo2:2888:3888\n");
         read(&text, &[("/data/myid", "1")])
     };
-    let elsewhere = row("proxy:2888:3888");
+    let elsewhere = read_with("proxy:2888:3888");
     assert!(elsewhere.contains("peer address: Some(\"0.0.0.0:2888\")"), "{elsewhere}");
-    let six = row("[::1]:2888:3888");
-    assert!(six.contains("peer address: Some(\"[::1]:2888\")"), "{six}");
-    let six_elsewhere = row("[2001:db8::1]:2888:3888");
-    assert!(six_elsewhere.contains("peer address: Some(\"[::]:2888\")"), "{six_elsewhere}");
+    let ipv6 = read_with("[::1]:2888:3888");
+    assert!(ipv6.contains("peer address: Some(\"[::1]:2888\")"), "{ipv6}");
+    let ipv6_elsewhere = read_with("[2001:db8::1]:2888:3888");
+    assert!(ipv6_elsewhere.contains("peer address: Some(\"[::]:2888\")"), "{ipv6_elsewhere}");
 }
 
 #[test]
@@ -510,13 +517,14 @@ fn observers_are_not_voters() {
 
 #[test]
 fn reads_members_from_dynamic_configuration_file() {
-    let text = format!("{ALONE}dynamicConfigFile=/conf/zoo.cfg.dynamic.100000000\n");
-    let row =
+    let text = format!("{STANDALONE}dynamicConfigFile=/conf/zoo.cfg.dynamic.100000000\n");
+    let read_with =
         |members: &str| read(&text, &[("/data/myid", "2"), ("/conf/zoo.cfg.dynamic.100000000", members)]);
-    let members = row("server.1=zoo1:2888:3888:participant;2181\nserver.2=zoo2:2888:3888:participant;2181\n");
+    let members =
+        read_with("server.1=zoo1:2888:3888:participant;2181\nserver.2=zoo2:2888:3888:participant;2181\n");
     assert!(members.starts_with("member: 2\nstandalone: false\n"), "{members}");
     assert_eq!(
-        row("server.1=zoo1:2888:3888\nversion=100000000"),
+        read_with("server.1=zoo1:2888:3888\nversion=100000000"),
         "/conf/zoo.cfg.dynamic.100000000:2: `version` is not allowed in the dynamic configuration file, which contains only members"
     );
     assert_eq!(read(&text, &[]), "zoo.cfg:3: cannot read /conf/zoo.cfg.dynamic.100000000 (entity not found)");
@@ -553,14 +561,14 @@ fn read_only_mode_allows_isro() {
     check("readonlymode.enabled=true", "read-only mode: true");
     check("readonlymode.enabled=true", r#"four-letter words: Whitelist { words: ["srvr", "isro"] }"#);
     check("readonlymode.enabled=false", r#"four-letter words: Whitelist { words: ["srvr"] }"#);
-    let text = read(ALONE, &[("JVMFLAGS", "-Dreadonlymode.enabled=true")]);
+    let text = read(STANDALONE, &[("JVMFLAGS", "-Dreadonlymode.enabled=true")]);
     assert!(text.contains("read-only mode: true\n"), "{text}");
 }
 
 #[test]
 fn file_takes_precedence_over_java_flags() {
     let flags = ("JVMFLAGS", "-Xmx1g -Dcom.sun.management.jmxremote -Dzookeeper.skipACL=yes -DtickTime=1000");
-    let text = read(&format!("{ALONE}tickTime=500"), &[flags]);
+    let text = read(&format!("{STANDALONE}tickTime=500"), &[flags]);
     assert!(!text.contains("note on"), "{text}");
     assert!(text.contains("tick: 500ms\n"), "{text}");
     assert!(text.contains("no ACLs"), "{text}");
