@@ -19,12 +19,12 @@ fn cluster_id(ensemble: &Ensemble, member: u64) -> Option<u64> {
 }
 
 async fn wait_for_cluster_id(ensemble: &Ensemble) {
-    let named = async {
+    let assigned = async {
         while ensemble.members.keys().any(|member| cluster_id(ensemble, *member).is_none()) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, named).await.expect("no cluster id was assigned");
+    tokio::time::timeout(TIMEOUT, assigned).await.expect("no cluster id was assigned");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,7 +49,7 @@ async fn cluster_id_is_equal_on_all_members_and_permanent() {
 async fn member_of_another_ensemble_neither_votes_nor_accepts_entries() {
     let mut ours = Ensemble::new(3);
     // No member of this ensemble starts an election, so any election comes from the other one.
-    ours.timing = SLOW_ELECTIONS;
+    ours.timeouts = SLOW_ELECTIONS;
     ours.start_all().await;
     wait_for_cluster_id(&ours).await;
     let mut client = ours.client(1).await;
@@ -74,16 +74,17 @@ async fn member_of_another_ensemble_neither_votes_nor_accepts_entries() {
     others.start(1).await;
     others.start(2).await;
     let status = others.members[&1].consensus.status();
-    let led = async |is_led: bool| {
+    let wait_for_leader = async |has_leader: bool| {
         let mut status = status.clone();
         // Without a leader the member does not know whether it has missed entries.
-        let came = status.wait_for(|status| status.leader.is_some() == is_led && status.recovered == is_led);
-        tokio::time::timeout(TIMEOUT, came)
+        let reached =
+            status.wait_for(|status| status.leader.is_some() == has_leader && status.recovered == has_leader);
+        tokio::time::timeout(TIMEOUT, reached)
             .await
             .expect("the leader did not appear or disappear in time")
             .unwrap();
     };
-    led(true).await;
+    wait_for_leader(true).await;
     let mut theirs = others.client(1).await;
     for number in 0..50 {
         others.create(&mut theirs, &format!("/theirs{number}")).await;
@@ -92,7 +93,7 @@ async fn member_of_another_ensemble_neither_votes_nor_accepts_entries() {
     // Two of three members are a majority. One is none, unless member 3 of this ensemble votes for
     // it.
     others.stop(2).await;
-    led(false).await;
+    wait_for_leader(false).await;
     let elected = tokio::time::timeout(Duration::from_secs(3), async {
         status.clone().wait_for(|status| status.leader.is_some()).await.map(drop)
     });
@@ -128,12 +129,12 @@ async fn assert_log_and_state_do_not_mix(pause: Duration) {
     others.stop_all().await;
     std::fs::remove_dir_all(ours.directory(1).join("state")).unwrap();
     std::fs::rename(others.directory(1).join("state"), ours.directory(1).join("state")).unwrap();
-    let refused = ours.try_start(1).await.unwrap_err().to_string();
+    let error = ours.try_start(1).await.unwrap_err().to_string();
     assert!(
-        refused.starts_with(
+        error.starts_with(
             "the log is of ensemble 0000000000000001, but the state is of ensemble 0000000000000b0b: "
         ),
-        "{refused}"
+        "{error}"
     );
 }
 

@@ -87,7 +87,7 @@ async fn three_members_keep_equal_state_after_leader_loss_and_full_restart() {
 async fn leader_transfer_does_not_interrupt_clients() {
     let mut ensemble = Ensemble::new(3);
     // Prevents all elections except the one requested by the leader.
-    ensemble.timing = SLOW_ELECTIONS;
+    ensemble.timeouts = SLOW_ELECTIONS;
     ensemble.start_all().await;
     let first = ensemble.leader().await;
     let (mut here, mut there) = (ensemble.client(first).await, ensemble.client(first % 3 + 1).await);
@@ -103,8 +103,8 @@ async fn leader_transfer_does_not_interrupt_clients() {
     let mut status = ensemble.members[&first].consensus.status();
     for _ in 0..TIMEOUT.as_secs() {
         ensemble.members[&first].consensus.transfer_leadership().await;
-        let heard = status.wait_for(|status| status.term > term);
-        if tokio::time::timeout(Duration::from_secs(1), heard).await.is_ok() {
+        let new_term = status.wait_for(|status| status.term > term);
+        if tokio::time::timeout(Duration::from_secs(1), new_term).await.is_ok() {
             break;
         }
     }
@@ -126,18 +126,18 @@ async fn graceful_shutdown_waits_for_writes_in_flight() {
     let mut ensemble = Ensemble::new(3);
     ensemble.start_all().await;
     // The leader is second: writes of its own clients must survive the end of its leadership.
-    for leaves in [ensemble.follower().await, ensemble.leader().await] {
-        let mut client = ensemble.client(leaves).await;
-        let other = leaves % 3 + 1;
+    for leaving in [ensemble.follower().await, ensemble.leader().await] {
+        let mut client = ensemble.client(leaving).await;
+        let other = leaving % 3 + 1;
         let before = ensemble.wait_until_equal().await.0;
         for number in 0..300 {
-            ensemble.propose_create(&mut client, &format!("/of{leaves}-{number}"));
+            ensemble.propose_create(&mut client, &format!("/of{leaving}-{number}"));
         }
-        ensemble.stop(leaves).await;
+        ensemble.stop(leaving).await;
         ensemble.members[&other].consensus.barrier().await.unwrap();
         let done = ensemble.digest(other).0.get() - before.get();
         assert!(done >= 300, "only {done} of 300 writes were applied");
-        ensemble.start(leaves).await;
+        ensemble.start(leaving).await;
         ensemble.wait_until_equal().await;
     }
     ensemble.stop_all().await;
@@ -148,15 +148,15 @@ async fn graceful_shutdown_waits_for_writes_in_flight() {
 async fn member_without_a_leader_stops_at_once() {
     let mut ensemble = Ensemble::new(3);
     ensemble.start(1).await;
-    let begun = Instant::now();
+    let start = Instant::now();
     ensemble.stop(1).await;
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(4), "{:?}", start.elapsed());
     // Nor does one that cannot start, because another process has its address.
     let address = ensemble.config(2).listen.unwrap();
     let _other = TcpListener::bind(address).unwrap();
-    let begun = Instant::now();
+    let start = Instant::now();
     assert!(ensemble.try_start(2).await.is_err());
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(4), "{:?}", start.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -181,19 +181,19 @@ async fn member_with_lost_disk_does_not_elect_a_leader_without_acknowledged_writ
     let mut ensemble = Ensemble::new(3);
     ensemble.start_all().await;
     let leader = ensemble.leader().await;
-    let (behind, emptied) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let (lagging, emptied) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let mut client = ensemble.client(leader).await;
     ensemble.create(&mut client, "/seen-by-all").await;
     ensemble.wait_until_equal().await;
-    ensemble.stop(behind).await;
+    ensemble.stop(lagging).await;
     ensemble.create(&mut client, "/acknowledged").await;
     ensemble.stop_all().await;
     ensemble.lose_disk(emptied);
 
     // These two members are a majority, and neither has the acknowledged write.
-    ensemble.start(behind).await;
+    ensemble.start(lagging).await;
     ensemble.start(emptied).await;
-    let mut status = ensemble.members[&behind].consensus.status();
+    let mut status = ensemble.members[&lagging].consensus.status();
     let elected = status.wait_for(|status| status.leader.is_some());
     assert!(
         tokio::time::timeout(Duration::from_secs(3), elected).await.is_err(),

@@ -13,10 +13,10 @@ async fn start_ensemble(size: u64) -> Ensemble {
     start_ensemble_with(size, FAST_ELECTIONS).await
 }
 
-async fn start_ensemble_with(size: u64, timing: ElectionTimeouts) -> Ensemble {
+async fn start_ensemble_with(size: u64, timeouts: ElectionTimeouts) -> Ensemble {
     let mut ensemble = Ensemble::new(size);
-    ensemble.rules = EntryFlags::RECONFIG_ENABLED;
-    ensemble.timing = timing;
+    ensemble.entry_flags = EntryFlags::RECONFIG_ENABLED;
+    ensemble.timeouts = timeouts;
     ensemble.start_all().await;
     ensemble
 }
@@ -39,12 +39,12 @@ async fn reconfigure(
     }
 }
 
-/// Waits until the status of a member satisfies `is`.
-async fn wait_for_status(ensemble: &Ensemble, member: u64, what: &str, is: impl Fn(&Status) -> bool) {
+/// Waits until the status of a member satisfies `condition`.
+async fn wait_for_status(ensemble: &Ensemble, member: u64, what: &str, condition: impl Fn(&Status) -> bool) {
     let mut status = ensemble.members[&member].consensus.status();
-    let came = tokio::time::timeout(TIMEOUT, status.wait_for(|status| is(status))).await;
+    let reached = tokio::time::timeout(TIMEOUT, status.wait_for(|status| condition(status))).await;
     assert!(
-        came.is_ok(),
+        reached.is_ok(),
         "member {member} is not {what}: {:?}",
         ensemble.members[&member].consensus.status().borrow()
     );
@@ -63,7 +63,7 @@ async fn create_znodes(ensemble: &mut Ensemble, client: &mut Client, name: &str)
 #[tokio::test(flavor = "multi_thread")]
 async fn observer_replicates_everything_and_does_not_vote() {
     let mut ensemble = Ensemble::new(4);
-    ensemble.rules = EntryFlags::RECONFIG_ENABLED;
+    ensemble.entry_flags = EntryFlags::RECONFIG_ENABLED;
     ensemble.observers.insert(4);
     ensemble.start_all().await;
     wait_for_status(&ensemble, 4, "an observer", has_role(Role::Observer)).await;
@@ -151,31 +151,32 @@ async fn new_member_joins_as_observer_becomes_voter_and_can_lead() {
 async fn removed_follower_does_not_disturb_the_others() {
     let mut ensemble = start_ensemble_with(3, SLOW_ELECTIONS).await;
     let leader = ensemble.leader().await;
-    let goes = leader % 3 + 1;
-    let mut client = ensemble.client(goes).await;
+    let removed = leader % 3 + 1;
+    let mut client = ensemble.client(removed).await;
     ensemble.create(&mut client, "/seen-by-all").await;
     // The removed member still answers its own client, and then leaves.
-    let text = reconfigure(&mut ensemble, &mut client, None, Some(&goes.to_string())).await;
-    assert!(!text.contains(&format!("server.{goes}=")), "{text}");
-    wait_for_status(&ensemble, goes, "excluded", |status| status.excluded && status.leader.is_none()).await;
+    let text = reconfigure(&mut ensemble, &mut client, None, Some(&removed.to_string())).await;
+    assert!(!text.contains(&format!("server.{removed}=")), "{text}");
+    wait_for_status(&ensemble, removed, "excluded", |status| status.excluded && status.leader.is_none())
+        .await;
 
     let term = ensemble.members[&leader].consensus.status().borrow().term;
     ensemble.attach(&mut client, leader).await;
     create_znodes(&mut ensemble, &mut client, "without").await;
     // The removed member still has a log in which it is a member. It must not disturb the others,
     // although its election timeout is short.
-    ensemble.stop(goes).await;
-    ensemble.timing = FAST_ELECTIONS;
-    ensemble.start(goes).await;
-    wait_for_status(&ensemble, goes, "excluded", |status| status.excluded).await;
+    ensemble.stop(removed).await;
+    ensemble.timeouts = FAST_ELECTIONS;
+    ensemble.start(removed).await;
+    wait_for_status(&ensemble, removed, "excluded", |status| status.excluded).await;
     tokio::time::sleep(Duration::from_secs(2)).await;
     create_znodes(&mut ensemble, &mut client, "later").await;
     assert_eq!(ensemble.members[&leader].consensus.status().borrow().term, term);
 
     // A removed member can be added again.
-    let line = ensemble.line(goes);
+    let line = ensemble.line(removed);
     reconfigure(&mut ensemble, &mut client, Some(&line), None).await;
-    wait_for_status(&ensemble, goes, "a follower", |status| {
+    wait_for_status(&ensemble, removed, "a follower", |status| {
         status.role == Role::Follower && !status.excluded
     })
     .await;
@@ -186,16 +187,16 @@ async fn removed_follower_does_not_disturb_the_others() {
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_leader_is_replaced() {
     let mut ensemble = start_ensemble(3).await;
-    let goes = ensemble.leader().await;
-    let mut client = ensemble.client(goes).await;
+    let removed = ensemble.leader().await;
+    let mut client = ensemble.client(removed).await;
     create_znodes(&mut ensemble, &mut client, "before").await;
-    reconfigure(&mut ensemble, &mut client, None, Some(&goes.to_string())).await;
-    wait_for_status(&ensemble, goes, "excluded", |status| status.excluded).await;
+    reconfigure(&mut ensemble, &mut client, None, Some(&removed.to_string())).await;
+    wait_for_status(&ensemble, removed, "excluded", |status| status.excluded).await;
     let leader = ensemble.leader().await;
-    assert_ne!(leader, goes);
+    assert_ne!(leader, removed);
     ensemble.attach(&mut client, leader).await;
     create_znodes(&mut ensemble, &mut client, "after").await;
-    ensemble.stop(goes).await;
+    ensemble.stop(removed).await;
     ensemble.wait_until_equal().await;
     ensemble.stop_all().await;
 }
@@ -257,8 +258,9 @@ async fn failed_member_is_replaced_at_a_new_address_with_an_empty_disk() {
     ensemble
         .wait_for_leader_status("all other members in sync", |status| status.followers_in_sync == 2)
         .await;
-    let at = ensemble.members[&leader].consensus.status().borrow().members[&MemberId::new(dead)].0.clone();
-    assert!(line.contains(&at), "{at} in {line}");
+    let address =
+        ensemble.members[&leader].consensus.status().borrow().members[&MemberId::new(dead)].0.clone();
+    assert!(line.contains(&address), "{address} in {line}");
     ensemble.stop_all().await;
     ensemble.start_all().await;
     ensemble.wait_until_equal().await;
@@ -279,8 +281,8 @@ async fn reconfiguration_without_quorum_of_new_voters_is_rejected() {
         })
         .collect();
     // No member runs at these addresses, and three of seven are no quorum.
-    let refused = ensemble.reconfigure(&mut client, Some(&lines.join(",")), None).await;
-    assert_eq!(refused, Err(Code::NewConfigNoQuorum));
+    let result = ensemble.reconfigure(&mut client, Some(&lines.join(",")), None).await;
+    assert_eq!(result, Err(Code::NewConfigNoQuorum));
     ensemble.create(&mut other, "/after").await;
     for member in 1..=3 {
         wait_for_status(&ensemble, member, "one of three", |status| status.members.len() == 3).await;
@@ -299,9 +301,9 @@ async fn new_leader_completes_pending_reconfiguration() {
     let line = ensemble.line(new);
     // The reconfiguration waits for the new member, which is not running yet. Meanwhile the leader
     // stops.
-    let here = ensemble.members[&follower].consensus.clone();
+    let consensus = ensemble.members[&follower].consensus.clone();
     let pending = async {
-        while here.read(|machine| machine.pending_reconfiguration().is_none()) {
+        while consensus.read(|machine| machine.pending_reconfiguration().is_none()) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -310,7 +312,7 @@ async fn new_leader_completes_pending_reconfiguration() {
         answer = ensemble.reconfigure(&mut client, Some(&line), None) => {
             panic!("the reconfiguration did not wait for the new member: {answer:?}")
         }
-        begun = tokio::time::timeout(TIMEOUT, pending) => begun.expect("no reconfiguration is pending"),
+        started = tokio::time::timeout(TIMEOUT, pending) => started.expect("no reconfiguration is pending"),
     }
     ensemble.stop(leader).await;
     ensemble.start(new).await;

@@ -44,18 +44,18 @@ async fn member_with_damaged_log_is_recovered_from_the_others() {
     let before = ensemble.wait_until_equal().await;
     let damaged = ensemble.follower().await;
     ensemble.stop(damaged).await;
-    let refused = offline::recover(&ensemble.config(damaged), false).unwrap_err().to_string();
-    assert!(refused.starts_with("nothing is wrong with"), "{refused}");
+    let error = offline::recover(&ensemble.config(damaged), false).unwrap_err().to_string();
+    assert!(error.starts_with("nothing is wrong with"), "{error}");
 
     flip_bit(&ensemble.directory(damaged).join("log"), b"/filled-20");
-    let refused = ensemble.try_start(damaged).await.unwrap_err().to_string();
-    assert!(refused.contains("run `corral recover` with this member's configuration"), "{refused}");
+    let error = ensemble.try_start(damaged).await.unwrap_err().to_string();
+    assert!(error.contains("run `corral recover` with this member's configuration"), "{error}");
     let recovered = offline::recover(&ensemble.config(damaged), false).unwrap();
     assert_eq!(recovered.damage.len(), 1, "{recovered:?}");
     assert_eq!(recovered.old_dirs.len(), 2);
     assert!(recovered.old_dirs.iter().all(|folder| folder.is_dir()));
-    let name = ensemble.members.values().next().unwrap().consensus.status().borrow().cluster_id;
-    assert!(name.is_some());
+    let cluster_id = ensemble.members.values().next().unwrap().consensus.status().borrow().cluster_id;
+    assert!(cluster_id.is_some());
 
     ensemble.start(damaged).await;
     assert_eq!(ensemble.wait_until_equal().await, before);
@@ -63,7 +63,7 @@ async fn member_with_damaged_log_is_recovered_from_the_others() {
     ensemble.stop_all().await;
     ensemble.start_all().await;
     assert_eq!(ensemble.wait_until_equal().await, before);
-    assert_eq!(ensemble.members[&damaged].consensus.status().borrow().cluster_id, name);
+    assert_eq!(ensemble.members[&damaged].consensus.status().borrow().cluster_id, cluster_id);
     ensemble.stop_all().await;
 }
 
@@ -85,8 +85,14 @@ fn append_unknown_change(dir: &Path) {
         crc.finalize()
     };
     let (header, change) = ([last + 1, 1].map(u64::to_le_bytes).concat(), [99]);
-    let front = checksum(salt, &header);
-    let frame = [&*header, &front.to_le_bytes(), &checksum(front, &change).to_le_bytes(), &change].concat();
+    let header_checksum = checksum(salt, &header);
+    let frame = [
+        &*header,
+        &header_checksum.to_le_bytes(),
+        &checksum(header_checksum, &change).to_le_bytes(),
+        &change,
+    ]
+    .concat();
     bytes[at..at + frame.len()].copy_from_slice(&frame);
     fs::write(newest, bytes).unwrap();
 }
@@ -102,10 +108,10 @@ async fn data_of_a_newer_build_is_left_alone() {
     for write_as_newer_build in newer_builds {
         fs::write(log.join("CURRENT"), "journal\n").unwrap();
         write_as_newer_build(&log);
-        let refused = ensemble.try_start(member).await.unwrap_err().to_string();
-        assert!(refused.ends_with("written by a newer build. Start that build"), "{refused}");
-        let refused = offline::recover(&ensemble.config(member), false).unwrap_err().to_string();
-        assert!(refused.ends_with("This is not damage: nothing was changed"), "{refused}");
+        let error = ensemble.try_start(member).await.unwrap_err().to_string();
+        assert!(error.ends_with("written by a newer build. Start that build"), "{error}");
+        let error = offline::recover(&ensemble.config(member), false).unwrap_err().to_string();
+        assert!(error.ends_with("This is not damage: nothing was changed"), "{error}");
         assert_eq!(fs::read_dir(ensemble.directory(member)).unwrap().count(), 2);
     }
     ensemble.stop_all().await;
@@ -124,9 +130,9 @@ async fn members_recovered_from_lost_disks_do_not_form_a_new_ensemble() {
         ensemble.start(member).await;
     }
     let mut status = ensemble.members[&1].consensus.status();
-    let led = status.wait_for(|status| status.leader.is_some());
+    let elected = status.wait_for(|status| status.leader.is_some());
     assert!(
-        tokio::time::timeout(std::time::Duration::from_secs(3), led).await.is_err(),
+        tokio::time::timeout(std::time::Duration::from_secs(3), elected).await.is_err(),
         "two members without data elected a leader"
     );
     ensemble.stop_all().await;
@@ -153,8 +159,8 @@ async fn sole_survivor_continues_with_all_acknowledged_writes() {
     assert_eq!((survivor.member, survivor.cluster, survivor.zxid), (MemberId::new(3), old, zxid));
     assert_eq!(survivor.voters.len(), 3);
     assert_eq!(survivor.sessions, 1);
-    let name = ClusterId::new(0xf0).unwrap();
-    let forced = offline::force_new_ensemble(&config, name).unwrap();
+    let cluster_id = ClusterId::new(0xf0).unwrap();
+    let forced = offline::force_new_ensemble(&config, cluster_id).unwrap();
     assert_eq!(forced.zxid, Zxid::new(1 << 32));
     assert_eq!(forced.old_dirs.len(), 2);
 
@@ -162,7 +168,7 @@ async fn sole_survivor_continues_with_all_acknowledged_writes() {
     let mut status = ensemble.members[&3].consensus.status();
     let serves = status.wait_for(|status| status.recovered && status.leader.is_some());
     tokio::time::timeout(TIMEOUT, serves).await.unwrap().unwrap();
-    assert_eq!(status.borrow().cluster_id, Some(name));
+    assert_eq!(status.borrow().cluster_id, Some(cluster_id));
     assert_eq!(status.borrow().members.keys().copied().collect::<Vec<_>>(), [MemberId::new(3)]);
     // Every state has four znodes from the beginning.
     assert_eq!(ensemble.znodes(3), 54);
@@ -182,32 +188,38 @@ async fn sole_survivor_continues_with_all_acknowledged_writes() {
 async fn offline_tools_describe_log_and_state() {
     let (mut ensemble, client) = ensemble_with_znodes(3).await;
     let (zxid, digest) = ensemble.wait_until_equal().await;
-    let name = ensemble.members[&1].consensus.status().borrow().cluster_id;
+    let cluster_id = ensemble.members[&1].consensus.status().borrow().cluster_id;
     ensemble.stop_all().await;
-    let mut acts = Vec::new();
+    let mut commands = Vec::new();
     let dir = ensemble.directory(1);
-    let log = offline::inspect_log(&dir.join("log"), |entry| acts.extend(entry.commands)).unwrap();
+    let log = offline::inspect_log(&dir.join("log"), |entry| commands.extend(entry.commands)).unwrap();
     assert_eq!(
         (log.member, log.cluster, log.purged, log.is_recovering),
-        (Some(MemberId::new(1)), name, None, false)
+        (Some(MemberId::new(1)), cluster_id, None, false)
     );
-    assert!(acts.iter().any(|act| act.starts_with("members: 1 voter at 127.0.0.1:")), "{acts:?}");
-    assert!(acts.contains(&format!("set the cluster id {}", name.unwrap())), "{acts:?}");
+    assert!(
+        commands.iter().any(|command| command.starts_with("members: 1 voter at 127.0.0.1:")),
+        "{commands:?}"
+    );
+    assert!(commands.contains(&format!("set the cluster id {}", cluster_id.unwrap())), "{commands:?}");
     let created = format!("session {}, write 1.3: Create", client.session);
-    assert!(acts.iter().any(|act| act.starts_with(&created) && act.contains("/filled-2")), "{acts:?}");
+    assert!(
+        commands.iter().any(|command| command.starts_with(&created) && command.contains("/filled-2")),
+        "{commands:?}"
+    );
     // The replay assigns a zxid to each change.
-    let mut made = Vec::new();
+    let mut creations = Vec::new();
     let mut last = Zxid::ZERO;
     let end = offline::replay_log(&dir.join("log"), |_, _, applied| {
         last = applied.zxid;
         let paths = applied.changes.iter().filter(|change| change.kind == ChangeKind::Created);
-        made.extend(paths.map(|change| (applied.zxid, change.path.to_string())));
+        creations.extend(paths.map(|change| (applied.zxid, change.path.to_string())));
     });
     assert_eq!((last, end.unwrap()), (zxid, log.committed));
     let expected = (0..3).map(|number| (Zxid::new(zxid.get() - 2 + number), format!("/filled-{number}")));
-    assert_eq!(made[made.len() - 3..], expected.collect::<Vec<_>>());
+    assert_eq!(creations[creations.len() - 3..], expected.collect::<Vec<_>>());
     let state = offline::inspect_state(&dir.join("state")).unwrap();
-    assert_eq!((state.zxid, state.digest, state.cluster), (zxid, digest, name));
+    assert_eq!((state.zxid, state.digest, state.cluster), (zxid, digest, cluster_id));
     // The last leader may have appended the blank entry of another term, which not all members have
     // applied. So `applied` can be less than the end of the log.
     assert_eq!(state.stats.sessions, 1);
@@ -224,14 +236,14 @@ async fn replay_rejects_a_compacted_log() {
         ensemble.create(&mut client, &format!("/filled-{number}")).await;
     }
     let log = ensemble.directory(1).join("log");
-    let is_cut = || offline::inspect_log(&log, |_| {}).is_ok_and(|log| log.purged.is_some());
+    let is_compacted = || offline::inspect_log(&log, |_| {}).is_ok_and(|log| log.purged.is_some());
     let waited = tokio::time::timeout(TIMEOUT, async {
-        while !is_cut() {
+        while !is_compacted() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     });
     waited.await.unwrap();
     ensemble.stop_all().await;
-    let refused = offline::replay_log(&log, |_, _, _| {}).unwrap_err().to_string();
-    assert!(refused.contains("so the zxids cannot be computed"), "{refused}");
+    let error = offline::replay_log(&log, |_, _, _| {}).unwrap_err().to_string();
+    assert!(error.contains("so the zxids cannot be computed"), "{error}");
 }

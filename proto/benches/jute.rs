@@ -24,10 +24,10 @@ fn main() {
 ])]
 fn read_request(bencher: Bencher, op: OpCode) {
     let sent = encoded_request(op);
-    let mut arrived = BytesMut::with_capacity(8_192);
+    let mut received = BytesMut::with_capacity(8_192);
     bencher.counter(BytesCount::of_slice(&sent)).bench_local(|| {
-        arrived.extend_from_slice(&sent);
-        let frame = frame::take(&mut arrived, FRAME_MAX)
+        received.extend_from_slice(&sent);
+        let frame = frame::take(&mut received, FRAME_MAX)
             .expect("a frame within the limit")
             .expect("a complete frame");
         let (_, op, body) = request::read_header(frame).expect("a header");
@@ -56,8 +56,8 @@ fn write_reply(bencher: Bencher, op: OpCode) {
 
 #[divan::bench(sample_size = 200)]
 fn write_refusal(bencher: Bencher) {
-    let refusal = Err(Code::NoNode);
-    measure_writing(bencher, |out| reply::write_reply(out, Xid::new(7), Zxid::new(1 << 32), &refusal));
+    let error = Err(Code::NoNode);
+    measure_writing(bencher, |out| reply::write_reply(out, Xid::new(7), Zxid::new(1 << 32), &error));
 }
 
 #[divan::bench(sample_size = 200)]

@@ -269,7 +269,7 @@ impl Create {
     /// In this order: [`Code::BadArguments`] for unknown flags, [`Code::Unimplemented`] for TTL
     /// flags if `ttl_enabled` is false, [`Code::BadArguments`] for an invalid time to live.
     pub const fn mode(&self, ttl_enabled: bool) -> Result<CreateMode, Code> {
-        let (stay, sequential) = match (self.flags, self.ttl) {
+        let (lifetime, sequential) = match (self.flags, self.ttl) {
             (5 | 6, _) if !ttl_enabled => return Err(Code::Unimplemented),
             (5 | 6, Some(ttl @ 1..=TTL_MAX_MS)) => (Lifetime::Ttl(ttl), self.flags == 6),
             // `createTTL` creates no other kinds. ZooKeeper accepts a negative time to live here,
@@ -281,7 +281,7 @@ impl Create {
             (3, None) => (Lifetime::Ephemeral, true),
             _ => return Err(Code::BadArguments),
         };
-        Ok(CreateMode { lifetime: if self.container { Lifetime::Container } else { stay }, sequential })
+        Ok(CreateMode { lifetime: if self.container { Lifetime::Container } else { lifetime }, sequential })
     }
 }
 

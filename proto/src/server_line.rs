@@ -93,8 +93,8 @@ pub fn is_wildcard(host: &str) -> bool {
 impl fmt::Display for ServerLine {
     /// Formats the line as `/zookeeper/config` contains it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, address) in self.addresses.iter().enumerate() {
-            let separator = if place == 0 { "" } else { "|" };
+        for (index, address) in self.addresses.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "|" };
             let PeerAddress { host, peer_port, election_port } = address;
             write!(f, "{separator}{}:{peer_port}:{election_port}", with_brackets(host))?;
         }

@@ -42,8 +42,8 @@ const CASES: [Case; 10] = [
 fn main() -> io::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let scale = if arguments.iter().any(|argument| argument == "--bench") { 1 } else { 1_000 };
-    let searched = arguments.iter().find(|argument| !argument.starts_with('-')).map_or("", String::as_str);
-    for (name, size, case) in CASES.into_iter().filter(|(name, ..)| name.contains(searched)) {
+    let filter = arguments.iter().find(|argument| !argument.starts_with('-')).map_or("", String::as_str);
+    for (name, size, case) in CASES.into_iter().filter(|(name, ..)| name.contains(filter)) {
         let mut applies = Applies::default();
         case(&mut applies, size / scale);
         let longest = applies.longest.as_secs_f64() * 1_000.0;

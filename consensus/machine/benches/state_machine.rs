@@ -29,7 +29,7 @@ fn write(bencher: Bencher, op: OpCode) {
     measure(bencher, |_, client, number| match op {
         OpCode::Create => client.write(create_at(&unused_path(number))),
         OpCode::SetData => client.write(set_at(&path(number))),
-        _ => client.write(Write::Multi((0..10).map(|more| set_at(&path(number + more))).collect())),
+        _ => client.write(Write::Multi((0..10).map(|offset| set_at(&path(number + offset))).collect())),
     });
 }
 
@@ -37,10 +37,10 @@ fn write(bencher: Bencher, op: OpCode) {
 fn delete(bencher: Bencher) {
     // Another session creates the znodes, because several inputs are prepared before the first
     // command is measured.
-    let mut creating = None;
+    let mut creator = None;
     measure(bencher, |machine, client, number| {
-        let creating = creating.get_or_insert_with(|| Client::open(machine, 2));
-        apply(machine, &creating.write(create_at(&unused_path(number))));
+        let creator = creator.get_or_insert_with(|| Client::open(machine, 2));
+        apply(machine, &creator.write(create_at(&unused_path(number))));
         client.write(Write::Delete { path: unused_path(number).into(), version: Version::ANY })
     });
 }
@@ -132,8 +132,8 @@ fn child_at(parent: usize, child: usize) -> String {
 
 /// The path of an existing znode. Successive numbers give distant paths.
 fn path(number: usize) -> String {
-    let place = number * 7_919 % ZNODES;
-    child_at(place / SIBLINGS, place % SIBLINGS)
+    let index = number * 7_919 % ZNODES;
+    child_at(index / SIBLINGS, index % SIBLINGS)
 }
 
 /// A path without a znode.

@@ -72,14 +72,14 @@ impl Machine {
             Action::Write { session, attachment, seq, identities, operation } => {
                 self.write(*session, *attachment, *seq, identities, operation, command.flags)
             }
-            Action::FinishReconfig { session, attachment, seq, error: refusal } => {
-                self.finish_reconfig(*session, *attachment, *seq, *refusal)
+            Action::FinishReconfig { session, attachment, seq, error } => {
+                self.finish_reconfig(*session, *attachment, *seq, *error)
             }
             Action::ExpireSession { session, attachment } => self.expire_session(*session, *attachment),
             Action::SetMemberList { lines } => self.set_member_list(lines),
             Action::SetClusterId { cluster } => (self.set_cluster_id(*cluster), Effects::default()),
-            Action::UpdateWatches { session, attachment, number, changes: notes, seen } => {
-                (self.update_watches(*session, *attachment, *number, notes, *seen), Effects::default())
+            Action::UpdateWatches { session, attachment, number, changes, seen } => {
+                (self.update_watches(*session, *attachment, *number, changes, *seen), Effects::default())
             }
             Action::ExpireZnode { path, never_used_ms } => self.expire_znode(path, *never_used_ms),
             Action::RaiseFeatureLevel { to } => (self.raise_feature_level(*to), Effects::default()),
@@ -185,12 +185,12 @@ impl Machine {
         session: SessionId,
         attachment: Attachment,
         seq: Seq,
-        proved: &[Id],
+        authenticated: &[Id],
         operation: &Operation,
         flags: EntryFlags,
     ) -> (Outcome, Effects) {
         let identities = match self.sessions.admit_write(session, attachment, seq) {
-            Admission::Next(session) => Identities { address: &session.address, authenticated: proved },
+            Admission::Next(session) => Identities { address: &session.address, authenticated },
             Admission::Duplicate => return (Outcome::Duplicate, Effects::default()),
             Admission::OutOfOrder => return (Outcome::OutOfOrder, Effects::default()),
             Admission::Fenced => return (Outcome::Fenced { session, attachment, seq }, Effects::default()),
@@ -198,7 +198,7 @@ impl Machine {
         let result = match &operation.write {
             Some(Write::CloseSession) => return self.close_session(session, Some(seq)),
             Some(Write::Reconfig(request)) => {
-                let result = self.start_reconfig(session, attachment, seq, proved, request, flags);
+                let result = self.start_reconfig(session, attachment, seq, authenticated, request, flags);
                 return (result, Effects::default());
             }
             Some(write) => Ok(write),
@@ -242,12 +242,12 @@ impl Machine {
         session: SessionId,
         attachment: Attachment,
         seq: Seq,
-        proved: &[Id],
+        authenticated: &[Id],
         request: &Reconfig,
         flags: EntryFlags,
     ) -> Outcome {
         let Some(live_session) = self.sessions.get(session) else { return Outcome::Obsolete };
-        let identities = Identities { address: &live_session.address, authenticated: proved };
+        let identities = Identities { address: &live_session.address, authenticated };
         let is_pending = self.pending_reconfig.get().is_some();
         match reconfig(&self.tree, self.features(), identities, flags, is_pending, request) {
             Ok(lines) => {
@@ -268,13 +268,13 @@ impl Machine {
         session: SessionId,
         attachment: Attachment,
         seq: Seq,
-        refusal: Option<Code>,
+        error: Option<Code>,
     ) -> (Outcome, Effects) {
         let Some(finished) = self.pending_reconfig.finish(session, attachment, seq) else {
             return (Outcome::Duplicate, Effects::default());
         };
         let zxid = self.globals.next_zxid();
-        let (result, changes) = match refusal {
+        let (result, changes) = match error {
             Some(code) => (Err(code), SmallVec::new()),
             None => {
                 let change = config_znode::publish(&mut self.tree, &finished.lines, zxid, self.globals.now);
@@ -291,54 +291,54 @@ impl Machine {
         id: SessionId,
         attachment: Attachment,
         number: u64,
-        notes: &[WatchChange],
+        changes: &[WatchChange],
         seen: Zxid,
     ) -> Outcome {
         let Some(session) = self.sessions.get(id) else { return Outcome::Obsolete };
         let (current, seen_when_leaving) = (session.attachment, session.seen_when_leaving(attachment));
         let report = ReportId { attachment, number };
-        let outcome_of = |late, left_out| Outcome::WatchesUpdated {
+        let outcome_of = |late, rejected| Outcome::WatchesUpdated {
             session: id,
             attachment,
             number,
             current,
             late_watches: late,
-            rejected: left_out,
+            rejected,
         };
         match self.sessions.admit_watch_report(id, attachment, number, seen.min(self.globals.last_zxid)) {
             Admission::OutOfOrder => return Outcome::OutOfOrder,
             Admission::Duplicate => return outcome_of(None, 0),
             Admission::Next(_) | Admission::Fenced => {}
         }
-        let mut left_out = 0;
+        let mut rejected = 0;
         let mut late = SetWatches::default();
         let mut newest_answer = Zxid::ZERO;
-        for note in notes {
+        for change in changes {
             // A member reports only transactions that it has applied, so a correct report contains
             // no newer zxid.
-            let zxid = note.zxid.min(self.globals.last_zxid);
+            let zxid = change.zxid.min(self.globals.last_zxid);
             newest_answer = newest_answer.max(zxid);
-            let path = self.tree.find(&note.path).map_or(&note.path, |(path, _)| path);
-            if !note.is_set {
+            let path = self.tree.find(&change.path).map_or(&change.path, |(path, _)| path);
+            if !change.is_set {
                 // A removal over an earlier attachment changes nothing. If it had been answered, it
                 // would have been replicated before the session moved. So the client still has its
                 // watch, or has set it again.
                 if attachment == current {
-                    self.watches.remove_watch(id, path, note.kind, zxid, report);
+                    self.watches.remove_watch(id, path, change.kind, zxid, report);
                 }
                 continue;
             }
             // The watch may have fired between the answer to the client and this report.
-            let spent = (zxid < self.globals.last_zxid)
-                .then(|| catch_up::first_event(&self.tree, &self.history, path, note.kind, zxid))
+            let fired = (zxid < self.globals.last_zxid)
+                .then(|| catch_up::first_event(&self.tree, &self.history, path, change.kind, zxid))
                 .flatten();
-            let watch = ArmedWatch { kind: note.kind, set_at: zxid, fired: spent };
-            let arming = self.watches.set_watch(id, path, watch, report);
-            left_out += usize::from(arming == SetResult::LimitReached);
+            let watch = ArmedWatch { kind: change.kind, set_at: zxid, fired };
+            let result = self.watches.set_watch(id, path, watch, report);
+            rejected += usize::from(result == SetResult::LimitReached);
             // The new member has already sent the missed events of all watches that were known when
             // the session moved, and it holds those that were set over the current attachment.
-            if attachment < current && arming != SetResult::AlreadyKnown {
-                note.kind.list(&mut late).push(Text::from(path.as_str()));
+            if attachment < current && result != SetResult::AlreadyKnown {
+                change.kind.list(&mut late).push(Text::from(path.as_str()));
             }
         }
         self.watches.remove_received(id, seen);
@@ -351,7 +351,7 @@ impl Machine {
             self.sessions.lower_received(id, late.relative_zxid);
             Box::new(late)
         });
-        outcome_of(late, left_out)
+        outcome_of(late, rejected)
     }
 
     fn set_cluster_id(&mut self, cluster: ClusterId) -> Outcome {

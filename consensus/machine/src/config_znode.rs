@@ -40,8 +40,8 @@ pub(crate) struct PendingReconfig {
 
 impl PendingReconfig {
     /// Restores it from a record.
-    pub(crate) const fn from_record(now: Option<Reconfiguration>) -> Self {
-        Self { current: now, changed: false }
+    pub(crate) const fn from_record(current: Option<Reconfiguration>) -> Self {
+        Self { current, changed: false }
     }
 
     /// The pending reconfiguration.
@@ -61,10 +61,10 @@ impl PendingReconfig {
         attachment: Attachment,
         seq: Seq,
     ) -> Option<Reconfiguration> {
-        let ended =
+        let finished =
             self.current.take_if(|it| (it.session, it.attachment, it.seq) == (session, attachment, seq))?;
         self.changed = true;
-        Some(ended)
+        Some(finished)
     }
 
     /// Whether a reconfiguration was started or finished since the last call.

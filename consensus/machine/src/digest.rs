@@ -174,19 +174,19 @@ impl RecordEncoder {
             self.number(watch.set_at.get());
             match watch.fired {
                 None => self.0.push(0),
-                Some(spent) => {
+                Some(fired) => {
                     self.0.push(1);
-                    self.number(spent.zxid.get());
-                    self.signed(i64::from(spent.kind.to_wire()));
+                    self.number(fired.zxid.get());
+                    self.signed(i64::from(fired.kind.to_wire()));
                 }
             }
         }
-        for removed in &record.tombstones {
+        for tombstone in &record.tombstones {
             // A separator: no kind of watch has the number 0.
             self.0.push(0);
-            self.0.push(removed.kind as u8);
-            self.number(removed.by.attachment.get());
-            self.number(removed.by.number);
+            self.0.push(tombstone.kind as u8);
+            self.number(tombstone.by.attachment.get());
+            self.number(tombstone.by.number);
         }
     }
 

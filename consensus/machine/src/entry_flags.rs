@@ -50,10 +50,10 @@ impl EntryFlags {
         self.0
     }
 
-    /// This set if `holds`, otherwise the empty one. For combining several settings.
+    /// This set if `condition` holds, otherwise the empty one. For combining several settings.
     #[must_use]
-    pub const fn when(self, holds: bool) -> Self {
-        if holds { self } else { Self(0) }
+    pub const fn when(self, condition: bool) -> Self {
+        if condition { self } else { Self(0) }
     }
 
     /// Whether all settings of `other` are in this set.

@@ -81,7 +81,7 @@ impl<T> IncrementalTable<T> {
         }
         match self.table.entry(hash, is_equal, rehash) {
             Entry::Occupied(found) => found.into_mut(),
-            Entry::Vacant(place) => place.insert(new()).into_mut(),
+            Entry::Vacant(vacant) => vacant.insert(new()).into_mut(),
         }
     }
 

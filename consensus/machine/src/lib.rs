@@ -111,7 +111,7 @@ impl Machine {
         identities: Identities<'_>,
         delivered: &mut DeliveredEvents,
     ) -> CatchUp {
-        let SetWatches { relative_zxid: relative, data, exist, child, persistent, recursive } = late;
+        let SetWatches { relative_zxid, data, exist, child, persistent, recursive } = late;
         let lists = [
             (data, WatchKind::Data),
             (exist, WatchKind::Exist),
@@ -129,7 +129,7 @@ impl Machine {
                 .extend(path_watches.into_iter().filter(|it| it.kind == kind).map(|it| (path.clone(), it)));
         }
         let watches = watches.iter().map(|(path, watch)| (path, *watch));
-        catch_up::missed_events(&self.tree, &self.history, watches, *relative, identities, delivered)
+        catch_up::missed_events(&self.tree, &self.history, watches, *relative_zxid, identities, delivered)
     }
 
     /// Whether the member list can contain this id. Reconfigurations would remove a member that it
@@ -256,15 +256,15 @@ impl Machine {
 
     /// Replaces the history limits of [`HistoryLimits::default`], for tests. All members must have
     /// the same.
-    pub fn set_history_limits(&mut self, bounds: HistoryLimits) {
-        self.history.set_limits(&mut self.tree, bounds);
+    pub fn set_history_limits(&mut self, limits: HistoryLimits) {
+        self.history.set_limits(&mut self.tree, limits);
         self.globals.pruned_to = self.history.pruned_to();
     }
 
     /// Replaces the watch limits of [`WatchLimits::default`], for tests. All members must have the
     /// same.
-    pub fn set_watch_limits(&mut self, bounds: WatchLimits) {
-        self.watches.set_limits(bounds);
+    pub fn set_watch_limits(&mut self, limits: WatchLimits) {
+        self.watches.set_limits(limits);
     }
 
     /// A checksum of the whole state: equal on every member that has applied the same commands.
@@ -363,17 +363,9 @@ impl Machine {
         znodes: usize,
         portions: impl IntoIterator<Item = Vec<Record>>,
     ) -> Result<Self, RestoreError> {
-        let (globals, tree, sessions, history, watches, reconfiguration) =
+        let (globals, tree, sessions, history, watches, pending_reconfig) =
             records::restore(portions, znodes)?;
-        Ok(Self {
-            globals,
-            tree,
-            sessions,
-            history,
-            watches,
-            pending_reconfig: reconfiguration,
-            taken_globals: Some(globals),
-        })
+        Ok(Self { globals, tree, sessions, history, watches, pending_reconfig, taken_globals: Some(globals) })
     }
 }
 

@@ -136,8 +136,7 @@ impl QuotaLimits {
     pub(crate) fn parse(data: Option<&[u8]>) -> Self {
         let Some(track) = StatsTrack::parse(data) else { return Self::default() };
         let limit = |hard: &str, soft: i64| {
-            let hard =
-                track.other(hard).filter(|most| *most > -1).map(|most| QuotaLimit { max: most, hard: true });
+            let hard = track.other(hard).filter(|max| *max > -1).map(|max| QuotaLimit { max, hard: true });
             hard.or_else(|| (soft > -1).then_some(QuotaLimit { max: soft, hard: false }))
         };
         Self { count: limit("countHardLimit", track.count), bytes: limit("byteHardLimit", track.bytes) }

@@ -238,9 +238,9 @@ impl Sessions {
             assert_eq!(self.by_connection.get(&session.connection), Some(id), "connection of session {id}");
             assert!(session.attachment.get() > 0, "session {id} was never attached");
             assert!(session.next_seq.get() > 0, "session {id} has no next write");
-            let arrivals = session.seen_at_reconnect.len() as u64;
+            let reconnects = session.seen_at_reconnect.len() as u64;
             assert!(
-                arrivals < session.attachment.get(),
+                reconnects < session.attachment.get(),
                 "session {id} has more remembered zxids than reconnects"
             );
         }

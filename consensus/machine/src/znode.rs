@@ -102,30 +102,30 @@ impl Znode {
 
     /// Its lifetime.
     pub(crate) fn kind(&self) -> ZnodeKind {
-        self.uncommon.as_ref().map_or(ZnodeKind::Persistent, |rare| rare.kind)
+        self.uncommon.as_ref().map_or(ZnodeKind::Persistent, |uncommon| uncommon.kind)
     }
 
     /// The last transaction that created or deleted a child; initially the one that created the
     /// znode.
     pub(crate) fn pzxid(&self) -> Zxid {
-        self.uncommon.as_ref().map_or(self.czxid, |rare| rare.pzxid)
+        self.uncommon.as_ref().map_or(self.czxid, |uncommon| uncommon.pzxid)
     }
 
     /// The version of the ACL.
     pub(crate) fn aversion(&self) -> i32 {
-        self.uncommon.as_ref().map_or(0, |rare| rare.aversion)
+        self.uncommon.as_ref().map_or(0, |uncommon| uncommon.aversion)
     }
 
     /// The number of children that were ever created, which also numbers sequential children.
     pub(crate) fn children_created(&self) -> i32 {
-        self.uncommon.as_ref().map_or(0, |rare| rare.children_created)
+        self.uncommon.as_ref().map_or(0, |uncommon| uncommon.children_created)
     }
 
     /// Links to the newest changes in the history.
     pub(crate) fn last_changes(&self) -> LastChanges {
         LastChanges {
             own: self.last_change,
-            children: self.uncommon.as_ref().map_or(0, |rare| rare.last_child_change),
+            children: self.uncommon.as_ref().map_or(0, |uncommon| uncommon.last_child_change),
         }
     }
 
@@ -139,8 +139,8 @@ impl Znode {
     /// Sets [`Self::pzxid`] and [`Self::children_created`].
     pub(crate) fn set_child_changes(&mut self, pzxid: Zxid, created: i32) {
         if (pzxid, created) != (self.pzxid(), self.children_created()) {
-            let rare = self.uncommon_mut();
-            (rare.pzxid, rare.children_created) = (pzxid, created);
+            let uncommon = self.uncommon_mut();
+            (uncommon.pzxid, uncommon.children_created) = (pzxid, created);
         }
     }
 
@@ -152,21 +152,21 @@ impl Znode {
     }
 
     /// Sets [`Self::last_changes`].
-    pub(crate) fn set_last_changes(&mut self, places: LastChanges) {
-        self.last_change = places.own;
-        if places.children != self.last_changes().children {
-            self.uncommon_mut().last_child_change = places.children;
+    pub(crate) fn set_last_changes(&mut self, last_changes: LastChanges) {
+        self.last_change = last_changes.own;
+        if last_changes.children != self.last_changes().children {
+            self.uncommon_mut().last_child_change = last_changes.children;
         }
     }
 
     /// The complete paths of the children, ordered by name.
     pub(crate) fn children(&self) -> impl Iterator<Item = &ZnodePath> {
-        self.uncommon.iter().flat_map(|rare| &rare.children)
+        self.uncommon.iter().flat_map(|uncommon| &uncommon.children)
     }
 
     /// The number of children.
     pub(crate) fn children_count(&self) -> usize {
-        self.uncommon.as_ref().map_or(0, |rare| rare.children.len())
+        self.uncommon.as_ref().map_or(0, |uncommon| uncommon.children.len())
     }
 
     /// Whether it has no children.
@@ -176,7 +176,7 @@ impl Znode {
 
     /// Whether it has this child.
     pub(crate) fn has_child(&self, child: &ZnodePath) -> bool {
-        self.uncommon.as_ref().is_some_and(|rare| rare.children.contains(child))
+        self.uncommon.as_ref().is_some_and(|uncommon| uncommon.children.contains(child))
     }
 
     /// Adds a child.
@@ -196,8 +196,8 @@ impl Znode {
 
     /// Removes a child.
     pub(crate) fn remove_child(&mut self, child: &ZnodePath) {
-        if let Some(rare) = &mut self.uncommon {
-            rare.children.remove(child);
+        if let Some(uncommon) = &mut self.uncommon {
+            uncommon.children.remove(child);
         }
     }
 
@@ -225,15 +225,15 @@ impl Znode {
     /// never had one for longer than `never_used_ms` (0 for never). A TTL znode expires when it has
     /// no children and was not written for its time to live.
     pub(crate) fn is_expired(&self, now: Millis, never_used_ms: Millis) -> bool {
-        let unwritten = now.saturating_sub(self.mtime);
-        let is_over = match self.kind() {
+        let idle_ms = now.saturating_sub(self.mtime);
+        let is_due = match self.kind() {
             ZnodeKind::Persistent | ZnodeKind::Ephemeral(_) => false,
             ZnodeKind::Container => {
-                self.children_created() != 0 || never_used_ms != 0 && unwritten > never_used_ms
+                self.children_created() != 0 || never_used_ms != 0 && idle_ms > never_used_ms
             }
-            ZnodeKind::Ttl(ttl) => unwritten > ttl,
+            ZnodeKind::Ttl(ttl) => idle_ms > ttl,
         };
-        is_over && self.is_leaf()
+        is_due && self.is_leaf()
     }
 
     /// The newest transaction that changed it.

@@ -20,7 +20,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 /// Several chunks of changes, but fewer than the workload produces.
-const BOUNDS: HistoryLimits = HistoryLimits { changes: 700, bytes: u64::MAX };
+const HISTORY_LIMITS: HistoryLimits = HistoryLimits { changes: 700, bytes: u64::MAX };
 
 #[test]
 fn catch_up_returns_exactly_the_missed_events() {
@@ -33,7 +33,7 @@ fn catch_up_returns_exactly_the_missed_events() {
             }
             if step % 500 == 0 {
                 workload.machine = Machine::restore(workload.machine.records()).expect("a complete state");
-                workload.machine.set_history_limits(BOUNDS);
+                workload.machine.set_history_limits(HISTORY_LIMITS);
             }
         }
         workload.machine.assert_invariants();
@@ -63,7 +63,7 @@ fn replicated_watches_receive_all_missed_events() {
             }
             if step % 300 == 0 {
                 workload.machine = Machine::restore(workload.machine.records()).expect("a complete state");
-                workload.machine.set_history_limits(BOUNDS);
+                workload.machine.set_history_limits(HISTORY_LIMITS);
             }
         }
         workload.machine.assert_invariants();
@@ -135,7 +135,7 @@ struct RandomWorkload {
     events_missed: usize,
     waiting: usize,
     /// Every watch that the client has set, with the zxid of the answer.
-    armed: Vec<(ZnodePath, WatchKind, Zxid)>,
+    watches: Vec<(ZnodePath, WatchKind, Zxid)>,
     unreported: Vec<WatchChange>,
     reports: u64,
 }
@@ -143,7 +143,7 @@ struct RandomWorkload {
 impl RandomWorkload {
     fn new(seed: u64) -> Self {
         let mut machine = Machine::new();
-        machine.set_history_limits(BOUNDS);
+        machine.set_history_limits(HISTORY_LIMITS);
         let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
         let address = Text::from_static("10.0.0.1");
         let open = Action::Open { connection, password: [9; 16], timeout_ms: 1_000, address };
@@ -161,7 +161,7 @@ impl RandomWorkload {
             log: Vec::new(),
             events_missed: 0,
             waiting: 0,
-            armed: Vec::new(),
+            watches: Vec::new(),
             unreported: Vec::new(),
             reports: 0,
         }
@@ -204,19 +204,19 @@ impl RandomWorkload {
         let since = Zxid::new(last.saturating_sub(self.rng.random_range(0..900)));
         let paths: BTreeSet<ZnodePath> = (0..12).map(|_| self.path()).collect();
         for path in paths {
-            let was_there = self.was_there(&path, since);
+            let existed = self.existed(&path, since);
             let list = |wanted: bool| if wanted { vec![Text::from(path.as_str())] } else { Vec::new() };
             let none = SetWatches { relative_zxid: since, ..SetWatches::default() };
             let one_shots = [
-                (SetWatches { data: list(was_there), ..none.clone() }, true, false),
-                (SetWatches { exist: list(!was_there), ..none.clone() }, true, false),
-                (SetWatches { child: list(was_there), ..none.clone() }, false, true),
+                (SetWatches { data: list(existed), ..none.clone() }, true, false),
+                (SetWatches { exist: list(!existed), ..none.clone() }, true, false),
+                (SetWatches { child: list(existed), ..none.clone() }, false, true),
             ];
             for (watches, own, children) in one_shots {
                 let is_set =
                     !(watches.data.is_empty() && watches.exist.is_empty() && watches.child.is_empty());
                 let of_children = |event: &&Event| children && event.kind == EventKind::ChildrenChanged;
-                let wanted: Vec<_> = self.happened(since, &path, |event| {
+                let wanted: Vec<_> = self.events_since(since, &path, |event| {
                     event.path == path
                         && (own && event.kind != EventKind::ChildrenChanged || of_children(&event))
                         || children && event.path == path && event.kind == EventKind::Deleted
@@ -224,9 +224,9 @@ impl RandomWorkload {
                 let first: Vec<_> = wanted.into_iter().take(usize::from(is_set)).collect();
                 self.check(&watches, &first);
             }
-            let persistent = self.happened(since, &path, |event| event.path == path);
+            let persistent = self.events_since(since, &path, |event| event.path == path);
             self.check(&SetWatches { persistent: list(true), ..none.clone() }, &persistent);
-            let recursive = self.happened(since, &path, |event| {
+            let recursive = self.events_since(since, &path, |event| {
                 let below = event.path == path || ancestors(&event.path).any(|above| above == &*path);
                 below && event.kind != EventKind::ChildrenChanged
             });
@@ -238,12 +238,12 @@ impl RandomWorkload {
     /// twice.
     fn watch(&mut self) {
         let (path, zxid) = (self.path(), self.machine.last_zxid());
-        let kind = match (self.was_there(&path, zxid), self.rng.random()) {
+        let kind = match (self.existed(&path, zxid), self.rng.random()) {
             (false, _) => WatchKind::Exist,
             (true, true) => WatchKind::Data,
             (true, false) => WatchKind::Child,
         };
-        self.armed.push((path.clone(), kind, zxid));
+        self.watches.push((path.clone(), kind, zxid));
         self.unreported.push(WatchChange { path, kind, zxid, is_set: true });
         if self.rng.random_ratio(1, 5) {
             self.report_watches();
@@ -252,15 +252,10 @@ impl RandomWorkload {
 
     fn report_watches(&mut self) {
         let (session, attachment) = (self.session, Attachment::new(1));
-        let notes = std::mem::take(&mut self.unreported);
+        let changes = std::mem::take(&mut self.unreported);
         self.reports += 1;
-        let action = Action::UpdateWatches {
-            session,
-            attachment,
-            number: self.reports,
-            changes: notes,
-            seen: Zxid::ZERO,
-        };
+        let action =
+            Action::UpdateWatches { session, attachment, number: self.reports, changes, seen: Zxid::ZERO };
         for _ in 0..self.rng.random_range(1..3) {
             self.machine.apply(&Command { time: 1, flags: EntryFlags::default(), action: action.clone() });
         }
@@ -279,8 +274,8 @@ impl RandomWorkload {
         assert!(events.is_sorted_by_key(|event| event.zxid), "{events:?}");
         let mut missed_events = 0;
         // Only the last answer that the client has received counts for each path and mode.
-        for (path, kind, armed) in self.armed.iter().filter(|(.., armed)| *armed <= seen) {
-            let first = self.first_after(path, *kind, *armed);
+        for (path, kind, set_at) in self.watches.iter().filter(|(.., set_at)| *set_at <= seen) {
+            let first = self.first_after(path, *kind, *set_at);
             let is_waiting = [&waiting.data, &waiting.exist, &waiting.child]
                 .into_iter()
                 .any(|list| list.iter().any(|it| it == path.as_str()));
@@ -288,13 +283,13 @@ impl RandomWorkload {
                 Some(event) if event.zxid > Some(seen) => {
                     assert!(
                         events.contains(&event),
-                        "{event:?} is missing: watch set at {armed}, client has seen {seen}: {events:?}"
+                        "{event:?} is missing: watch set at {set_at}, client has seen {seen}: {events:?}"
                     );
                     missed_events += 1;
                 }
                 Some(_) => {}
                 None => {
-                    assert!(is_waiting, "{kind:?} watch at {path}, set at {armed}, must still be waiting");
+                    assert!(is_waiting, "{kind:?} watch at {path}, set at {set_at}, must still be waiting");
                 }
             }
         }
@@ -309,18 +304,18 @@ impl RandomWorkload {
         if self.rng.random() {
             self.reports += 1;
             self.machine.apply(&Command { time: 1, flags: EntryFlags::default(), action });
-            self.armed.retain(|(.., armed)| *armed >= seen);
+            self.watches.retain(|(.., set_at)| *set_at >= seen);
         }
         missed_events
     }
 
-    fn first_after(&self, path: &ZnodePath, kind: WatchKind, armed: Zxid) -> Option<Event> {
+    fn first_after(&self, path: &ZnodePath, kind: WatchKind, set_at: Zxid) -> Option<Event> {
         let hits = |event: &Event| match (kind, event.kind) {
             (WatchKind::Child, EventKind::ChildrenChanged | EventKind::Deleted) => event.path == *path,
             (WatchKind::Child, _) | (_, EventKind::ChildrenChanged) => false,
             _ => event.path == *path,
         };
-        self.happened(armed, path, hits).into_iter().next()
+        self.events_since(set_at, path, hits).into_iter().next()
     }
 
     fn check(&mut self, watches: &SetWatches, expected: &[Event]) {
@@ -330,11 +325,11 @@ impl RandomWorkload {
             self.machine.catch_up(watches, identities, &mut DeliveredEvents::default());
         self.events_missed += events.len();
         self.waiting += waiting.data.len() + waiting.exist.len() + waiting.child.len();
-        let known_since = self.machine.records().find_map(|record| match record {
+        let pruned_to = self.machine.records().find_map(|record| match record {
             machine::Record::Globals(globals) => Some(globals.pruned_to),
             _ => None,
         });
-        if Some(watches.relative_zxid) >= known_since {
+        if Some(watches.relative_zxid) >= pruned_to {
             assert_eq!(events, expected, "{watches:?}");
             return;
         }
@@ -355,7 +350,7 @@ impl RandomWorkload {
     }
 
     /// All changes after `since` that match `wanted`, in order.
-    fn happened(&self, since: Zxid, path: &ZnodePath, wanted: impl Fn(&Event) -> bool) -> Vec<Event> {
+    fn events_since(&self, since: Zxid, path: &ZnodePath, wanted: impl Fn(&Event) -> bool) -> Vec<Event> {
         let newer = self.log.iter().filter(|(zxid, _)| *zxid > since);
         let near = newer
             .filter(|(_, change)| change.path.starts_with(&**path) || change.path.parent() == Some(path));
@@ -363,11 +358,11 @@ impl RandomWorkload {
     }
 
     fn events(&self, at: Option<Zxid>) -> Vec<Event> {
-        let there = self.log.iter().filter(|(zxid, _)| Some(*zxid) == at);
-        there.flat_map(|(zxid, change)| events_of(*zxid, change)).collect()
+        let changes = self.log.iter().filter(|(zxid, _)| Some(*zxid) == at);
+        changes.flat_map(|(zxid, change)| events_of(*zxid, change)).collect()
     }
 
-    fn was_there(&self, path: &ZnodePath, at: Zxid) -> bool {
+    fn existed(&self, path: &ZnodePath, at: Zxid) -> bool {
         let mut past = self.log.iter().rev().filter(|(zxid, change)| *zxid <= at && change.path == *path);
         past.next().is_some_and(|(_, change)| change.kind != ChangeKind::Deleted)
     }

@@ -20,7 +20,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 /// Fewer changes than happen between two restores, so that the history drops some.
-const BOUNDS: HistoryLimits = HistoryLimits { changes: 20, bytes: 2_000 };
+const HISTORY_LIMITS: HistoryLimits = HistoryLimits { changes: 20, bytes: 2_000 };
 
 /// Limit for the tombstones of a session, for the same reason.
 const TOMBSTONES_MAX: usize = 3;
@@ -40,8 +40,8 @@ fn members_agree_after_any_restore() {
         runs.iter().map(|run| run.memory_full).sum::<usize>() > 400,
         "too few writes hit the memory limit: {runs:?}"
     );
-    let removed = runs.iter().map(|run| run.tombstones_max).max();
-    assert_eq!(removed, Some(TOMBSTONES_MAX), "no tombstone had to be dropped");
+    let tombstones_max = runs.iter().map(|run| run.tombstones_max).max();
+    assert_eq!(tombstones_max, Some(TOMBSTONES_MAX), "no tombstone had to be dropped");
 }
 
 #[test]
@@ -69,19 +69,20 @@ fn run(seed: u64) -> RunResult {
     let mut stored = StoredRecords::default();
     stored.write(original.take_changes());
     let mut restored = restore(&stored);
-    let mut removed = 0;
+    let mut tombstones_max = 0;
     for step in 0..700 {
         let expirable: Vec<_> = original.expirable_znodes(None).cloned().collect();
         let command = client.next(&expirable);
-        let (before, taken) = (znodes(&original), original.state_bytes());
+        let (before, bytes_before) = (znodes(&original), original.state_bytes());
         let applied = original.apply(&command);
         if command.flags.contains(EntryFlags::MEMORY_FULL) && matches!(command.action, Action::Write { .. }) {
-            let grown = original.state_bytes() > taken;
+            let grown = original.state_bytes() > bytes_before;
             assert!(!grown, "seed {seed}, step {step}: grew at the memory limit: {command:?}");
         }
-        let is_refused = matches!(applied.outcome, Outcome::Answered { result: Err(Code::ThrottledOp), .. });
+        let is_throttled =
+            matches!(applied.outcome, Outcome::Answered { result: Err(Code::ThrottledOp), .. });
         assert!(
-            !is_refused || command.flags.contains(EntryFlags::MEMORY_FULL),
+            !is_throttled || command.flags.contains(EntryFlags::MEMORY_FULL),
             "seed {seed}, step {step}: {command:?}"
         );
         if !may_have_changed_tree(&applied.outcome) {
@@ -108,13 +109,13 @@ fn run(seed: u64) -> RunResult {
         }
         if step % 5 == 0 {
             original.assert_invariants();
-            removed = removed.max(most_tombstones(&original));
+            tombstones_max = tombstones_max.max(most_tombstones(&original));
         }
     }
     assert!(
-        client.refused > 30 && client.done > 40,
+        client.rejected > 30 && client.done > 40,
         "too little variety: {} writes rejected, {} done",
-        client.refused,
+        client.rejected,
         client.done
     );
     assert!(client.multis_done > 3 && client.multis_failed > 3, "too few multis succeeded or failed");
@@ -125,16 +126,16 @@ fn run(seed: u64) -> RunResult {
         znodes_expired: client.znodes_expired,
         over_quota: client.over_quota,
         memory_full: client.memory_full,
-        tombstones_max: removed,
+        tombstones_max,
     }
 }
 
 fn most_tombstones(machine: &Machine) -> usize {
-    let mut removed: BTreeMap<SessionId, usize> = BTreeMap::new();
+    let mut by_session: BTreeMap<SessionId, usize> = BTreeMap::new();
     for record in machine.watches() {
-        *removed.entry(record.session).or_default() += record.tombstones.len();
+        *by_session.entry(record.session).or_default() += record.tombstones.len();
     }
-    removed.into_values().max().unwrap_or(0)
+    by_session.into_values().max().unwrap_or(0)
 }
 
 /// Whether the command may have changed the tree.
@@ -158,7 +159,7 @@ fn restore(stored: &StoredRecords) -> Machine {
 }
 
 fn set_limits(machine: &mut Machine) {
-    machine.set_history_limits(BOUNDS);
+    machine.set_history_limits(HISTORY_LIMITS);
     machine
         .set_watch_limits(WatchLimits { tombstones_per_session: TOMBSTONES_MAX, ..WatchLimits::default() });
 }
@@ -195,7 +196,7 @@ struct Client {
     time: i64,
     /// The live sessions, each with its attachment and the number of its next write.
     sessions: Vec<(SessionId, Attachment, Seq)>,
-    refused: usize,
+    rejected: usize,
     done: usize,
     multis_done: usize,
     multis_failed: usize,
@@ -216,7 +217,7 @@ impl Client {
             reported: BTreeMap::new(),
             time: 0,
             sessions: Vec::new(),
-            refused: 0,
+            rejected: 0,
             done: 0,
             multis_done: 0,
             multis_failed: 0,
@@ -311,7 +312,7 @@ impl Client {
                     Ok(Reply::MultiFailed { .. }) => self.multis_failed += 1,
                     Ok(_) => self.done += 1,
                     Err(code) => {
-                        self.refused += 1;
+                        self.rejected += 1;
                         self.memory_full += usize::from(*code == Code::ThrottledOp);
                     }
                 }
@@ -355,18 +356,18 @@ impl Client {
     /// A report of watches, which may be late, early or a duplicate.
     fn watch(&mut self) -> Action {
         let (session, attachment, _) = self.session();
-        let notes = (0..self.rng.random_range(0..4)).map(|_| {
+        let changes = (0..self.rng.random_range(0..4)).map(|_| {
             let path = ZnodePath::parse(&self.path()).expect("a legal path");
             let kind = WatchKind::ALL[self.rng.random_range(0..WatchKind::ALL.len())];
-            let armed = self.rng.random_ratio(3, 5);
-            WatchChange { path, kind, zxid: self.past(), is_set: armed }
+            let is_set = self.rng.random_ratio(3, 5);
+            WatchChange { path, kind, zxid: self.past(), is_set }
         });
-        let notes = notes.collect();
+        let changes = changes.collect();
         let seen = if self.rng.random_ratio(1, 3) { self.past() } else { Zxid::ZERO };
         let attachment = if self.rng.random_ratio(1, 3) { Attachment::new(1) } else { attachment };
         let last = self.reported.get(&session).copied().unwrap_or(0);
         let number = if self.rng.random_ratio(3, 4) { last + 1 } else { self.rng.random_range(0..last + 4) };
-        Action::UpdateWatches { session, attachment, number, changes: notes, seen }
+        Action::UpdateWatches { session, attachment, number, changes, seen }
     }
 
     fn past(&mut self) -> Zxid {
@@ -421,9 +422,9 @@ impl Client {
     /// Creates, changes or deletes a quota. The invariants check that its usage is correct.
     fn write_quota(&mut self) -> Write {
         const QUOTAS: [&str; 4] = ["", "/0", "/1", "/0/1"];
-        let of = QUOTAS[self.rng.random_range(0..QUOTAS.len())];
+        let quota_path = QUOTAS[self.rng.random_range(0..QUOTAS.len())];
         let name = ["", "/zookeeper_limits", "/zookeeper_stats"][self.rng.random_range(0..3)];
-        let path = Text::from(format!("/zookeeper/quota{of}{name}"));
+        let path = Text::from(format!("/zookeeper/quota{quota_path}{name}"));
         let (count, bytes) = (self.rng.random_range(-1..8), self.rng.random_range(-1..8));
         let quota_text = format!("count=-1,bytes=-1=;byteHardLimit={bytes};countHardLimit={count}");
         let data = Some(Bytes::from(quota_text));

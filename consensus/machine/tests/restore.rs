@@ -35,13 +35,13 @@ fn sample_records() -> Vec<Record> {
         machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
     }
     // A watch that waits, and one that had fired when it was reported.
-    let note = |kind, zxid| WatchChange { path: path("/a"), kind, zxid: Zxid::new(zxid), is_set: true };
-    let notes = vec![note(WatchKind::Data, 3), note(WatchKind::Child, 2)];
+    let change = |kind, zxid| WatchChange { path: path("/a"), kind, zxid: Zxid::new(zxid), is_set: true };
+    let changes = vec![change(WatchKind::Data, 3), change(WatchKind::Child, 2)];
     let action = Action::UpdateWatches {
         session,
         attachment: Attachment::new(1),
         number: 1,
-        changes: notes,
+        changes,
         seen: Zxid::ZERO,
     };
     machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
@@ -53,12 +53,12 @@ fn sample_records() -> Vec<Record> {
     machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
     let removal =
         |at| WatchChange { path: path(at), kind: WatchKind::Recursive, zxid: Zxid::new(4), is_set: false };
-    let notes = vec![removal("/a"), removal("/gone")];
+    let changes = vec![removal("/a"), removal("/gone")];
     let action = Action::UpdateWatches {
         session,
         attachment: Attachment::new(2),
         number: 1,
-        changes: notes,
+        changes,
         seen: Zxid::ZERO,
     };
     machine.apply(&Command { time: 8, flags: EntryFlags::default(), action });
@@ -191,8 +191,8 @@ fn znode_newer_than_state_is_rejected() {
 
 #[test]
 fn invalid_history_is_rejected() {
-    let forgotten = |records: &mut Vec<Record>| globals(records).pruned_to = Zxid::new(2);
-    check(forgotten, &RestoreError::InvalidHistory(Zxid::new(2)));
+    let pruned = |records: &mut Vec<Record>| globals(records).pruned_to = Zxid::new(2);
+    check(pruned, &RestoreError::InvalidHistory(Zxid::new(2)));
     check(|records| history(records).zxid = Zxid::new(99), &RestoreError::InvalidHistory(Zxid::new(99)));
     check(|records| history(records).changes.clear(), &RestoreError::InvalidHistory(Zxid::new(2)));
     check(
@@ -204,26 +204,26 @@ fn invalid_history_is_rejected() {
 #[test]
 fn invalid_watch_is_rejected() {
     let id = SessionId::opened(MemberId::new(1), Zxid::new(1));
-    let unwatchable = RestoreError::InvalidWatch(id, path("/a"));
-    check(|records| watches(records)[0].set_at = Zxid::new(99), &unwatchable);
-    check(|records| watches(records)[1].set_at = Zxid::new(3), &unwatchable);
+    let invalid = RestoreError::InvalidWatch(id, path("/a"));
+    check(|records| watches(records)[0].set_at = Zxid::new(99), &invalid);
+    check(|records| watches(records)[1].set_at = Zxid::new(3), &invalid);
     check(
         |records| watches(records)[1].kind = WatchKind::Exist,
         &RestoreError::Duplicate(RecordKey::Watch(id, path("/a"))),
     );
-    let stranger = SessionId::opened(MemberId::new(1), Zxid::new(2));
-    let strange = |records: &mut Vec<Record>| {
+    let unknown = SessionId::opened(MemberId::new(1), Zxid::new(2));
+    let unknown_session = |records: &mut Vec<Record>| {
         let watch = ArmedWatch { kind: WatchKind::Child, set_at: Zxid::ZERO, fired: None };
         records.push(Record::Watch(WatchRecord {
-            session: stranger,
+            session: unknown,
             path: path("/b"),
             watches: [watch].into_iter().collect(),
             tombstones: Vec::new(),
         }));
     };
-    check(strange, &RestoreError::InvalidWatch(stranger, path("/b")));
-    let strange = |records: &mut Vec<Record>| watch(records, "/gone").session = stranger;
-    check(strange, &RestoreError::InvalidWatch(stranger, path("/gone")));
+    check(unknown_session, &RestoreError::InvalidWatch(unknown, path("/b")));
+    let unknown_session = |records: &mut Vec<Record>| watch(records, "/gone").session = unknown;
+    check(unknown_session, &RestoreError::InvalidWatch(unknown, path("/gone")));
     let later =
         |records: &mut Vec<Record>| watch(records, "/gone").tombstones[0].by.attachment = Attachment::new(3);
     check(later, &RestoreError::InvalidWatch(id, path("/gone")));
@@ -238,7 +238,7 @@ fn invalid_watch_is_rejected() {
     check(empty, &RestoreError::InvalidWatch(id, path("/b")));
 }
 
-fn spent(zxid: u64, kind: EventKind) -> Option<FiredEvent> {
+fn fired(zxid: u64, kind: EventKind) -> Option<FiredEvent> {
     Some(FiredEvent { zxid: Zxid::new(zxid), kind })
 }
 
@@ -294,8 +294,8 @@ fn every_field_counts_in_the_digest() {
         ("watch kind", |it| watches(it)[0].kind = WatchKind::Exist),
         ("watch zxid", |it| watches(it)[0].set_at = Zxid::new(2)),
         ("watch fired", |it| watches(it)[1].fired = None),
-        ("zxid of event", |it| watches(it)[1].fired = spent(4, EventKind::ChildrenChanged)),
-        ("kind of event", |it| watches(it)[1].fired = spent(3, EventKind::Deleted)),
+        ("zxid of event", |it| watches(it)[1].fired = fired(4, EventKind::ChildrenChanged)),
+        ("kind of event", |it| watches(it)[1].fired = fired(3, EventKind::Deleted)),
         ("tombstone", |it| watch(it, "/a").tombstones.clear()),
         ("tombstone at a path without watches", |it| {
             it.retain(|record| !matches!(record, Record::Watch(record) if record.path.as_str() == "/gone"));

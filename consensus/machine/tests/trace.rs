@@ -187,17 +187,13 @@ impl goldenscript::Runner for Runner {
             }
             "room" => {
                 let bytes = words.number("bytes")?.unwrap_or(self.watch_limits.bytes);
-                let removed_per_session =
+                let tombstones_per_session =
                     words.number("removed")?.unwrap_or(self.watch_limits.tombstones_per_session);
-                let removed_bytes =
+                let tombstones_bytes =
                     words.number("removed-bytes")?.unwrap_or(self.watch_limits.tombstones_bytes);
                 let per_session = words.next()?.parse()?;
-                self.watch_limits = WatchLimits {
-                    per_session,
-                    bytes,
-                    tombstones_per_session: removed_per_session,
-                    tombstones_bytes: removed_bytes,
-                };
+                self.watch_limits =
+                    WatchLimits { per_session, bytes, tombstones_per_session, tombstones_bytes };
                 self.machine.set_watch_limits(self.watch_limits);
                 String::new()
             }
@@ -303,11 +299,11 @@ impl Runner {
                 self.format_outcome(name, &applied, full)
             }
             "reconfigured" => {
-                let asked =
+                let pending =
                     self.machine.pending_reconfiguration().cloned().ok_or("no reconfiguration is pending")?;
-                let Reconfiguration { session, attachment, seq, .. } = asked;
-                let refusal = words.flag("refused").then_some(Code::NewConfigNoQuorum);
-                let applied = self.apply(Action::FinishReconfig { session, attachment, seq, error: refusal });
+                let Reconfiguration { session, attachment, seq, .. } = pending;
+                let error = words.flag("refused").then_some(Code::NewConfigNoQuorum);
+                let applied = self.apply(Action::FinishReconfig { session, attachment, seq, error });
                 self.format_outcome(name, &applied, full)
             }
             "expire" => {
@@ -329,15 +325,15 @@ impl Runner {
                 let seen = Zxid::new(words.number("seen")?.unwrap_or(0));
                 let next = self.machine.session(session).map_or(1, |session| session.last_watch_report + 1);
                 let number = words.number("number")?.unwrap_or(next);
-                let mut notes = Vec::new();
+                let mut changes = Vec::new();
                 for (kind, name) in WatchKind::ALL.into_iter().zip(KINDS) {
                     for path in words.list(name) {
                         let path = ZnodePath::parse(&path).map_err(|_| "illegal path")?;
-                        notes.push(WatchChange { path, kind, zxid, is_set: verb == "watch" });
+                        changes.push(WatchChange { path, kind, zxid, is_set: verb == "watch" });
                     }
                 }
                 let applied =
-                    self.apply(Action::UpdateWatches { session, attachment, number, changes: notes, seen });
+                    self.apply(Action::UpdateWatches { session, attachment, number, changes, seen });
                 self.format_outcome(name, &applied, full)
             }
             "missed" => {
@@ -448,20 +444,20 @@ impl Runner {
                 format!("{why}: {session} attachment={attachment}")
             }
             Outcome::Fenced { attachment, seq, .. } => format!("fenced attachment={attachment} seq={seq}"),
-            Outcome::WatchesUpdated { late_watches: late, rejected: left_out, .. } => {
-                let mut noted = "noted".to_owned();
-                if *left_out > 0 {
-                    let _ = write!(noted, ", {left_out} left out");
+            Outcome::WatchesUpdated { late_watches: late, rejected, .. } => {
+                let mut text = "noted".to_owned();
+                if *rejected > 0 {
+                    let _ = write!(text, ", {rejected} left out");
                 }
                 if let Some(late) = late {
-                    let _ = write!(noted, ", late since {}:", late.relative_zxid);
+                    let _ = write!(text, ", late since {}:", late.relative_zxid);
                     for (name, paths) in KINDS.iter().zip(lists(late)) {
                         if !paths.is_empty() {
-                            let _ = write!(noted, " {name} {}", paths.join(" "));
+                            let _ = write!(text, " {name} {}", paths.join(" "));
                         }
                     }
                 }
-                noted
+                text
             }
             Outcome::Duplicate => "repeat".to_owned(),
             Outcome::OutOfOrder => "gap".to_owned(),
@@ -472,10 +468,13 @@ impl Runner {
             Outcome::MemberListSet => "the members are written down".to_owned(),
             Outcome::ClusterIdSet => "the ensemble has a name".to_owned(),
         };
-        if let Some(OverQuota { path, resource: what, limit }) = applied.over_quota.as_deref() {
+        if let Some(OverQuota { path, resource, limit }) = applied.over_quota.as_deref() {
             let hardness = if limit.hard { "hard" } else { "soft" };
-            let _ =
-                writeln!(out, "{zxid} over the quota of {path}: {hardness} limit of {} {what}", limit.max);
+            let _ = writeln!(
+                out,
+                "{zxid} over the quota of {path}: {hardness} limit of {} {resource}",
+                limit.max
+            );
         }
         let _ = writeln!(out, "{zxid} {name} {outcome}");
         out
@@ -489,14 +488,14 @@ impl Runner {
     fn quotas(&self) -> String {
         let limit = |limit: Option<QuotaLimit>| match limit {
             None => "unlimited".to_owned(),
-            Some(QuotaLimit { max: most, hard: true }) => format!("{most} at most"),
-            Some(QuotaLimit { max: most, hard: false }) => format!("{most} without a warning"),
+            Some(QuotaLimit { max, hard: true }) => format!("{max} at most"),
+            Some(QuotaLimit { max, hard: false }) => format!("{max} without a warning"),
         };
         let quota = |it: Quota| {
             let QuotaLimits { count, bytes } = it.limits;
-            let (znodes, of_bytes) = (limit(count), limit(bytes));
+            let (count_limit, bytes_limit) = (limit(count), limit(bytes));
             format!(
-                "{} in {}: {} znodes, {znodes}; {} bytes, {of_bytes}\n",
+                "{} in {}: {} znodes, {count_limit}; {} bytes, {bytes_limit}\n",
                 it.path,
                 it.namespace(),
                 it.count,
@@ -515,10 +514,10 @@ impl Runner {
             let name = name.map_or("nobody", |(name, _)| name);
             for watch in &record.watches {
                 let kind = KINDS[watch.kind as usize - 1];
-                let spent = watch
+                let fired = watch
                     .fired
-                    .map_or(String::new(), |spent| format!(" spent {} {}", spent.zxid, spent.kind));
-                lines.push(format!("{name} {} {kind} armed {}{spent}\n", record.path, watch.set_at));
+                    .map_or(String::new(), |fired| format!(" spent {} {}", fired.zxid, fired.kind));
+                lines.push(format!("{name} {} {kind} armed {}{fired}\n", record.path, watch.set_at));
             }
             for WatchTombstone { kind, by } in record.tombstones {
                 let (kind, ReportId { attachment, number }) = (KINDS[kind as usize - 1], by);
@@ -537,16 +536,16 @@ fn lists(watches: &SetWatches) -> [&Vec<Text>; 5] {
     [&watches.data, &watches.exist, &watches.child, &watches.persistent, &watches.recursive]
 }
 
-fn format_catch_up(caught_up: &CatchUp) -> String {
+fn format_catch_up(catch_up: &CatchUp) -> String {
     let mut out = String::new();
-    for event in &caught_up.events {
+    for event in &catch_up.events {
         let zxid = event.zxid.map_or("-1".to_owned(), |zxid| zxid.to_string());
         let _ = writeln!(out, "{zxid} ! {} {}", event.kind, event.path);
     }
-    if !caught_up.is_complete {
+    if !catch_up.is_complete {
         out.push_str("not the whole story\n");
     }
-    for (kind, paths) in KINDS.iter().zip(lists(&caught_up.waiting)) {
+    for (kind, paths) in KINDS.iter().zip(lists(&catch_up.waiting)) {
         if !paths.is_empty() {
             let _ = writeln!(out, "waiting {kind} {}", paths.join(" "));
         }
@@ -625,7 +624,7 @@ fn acl(text: &str) -> Fallible<Acl> {
 }
 
 fn format_result(result: &Result<Reply, Code>, full: bool) -> String {
-    let refusal = |code: &Code| format!("{code:?} ({})", code.to_wire());
+    let format_error = |code: &Code| format!("{code:?} ({})", code.to_wire());
     let stat = |stat: &Stat, short: String| if full { format_stat(stat) } else { short };
     let version = |it: &Stat| stat(it, format!("version={}", it.version));
     let data = |data: &Option<ArcSlice<u8>>| match data {
@@ -634,7 +633,7 @@ fn format_result(result: &Result<Reply, Code>, full: bool) -> String {
     };
     let paths = |paths: &[ZnodePath]| paths.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     match result {
-        Err(code) => refusal(code),
+        Err(code) => format_error(code),
         Ok(reply) => match reply {
             Reply::Empty => "done".to_owned(),
             Reply::Path(path) => path.to_string(),
@@ -653,8 +652,8 @@ fn format_result(result: &Result<Reply, Code>, full: bool) -> String {
                     |(op, result): &(OpCode, _)| format!("\n    {op:?} {}", format_result(result, full));
                 format!("all of {}{}", results.len(), results.iter().map(one).collect::<String>())
             }
-            Reply::MultiFailed { operations, failed_index: failing, code } => {
-                format!("none of {operations}: operation {failing} {}", refusal(code))
+            Reply::MultiFailed { operations, failed_index, code } => {
+                format!("none of {operations}: operation {failed_index} {}", format_error(code))
             }
             Reply::Ephemerals(it) => format!("[{}]", paths(it)),
             Reply::Count(count) => count.to_string(),

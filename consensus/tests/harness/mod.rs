@@ -60,8 +60,8 @@ impl ApplyListener for OutcomeListener {
         self.snapshots_installed.fetch_add(1, Ordering::SeqCst);
     }
 
-    fn measured(&self, amount: Measurement) {
-        if matches!(amount, Measurement::Propagated(_)) && !self.pause.is_zero() {
+    fn measured(&self, measurement: Measurement) {
+        if matches!(measurement, Measurement::Propagated(_)) && !self.pause.is_zero() {
             tokio::task::block_in_place(|| std::thread::sleep(self.pause));
         }
     }
@@ -91,8 +91,8 @@ pub struct Ensemble {
     pub unlisted: BTreeSet<u64>,
     pub retention: LogRetention,
     pub tick: Duration,
-    pub timing: ElectionTimeouts,
-    pub rules: EntryFlags,
+    pub timeouts: ElectionTimeouts,
+    pub entry_flags: EntryFlags,
     pub container_cleanup: ContainerCleanup,
     /// Pause after each applied entry, before the member does anything else.
     pub pause: Duration,
@@ -140,8 +140,8 @@ impl Ensemble {
             unlisted: BTreeSet::new(),
             retention: LogRetention::default(),
             tick: Duration::from_secs(2),
-            timing: FAST_ELECTIONS,
-            rules: EntryFlags::default(),
+            timeouts: FAST_ELECTIONS,
+            entry_flags: EntryFlags::default(),
             container_cleanup: ContainerCleanup::default(),
             pause: Duration::ZERO,
             boot: 1,
@@ -152,9 +152,9 @@ impl Ensemble {
 
     /// Configures the address of one member to be that of the same member in another ensemble. This
     /// applies to members that are started later.
-    pub fn set_address_from(&mut self, member: u64, elsewhere: &Self) {
+    pub fn set_address_from(&mut self, member: u64, other: &Self) {
         let id = MemberId::new(member);
-        self.addresses.insert(id, elsewhere.addresses[&id].clone());
+        self.addresses.insert(id, other.addresses[&id].clone());
     }
 
     /// Returns the data directory of a member.
@@ -168,14 +168,14 @@ impl Ensemble {
 
     pub async fn try_start(&mut self, member: u64) -> Result<(), consensus::Fault> {
         let config = self.config(member);
-        let (sender, heard) = mpsc::unbounded_channel();
+        let (sender, outcomes) = mpsc::unbounded_channel();
         let listener = Arc::new(OutcomeListener {
             outcomes: sender,
             snapshots_installed: AtomicU64::new(0),
             pause: self.pause,
         });
         let consensus = Consensus::start(config, None, listener.clone()).await?;
-        self.members.insert(member, TestMember { consensus, listener, outcomes: heard });
+        self.members.insert(member, TestMember { consensus, listener, outcomes });
         Ok(())
     }
 
@@ -196,7 +196,7 @@ impl Ensemble {
             listen: (self.addresses.len() > 1).then(|| self.addresses[&id].clone()),
             data_dir: dir.clone(),
             log_dir: dir,
-            timeouts: self.timing,
+            timeouts: self.timeouts,
             tick: self.tick,
             retention: self.retention,
             published_members: (self.addresses.len() > 1)
@@ -206,7 +206,7 @@ impl Ensemble {
                 raise_after: Duration::ZERO,
                 ..FeatureLevelConfig::default()
             },
-            entry_flags: self.rules,
+            entry_flags: self.entry_flags,
             container_cleanup: self.container_cleanup,
             state_bytes_max: None,
             disk_reserve: 0,
@@ -292,14 +292,14 @@ impl Ensemble {
         }
     }
 
-    /// Waits until the status of the current leader satisfies `is`. The leader may change
+    /// Waits until the status of the current leader satisfies `condition`. The leader may change
     /// meanwhile.
-    pub async fn wait_for_leader_status(&self, what: &str, is: impl Fn(&Status) -> bool) {
+    pub async fn wait_for_leader_status(&self, what: &str, condition: impl Fn(&Status) -> bool) {
         let start = Instant::now();
         let leads = |running: &TestMember| {
             let status = running.consensus.status();
             let status = status.borrow();
-            status.role == Role::Leader && is(&status)
+            status.role == Role::Leader && condition(&status)
         };
         while !self.members.values().any(leads) {
             assert!(start.elapsed() < TIMEOUT, "no leader reached the status: {what}");
@@ -326,7 +326,7 @@ impl Ensemble {
         running.consensus.propose(Proposal::Open { connection, password: PASSWORD, timeout_ms, address });
         loop {
             match running.next_outcome().await {
-                Outcome::Opened { session, connection: of, .. } if of == connection => {
+                Outcome::Opened { session, connection: id, .. } if id == connection => {
                     return Client { member, session, attachment: Attachment::new(1), seq: Seq::new(0) };
                 }
                 _ => {}
@@ -348,11 +348,11 @@ impl Ensemble {
         });
         loop {
             match running.next_outcome().await {
-                Outcome::Attached { attachment, connection: of, .. } if of == connection => {
+                Outcome::Attached { attachment, connection: id, .. } if id == connection => {
                     *client = Client { member, session: client.session, attachment, seq: Seq::new(0) };
                     return;
                 }
-                Outcome::AttachRejected { connection: of, .. } if of == connection => {
+                Outcome::AttachRejected { connection: id, .. } if id == connection => {
                     panic!("the session has ended")
                 }
                 _ => {}
@@ -454,8 +454,8 @@ impl Ensemble {
         self.members[&member].consensus.read(|machine| {
             let mut state = StateRecords { records: BTreeSet::new(), now: 0 };
             for mut record in machine.records() {
-                if let Record::Globals(of_all) = &mut record {
-                    state.now = std::mem::take(&mut of_all.now);
+                if let Record::Globals(globals) = &mut record {
+                    state.now = std::mem::take(&mut globals.now);
                 }
                 state.records.insert(format!("{record:?}"));
             }

@@ -67,8 +67,8 @@ pub(super) fn write_body(out: &mut BytesMut, reply: &Reply) {
             out.stat(stat);
         }
         Reply::Multi(results) => multi::write_results(out, results),
-        Reply::MultiFailed { operations, failed_index: failing, code } => {
-            multi::write_failure(out, *operations, *failing, *code);
+        Reply::MultiFailed { operations, failed_index, code } => {
+            multi::write_failure(out, *operations, *failed_index, *code);
         }
         Reply::SyncPath(path) => out.buffer(path.as_deref().map(str::as_bytes)),
         Reply::Ephemerals(paths) => {

@@ -475,14 +475,14 @@ fn connect_response_has_the_length_that_the_client_expects() {
     assert_eq!(response(Some(false)), concat([int(37), body.clone(), byte(0)]));
     assert_eq!(response(Some(true)), concat([int(37), body, byte(1)]));
 
-    let refusal = |read_only| {
+    let rejection = |read_only| {
         let mut out = BytesMut::new();
         connect::write_connect_rejection(&mut out, read_only);
         out.to_vec()
     };
     let body = concat([int(0), int(0), long(0), int(16), vec![0; 16]]);
-    assert_eq!(refusal(None), concat([int(36), body.clone()]));
-    assert_eq!(refusal(Some(false)), concat([int(37), body, byte(0)]));
+    assert_eq!(rejection(None), concat([int(36), body.clone()]));
+    assert_eq!(rejection(Some(false)), concat([int(37), body, byte(0)]));
 }
 
 // --- replies ------------------------------------------------------------------------------------

@@ -53,7 +53,7 @@ pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 pub const TLS_HANDSHAKES_MAX: usize = 16_384;
 
 /// Handshakes in progress on the peer port. At the limit: the oldest connection is closed, so that
-/// silent strangers cannot keep members out.
+/// idle connections of other programs cannot keep members out.
 pub const PEER_HANDSHAKES_MAX: usize = 128;
 
 /// Duration of a handshake between members. At the limit: the connection is closed.

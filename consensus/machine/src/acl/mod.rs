@@ -141,12 +141,12 @@ impl AclCache {
         // depends on it.
         let is_used = |list: &ArcSlice<Acl>, _: &usize| list.strong_count() > 1;
         self.next_swept = self.by_content.retain_in_buckets(self.next_swept, BUCKETS_PER_SWEEP, is_used);
-        let own = |text: &Text| Text::from(&**text);
+        let copied = |text: &Text| Text::from(&**text);
         let list: ArcSlice<Acl> = list
             .iter()
             .map(|entry| Acl {
                 permissions: entry.permissions,
-                id: Id { scheme: own(&entry.id.scheme), id: own(&entry.id.id) },
+                id: Id { scheme: copied(&entry.id.scheme), id: copied(&entry.id.id) },
             })
             .collect();
         self.by_content.insert(list.clone(), 0);
@@ -189,8 +189,8 @@ impl AclCache {
 /// Estimated memory of an ACL. Uses constants instead of `size_of`, because members of all releases
 /// must reach the memory limit at the same write.
 pub(crate) fn memory_bytes(list: &[Acl]) -> u64 {
-    let line = |line: &Acl| ENTRY_BYTES + (line.id.scheme.len() + line.id.id.len()) as u64;
-    ACL_BYTES + list.iter().map(line).sum::<u64>()
+    let entry_bytes = |entry: &Acl| ENTRY_BYTES + (entry.id.scheme.len() + entry.id.id.len()) as u64;
+    ACL_BYTES + list.iter().map(entry_bytes).sum::<u64>()
 }
 
 /// Whether an ACL entry with this id matches the client.
@@ -239,38 +239,38 @@ mod tests {
 
     #[test]
     fn acls_are_stored_once_and_swept() {
-        let mut lists = AclCache::default();
-        let kept = lists.intern(&[Acl::open()]);
+        let mut cache = AclCache::default();
+        let kept = cache.intern(&[Acl::open()]);
         for user in 0..1_000 {
             let id = Id::new("digest", format!("{user}:x"));
-            drop(lists.intern(&[Acl { permissions: Permissions::ALL, id }]));
+            drop(cache.intern(&[Acl { permissions: Permissions::ALL, id }]));
         }
-        assert!(lists.by_content.len() <= 16, "{} lists", lists.by_content.len());
-        assert!(kept.ptr_eq(&lists.intern(&[Acl::open()])));
+        assert!(cache.by_content.len() <= 16, "{} lists", cache.by_content.len());
+        assert!(kept.ptr_eq(&cache.intern(&[Acl::open()])));
     }
 
     #[test]
     fn acl_memory_counts_once_while_any_znode_has_it() {
-        let mut lists = AclCache::default();
+        let mut cache = AclCache::default();
         let readable = Acl { permissions: Permissions::READ, id: Id::anyone() };
-        let (open, other) = (lists.intern(&[Acl::open()]), lists.intern(&[Acl::open(), readable.clone()]));
-        assert_eq!(lists.bytes(), 0, "no znode has one of them");
-        lists.add_znode(&open);
+        let (open, other) = (cache.intern(&[Acl::open()]), cache.intern(&[Acl::open(), readable.clone()]));
+        assert_eq!(cache.bytes(), 0, "no znode has one of them");
+        cache.add_znode(&open);
         // The first is the last one requested, then it is not; its count must survive that.
-        assert!(open.ptr_eq(&lists.intern(&[Acl::open()])));
-        lists.add_znode(&open);
-        lists.add_znode(&other);
-        assert!(other.ptr_eq(&lists.intern(&[Acl::open(), readable])));
-        lists.add_znode(&other);
-        let of_open = 64 + 96 + "worldanyone".len() as u64;
-        let of_other = 64 + 2 * (96 + "worldanyone".len() as u64);
-        assert_eq!(lists.bytes(), of_open + of_other);
-        lists.remove_znode(&open);
-        lists.remove_znode(&other);
-        assert_eq!(lists.bytes(), of_open + of_other, "one znode still has each of them");
-        lists.remove_znode(&other);
-        assert_eq!(lists.bytes(), of_open);
-        lists.remove_znode(&open);
-        assert_eq!(lists.bytes(), 0);
+        assert!(open.ptr_eq(&cache.intern(&[Acl::open()])));
+        cache.add_znode(&open);
+        cache.add_znode(&other);
+        assert!(other.ptr_eq(&cache.intern(&[Acl::open(), readable])));
+        cache.add_znode(&other);
+        let open_bytes = 64 + 96 + "worldanyone".len() as u64;
+        let other_bytes = 64 + 2 * (96 + "worldanyone".len() as u64);
+        assert_eq!(cache.bytes(), open_bytes + other_bytes);
+        cache.remove_znode(&open);
+        cache.remove_znode(&other);
+        assert_eq!(cache.bytes(), open_bytes + other_bytes, "one znode still has each of them");
+        cache.remove_znode(&other);
+        assert_eq!(cache.bytes(), open_bytes);
+        cache.remove_znode(&open);
+        assert_eq!(cache.bytes(), 0);
     }
 }

@@ -75,18 +75,18 @@ mod tests {
 
     #[test]
     fn long_acl_is_checked_once_per_permission() {
-        let line = |id: &str| Acl { permissions: Permissions::READ, id: Id::new("ip", id) };
+        let entry = |id: &str| Acl { permissions: Permissions::READ, id: Id::new("ip", id) };
         let [own, other] = ["10.0.0.1", "10.0.0.2"].map(|last| {
-            let lines = std::iter::repeat_n(line("10.0.0.3"), UNCACHED_ENTRIES_MAX).chain([line(last)]);
-            ArcSlice::from(lines.collect::<Vec<_>>())
+            let entries = std::iter::repeat_n(entry("10.0.0.3"), UNCACHED_ENTRIES_MAX).chain([entry(last)]);
+            ArcSlice::from(entries.collect::<Vec<_>>())
         });
         let address = Text::from("10.0.0.1");
-        let judge = PermissionCheck::new(Identities { address: &address, authenticated: &[] });
+        let check = PermissionCheck::new(Identities { address: &address, authenticated: &[] });
         for _ in 0..2 {
-            assert!(judge.permits(&own, Permissions::READ));
-            assert!(!judge.permits(&own, Permissions::WRITE));
-            assert!(!judge.permits(&other, Permissions::READ));
+            assert!(check.permits(&own, Permissions::READ));
+            assert!(!check.permits(&own, Permissions::WRITE));
+            assert!(!check.permits(&other, Permissions::READ));
         }
-        assert_eq!(judge.cache.borrow().0.len(), 3);
+        assert_eq!(check.cache.borrow().0.len(), 3);
     }
 }

@@ -46,13 +46,13 @@ impl IpRange {
     /// Whether an address is in the range. IPv4 and IPv6 addresses never match each other.
     pub(super) fn contains(self, other: IpAddr) -> bool {
         match (self.address, other) {
-            (IpAddr::V4(mine), IpAddr::V4(other)) => {
+            (IpAddr::V4(network), IpAddr::V4(other)) => {
                 let mask = u32::MAX.checked_shl(32 - self.bits).unwrap_or(0);
-                (mine.to_bits() ^ other.to_bits()) & mask == 0
+                (network.to_bits() ^ other.to_bits()) & mask == 0
             }
-            (IpAddr::V6(mine), IpAddr::V6(other)) => {
+            (IpAddr::V6(network), IpAddr::V6(other)) => {
                 let mask = u128::MAX.checked_shl(128 - self.bits).unwrap_or(0);
-                (mine.to_bits() ^ other.to_bits()) & mask == 0
+                (network.to_bits() ^ other.to_bits()) & mask == 0
             }
             _ => false,
         }
@@ -78,15 +78,15 @@ fn v6(text: &str) -> Option<IpAddr> {
     let mut all = [0; 8];
     match text.split_once("::") {
         None => all = groups(text)?.try_into().ok()?,
-        Some((_, behind)) if behind.contains("::") => return None,
-        Some((front, behind)) => {
-            let (front, behind) = (groups(front)?, groups(behind)?);
-            if front.len() + behind.len() >= all.len() {
+        Some((_, back)) if back.contains("::") => return None,
+        Some((front, back)) => {
+            let (front, back) = (groups(front)?, groups(back)?);
+            if front.len() + back.len() >= all.len() {
                 return None;
             }
             all[..front.len()].copy_from_slice(&front);
-            let start = all.len() - behind.len();
-            all[start..].copy_from_slice(&behind);
+            let start = all.len() - back.len();
+            all[start..].copy_from_slice(&back);
         }
     }
     Some(all.into())

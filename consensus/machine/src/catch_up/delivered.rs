@@ -43,10 +43,10 @@ const ENTRY_BYTES: usize = 64;
 #[derive(Debug)]
 pub(super) struct RecordedEvent {
     /// The position of the change in the history.
-    pub(super) place: ChangePosition,
+    pub(super) position: ChangePosition,
     /// Whether this is the first event of a one-shot watch rather than one of many of a persistent
     /// watch.
-    pub(super) is_once: bool,
+    pub(super) is_one_shot: bool,
     /// Whether the client may read the znode. If not, no persistent watch has received the event.
     pub(super) is_readable: bool,
     /// The event.
@@ -57,11 +57,11 @@ impl RecordedEvent {
     /// Identifies the event, whichever watch receives it. The deletion of a znode comes before the
     /// change of its parent's children.
     fn dedup_key(&self) -> (ChangePosition, bool) {
-        (self.place, self.event.kind == EventKind::ChildrenChanged)
+        (self.position, self.event.kind == EventKind::ChildrenChanged)
     }
 
     fn id(&self, history: &History) -> EventId {
-        (self.event.zxid, history.ordinal(self.place), self.event.kind)
+        (self.event.zxid, history.ordinal(self.position), self.event.kind)
     }
 }
 
@@ -90,7 +90,7 @@ impl DeliveredEvents {
     ) -> (Vec<Event>, bool) {
         // Sort the event of a one-shot watch first, so that it is kept: it must not be dropped
         // below.
-        recorded.sort_unstable_by_key(|recorded| (recorded.dedup_key(), !recorded.is_once));
+        recorded.sort_unstable_by_key(|recorded| (recorded.dedup_key(), !recorded.is_one_shot));
         recorded.dedup_by_key(|recorded| recorded.dedup_key());
         if !self.one_shot.is_empty() {
             recorded.retain(|recorded| !self.one_shot.contains(&recorded.id(history)));
@@ -104,7 +104,7 @@ impl DeliveredEvents {
         events.retain(|event| self.inferred.insert((event.kind, event.path.clone())));
         self.bytes += events.iter().map(|event| memory_bytes(&event.path)).sum::<usize>();
         for recorded in recorded {
-            if recorded.is_once {
+            if recorded.is_one_shot {
                 self.one_shot.insert(recorded.id(history));
                 self.bytes += ENTRY_BYTES;
             }
@@ -172,6 +172,7 @@ fn memory_bytes(path: &ZnodePath) -> usize {
 fn keep_last_per_znode(recorded: &mut Vec<RecordedEvent>) {
     let mut kept: HashSet<(ZnodePath, bool), RandomState> = HashSet::default();
     recorded.reverse();
-    recorded.retain(|event| kept.insert((event.event.path.clone(), event.dedup_key().1)) || event.is_once);
+    recorded
+        .retain(|event| kept.insert((event.event.path.clone(), event.dedup_key().1)) || event.is_one_shot);
     recorded.reverse();
 }

@@ -68,7 +68,7 @@ impl<'a> EventSearch<'a> {
     ) {
         if self.is_readable(position, kind) {
             let event = Event { zxid: Some(change.zxid), kind, path: path.clone() };
-            self.recorded.push(RecordedEvent { place: position, is_once: false, is_readable: true, event });
+            self.recorded.push(RecordedEvent { position, is_one_shot: false, is_readable: true, event });
         }
     }
 

@@ -51,12 +51,12 @@ pub(crate) fn catch_up(
     delivered: &mut DeliveredEvents,
 ) -> CatchUp {
     let since = watches.relative_zxid;
-    let mut missed = EventSearch::new(tree, history, since, identities);
-    let data = missed.one_shot_watches(WatchKind::Data, &watches.data, delivered);
-    let exist = missed.one_shot_watches(WatchKind::Exist, &watches.exist, delivered);
-    let child = missed.one_shot_watches(WatchKind::Child, &watches.child, delivered);
+    let mut search = EventSearch::new(tree, history, since, identities);
+    let data = search.one_shot_watches(WatchKind::Data, &watches.data, delivered);
+    let exist = search.one_shot_watches(WatchKind::Exist, &watches.exist, delivered);
+    let child = search.one_shot_watches(WatchKind::Child, &watches.child, delivered);
     let (persistent, recursive) = (distinct(&watches.persistent), distinct(&watches.recursive));
-    let (events, is_complete) = missed.finish(parse(&persistent, since), parse(&recursive, since), delivered);
+    let (events, is_complete) = search.finish(parse(&persistent, since), parse(&recursive, since), delivered);
     let (persistent, recursive) =
         [persistent, recursive].map(|list| list.into_iter().cloned().collect()).into();
     CatchUp {
@@ -75,10 +75,10 @@ pub(crate) fn missed_events<'a>(
     identities: Identities<'_>,
     delivered: &mut DeliveredEvents,
 ) -> CatchUp {
-    let mut missed = EventSearch::new(tree, history, since, identities);
+    let mut search = EventSearch::new(tree, history, since, identities);
     let mut waiting = SetWatches { relative_zxid: since, ..SetWatches::default() };
     let (mut persistent, mut recursive) = (Vec::new(), Vec::new());
-    // The watch table has no order. The result must not depend on the member that computes it.
+    // The watches may come in any order. The result must not depend on it.
     let mut watches: Vec<_> = watches.collect();
     watches.sort_unstable_by_key(|(path, watch)| (*path, watch.kind));
     for (path, watch) in watches {
@@ -92,10 +92,10 @@ pub(crate) fn missed_events<'a>(
         }
         let is_waiting = match watch.kind {
             WatchKind::Data | WatchKind::Exist | WatchKind::Child => {
-                let first = missed.first_of_replicated(path, &watch);
+                let first = search.first_of_replicated(path, &watch);
                 // The client has received the event that fired it, and has not set the watch again.
-                let is_over = watch.fired.is_some_and(|spent| spent.zxid <= since);
-                let is_waiting = missed.record_first(path.clone(), first) && !is_over;
+                let is_received = watch.fired.is_some_and(|fired| fired.zxid <= since);
+                let is_waiting = search.record_first(path.clone(), first) && !is_received;
                 if is_waiting {
                     delivered.set_waiting(watch.kind, path);
                 }
@@ -107,7 +107,7 @@ pub(crate) fn missed_events<'a>(
             watch.kind.list(&mut waiting).push(Text::from(path.as_str()));
         }
     }
-    let (events, is_complete) = missed.finish(persistent, recursive, delivered);
+    let (events, is_complete) = search.finish(persistent, recursive, delivered);
     CatchUp { events, waiting, is_complete }
 }
 
@@ -117,14 +117,14 @@ pub(crate) fn first_event(
     history: &History,
     path: &str,
     kind: WatchKind,
-    armed: Zxid,
+    set_at: Zxid,
 ) -> Option<FiredEvent> {
     let anonymous = Identities { address: &Text::new(), authenticated: &[] };
-    match EventSearch::new(tree, history, armed, anonymous).first_since(path, kind) {
+    match EventSearch::new(tree, history, set_at, anonymous).first_since(path, kind) {
         FirstEvent::Waiting => None,
         FirstEvent::Recorded(_, kind, change) => Some(FiredEvent { zxid: change.zxid, kind }),
         // The exact zxid is unknown. This is an upper bound.
-        FirstEvent::Inferred(kind) => Some(FiredEvent { zxid: history.pruned_to().max(armed.next()), kind }),
+        FirstEvent::Inferred(kind) => Some(FiredEvent { zxid: history.pruned_to().max(set_at.next()), kind }),
     }
 }
 

@@ -58,7 +58,7 @@ impl<'a> EventSearch<'a> {
             FirstEvent::Recorded(position, kind, change) => {
                 let is_readable = self.is_readable(position, kind);
                 let event = Event { zxid: Some(change.zxid), kind, path };
-                self.recorded.push(RecordedEvent { place: position, is_once: true, is_readable, event });
+                self.recorded.push(RecordedEvent { position, is_one_shot: true, is_readable, event });
             }
         }
         false
@@ -69,12 +69,12 @@ impl<'a> EventSearch<'a> {
     /// time. So the first event that the client has not seen counts, not the first one since the
     /// watch was set last.
     pub(super) fn first_of_replicated(&self, path: &'a str, watch: &ArmedWatch) -> FirstEvent<'a> {
-        let forgotten = self.history.pruned_to();
+        let pruned_to = self.history.pruned_to();
         let since = match watch.fired {
-            Some(spent) if spent.zxid <= self.since => return FirstEvent::Waiting,
-            _ if self.since >= forgotten => self.since,
-            Some(spent) if spent.zxid <= forgotten => return FirstEvent::Inferred(spent.kind),
-            Some(_) => forgotten,
+            Some(fired) if fired.zxid <= self.since => return FirstEvent::Waiting,
+            _ if self.since >= pruned_to => self.since,
+            Some(fired) if fired.zxid <= pruned_to => return FirstEvent::Inferred(fired.kind),
+            Some(_) => pruned_to,
             None if watch.set_at > self.since => return self.first_since(path, watch.kind),
             None => return FirstEvent::Waiting,
         };

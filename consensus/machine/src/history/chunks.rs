@@ -49,9 +49,9 @@ const _: () = assert!(
 );
 
 impl Distance {
-    pub(super) fn new(places: u32) -> Self {
-        let [low, middle, high, beyond] = places.to_le_bytes();
-        debug_assert_eq!(beyond, 0, "a distance of {places} does not fit in three bytes");
+    pub(super) fn new(positions: u32) -> Self {
+        let [low, middle, high, beyond] = positions.to_le_bytes();
+        debug_assert_eq!(beyond, 0, "a distance of {positions} does not fit in three bytes");
         Self([low, middle, high])
     }
 

@@ -108,8 +108,8 @@ enum Chain {
 
 impl History {
     /// An empty history. Transactions up to `pruned_to` may have changed something.
-    pub(crate) fn new(bounds: HistoryLimits, pruned_to: Zxid) -> Self {
-        Self { limits: bounds, pruned_to, ..Self::default() }
+    pub(crate) fn new(limits: HistoryLimits, pruned_to: Zxid) -> Self {
+        Self { limits, pruned_to, ..Self::default() }
     }
 
     /// The newest transaction that the history may lack.
@@ -128,8 +128,8 @@ impl History {
     }
 
     /// Sets the limits, and drops the oldest transactions that exceed them.
-    pub(crate) fn set_limits(&mut self, tree: &mut Tree, bounds: HistoryLimits) {
-        self.limits = bounds;
+    pub(crate) fn set_limits(&mut self, tree: &mut Tree, limits: HistoryLimits) {
+        self.limits = limits;
         self.prune(tree);
     }
 
@@ -222,7 +222,7 @@ impl History {
             }
         }
         let paths = tree.iter().map(|(path, _)| path).chain(tree.deleted());
-        let mut gone = 0;
+        let mut deleted = 0;
         for path in paths {
             let expected = chains.remove(&**path).unwrap_or_default();
             let own: Vec<ChangePosition> =
@@ -230,13 +230,13 @@ impl History {
             let children =
                 self.children_changes(tree, path, Zxid::ZERO).map(|(position, _)| position).collect();
             let last = own.first().map(|&position| self.chunks.at(position).kind);
-            let is_gone = last == Some(ChangeKind::Deleted);
-            assert_eq!(is_gone, tree.get(path).is_none(), "whether {path} is deleted");
-            gone += usize::from(is_gone);
+            let is_deleted = last == Some(ChangeKind::Deleted);
+            assert_eq!(is_deleted, tree.get(path).is_none(), "whether {path} is deleted");
+            deleted += usize::from(is_deleted);
             let found = [own, children].map(|positions| positions.into_iter().rev().collect::<Vec<_>>());
             assert_eq!(found, expected, "the chains of {path}");
         }
-        assert_eq!(gone, tree.deleted().count(), "count of deleted paths");
+        assert_eq!(deleted, tree.deleted().count(), "count of deleted paths");
         assert!(chains.is_empty(), "the tree has no chain heads for {:?}", chains.keys());
         bytes += self.acls.keys().map(|acl| acl_bytes(acl)).sum::<u64>();
         assert_eq!(bytes, self.bytes, "memory of changes");
@@ -255,10 +255,10 @@ impl History {
         };
         let own =
             tree.update_last_changes(&change.path, |newest| std::mem::replace(&mut newest.own, position));
-        let family = parent_with_changed_children(change.kind, &change.path).map(|parent| {
+        let sibling = parent_with_changed_children(change.kind, &change.path).map(|parent| {
             tree.update_last_changes(parent, |newest| std::mem::replace(&mut newest.children, position))
         });
-        let distance = [distance(own), family.map_or(0, distance)].map(Distance::new);
+        let distance = [distance(own), sibling.map_or(0, distance)].map(Distance::new);
         self.bytes += change_bytes(&change.path);
         self.retain_acls(&change);
         self.chunks.push(zxid, change, distance);

@@ -172,22 +172,22 @@ pub(crate) fn take_changes(
     watches: &mut Watches,
     reconfiguration: &mut PendingReconfig,
 ) -> Vec<(RecordKey, Option<Record>)> {
-    let mut touched_sessions = sessions.take_changed();
-    touched_sessions.sort_unstable();
-    let mut touched_znodes = tree.take_changed();
-    touched_znodes.sort_unstable();
-    let sessions = touched_sessions
+    let mut changed_sessions = sessions.take_changed();
+    changed_sessions.sort_unstable();
+    let mut changed_znodes = tree.take_changed();
+    changed_znodes.sort_unstable();
+    let sessions = changed_sessions
         .into_iter()
         .map(|id| (RecordKey::Session(id), sessions.get(id).map(|session| Record::Session(session.clone()))));
-    let znodes = touched_znodes.into_iter().map(|path| {
+    let znodes = changed_znodes.into_iter().map(|path| {
         let record = tree.get(&path).map(|znode| Record::Znode(to_record(znode)));
         (RecordKey::Znode(path), record)
     });
     let history = history.take_changes().into_iter();
     let history = history.map(|(zxid, record)| (RecordKey::History(zxid), record.map(Record::History)));
-    let mut touched_watches = watches.take_changed();
-    touched_watches.sort_unstable();
-    let watches = touched_watches.into_iter().map(|(session, path)| {
+    let mut changed_watches = watches.take_changed();
+    changed_watches.sort_unstable();
+    let watches = changed_watches.into_iter().map(|(session, path)| {
         let record = watches.get(session, &path).map(Record::Watch);
         (RecordKey::Watch(session, path), record)
     });

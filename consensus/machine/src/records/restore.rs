@@ -158,7 +158,7 @@ impl PendingChildren {
     fn add(&mut self, tree: &mut Tree, child: ZnodePath) {
         let Some(parent) = child.parent() else { return };
         match &mut self.run {
-            Some((of, run)) if *of.as_str() == *parent => return run.push(child),
+            Some((run_parent, run)) if *run_parent.as_str() == *parent => return run.push(child),
             _ => self.add_run(tree),
         }
         match tree.find(parent) {
@@ -202,11 +202,11 @@ fn restore_watches(
             watch.set_at <= globals.last_zxid
                 && watch
                     .fired
-                    .is_none_or(|spent| watch.set_at < spent.zxid && spent.zxid <= globals.last_zxid)
+                    .is_none_or(|fired| watch.set_at < fired.zxid && fired.zxid <= globals.last_zxid)
         };
         let session = sessions.get(record.session);
-        let is_past = |removed: &WatchTombstone| {
-            session.is_some_and(|session| removed.by.attachment <= session.attachment)
+        let is_past = |tombstone: &WatchTombstone| {
+            session.is_some_and(|session| tombstone.by.attachment <= session.attachment)
         };
         if session.is_none()
             || record.watches.is_empty() && record.tombstones.is_empty()

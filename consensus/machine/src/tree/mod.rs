@@ -147,8 +147,8 @@ impl Tree {
         let (mut count, mut bytes) = (0, 0);
         let mut to_visit: Vec<&Znode> = self.get(path).into_iter().collect();
         while let Some(znode) = to_visit.pop() {
-            if let Some((all, of_all)) = known_subtrees.get(&*znode.path) {
-                (count, bytes) = (count + all, bytes + of_all);
+            if let Some((subtree_count, subtree_bytes)) = known_subtrees.get(&*znode.path) {
+                (count, bytes) = (count + subtree_count, bytes + subtree_bytes);
                 continue;
             }
             count += 1;
@@ -274,11 +274,11 @@ impl Tree {
 
     fn put_acl(&mut self, path: &ZnodePath, new: SavedAcl) -> (SavedAcl, Stat) {
         self.changed.insert(path.clone());
-        let Self { znodes, hasher, acls: lists, .. } = self;
+        let Self { znodes, hasher, acls, .. } = self;
         let znode = expect(znodes, hasher, path);
         // Add the new ACL first: if both are the same, its count must not drop to zero.
-        lists.add_znode(&new.acl);
-        lists.remove_znode(&znode.acl);
+        acls.add_znode(&new.acl);
+        acls.remove_znode(&znode.acl);
         let old = SavedAcl { acl: std::mem::replace(&mut znode.acl, new.acl), aversion: znode.aversion() };
         znode.set_aversion(new.aversion);
         (old, znode.stat())

@@ -68,31 +68,31 @@ pub(super) fn check_limits(txn: &mut Txn<'_>, path: &str, added: UsageDelta) -> 
     let bytes = exceeds(limits.bytes, usage.bytes, added.bytes);
     // Report a hard limit rather than a soft one.
     let mut exceeded =
-        [(count, "count"), (bytes, "bytes")].into_iter().filter_map(|(it, what)| Some((it?, what)));
+        [(count, "count"), (bytes, "bytes")].into_iter().filter_map(|(it, resource)| Some((it?, resource)));
     let Some(mut worst) = exceeded.next() else { return Ok(()) };
     if let Some(other) = exceeded.next().filter(|_| !worst.0.hard) {
         worst = other;
     }
-    let (limit, what) = worst;
+    let (limit, resource) = worst;
     if txn.over_quota.is_none() {
-        txn.over_quota = Some(Box::new(OverQuota { path: quota_path.to_owned(), resource: what, limit }));
+        txn.over_quota = Some(Box::new(OverQuota { path: quota_path.to_owned(), resource, limit }));
     }
     if limit.hard { Err(Code::QuotaExceeded) } else { Ok(()) }
 }
 
 /// Adds a created znode to the usage of its quota. If the znode itself defines a quota, starts that
 /// quota.
-pub(super) fn add_created(txn: &mut Txn<'_>, path: &ZnodePath, weight: UsageDelta) {
+pub(super) fn add_created(txn: &mut Txn<'_>, path: &ZnodePath, usage: UsageDelta) {
     match quota::stats_subject(path).or_else(|| quota::limits_subject(path)) {
         // A usage znode that is older than the limits was not updated until now.
         Some(quota_path) => recount(txn, quota_path),
-        None => add_usage(txn, path, weight),
+        None => add_usage(txn, path, usage),
     }
 }
 
 /// Removes a deleted znode from the usage of its quota. If the znode itself defined a quota, ends
 /// that quota.
-pub(super) fn remove_deleted(txn: &mut Txn<'_>, path: &ZnodePath, weight: UsageDelta) {
+pub(super) fn remove_deleted(txn: &mut Txn<'_>, path: &ZnodePath, usage: UsageDelta) {
     match quota::limits_subject(path) {
         // The next outer quota now counts these znodes.
         Some(quota_path) => {
@@ -104,7 +104,7 @@ pub(super) fn remove_deleted(txn: &mut Txn<'_>, path: &ZnodePath, weight: UsageD
                 (None, _) => {}
             }
         }
-        None => add_usage(txn, path, weight.negated()),
+        None => add_usage(txn, path, usage.negated()),
     }
 }
 

@@ -41,15 +41,15 @@ pub(crate) fn reconfig(
     if request.version != -1 && request.version != version {
         return Err(Code::BadVersion);
     }
-    let wanted = requested_members(current, features, request).ok_or(Code::BadArguments)?;
-    let voters = wanted.values().filter(|line| !line.observer).count();
+    let requested = requested_members(current, features, request).ok_or(Code::BadArguments)?;
+    let voters = requested.values().filter(|line| !line.observer).count();
     let voters_min = if flags.contains(EntryFlags::STANDALONE_DISABLED) { 1 } else { 2 };
-    if voters < voters_min || has_duplicate_address(&wanted) {
+    if voters < voters_min || has_duplicate_address(&requested) {
         return Err(Code::BadArguments);
     }
     let config = tree.get(CONFIG).ok_or(Code::NoNode)?;
     PermissionCheck::new(identities).require(&config.acl, Permissions::WRITE)?;
-    Ok(wanted.iter().map(|(id, line)| config_znode::format_member(*id, line)).collect())
+    Ok(requested.iter().map(|(id, line)| config_znode::format_member(*id, line)).collect())
 }
 
 /// The requested members; `None` if the request is malformed.

@@ -103,8 +103,8 @@ pub(crate) struct Watches {
 
 impl Watches {
     /// Sets the limits. Existing watches stay.
-    pub(crate) fn set_limits(&mut self, bounds: WatchLimits) {
-        self.limits = bounds;
+    pub(crate) fn set_limits(&mut self, limits: WatchLimits) {
+        self.limits = limits;
     }
 
     /// The numbers of watches, of watched paths, and of sessions with watches.
@@ -170,9 +170,9 @@ impl Watches {
         }
         // During the first attachment, no report of an earlier one can be late.
         if report.attachment > Attachment::new(1) {
-            let left = self.limits.bytes.saturating_sub(self.bytes);
-            let forgotten = self.tombstones.add(session, path, mode, report, self.limits, left);
-            self.changed.extend(forgotten.into_iter().chain([path.clone()]).map(|path| (session, path)));
+            let bytes_left = self.limits.bytes.saturating_sub(self.bytes);
+            let dropped = self.tombstones.add(session, path, mode, report, self.limits, bytes_left);
+            self.changed.extend(dropped.into_iter().chain([path.clone()]).map(|path| (session, path)));
         }
     }
 
@@ -180,7 +180,7 @@ impl Watches {
     /// watches that fired until then.
     pub(crate) fn remove_received(&mut self, session: SessionId, zxid: Zxid) {
         let Some(session_watches) = self.sessions.get(&session) else { return };
-        let received = session_watches.fired.iter().take_while(|(spent, ..)| *spent <= zxid);
+        let received = session_watches.fired.iter().take_while(|(fired_at, ..)| *fired_at <= zxid);
         for (_, path, mode) in received.cloned().collect::<Vec<_>>() {
             self.remove(session, &path, |it| it == mode);
         }
@@ -197,8 +197,8 @@ impl Watches {
         });
         if let (ChangeKind::Created | ChangeKind::Deleted, Some(parent)) = (change.kind, change.path.parent())
         {
-            let spent = FiredEvent { zxid, kind: EventKind::ChildrenChanged };
-            self.fire_at(parent, spent, |mode| mode == Mode::Child);
+            let event = FiredEvent { zxid, kind: EventKind::ChildrenChanged };
+            self.fire_at(parent, event, |mode| mode == Mode::Child);
         }
     }
 
@@ -242,15 +242,16 @@ impl Watches {
 
     /// All watches and tombstones, in no particular order.
     pub(crate) fn records(&self) -> impl Iterator<Item = WatchRecord> {
-        let waiting = self.paths.iter().flat_map(|(path, path_watches)| {
-            let of_sessions = path_watches.chunk_by(|one, other| one.session() == other.session());
-            of_sessions.map(|packed| self.record(packed[0].session(), path, packed))
+        let with_watches = self.paths.iter().flat_map(|(path, path_watches)| {
+            let by_session = path_watches.chunk_by(|one, other| one.session() == other.session());
+            by_session.map(|packed| self.record(packed[0].session(), path, packed))
         });
-        let is_waiting = |session, path: &str| {
+        let has_watch = |session, path: &str| {
             self.paths.get(path).is_some_and(|it| !session_part(it, session).is_empty())
         };
-        let left = self.tombstones.session_paths().filter(move |(session, path)| !is_waiting(*session, path));
-        waiting.chain(left.map(|(session, path)| self.record(session, path, &[])))
+        let only_tombstones =
+            self.tombstones.session_paths().filter(move |(session, path)| !has_watch(*session, path));
+        with_watches.chain(only_tombstones.map(|(session, path)| self.record(session, path, &[])))
     }
 
     fn record(&self, session: SessionId, path: &ZnodePath, packed: &[PackedWatch]) -> WatchRecord {
@@ -283,14 +284,14 @@ impl Watches {
             }
             self.insert(path, PackedWatch::new(record.session, watch));
         }
-        record.tombstones.iter().all(|&removed| self.tombstones.restore(record.session, path, removed))
+        record.tombstones.iter().all(|&tombstone| self.tombstones.restore(record.session, path, tombstone))
             && !(record.watches.is_empty() && record.tombstones.is_empty())
     }
 
     /// Panics if an invariant does not hold.
     pub(crate) fn assert_invariants(&self) {
         self.tombstones.assert_invariants();
-        let (mut bytes, mut pairs, mut watches, mut spent_watches) = (0, 0, 0, 0);
+        let (mut bytes, mut pairs, mut watches, mut fired_watches) = (0, 0, 0, 0);
         for (path, path_watches) in self.paths.iter() {
             assert!(!path_watches.is_empty(), "no watch at {path}");
             assert!(
@@ -304,8 +305,8 @@ impl Watches {
                     "session {} does not list {path}",
                     packed.session()
                 );
-                let ArmedWatch { set_at: armed, fired: spent, .. } = packed.watch();
-                if let Some(FiredEvent { zxid, .. }) = spent {
+                let ArmedWatch { set_at, fired, .. } = packed.watch();
+                if let Some(FiredEvent { zxid, .. }) = fired {
                     let key = (zxid, path.clone(), packed.key().1);
                     let is_known =
                         self.sessions.get(&packed.session()).is_some_and(|it| it.fired.contains(&key));
@@ -314,10 +315,10 @@ impl Watches {
                         "session {} does not list the watch that fired at {path}",
                         packed.session()
                     );
-                    spent_watches += 1;
+                    fired_watches += 1;
                 }
                 assert!(
-                    spent.is_none_or(|spent| spent.zxid > armed),
+                    fired.is_none_or(|fired| fired.zxid > set_at),
                     "a watch at {path} fired before it was set"
                 );
                 bytes += memory_bytes(path);
@@ -334,7 +335,7 @@ impl Watches {
             "count of watched paths by session"
         );
         let known: usize = self.sessions.values().map(|it| it.fired.len()).sum();
-        assert_eq!(spent_watches, known, "count of watches that have fired, by session");
+        assert_eq!(fired_watches, known, "count of watches that have fired, by session");
         for (session, session_watches) in self.sessions.iter() {
             assert!(session_watches.watches > 0, "session {session} is listed without watches");
         }
@@ -399,15 +400,15 @@ impl Watches {
         }
     }
 
-    fn fire_at(&mut self, path: &str, spent: FiredEvent, is_concerned: impl Fn(Mode) -> bool) {
+    fn fire_at(&mut self, path: &str, event: FiredEvent, is_concerned: impl Fn(Mode) -> bool) {
         let Some((path, _)) = self.paths.get_key_value(path) else { return };
         let path = path.clone();
         let Some(path_watches) = self.paths.get_mut(&path) else { return };
         let mut fired: SmallVec<[PackedWatch; 4]> = SmallVec::new();
         for packed in path_watches.iter_mut() {
             let watch = packed.watch();
-            if watch.fired.is_none() && watch.set_at < spent.zxid && is_concerned(Mode::of(watch.kind)) {
-                *packed = PackedWatch::new(packed.session(), ArmedWatch { fired: Some(spent), ..watch });
+            if watch.fired.is_none() && watch.set_at < event.zxid && is_concerned(Mode::of(watch.kind)) {
+                *packed = PackedWatch::new(packed.session(), ArmedWatch { fired: Some(event), ..watch });
                 fired.push(*packed);
             }
         }
@@ -419,12 +420,12 @@ impl Watches {
 
     /// Adds a watch that has fired to the session's list of those, or removes it. Does nothing for
     /// other watches.
-    fn update_fired(&mut self, path: &ZnodePath, packed: PackedWatch, is_here: bool) {
+    fn update_fired(&mut self, path: &ZnodePath, packed: PackedWatch, is_added: bool) {
         let Some(FiredEvent { zxid, .. }) = packed.watch().fired else { return };
         let (session, mode) = packed.key();
         let Some(session_watches) = self.sessions.get_mut(&session) else { return };
         let key = (zxid, path.clone(), mode);
-        if is_here {
+        if is_added {
             session_watches.fired.insert(key);
         } else {
             session_watches.fired.remove(&key);

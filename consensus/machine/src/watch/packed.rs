@@ -39,8 +39,8 @@ impl Mode {
 #[repr(Rust, packed)]
 pub(super) struct PackedWatch {
     session: SessionId,
-    armed: Zxid,
-    /// Valid only if `spent` is set.
+    set_at: Zxid,
+    /// Valid only if `event` is set.
     fired_at: Zxid,
     event: Option<EventKind>,
     kind: WatchKind,
@@ -48,14 +48,14 @@ pub(super) struct PackedWatch {
 
 impl PackedWatch {
     pub(super) fn new(session: SessionId, watch: ArmedWatch) -> Self {
-        let ArmedWatch { kind, set_at: armed, fired: spent } = watch;
-        let spent_at = spent.map_or(Zxid::ZERO, |spent| spent.zxid);
-        Self { session, armed, fired_at: spent_at, event: spent.map(|spent| spent.kind), kind }
+        let ArmedWatch { kind, set_at, fired } = watch;
+        let fired_at = fired.map_or(Zxid::ZERO, |fired| fired.zxid);
+        Self { session, set_at, fired_at, event: fired.map(|fired| fired.kind), kind }
     }
 
     pub(super) fn watch(&self) -> ArmedWatch {
-        let spent = self.event.map(|kind| FiredEvent { zxid: self.fired_at, kind });
-        ArmedWatch { kind: self.kind, set_at: self.armed, fired: spent }
+        let fired = self.event.map(|kind| FiredEvent { zxid: self.fired_at, kind });
+        ArmedWatch { kind: self.kind, set_at: self.set_at, fired }
     }
 
     pub(super) fn session(&self) -> SessionId {
@@ -79,9 +79,9 @@ mod tests {
 
     #[test]
     fn packed_watch_unpacks_unchanged() {
-        let spent = FiredEvent { zxid: Zxid::new(7), kind: EventKind::Deleted };
-        for spent in [None, Some(spent)] {
-            let watch = ArmedWatch { kind: WatchKind::Exist, set_at: Zxid::new(3), fired: spent };
+        let fired = FiredEvent { zxid: Zxid::new(7), kind: EventKind::Deleted };
+        for fired in [None, Some(fired)] {
+            let watch = ArmedWatch { kind: WatchKind::Exist, set_at: Zxid::new(3), fired };
             assert_eq!(PackedWatch::new(SessionId::from_wire(1), watch).watch(), watch);
         }
     }

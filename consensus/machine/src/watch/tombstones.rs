@@ -42,27 +42,27 @@ impl Tombstones {
         path: &ZnodePath,
         mode: Mode,
         report: ReportId,
-        bounds: WatchLimits,
+        limits: WatchLimits,
         bytes_left: u64,
     ) -> Vec<ZnodePath> {
         let tombstones = self.sessions.get_or_default(&session);
         if tombstones.insert((path.clone(), mode), report).is_none() {
             self.bytes += memory_bytes(path);
         }
-        let mut forgotten = Vec::new();
-        while tombstones.len() > bounds.tombstones_per_session
-            || self.bytes > bounds.tombstones_bytes.min(bytes_left)
+        let mut dropped = Vec::new();
+        while tombstones.len() > limits.tombstones_per_session
+            || self.bytes > limits.tombstones_bytes.min(bytes_left)
         {
             let oldest = tombstones.iter().min_by_key(|(key, report)| (**report, *key));
             let Some((path, mode)) = oldest.map(|(key, _)| key.clone()) else { break };
             tombstones.remove(&(path.clone(), mode));
             self.bytes -= memory_bytes(&path);
-            forgotten.push(path);
+            dropped.push(path);
         }
         if tombstones.is_empty() {
             self.sessions.remove(&session);
         }
-        forgotten
+        dropped
     }
 
     /// Whether a watch was removed by a later report than `report`.
@@ -74,7 +74,7 @@ impl Tombstones {
         report: ReportId,
     ) -> bool {
         let Some(tombstones) = self.sessions.get(&session) else { return false };
-        tombstones.get(&(path.clone(), mode)).is_some_and(|removed| report < *removed)
+        tombstones.get(&(path.clone(), mode)).is_some_and(|removed_by| report < *removed_by)
     }
 
     /// The tombstones of a session at a path, ordered by mode.
@@ -115,9 +115,14 @@ impl Tombstones {
 
     /// Adds the content of a record; `false` if the tombstone exists already.
     #[must_use]
-    pub(super) fn restore(&mut self, session: SessionId, path: &ZnodePath, removed: WatchTombstone) -> bool {
-        let key = (path.clone(), Mode::of(removed.kind));
-        let is_new = self.sessions.get_or_default(&session).insert(key, removed.by).is_none();
+    pub(super) fn restore(
+        &mut self,
+        session: SessionId,
+        path: &ZnodePath,
+        tombstone: WatchTombstone,
+    ) -> bool {
+        let key = (path.clone(), Mode::of(tombstone.kind));
+        let is_new = self.sessions.get_or_default(&session).insert(key, tombstone.by).is_none();
         self.bytes += if is_new { memory_bytes(path) } else { 0 };
         is_new
     }
