@@ -70,9 +70,9 @@ impl Eligibility {
     }
 
     /// Records whether the last requested votes may still elect a leader.
-    pub(crate) fn set_votes_pending(&self, raft: &Raft, waiting: bool) {
+    pub(crate) fn set_votes_pending(&self, raft: &Raft, votes_pending: bool) {
         let mut reasons = self.0.lock();
-        reasons.votes_pending = waiting;
+        reasons.votes_pending = votes_pending;
         raft.runtime_config().elect(reasons.may_stand());
     }
 

@@ -43,7 +43,7 @@ struct FailedCalls {
 
 impl LeaderContact {
     /// Records whether this member is a leader without a quorum. It reports that only after
-    /// `silence_max`, because a new leader needs time to hear from its followers.
+    /// `silence_max`, because the followers of a new leader need time to answer.
     pub(crate) fn set_no_quorum(&self, no_quorum: bool, silence_max: Duration) {
         let mut since = self.0.quorum_lost_since.lock();
         *since = no_quorum.then(|| since.unwrap_or_else(Instant::now));
@@ -82,9 +82,9 @@ impl LeaderContact {
     /// does not find a failed leader: that one is detected earlier by its missing heartbeats, and
     /// clients need not reconnect for it.
     pub(crate) fn is_unreachable(&self, term: u64, silence_max: Duration) -> bool {
-        let FailedCalls { term: known, count: times, since } = *self.0.failed_calls.lock();
-        known == term
-            && times >= FAILED_CALLS_MIN
+        let FailedCalls { term: failed_term, count, since } = *self.0.failed_calls.lock();
+        failed_term == term
+            && count >= FAILED_CALLS_MIN
             && since.is_some_and(|since| since.elapsed() >= silence_max)
     }
 }
@@ -114,19 +114,19 @@ mod tests {
     async fn leader_is_unreachable_after_repeated_failures() {
         let silence_max = Duration::from_millis(400);
         let leader_contact = LeaderContact::default();
-        let hears = |term, has_answered| {
+        let is_reachable_after = |term, has_answered| {
             leader_contact.record_call(term, has_answered);
             !leader_contact.is_unreachable(term, silence_max)
         };
-        assert!(hears(3, false));
-        assert!(hears(3, false), "the leader may have failed and be replaced soon");
+        assert!(is_reachable_after(3, false));
+        assert!(is_reachable_after(3, false), "the leader may have failed and be replaced soon");
         tokio::time::advance(silence_max).await;
         assert!(leader_contact.is_unreachable(3, silence_max));
         assert!(!leader_contact.is_unreachable(4, silence_max), "the next leader was not called yet");
-        assert!(hears(4, false));
+        assert!(is_reachable_after(4, false));
         tokio::time::advance(silence_max).await;
         assert!(!leader_contact.is_unreachable(4, silence_max), "a single failed call is not enough");
-        assert!(hears(4, true));
-        assert!(hears(4, false), "the leader answered in between");
+        assert!(is_reachable_after(4, true));
+        assert!(is_reachable_after(4, false), "the leader answered in between");
     }
 }

@@ -67,16 +67,16 @@ mod tests {
     #[test]
     fn higher_id_wins_between_simultaneous_pre_votes() {
         let [one, two] = [1, 2].map(MemberId::new);
-        let [less, more] = [1, 2].map(|index| Some(LogId::new_term_index(1, index)));
+        let [shorter, longer] = [1, 2].map(|index| Some(LogId::new_term_index(1, index)));
         let tiebreak = PreVoteTiebreak::default();
-        assert!(!tiebreak.takes_precedence(two, one, more), "no request in flight");
-        let asking = tiebreak.request_started(one, more);
-        drop(tiebreak.request_started(one, more));
-        assert!(tiebreak.takes_precedence(two, one, more), "the first request is still in flight");
-        assert!(!tiebreak.takes_precedence(two, one, less), "Raft itself rejects the shorter log");
-        drop(asking);
-        assert!(!tiebreak.takes_precedence(two, one, more), "the request was answered");
-        let _asking = tiebreak.request_started(two, more);
-        assert!(!tiebreak.takes_precedence(one, two, more));
+        assert!(!tiebreak.takes_precedence(two, one, longer), "no request in flight");
+        let pending = tiebreak.request_started(one, longer);
+        drop(tiebreak.request_started(one, longer));
+        assert!(tiebreak.takes_precedence(two, one, longer), "the first request is still in flight");
+        assert!(!tiebreak.takes_precedence(two, one, shorter), "Raft itself rejects the shorter log");
+        drop(pending);
+        assert!(!tiebreak.takes_precedence(two, one, longer), "the request was answered");
+        let _pending = tiebreak.request_started(two, longer);
+        assert!(!tiebreak.takes_precedence(one, two, longer));
     }
 }

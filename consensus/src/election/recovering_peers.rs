@@ -23,7 +23,7 @@ impl RecoveringPeers {
 
     /// Whether this member has sent a recovery request recently.
     pub(crate) fn contains(&self, member: u64) -> bool {
-        self.0.lock().get(&member).is_some_and(|asked| asked.elapsed() < RECOVERING_FOR)
+        self.0.lock().get(&member).is_some_and(|requested_at| requested_at.elapsed() < RECOVERING_FOR)
     }
 }
 

@@ -156,10 +156,10 @@ impl ElectionTimer {
     async fn run_as_leader(&self, raft: &Raft) {
         raft.runtime_config().tick(false);
         let leads_since = Instant::now();
-        let mut beats = interval(self.timeouts.near().heartbeat);
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut heartbeats = interval(self.timeouts.near().heartbeat);
+        heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            beats.tick().await;
+            heartbeats.tick().await;
             let may_send = self.leader_lease.may_send_heartbeat(raft, leads_since);
             if may_send && raft.trigger().heartbeat().await.is_err() {
                 return;

@@ -132,7 +132,7 @@ impl ApplyHook for PendingProposals {
         if self.len() == 0 || applied.outcome == Outcome::OutOfOrder {
             return;
         }
-        if let Some(key) = Key::of_act(&command.action) {
+        if let Some(key) = Key::of_action(&command.action) {
             self.remove(&key);
         }
     }
@@ -173,8 +173,8 @@ impl Key {
     }
 
     /// `None` for transactions that only a leader proposes.
-    fn of_act(act: &Action) -> Option<Self> {
-        match act {
+    fn of_action(action: &Action) -> Option<Self> {
+        match action {
             Action::Open { connection, .. } | Action::Attach { connection, .. } => {
                 Some(Self::Connect(*connection))
             }
@@ -266,7 +266,7 @@ impl Queue {
                 Key::Write(session, attachment, seq) => machine
                     .session(*session)
                     .is_none_or(|session| (session.attachment, session.next_seq) > (*attachment, *seq)),
-                // The state does not tell. Sending a watch update twice does no harm.
+                // The state does not show this. Sending a watch update twice does no harm.
                 Key::UpdateWatches(session, ..) => machine.session(*session).is_none(),
             })
             .copied()

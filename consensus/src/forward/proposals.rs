@@ -64,8 +64,8 @@ impl Forwarder {
     }
 
     /// Forwards proposals until the stream to the leader ends, and returns the reason.
-    async fn forward_to(&self, leader: MemberId, own: bool) -> String {
-        if own {
+    async fn forward_to(&self, leader: MemberId, is_self: bool) -> String {
+        if is_self {
             return self.propose_locally().await;
         }
         let Some(mut peer) = self.peers.proposal_client(leader) else {

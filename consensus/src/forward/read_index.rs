@@ -40,10 +40,10 @@ impl ReadIndex {
         leadership: watch_channel::Receiver<Leadership>,
         peers: Peers,
     ) -> Self {
-        let (waiting, questions) = mpsc::channel(READ_INDEX_QUEUE_MAX);
+        let (requests, receiver) = mpsc::channel(READ_INDEX_QUEUE_MAX);
         let task = ReadIndexTask { raft, leadership, peers };
-        tasks.spawn("serve read indexes", task.run(questions));
-        Self { requests: waiting }
+        tasks.spawn("serve read indexes", task.run(receiver));
+        Self { requests }
     }
 
     /// Returns when this member has applied everything that was committed at the time of the call.
@@ -51,13 +51,13 @@ impl ReadIndex {
     /// # Errors
     /// [`Unavailable`] if no leader answers in time, or this member does not catch up in time.
     pub(crate) async fn wait(&self) -> Result<(), Unavailable> {
-        let until = Instant::now() + READ_INDEX_TIMEOUT;
-        let (answer, answered) = oneshot::channel();
-        let ask = async {
-            self.requests.send(Waiter { deadline: until, reply: answer }).await.map_err(|_| Unavailable)?;
-            answered.await.map_err(|_| Unavailable)?
+        let deadline = Instant::now() + READ_INDEX_TIMEOUT;
+        let (reply, receiver) = oneshot::channel();
+        let request = async {
+            self.requests.send(Waiter { deadline, reply }).await.map_err(|_| Unavailable)?;
+            receiver.await.map_err(|_| Unavailable)?
         };
-        timeout_at(until, ask).await.unwrap_or(Err(Unavailable))
+        timeout_at(deadline, request).await.unwrap_or(Err(Unavailable))
     }
 }
 
@@ -69,14 +69,14 @@ struct ReadIndexTask {
 }
 
 impl ReadIndexTask {
-    async fn run(mut self, mut questions: mpsc::Receiver<Waiter>) {
-        let mut waiting = Vec::new();
-        while questions.recv_many(&mut waiting, READ_INDEX_QUEUE_MAX).await > 0 {
+    async fn run(mut self, mut requests: mpsc::Receiver<Waiter>) {
+        let mut waiters = Vec::new();
+        while requests.recv_many(&mut waiters, READ_INDEX_QUEUE_MAX).await > 0 {
             // The latest deadline counts. Requests with an earlier one time out by themselves.
-            let Some(until) = waiting.iter().map(|question| question.deadline).max() else { continue };
-            let answer = timeout_at(until, self.wait_until_applied()).await.unwrap_or(Err(Unavailable));
-            for question in waiting.drain(..) {
-                let _ = question.reply.send(answer);
+            let Some(deadline) = waiters.iter().map(|waiter| waiter.deadline).max() else { continue };
+            let answer = timeout_at(deadline, self.wait_until_applied()).await.unwrap_or(Err(Unavailable));
+            for waiter in waiters.drain(..) {
+                let _ = waiter.reply.send(answer);
             }
         }
     }
@@ -85,7 +85,7 @@ impl ReadIndexTask {
     /// stopped.
     async fn wait_until_applied(&mut self) -> Result<(), Unavailable> {
         loop {
-            let asked = *self.leadership.borrow();
+            let leadership = *self.leadership.borrow();
             match self.read_index().await {
                 #[cfg(any(test, simulation))]
                 Ok(_)
@@ -96,7 +96,7 @@ impl ReadIndexTask {
                     return Ok(());
                 }
                 Ok(index) => {
-                    let (mut changing, wait) = (self.leadership.clone(), self.raft.wait(None));
+                    let (mut leadership_change, wait) = (self.leadership.clone(), self.raft.wait(None));
                     tokio::select! {
                         biased;
                         applied = wait.applied_index_at_least(Some(index), "read index") => {
@@ -107,7 +107,7 @@ impl ReadIndexTask {
                         // The leader may have failed before it could commit the entry at this
                         // index, and the next leader may not reach the index for a long time. So
                         // the question is asked again.
-                        _ = changing.wait_for(|now| *now != asked) => {}
+                        _ = leadership_change.wait_for(|now| *now != leadership) => {}
                     }
                 }
                 Err(reason) => debug!(reason, "no read index from the leader"),
@@ -135,10 +135,10 @@ impl ReadIndexTask {
                 .map_err(|error| error.to_string());
         }
         let mut peer = self.peers.ensemble_client(leader).ok_or("the leader has no usable address")?;
-        let mut changing = self.leadership.clone();
+        let mut leadership_change = self.leadership.clone();
         tokio::select! {
             biased;
-            _ = changing.wait_for(|now| *now != leadership) => Err("the leader changed".to_owned()),
+            _ = leadership_change.wait_for(|now| *now != leadership) => Err("the leader changed".to_owned()),
             reply = peer.read_index(ReadIndexRequest {}) => {
                 reply.map(|reply| reply.into_inner().index).map_err(|status| status.to_string())
             }

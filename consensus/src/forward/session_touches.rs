@@ -125,8 +125,8 @@ impl TouchSender {
 
     /// Returns whether the leader has received the heartbeats. If not, they are kept for the next
     /// attempt.
-    async fn send_or_keep(&self, unsent: TouchedSessions) -> bool {
-        let Err((unsent, reason)) = self.send(unsent).await else { return true };
+    async fn send_or_keep(&self, touches: TouchedSessions) -> bool {
+        let Err((unsent, reason)) = self.send(touches).await else { return true };
         debug!(reason, sessions = unsent.len(), "session heartbeats not sent; trying again");
         // They go to the leader of the next attempt, which may be another one.
         self.touches.restore(unsent);

@@ -7,12 +7,11 @@ use crate::entry;
 use crate::raft::types::Batch;
 use crate::runtime::clock;
 
-/// Appends an entry with the marker `mark` and no transactions. Returns when it is
-/// applied here.
+/// Appends an entry with this marker and no transactions. Returns when it is applied here.
 ///
 /// # Errors
-/// A text for people, if this member does not lead.
-pub(crate) async fn append_digest_marker(raft: &Raft, mark: NonZeroU64) -> Result<(), String> {
-    let entry = entry::encode_digest_marker(clock::wall(), mark);
+/// A message for the operator if this member does not lead.
+pub(crate) async fn append_digest_marker(raft: &Raft, marker: NonZeroU64) -> Result<(), String> {
+    let entry = entry::encode_digest_marker(clock::wall(), marker);
     raft.client_write(Batch(entry)).await.map(drop).map_err(|error| error.to_string())
 }

@@ -46,7 +46,7 @@ impl ExpiryQueue {
     pub(crate) fn new(tick: Duration, period: Duration, touch_delay_max: Duration, now: Instant) -> Self {
         // Divisor below, so it must not be zero.
         let tick = tick.max(Duration::from_millis(1));
-        let (sessions, rows) = (HashMap::new(), BTreeMap::new());
+        let (sessions, buckets) = (HashMap::new(), BTreeMap::new());
         Self {
             tick,
             period,
@@ -55,7 +55,7 @@ impl ExpiryQueue {
             last_poll: now,
             excluded: Duration::ZERO,
             sessions,
-            buckets: rows,
+            buckets,
         }
     }
 
@@ -111,20 +111,20 @@ impl ExpiryQueue {
         self.detect_suspension(now);
         self.last_poll = now;
 
-        let mut overdue = Vec::new();
+        let mut expired = Vec::new();
         let passed = ticks(self.elapsed(now).as_nanos() / self.tick.as_nanos());
-        while let Some(row) = self.buckets.first_entry() {
-            let tick = *row.key();
+        while let Some(bucket) = self.buckets.first_entry() {
+            let tick = *bucket.key();
             if tick > passed {
                 break;
             }
-            for id in row.remove() {
+            for id in bucket.remove() {
                 let Some(session) = self.sessions.get_mut(&id) else { continue };
                 if session.queued != tick {
                     continue;
                 }
                 if session.due <= tick {
-                    overdue.push((id, session.attachment));
+                    expired.push((id, session.attachment));
                     session.due = tick + 1;
                 }
                 session.queued = session.due;
@@ -132,8 +132,8 @@ impl ExpiryQueue {
             }
         }
         // The order must not depend on the hash table.
-        overdue.sort_unstable();
-        overdue
+        expired.sort_unstable();
+        expired
     }
 
     /// Detects that this member was suspended, for example by the scheduler. Call it before

@@ -126,10 +126,10 @@ impl FeatureLevelRaise {
             let (levels, silent_ms) = if member == self.own_id {
                 (Some(own.clone()), Some(0))
             } else {
-                let heard = self.levels.heard(member);
-                let silent = heard.as_ref().map(|peer| peer.at.elapsed().as_millis());
+                let last_report = self.levels.last_report(member);
+                let silent = last_report.as_ref().map(|peer| peer.at.elapsed().as_millis());
                 (
-                    heard.map(|peer| peer.levels),
+                    last_report.map(|peer| peer.levels),
                     silent.map(|silent| u64::try_from(silent).unwrap_or(u64::MAX)),
                 )
             };
@@ -174,7 +174,7 @@ impl FeatureLevelRaise {
             {
                 continue;
             }
-            let obstacle = match self.levels.heard(member) {
+            let obstacle = match self.levels.last_report(member) {
                 None => format!("member {member} has not called this leader"),
                 Some(peer) if peer.at.elapsed() > self.silence_max => {
                     format!("member {member} has been silent for {} s", peer.at.elapsed().as_secs())

@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn entries_are_sent_singly_near_the_limit_and_flagged_above_it() {
         let max = 1 << 30;
-        for (bytes, at_once, is_full) in [
+        for (bytes, in_flight_max, is_full) in [
             (0, BATCHES_IN_FLIGHT_MAX, false),
             (max - MARGIN_BYTES, BATCHES_IN_FLIGHT_MAX, false),
             (max - MARGIN_BYTES + 1, 1, false),
@@ -159,7 +159,11 @@ mod tests {
             (max + 1, BATCHES_IN_FLIGHT_MAX, true),
         ] {
             let limit = limit_with(Some(max), bytes);
-            assert_eq!((limit.entries_in_flight_max(), limit.is_full()), (at_once, is_full), "{bytes} bytes");
+            assert_eq!(
+                (limit.entries_in_flight_max(), limit.is_full()),
+                (in_flight_max, is_full),
+                "{bytes} bytes"
+            );
         }
         let unbounded = limit_with(None, u64::MAX);
         assert_eq!((unbounded.entries_in_flight_max(), unbounded.is_full()), (BATCHES_IN_FLIGHT_MAX, false));

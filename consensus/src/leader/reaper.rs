@@ -70,13 +70,13 @@ impl Reaper {
         loop {
             let now = clock.stamp();
             let never_used_ms = self.config.never_used_ms;
-            let (due, last) =
+            let (expired, last) =
                 self.replica.read(|machine| next_expired(machine, after.as_ref(), now, never_used_ms));
-            for path in due {
+            for path in expired {
                 // A deletion that is not proposed now is found again at the next check.
-                let Some(entrance) = self.sequencer.try_sender() else { return proposed };
+                let Some(sender) = self.sequencer.try_sender() else { return proposed };
                 debug!(%path, "znode expired, proposing its deletion");
-                if entrance.push(entry::encode_znode_expiry(&path, never_used_ms)).await.is_err() {
+                if sender.push(entry::encode_znode_expiry(&path, never_used_ms)).await.is_err() {
                     return proposed;
                 }
                 proposed += 1;
@@ -107,7 +107,7 @@ fn next_expired(
     let portion: Vec<_> = machine.expirable_znodes(after).take(REAPER_ZNODES_PER_LOCK_MAX).collect();
     let is_full = portion.len() == REAPER_ZNODES_PER_LOCK_MAX;
     let last = portion.last().filter(|_| is_full).map(|path| (*path).clone());
-    let due =
+    let expired =
         portion.into_iter().filter(|path| machine.may_expire(path, now, never_used_ms)).cloned().collect();
-    (due, last)
+    (expired, last)
 }

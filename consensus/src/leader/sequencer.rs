@@ -83,7 +83,7 @@ pub(crate) struct ProposalSender {
     current: watch_channel::Receiver<Option<u64>>,
 }
 
-/// The epoch of an [`ProposalSender`] has ended.
+/// The epoch of a [`ProposalSender`] has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the leader's epoch has ended")]
 pub(crate) struct EpochEnded;
@@ -107,14 +107,14 @@ impl Sequencer {
         memory_limit: Arc<MemoryLimit>,
         disk_limit: Arc<DiskLimit>,
     ) -> Self {
-        let (queue, waiting) = mpsc::channel(SEQUENCER_QUEUE_MAX);
-        let (announce, epoch) = watch_channel::channel(None);
+        let (queue, receiver) = mpsc::channel(SEQUENCER_QUEUE_MAX);
+        let (epoch_sender, epoch) = watch_channel::channel(None);
         let clock = LogClock::default();
         let task = SequencerTask {
             log,
             leadership,
-            epoch_sender: announce,
-            queue: waiting,
+            epoch_sender,
+            queue: receiver,
             clock,
             flags,
             memory_limit,
@@ -286,7 +286,7 @@ impl<L: RaftLog> SequencerTask<L> {
 
     /// Moves queued transactions into `waiting`, as many as one entry may carry.
     fn drain_queue(&mut self, waiting: &mut PendingTransactions) {
-        while !waiting.fill_entry() {
+        while !waiting.fills_entry() {
             let Ok(item) = self.queue.try_recv() else { return };
             self.accept(item, waiting);
         }
@@ -313,7 +313,7 @@ impl PendingTransactions {
     }
 
     /// Whether there are as many as one entry may carry.
-    fn fill_entry(&self) -> bool {
+    fn fills_entry(&self) -> bool {
         self.transactions.len() >= BATCH_TRANSACTIONS_MAX || self.bytes >= BATCH_BYTES_MAX
     }
 
@@ -324,7 +324,7 @@ impl PendingTransactions {
     /// these are applied. A single transaction never waits. Under load there are mostly two entries
     /// in flight, each with half of the transactions.
     fn should_propose(&self, in_flight: usize) -> bool {
-        !self.transactions.is_empty() && (self.transactions.len() >= in_flight || self.fill_entry())
+        !self.transactions.is_empty() && (self.transactions.len() >= in_flight || self.fills_entry())
     }
 
     /// Takes as many as one entry may carry, but at least one if there is any.
@@ -358,11 +358,11 @@ impl RaftLog for MeteredRaft {
 
     async fn append(&self, term: u64, batch: Bytes) -> BoxFuture<'static, Result<(), AppendError>> {
         self.listener.measured(Measurement::Proposed(batch.len()));
-        let (begun, observer) = (Instant::now(), self.listener.clone());
+        let (started_at, listener) = (Instant::now(), self.listener.clone());
         let applied = append(&self.raft, term, batch).await;
         Box::pin(async move {
             applied.await?;
-            observer.measured(Measurement::Committed(begun.elapsed()));
+            listener.measured(Measurement::Committed(started_at.elapsed()));
             Ok(())
         })
     }
@@ -414,15 +414,15 @@ mod tests {
         }
 
         async fn append(&self, term: u64, batch: Bytes) -> BoxFuture<'static, Result<(), AppendError>> {
-            let (answer, answered) = oneshot::channel();
+            let (answer, receiver) = oneshot::channel();
             let commands = entry::decode(&batch).unwrap();
-            let rules = commands.first().unwrap().flags;
+            let flags = commands.first().unwrap().flags;
             let sessions = commands.into_iter().map(|command| match command.action {
                 machine::Action::ExpireSession { session, .. } => session.to_wire(),
-                act => panic!("unexpected {act:?}"),
+                action => panic!("unexpected {action:?}"),
             });
-            self.0.lock().push((term, sessions.collect(), rules, Some(answer)));
-            answered.map(|answer| answer.unwrap_or(Err(AppendError("lost".to_owned())))).boxed()
+            self.0.lock().push((term, sessions.collect(), flags, Some(answer)));
+            receiver.map(|answer| answer.unwrap_or(Err(AppendError("lost".to_owned())))).boxed()
         }
     }
 
@@ -432,7 +432,7 @@ mod tests {
         }
 
         fn flags(&self) -> Vec<EntryFlags> {
-            self.0.lock().iter().map(|(_, _, rules, _)| *rules).collect()
+            self.0.lock().iter().map(|(_, _, flags, _)| *flags).collect()
         }
 
         fn complete(&self, batch: usize, answer: Result<(), AppendError>) {
@@ -463,12 +463,12 @@ mod tests {
         leadership: Leadership,
         memory_limit: Arc<MemoryLimit>,
     ) -> (Sequencer, MockLog, watch_channel::Sender<Leadership>, Tasks) {
-        let (paper, tasks) = (MockLog::default(), Tasks::default());
+        let (log, tasks) = (MockLog::default(), Tasks::default());
         let (sender, receiver) = watch_channel::channel(leadership);
         let flags = EntryFlags::QUOTA_ENFORCED;
         let disk_limit = Arc::new(DiskLimit::new(Arc::default(), Duration::from_secs(1)));
-        let sequencer = Sequencer::start(&tasks, paper.clone(), receiver, flags, memory_limit, disk_limit);
-        (sequencer, paper, sender, tasks)
+        let sequencer = Sequencer::start(&tasks, log.clone(), receiver, flags, memory_limit, disk_limit);
+        (sequencer, log, sender, tasks)
     }
 
     #[test]
@@ -501,7 +501,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn waiting_transactions_share_the_next_entry() {
-        let (sequencer, paper, _leadership, _tasks) = start(leader_in(3));
+        let (sequencer, log, _leadership, _tasks) = start(leader_in(3));
         let sender = sequencer.sender().await.unwrap();
         // Each entry is as large as all earlier ones together.
         let mut expected = vec![(3, vec![0]), (3, vec![1]), (3, vec![2, 3]), (3, vec![4, 5, 6, 7])];
@@ -510,21 +510,21 @@ mod tests {
             sender.push(expiry_of(n)).await.unwrap();
             run_ready_tasks().await;
         }
-        assert_eq!(paper.entries(), expected);
-        paper.complete(1, Ok(()));
+        assert_eq!(log.entries(), expected);
+        log.complete(1, Ok(()));
         run_ready_tasks().await;
         expected.push((3, (8..18).collect()));
-        assert_eq!(paper.entries(), expected);
+        assert_eq!(log.entries(), expected);
     }
 
     #[tokio::test(start_paused = true)]
     async fn rejected_entry_ends_the_epoch_for_all_senders() {
-        let (sequencer, paper, _leadership, _tasks) = start(leader_in(3));
+        let (sequencer, log, _leadership, _tasks) = start(leader_in(3));
         let sender = sequencer.sender().await.unwrap();
         let clone = sender.clone();
         sender.push(expiry_of(1)).await.unwrap();
         run_ready_tasks().await;
-        paper.complete(0, Err(AppendError("lease expired".to_owned())));
+        log.complete(0, Err(AppendError("lease expired".to_owned())));
         sender.push(expiry_of(2)).await.unwrap();
         clone.ended().await;
         sender.ended().await;
@@ -533,7 +533,7 @@ mod tests {
         let sender = sequencer.sender().await.unwrap();
         sender.push(expiry_of(4)).await.unwrap();
         run_ready_tasks().await;
-        let later: Vec<_> = paper.entries().into_iter().skip(1).flat_map(|batch| batch.1).collect();
+        let later: Vec<_> = log.entries().into_iter().skip(1).flat_map(|batch| batch.1).collect();
         assert_eq!(later, [4]);
     }
 
@@ -541,38 +541,38 @@ mod tests {
     async fn near_the_memory_limit_entries_are_applied_one_by_one() {
         let empty = Machine::new();
         let memory_limit = Arc::new(MemoryLimit::new(Some(empty.state_bytes()), &empty));
-        let (sequencer, paper, _leadership, _tasks) = start_with(leader_in(3), memory_limit.clone());
+        let (sequencer, log, _leadership, _tasks) = start_with(leader_in(3), memory_limit.clone());
         let sender = sequencer.sender().await.unwrap();
         for n in 0..3 {
             sender.push(expiry_of(n)).await.unwrap();
             run_ready_tasks().await;
         }
-        assert_eq!(paper.entries(), [(3, vec![0])]);
-        paper.complete(0, Ok(()));
+        assert_eq!(log.entries(), [(3, vec![0])]);
+        log.complete(0, Ok(()));
         run_ready_tasks().await;
-        assert_eq!(paper.entries().last(), Some(&(3, vec![1, 2])));
+        assert_eq!(log.entries().last(), Some(&(3, vec![1, 2])));
         memory_limit.set_used(empty.state_bytes() + 1);
-        paper.complete(1, Ok(()));
+        log.complete(1, Ok(()));
         for n in 3..5 {
             sender.push(expiry_of(n)).await.unwrap();
             run_ready_tasks().await;
         }
         // The state no longer grows, so entries need not wait for each other.
-        assert_eq!(paper.entries()[2..], [(3, vec![3]), (3, vec![4])]);
+        assert_eq!(log.entries()[2..], [(3, vec![3]), (3, vec![4])]);
         let (own, full) = (EntryFlags::QUOTA_ENFORCED, EntryFlags::QUOTA_ENFORCED | EntryFlags::MEMORY_FULL);
-        assert_eq!(paper.flags(), [own, own, full, full]);
+        assert_eq!(log.flags(), [own, own, full, full]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn new_term_starts_a_new_epoch() {
-        let (sequencer, paper, leadership, _tasks) = start(leader_in(3));
+        let (sequencer, log, leadership, _tasks) = start(leader_in(3));
         let sender = sequencer.sender().await.unwrap();
         leadership.send_replace(leader_in(5));
         sender.ended().await;
         let sender = sequencer.sender().await.unwrap();
         sender.push(expiry_of(1)).await.unwrap();
         run_ready_tasks().await;
-        assert_eq!(paper.entries(), [(5, vec![1])]);
+        assert_eq!(log.entries(), [(5, vec![1])]);
         leadership.send_replace(Leadership { is_self: false, ..leader_in(6) });
         sender.ended().await;
         run_ready_tasks().await;

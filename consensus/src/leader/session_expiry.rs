@@ -49,8 +49,8 @@ impl SessionTracker {
         sequencer: Sequencer,
         raft: Raft,
     ) {
-        let duty = SessionExpiryTask { tracker: self.clone(), leadership, replica, sequencer, raft };
-        tasks.spawn("expire sessions", duty.run());
+        let task = SessionExpiryTask { tracker: self.clone(), leadership, replica, sequencer, raft };
+        tasks.spawn("expire sessions", task.run());
     }
 
     /// Records heartbeats of these sessions and their age, received here or reported by another
@@ -106,11 +106,11 @@ impl SessionTracker {
         *self.deadlines.lock() = None;
     }
 
-    fn take_expired(&self, hears_quorum: bool) -> Vec<(SessionId, Attachment)> {
+    fn take_expired(&self, has_quorum: bool) -> Vec<(SessionId, Attachment)> {
         let now = Instant::now();
         let mut deadlines = self.deadlines.lock();
         let Some(deadlines) = &mut *deadlines else { return Vec::new() };
-        if hears_quorum {
+        if has_quorum {
             return deadlines.take_expired(now);
         }
         // A leader without a quorum receives no heartbeats from other members. If it reaches them
@@ -147,7 +147,7 @@ impl ApplyHook for SessionTracker {
     }
 }
 
-/// The task of an [`SessionTracker`].
+/// The task of a [`SessionTracker`].
 struct SessionExpiryTask {
     tracker: Arc<SessionTracker>,
     leadership: watch_channel::Receiver<Leadership>,
@@ -179,23 +179,23 @@ impl SessionExpiryTask {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            let overdue = self.tracker.take_expired(self.has_quorum());
-            if overdue.is_empty() {
+            let expired = self.tracker.take_expired(self.has_quorum());
+            if expired.is_empty() {
                 continue;
             }
             // Without a sender the sessions are returned again one tick later.
-            let Some(entrance) = self.sequencer.try_sender() else { continue };
-            let few = overdue.len() <= LOGGED_SESSIONS_MAX;
+            let Some(sender) = self.sequencer.try_sender() else { continue };
+            let few = expired.len() <= LOGGED_SESSIONS_MAX;
             if !few {
-                info!(sessions = overdue.len(), "expiring many sessions at once");
+                info!(sessions = expired.len(), "expiring many sessions at once");
             }
-            for (session, attachment) in overdue {
+            for (session, attachment) in expired {
                 if few {
                     info!(%session, %attachment, "expiring session");
                 } else {
                     debug!(%session, %attachment, "expiring session");
                 }
-                if entrance.push(entry::encode_expiry(session, attachment)).await.is_err() {
+                if sender.push(entry::encode_expiry(session, attachment)).await.is_err() {
                     break;
                 }
             }
@@ -208,7 +208,7 @@ impl SessionExpiryTask {
         // A single member is its own quorum and receives no acknowledgements.
         let alone = metrics.membership_config.membership().voter_ids().count() == 1;
         let silence_max = self.tracker.timeouts.quorum_silence_max();
-        alone || metrics.last_quorum_acked.is_some_and(|heard| heard.into_inner().elapsed() <= silence_max)
+        alone || metrics.last_quorum_acked.is_some_and(|acked| acked.into_inner().elapsed() <= silence_max)
     }
 }
 

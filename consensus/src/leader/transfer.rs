@@ -43,9 +43,9 @@ pub(super) async fn transfer_leadership_to(
     let metrics = raft.metrics().borrow_watched().clone();
     // A member that still recovers its vote refuses leadership. It may have recovered since its
     // last request, so it remains the second choice.
-    let is_settled = |id| may_lead(id) && !recovering_peers.contains(id);
-    let successor =
-        successor(&metrics, silence_max, is_settled).or_else(|| successor(&metrics, silence_max, &may_lead));
+    let is_preferred = |id| may_lead(id) && !recovering_peers.contains(id);
+    let successor = successor(&metrics, silence_max, is_preferred)
+        .or_else(|| successor(&metrics, silence_max, &may_lead));
     let Some(successor) = successor else { return };
     // An error means that Raft has stopped and no longer leads.
     if raft.trigger().transfer_leader(successor).await.is_err() {
@@ -78,9 +78,9 @@ fn successor(
 ) -> Option<u64> {
     let (replication, heartbeat) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
     let answers =
-        |id: &u64| heartbeat.get(id).copied().flatten().is_some_and(|heard| heard.elapsed() <= silence_max);
-    let voters = metrics.membership_config.membership();
-    voters
+        |id: &u64| heartbeat.get(id).copied().flatten().is_some_and(|acked| acked.elapsed() <= silence_max);
+    let membership = metrics.membership_config.membership();
+    membership
         .voter_ids()
         .filter(|id| *id != metrics.id && may_lead(*id) && answers(id))
         .max_by_key(|id| replication.get(id).and_then(Option::as_ref).map(LogId::index))
@@ -108,9 +108,11 @@ mod tests {
         let log_id = |index| LogId::new_term_index(3, index);
         let mut metrics = RaftMetrics::new_initial(1);
         metrics.membership_config = Arc::new(StoredMembership::new(None, membership));
-        metrics.replication = Some(others.iter().map(|(id, has, _)| (*id, has.map(log_id))).collect());
+        metrics.replication =
+            Some(others.iter().map(|(id, matched, _)| (*id, matched.map(log_id))).collect());
         let now = openraft::metrics::SerdeInstant::new(TypeConfig::now());
-        metrics.heartbeat = Some(others.iter().map(|(id, _, heard)| (*id, heard.then_some(now))).collect());
+        metrics.heartbeat =
+            Some(others.iter().map(|(id, _, has_answered)| (*id, has_answered.then_some(now))).collect());
         metrics
     }
 

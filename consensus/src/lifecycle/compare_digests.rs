@@ -78,19 +78,19 @@ impl DigestComparison {
         self.append_marker(marker).await?;
         let members: Vec<MemberId> = self.status.borrow().members.keys().copied().collect();
         let requests = members.into_iter().map(|member| async move {
-            let found = if member == self.own {
+            let digest = if member == self.own {
                 self.digests.wait_for(marker).await
             } else {
                 self.request_digest(member, marker).await
             };
-            MemberDigest { member, digest: found }
+            MemberDigest { member, digest }
         });
         Ok(join_all(requests).await)
     }
 
     async fn append_marker(&self, marker: NonZeroU64) -> Result<(), String> {
-        let Leadership { leader, is_self: own, .. } = *self.leadership.borrow();
-        if own {
+        let Leadership { leader, is_self, .. } = *self.leadership.borrow();
+        if is_self {
             return leader::append_digest_marker(&self.raft, marker).await;
         }
         let leader = leader.ok_or("no leader is known")?;
@@ -122,8 +122,8 @@ impl DigestComparison {
 
 fn random_marker() -> NonZeroU64 {
     loop {
-        if let Some(mark) = NonZeroU64::new(rand::random()) {
-            return mark;
+        if let Some(marker) = NonZeroU64::new(rand::random()) {
+            return marker;
         }
     }
 }

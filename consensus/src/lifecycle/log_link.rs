@@ -65,10 +65,10 @@ pub(super) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
     if found.is_none() {
         write(&dirs.log, ID_FILE, &id)?;
     }
-    let mark = dirs.state.join(COMPLETE_FILE);
-    if mark.exists() {
-        let removed = fs::remove_file(&mark).and_then(|()| File::open(&dirs.state)?.sync_all());
-        removed.map_err(|error| Fault::disk(format!("remove {}", mark.display()), error))?;
+    let complete_file = dirs.state.join(COMPLETE_FILE);
+    if complete_file.exists() {
+        let removed = fs::remove_file(&complete_file).and_then(|()| File::open(&dirs.state)?.sync_all());
+        removed.map_err(|error| Fault::disk(format!("remove {}", complete_file.display()), error))?;
     }
     Ok(())
 }

@@ -95,14 +95,14 @@ impl MembershipProbe {
             sleep(PROBE_INTERVAL).await;
             let (membership_index, is_listed) = {
                 let metrics = raft.metrics();
-                let (membership, committed) = {
+                let (membership, applied) = {
                     let metrics = metrics.borrow_watched();
                     (metrics.membership_config.clone(), metrics.last_applied)
                 };
                 // The membership in the configuration file says nothing about an ensemble that
                 // started without this member.
                 let is_listed =
-                    had_leader(committed) && membership.membership().get_node(&self.own.get()).is_some();
+                    had_leader(applied) && membership.membership().get_node(&self.own.get()).is_some();
                 (membership.log_id().as_ref().map(LogId::index), is_listed)
             };
             // This member's own log may hold a newer membership, which lists it, than the peer has.

@@ -101,13 +101,13 @@ impl RecoverySurvey {
         }
         let assessment =
             assess(self.own.get(), &configs, &answers.log_states, self.voter_recovery.may_have_lost_votes());
-        // A floor is valid only together with the terms from the same answers. Any valid floor is
-        // sufficient, so the lowest one counts.
-        if let Some(floor) = assessment.required_log
-            && answers.required_log.is_none_or(|known| floor < known)
+        // A required log is valid only together with the terms from the same answers. Any valid one
+        // is sufficient, so the lowest one counts.
+        if let Some(required_log) = assessment.required_log
+            && answers.required_log.is_none_or(|known| required_log < known)
         {
             self.close_terms(assessment.term).await?;
-            (answers.required_log, answers.covers_terms) = (Some(floor), true);
+            (answers.required_log, answers.covers_terms) = (Some(required_log), true);
         }
         if assessment.covers_terms && !answers.covers_terms {
             self.close_terms(assessment.term).await?;
@@ -127,7 +127,7 @@ impl RecoverySurvey {
         }
         self.voter_recovery
             .set_vote_policy(answers.required_log.map_or(VotePolicy::Nobody, VotePolicy::AtLeast));
-        if answers.required_log.is_some_and(|floor| self.log.last() >= floor)
+        if answers.required_log.is_some_and(|required_log| self.log.last() >= required_log)
             && self.voter_recovery.is_recovering()
         {
             self.voter_recovery.finish(&self.raft).await.map_err(|error| error.to_string())?;
@@ -204,8 +204,8 @@ impl RecoverySurvey {
     async fn close_terms(&self, term: u64) -> Result<(), String> {
         // The state may have outlived the log, and with it the vote.
         let term = term.max(term_of(self.log.last()));
-        let now = self.raft.with_raft_state(|state| state.vote_ref().leader_id.term).await;
-        if now.map_err(|error| error.to_string())? >= term {
+        let current_term = self.raft.with_raft_state(|state| state.vote_ref().leader_id.term).await;
+        if current_term.map_err(|error| error.to_string())? >= term {
             return Ok(());
         }
         // The member votes for a candidate that does not exist, and Raft saves that like any other

@@ -42,7 +42,7 @@ struct LoggedAddresses {
 }
 
 impl PeerAddresses {
-    /// Creates the directory from the configured `host:port` addresses.
+    /// Creates the table from the configured `host:port` addresses.
     pub(crate) fn new(configured: BTreeMap<MemberId, String>) -> Self {
         let (changes, _) = watch_channel::channel(0);
         Self { shared: Arc::new(AddressTable { configured, logged: Mutex::default(), changes }) }
@@ -57,7 +57,7 @@ impl PeerAddresses {
     /// Adopts a membership from another member's log if it is newer than the known one. A late
     /// answer must not replace this member's own, which is not reported again.
     pub(crate) fn adopt_if_newer(&self, membership: &StoredMembership) {
-        self.adopt_if(membership, |by| *membership.log_id() > by);
+        self.adopt_if(membership, |known_log_id| *membership.log_id() > known_log_id);
     }
 
     fn adopt_if(&self, membership: &StoredMembership, accept: impl FnOnce(Option<LogId>) -> bool) {
@@ -157,15 +157,15 @@ mod tests {
     const OTHER: MemberId = MemberId::new(2);
 
     fn addresses_from(configured: &[(u64, &str)], log: &[(u64, &str)]) -> PeerAddresses {
-        let directory = PeerAddresses::new(
+        let addresses = PeerAddresses::new(
             configured.iter().map(|(id, address)| (MemberId::new(*id), (*address).to_owned())).collect(),
         );
-        adopt_log(&directory, log);
-        directory
+        adopt_log(&addresses, log);
+        addresses
     }
 
-    fn adopt_log(directory: &PeerAddresses, log: &[(u64, &str)]) {
-        directory.adopt(&membership_at(0, log));
+    fn adopt_log(addresses: &PeerAddresses, log: &[(u64, &str)]) {
+        addresses.adopt(&membership_at(0, log));
     }
 
     /// The membership in the log entry at this index.
@@ -174,13 +174,13 @@ mod tests {
             log.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect();
         let voters: BTreeSet<u64> = nodes.keys().copied().collect();
         let sets = if voters.is_empty() { Vec::new() } else { vec![voters] };
-        let by = Some(LogId::new_term_index(1, index));
-        StoredMembership::new(by, Membership::new(sets, nodes).unwrap())
+        let log_id = Some(LogId::new_term_index(1, index));
+        StoredMembership::new(log_id, Membership::new(sets, nodes).unwrap())
     }
 
     #[test]
     fn configured_address_counts_until_the_log_has_a_server_line() {
-        let at = |directory: PeerAddresses| directory.address(OTHER);
+        let at = |addresses: PeerAddresses| addresses.address(OTHER);
         assert_eq!(at(addresses_from(&[], &[(2, "old:1")])).as_deref(), Some("old:1"));
         assert_eq!(at(addresses_from(&[(2, "new:1")], &[(2, "old:1")])).as_deref(), Some("new:1"));
         let line = "log:1:2:observer;0.0.0.0:3";
@@ -189,12 +189,12 @@ mod tests {
 
     #[test]
     fn wildcard_address_is_not_used() {
-        let anywhere = "0.0.0.0:1:2:participant";
+        let wildcard = "0.0.0.0:1:2:participant";
         assert_eq!(
-            addresses_from(&[(2, "file:9")], &[(2, anywhere)]).address(OTHER).as_deref(),
+            addresses_from(&[(2, "file:9")], &[(2, wildcard)]).address(OTHER).as_deref(),
             Some("file:9")
         );
-        assert_eq!(addresses_from(&[], &[(2, anywhere)]).address(OTHER), None);
+        assert_eq!(addresses_from(&[], &[(2, wildcard)]).address(OTHER), None);
         assert_eq!(addresses_from(&[(1, "file:9")], &[]).address(OTHER), None);
     }
 
@@ -202,37 +202,37 @@ mod tests {
     async fn waiter_wakes_when_the_member_moves() {
         use futures_util::FutureExt;
 
-        let directory = addresses_from(&[(1, "a:1")], &[(2, "b:1:2"), (3, "c:1:2")]);
-        assert_eq!(directory.other_members(MemberId::new(1)), [OTHER, MemberId::new(3)]);
-        let mut moved = std::pin::pin!(directory.clone().wait_until_moved(OTHER, "b:1".to_owned()));
+        let addresses = addresses_from(&[(1, "a:1")], &[(2, "b:1:2"), (3, "c:1:2")]);
+        assert_eq!(addresses.other_members(MemberId::new(1)), [OTHER, MemberId::new(3)]);
+        let mut moved = std::pin::pin!(addresses.clone().wait_until_moved(OTHER, "b:1".to_owned()));
         assert!(moved.as_mut().now_or_never().is_none());
-        adopt_log(&directory, &[(2, "b:1:2"), (3, "d:1:2")]);
+        adopt_log(&addresses, &[(2, "b:1:2"), (3, "d:1:2")]);
         assert!(moved.as_mut().now_or_never().is_none());
-        adopt_log(&directory, &[(2, "e:1:2")]);
+        adopt_log(&addresses, &[(2, "e:1:2")]);
         moved.await;
     }
 
     #[test]
     fn membership_of_a_peer_counts_only_if_newer() {
-        let directory = addresses_from(&[], &[]);
+        let addresses = addresses_from(&[], &[]);
         let old = membership_at(1, &[(1, "a:1:2")]);
         let new = membership_at(2, &[(1, "a:1:2"), (2, "b:1:2")]);
-        directory.adopt(&new);
-        directory.adopt_if_newer(&old);
-        assert_eq!(directory.address(OTHER).as_deref(), Some("b:1"));
-        directory.adopt(&old);
-        assert_eq!(directory.address(OTHER), None, "the end of the log was truncated");
-        directory.adopt_if_newer(&new);
-        assert_eq!(directory.address(OTHER).as_deref(), Some("b:1"));
+        addresses.adopt(&new);
+        addresses.adopt_if_newer(&old);
+        assert_eq!(addresses.address(OTHER).as_deref(), Some("b:1"));
+        addresses.adopt(&old);
+        assert_eq!(addresses.address(OTHER), None, "the end of the log was truncated");
+        addresses.adopt_if_newer(&new);
+        assert_eq!(addresses.address(OTHER).as_deref(), Some("b:1"));
     }
 
     #[test]
     fn reported_host_counts_until_the_own_log_is_newer() {
-        let directory = addresses_from(&[], &[(2, "[::1]:1")]);
-        directory.record_reported(membership_at(2, &[(2, "moved:1:2")]));
-        assert_eq!(directory.hosts(OTHER), ["::1", "moved"]);
-        directory.adopt(&membership_at(3, &[(1, "a:1:2")]));
-        assert!(directory.hosts(OTHER).is_empty());
+        let addresses = addresses_from(&[], &[(2, "[::1]:1")]);
+        addresses.record_reported(membership_at(2, &[(2, "moved:1:2")]));
+        assert_eq!(addresses.hosts(OTHER), ["::1", "moved"]);
+        addresses.adopt(&membership_at(3, &[(1, "a:1:2")]));
+        assert!(addresses.hosts(OTHER).is_empty());
     }
 
     #[test]

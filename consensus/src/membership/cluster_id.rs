@@ -53,7 +53,7 @@ impl KnownClusterId {
 
     /// Whether an id found at this log index would take precedence over what is known.
     pub(crate) fn may_be_assigned_at(&self, index: u64) -> bool {
-        self.get().is_none() && self.in_log.lock().is_none_or(|(named_at, _)| index < named_at)
+        self.get().is_none() && self.in_log.lock().is_none_or(|(assigned_at, _)| index < assigned_at)
     }
 
     /// Looks for an id in new log entries, until one has been applied. The first one in the log

@@ -25,7 +25,7 @@ struct SharedLevels {
     config: FeatureLevelConfig,
     /// The level of this member's replicated state.
     applied: AtomicU32,
-    peers: Mutex<BTreeMap<MemberId, HeardPeer>>,
+    peers: Mutex<BTreeMap<MemberId, PeerReport>>,
 }
 
 /// The report of a member about itself. Levels are plain numbers, because another build may support
@@ -44,7 +44,7 @@ pub(crate) struct ReportedLevels {
 
 /// The last report of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HeardPeer {
+pub(crate) struct PeerReport {
     pub(crate) levels: ReportedLevels,
     pub(crate) at: Instant,
 }
@@ -100,12 +100,12 @@ impl FeatureLevels {
         } else {
             Ok(())
         };
-        self.0.peers.lock().insert(peer, HeardPeer { levels, at: Instant::now() });
+        self.0.peers.lock().insert(peer, PeerReport { levels, at: Instant::now() });
         refusal
     }
 
     /// The last report of a peer; `None` if it has not called since this member started.
-    pub(crate) fn heard(&self, peer: MemberId) -> Option<HeardPeer> {
+    pub(crate) fn last_report(&self, peer: MemberId) -> Option<PeerReport> {
         self.0.peers.lock().get(&peer).cloned()
     }
 }

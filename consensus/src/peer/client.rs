@@ -195,7 +195,7 @@ impl PeerClient {
         // If this member's own disk fails, the peer rejects a snapshot without a tail. The local
         // error is the cause, so it takes precedence.
         match tokio::join!(sending, answer) {
-            (Err(own), _) => Err(own),
+            (Err(local), _) => Err(local),
             (Ok(()), answer) => answer,
         }
     }
@@ -219,11 +219,11 @@ async fn send_parts(
     if parts.send(part(snapshot_part::Part::Head(head))).await.is_err() {
         return Ok(());
     }
-    let (mut pieces, mut checksum) = (snapshot.chunks(), Checksum::default());
-    while let Some(piece) = pieces.recv().await {
-        let piece = piece.map_err(|fault| std::io::Error::other(fault.to_string()))?;
-        checksum.add(&piece);
-        if parts.send(part(snapshot_part::Part::Piece(piece))).await.is_err() {
+    let (mut chunks, mut checksum) = (snapshot.chunks(), Checksum::default());
+    while let Some(chunk) = chunks.recv().await {
+        let chunk = chunk.map_err(|fault| std::io::Error::other(fault.to_string()))?;
+        checksum.add(&chunk);
+        if parts.send(part(snapshot_part::Part::Piece(chunk))).await.is_err() {
             return Ok(());
         }
     }
@@ -279,10 +279,10 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             };
             let progress = ReplicationProgress::after(first.prev_log_id);
             self.peers.holds().replication_started(self.target);
-            let left_behind = progress.clone().needs_purged_entries(self.peers.replication_floor());
+            let needs_purged = progress.clone().needs_purged_entries(self.peers.replication_floor());
             tokio::select! {
                 biased;
-                () = left_behind => Err(unreachable(format!("member {} needs purged log entries", self.target))),
+                () = needs_purged => Err(unreachable(format!("member {} needs purged log entries", self.target))),
                 opened = tokio::time::timeout(limit, self.append_stream(input, progress)) => match opened {
                     Ok(replies) => replies.map(|replies| -> BoxStream<'s, _> { replies }),
                     Err(_) => Err(unreachable(format!("no answer within {limit:?}"))),
@@ -319,8 +319,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         tokio::pin!(call);
         // The request counts for the tie-break only as long as a reply is likely. Otherwise a
         // member that can be reached in one direction only would never get this member's support.
-        let likely = self.peers.timeouts().for_member(self.target).election_min;
-        let reply = match tokio::time::timeout(likely, &mut call).await {
+        let reply_expected_within = self.peers.timeouts().for_member(self.target).election_min;
+        let reply = match tokio::time::timeout(reply_expected_within, &mut call).await {
             Ok(reply) => reply,
             Err(_) => {
                 drop(pending);

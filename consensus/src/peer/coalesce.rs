@@ -36,13 +36,13 @@ pub(super) fn coalesce(requests: impl Stream<Item = Append>) -> impl Stream<Item
 /// commit index, which is every second one. The leader takes one reply for all the requests that it
 /// had sent by then.
 pub(super) fn skip_repeated(
-    answers: impl Stream<Item = Result<AppendReply, Status>>,
+    replies: impl Stream<Item = Result<AppendReply, Status>>,
 ) -> impl Stream<Item = Result<AppendReply, Status>> {
     let mut last = None;
-    answers.filter(move |answer| {
-        let answer = answer.as_ref().ok();
-        let is_new = answer.is_none() || last.as_ref() != answer;
-        last = answer.copied();
+    replies.filter(move |reply| {
+        let reply = reply.as_ref().ok();
+        let is_new = reply.is_none() || last.as_ref() != reply;
+        last = reply.copied();
         std::future::ready(is_new)
     })
 }
@@ -113,8 +113,8 @@ mod tests {
 
     #[tokio::test]
     async fn queued_requests_are_coalesced() {
-        let arrived = [request(3, 5, 2, 9), request(5, 5, 4, 9), request(5, 5, 5, 9), request(5, 9, 5, 9)];
-        assert_eq!(coalesced_spans(arrived).await, [(3, 9, 5)]);
+        let queued = [request(3, 5, 2, 9), request(5, 5, 4, 9), request(5, 5, 5, 9), request(5, 9, 5, 9)];
+        assert_eq!(coalesced_spans(queued).await, [(3, 9, 5)]);
     }
 
     #[tokio::test]
@@ -123,28 +123,27 @@ mod tests {
         // another leader.
         let mut other_leader = request(9, 9, 9, 9);
         other_leader.vote = Vote::new_committed(8, 1);
-        let arrived = [
+        let queued = [
             request(3, 5, 2, 9),
             request(4, 5, 2, 9),
             request(7, 8, 2, 9),
             request(8, 9, 2, 9),
             other_leader,
         ];
-        assert_eq!(coalesced_spans(arrived).await, [(3, 5, 2), (4, 5, 2), (7, 9, 2), (9, 9, 9)]);
+        assert_eq!(coalesced_spans(queued).await, [(3, 5, 2), (4, 5, 2), (7, 9, 2), (9, 9, 9)]);
     }
 
     #[tokio::test]
     async fn coalesced_request_stays_within_limits() {
-        let most = APPEND_ENTRIES_MAX;
-        let arrived =
-            [request(0, most - 1, 0, 1), request(most - 1, most, 0, 1), request(most, most + 1, 0, 1)];
-        assert_eq!(coalesced_spans(arrived).await, [(0, most, 0), (most, most + 1, 0)]);
+        let max = APPEND_ENTRIES_MAX;
+        let queued = [request(0, max - 1, 0, 1), request(max - 1, max, 0, 1), request(max, max + 1, 0, 1)];
+        assert_eq!(coalesced_spans(queued).await, [(0, max, 0), (max, max + 1, 0)]);
         let half = APPEND_BYTES_MAX / 2;
-        let arrived = (0..3).map(|index| request(index, index + 1, 0, half));
-        assert_eq!(coalesced_spans(arrived).await, [(0, 1, 0), (1, 2, 0), (2, 3, 0)]);
+        let queued = (0..3).map(|index| request(index, index + 1, 0, half));
+        assert_eq!(coalesced_spans(queued).await, [(0, 1, 0), (1, 2, 0), (2, 3, 0)]);
         // A request that exceeds the limit by itself is passed on alone.
-        let arrived = [request(0, 1, 0, 4 * half), request(1, 1, 1, 9)];
-        assert_eq!(coalesced_spans(arrived).await, [(0, 1, 0), (1, 1, 1)]);
+        let queued = [request(0, 1, 0, 4 * half), request(1, 1, 1, 9)];
+        assert_eq!(coalesced_spans(queued).await, [(0, 1, 0), (1, 1, 1)]);
     }
 
     #[tokio::test]
@@ -155,9 +154,9 @@ mod tests {
         let broken = [Err(Status::aborted("broken")), Err(Status::aborted("broken"))];
         let replies: Vec<_> = skip_repeated(stream::iter(answers.into_iter().chain(broken))).collect().await;
         let read =
-            |replies: Result<AppendReply, Status>| message::decode_append_reply(replies.ok()?).unwrap().ok();
+            |reply: Result<AppendReply, Status>| message::decode_append_reply(reply.ok()?).unwrap().ok();
         assert_eq!(replies.len(), 6);
-        let indexes = replies.into_iter().map(|replies| read(replies).flatten().map(|upto| upto.index()));
+        let indexes = replies.into_iter().map(|reply| read(reply).flatten().map(|upto| upto.index()));
         assert_eq!(indexes.collect::<Vec<_>>(), [Some(5), Some(6), Some(5), None, None, None]);
     }
 

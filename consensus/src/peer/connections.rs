@@ -94,7 +94,7 @@ impl Peers {
         network: Arc<dyn Transport>,
         member: MemberId,
         log: &LogStore,
-        directory: PeerAddresses,
+        addresses: PeerAddresses,
         eligibility: Eligibility,
         vote_timeout: VoteTimeout,
         feature_levels: FeatureLevels,
@@ -102,13 +102,13 @@ impl Peers {
         let timeouts = vote_timeout.timeouts().clone();
         let (tiebreak, connections, proposal_connections, log_limiter, failed_calls, holds, leader_contact) =
             Default::default();
-        let floor = watch_channel::Sender::new(0);
+        let replication_floor = watch_channel::Sender::new(0);
         let (cluster_id, incarnations) = (log.known_cluster_id().clone(), log.incarnations().clone());
         let shared = PeersInner {
             network,
             identity: Arc::new(MemberIdentity { member, cluster_id, feature_levels, incarnations }),
             log_start: log.log_start(),
-            addresses: directory,
+            addresses,
             eligibility,
             vote_timeout,
             leader_lease: LeaderLease::new(timeouts.clone()),
@@ -119,7 +119,7 @@ impl Peers {
             runtime: Handle::current(),
             log_limiter,
             failed_calls,
-            replication_floor: floor,
+            replication_floor,
             holds,
             leader_contact,
         };
@@ -216,7 +216,7 @@ impl Peers {
 
     /// A client for queries about the ensemble. `None` if the member's address is unknown.
     pub(crate) fn ensemble_client(&self, peer: MemberId) -> Option<EnsembleClient<IdentifiedChannel>> {
-        self.connections(peer).map(|lines| new_ensemble_client(lines.urgent))
+        self.connections(peer).map(|connections| new_ensemble_client(connections.urgent))
     }
 
     /// The same for a member at `address`, as `host:port`.
@@ -231,7 +231,7 @@ impl Peers {
 
     /// A client for the calls that need no cluster id. `None` if the member's address is unknown.
     pub(crate) fn recovery_client(&self, peer: MemberId) -> Option<RecollectionClient<IdentifiedChannel>> {
-        self.connections(peer).map(|lines| RecollectionClient::new(lines.urgent))
+        self.connections(peer).map(|connections| RecollectionClient::new(connections.urgent))
     }
 
     /// A client for proposals. It has a connection of its own, which belongs to the runtime of the
@@ -243,7 +243,7 @@ impl Peers {
 
     /// A client for votes and heartbeats.
     pub(super) fn urgent_client(&self, peer: MemberId) -> Option<RaftClient<IdentifiedChannel>> {
-        self.connections(peer).map(|lines| new_raft_client(lines.urgent))
+        self.connections(peer).map(|connections| new_raft_client(connections.urgent))
     }
 
     /// A client for log entries, with a future that resolves when the member's address changes.
@@ -252,13 +252,16 @@ impl Peers {
         peer: MemberId,
     ) -> Option<(RaftClient<IdentifiedChannel>, impl Future<Output = ()> + Send + 'static)> {
         let address = self.shared.addresses.address(peer)?;
-        let lines = self.connections(peer)?;
-        Some((new_raft_client(lines.log), self.shared.addresses.clone().wait_until_moved(peer, address)))
+        let connections = self.connections(peer)?;
+        Some((
+            new_raft_client(connections.log),
+            self.shared.addresses.clone().wait_until_moved(peer, address),
+        ))
     }
 
     /// A client for snapshots.
     pub(super) fn snapshot_client(&self, peer: MemberId) -> Option<RaftClient<IdentifiedChannel>> {
-        self.connections(peer).map(|lines| new_raft_client(lines.snapshot))
+        self.connections(peer).map(|connections| new_raft_client(connections.snapshot))
     }
 
     fn connections(&self, peer: MemberId) -> Option<MemberConnections> {
@@ -288,8 +291,8 @@ impl Peers {
         let address = self.shared.addresses.address(peer)?;
         let destination = Destination { address, incarnation: self.identity().incarnations.of(peer) };
         let mut connections = connections.lock();
-        if let Some((at, connection)) = connections.get(&peer)
-            && *at == destination
+        if let Some((connected_to, connection)) = connections.get(&peer)
+            && *connected_to == destination
         {
             return Some(connection.clone());
         }
@@ -313,14 +316,14 @@ impl Peers {
     }
 }
 
-fn new_raft_client(line: IdentifiedChannel) -> RaftClient<IdentifiedChannel> {
-    RaftClient::new(line)
+fn new_raft_client(channel: IdentifiedChannel) -> RaftClient<IdentifiedChannel> {
+    RaftClient::new(channel)
         .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
 }
 
-fn new_ensemble_client(line: IdentifiedChannel) -> EnsembleClient<IdentifiedChannel> {
-    EnsembleClient::new(line)
+fn new_ensemble_client(channel: IdentifiedChannel) -> EnsembleClient<IdentifiedChannel> {
+    EnsembleClient::new(channel)
         .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
 }

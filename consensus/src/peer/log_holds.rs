@@ -53,7 +53,7 @@ impl LogHolds {
 
     /// Replication to this member has started, so openraft itself keeps the entries from now on.
     pub(super) fn replication_started(&self, member: MemberId) {
-        self.0.lock().holds.retain(|_, held| held.member != member || held.expires_at.is_none());
+        self.0.lock().holds.retain(|_, hold| hold.member != member || hold.expires_at.is_none());
     }
 
     /// The lowest index that must be kept; `None` if no snapshot is being sent.
@@ -64,8 +64,8 @@ impl LogHolds {
         }
         let now = Instant::now();
         let mut holds = self.0.lock();
-        holds.holds.retain(|_, held| held.expires_at.is_none_or(|until| now < until));
-        holds.holds.values().map(|held| held.index).min()
+        holds.holds.retain(|_, hold| hold.expires_at.is_none_or(|until| now < until));
+        holds.holds.values().map(|hold| hold.index).min()
     }
 }
 
@@ -78,8 +78,8 @@ pub(super) struct HoldGuard {
 
 impl Drop for HoldGuard {
     fn drop(&mut self) {
-        if let Some(held) = self.holds.0.lock().holds.get_mut(&self.number) {
-            held.expires_at = Some(Instant::now() + HOLD_AFTER_SNAPSHOT);
+        if let Some(hold) = self.holds.0.lock().holds.get_mut(&self.number) {
+            hold.expires_at = Some(Instant::now() + HOLD_AFTER_SNAPSHOT);
         }
     }
 }

@@ -31,8 +31,8 @@ pub(super) async fn receive_snapshot(
     let mut receiver = run_on_disk(move || SnapshotReceiver::new(&store, receiver_meta)).await?;
     let received = loop {
         match next_part(&mut parts).await? {
-            Some(snapshot_part::Part::Piece(piece)) => {
-                receiver = run_on_disk(move || receiver.push(piece).map(|()| receiver)).await?;
+            Some(snapshot_part::Part::Piece(chunk)) => {
+                receiver = run_on_disk(move || receiver.push(chunk).map(|()| receiver)).await?;
             }
             Some(snapshot_part::Part::Tail(tail)) => {
                 break run_on_disk(move || receiver.finish(tail.bytes, tail.crc)).await?;

@@ -25,8 +25,8 @@ impl ReplicationProgress {
     /// Returns when the follower needs an entry before `floor`, which is about to be purged.
     pub(super) async fn needs_purged_entries(self, mut floor: watch_channel::Receiver<u64>) {
         loop {
-            let is_left_behind = self.0.load(Ordering::Relaxed) < *floor.borrow_and_update();
-            if is_left_behind {
+            let needs_purged = self.0.load(Ordering::Relaxed) < *floor.borrow_and_update();
+            if needs_purged {
                 return;
             }
             if floor.changed().await.is_err() {
@@ -68,9 +68,9 @@ mod tests {
     async fn rising_floor_wakes_the_waiter() {
         let progress = ReplicationProgress::after(None);
         let (sender, receiver) = watch_channel::channel(0);
-        let mut behind = Box::pin(progress.needs_purged_entries(receiver));
-        assert!(behind.as_mut().now_or_never().is_none());
+        let mut needs_purged = Box::pin(progress.needs_purged_entries(receiver));
+        assert!(needs_purged.as_mut().now_or_never().is_none());
         sender.send_replace(1);
-        assert!(behind.now_or_never().is_some());
+        assert!(needs_purged.now_or_never().is_some());
     }
 }

@@ -145,7 +145,7 @@ impl SimNetwork {
 
     fn close_connections(&self, one: u64, other: u64) {
         *self.0.state.lock().times_closed.entry((one.min(other), one.max(other))).or_default() += 1;
-        self.0.closed_count.send_modify(|breaks| *breaks += 1);
+        self.0.closed_count.send_modify(|closed_count| *closed_count += 1);
     }
 
     /// How often the connections between these two members were closed.
@@ -181,9 +181,9 @@ impl OneWayConnection {
     }
 
     async fn wait_until_closed(&self) {
-        let mut breaks = self.network.0.closed_count.subscribe();
+        let mut closed_count = self.network.0.closed_count.subscribe();
         while self.is_open() {
-            if breaks.changed().await.is_err() {
+            if closed_count.changed().await.is_err() {
                 return;
             }
         }
@@ -331,7 +331,7 @@ fn is_stream(call: &http::Uri) -> bool {
 async fn call(connection: OneWayConnection, request: Request) -> Result<Response, StdError> {
     let (head, body) = request.into_parts();
     let body = if is_stream(&head.uri) {
-        let run = |pumping| drop(crate::runtime::spawn(pumping));
+        let run = |transmission| drop(crate::runtime::spawn(transmission));
         connection.clone().transmit_body(body, run)
     } else {
         let bytes = body.collect().await?.to_bytes();
@@ -379,7 +379,7 @@ async fn deliver(connection: &OneWayConnection, request: Request) -> Result<Resp
         };
         let (head, body) = response.into_parts();
         let body = if is_stream {
-            back.transmit_body(body, |pumping| drop(process_of_body.spawn(pumping)))
+            back.transmit_body(body, |transmission| drop(process_of_body.spawn(transmission)))
         } else {
             Body::new(body.collect().await?)
         };

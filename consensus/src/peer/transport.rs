@@ -30,7 +30,7 @@ pub(super) const CONNECT_WAIT_MAX: Duration = Duration::from_millis(1_200);
 /// their replies. A member that has lost its power sends no reset, and the operating system would
 /// wait for minutes.
 pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// The same time limit while a snapshot is sent. The request waits behind the data.
+/// The same time limit while a snapshot is sent. The request is queued after the data.
 pub(super) const SNAPSHOT_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval and time limit for incoming connections. They only free the resources of dead ones, so
 /// they may be long.

@@ -51,15 +51,15 @@ impl ApplyRecorder {
 
     /// Subscribes to the outcomes for `recipient`.
     pub(crate) fn subscribe(&self, recipient: Recipient) -> OutcomeReceiver {
-        let (sender, line) = mpsc::unbounded_channel();
+        let (sender, receiver) = mpsc::unbounded_channel();
         self.subscribers.lock().insert(recipient, sender);
-        line
+        receiver
     }
 
     fn send(&self, recipient: Recipient, zxid: Zxid, outcome: &Outcome) {
-        if let Some(line) = self.subscribers.lock().get(&recipient) {
+        if let Some(sender) = self.subscribers.lock().get(&recipient) {
             // The receiver may be gone.
-            line.send((zxid, outcome.clone())).ok();
+            sender.send((zxid, outcome.clone())).ok();
         }
     }
 }

@@ -106,8 +106,8 @@ impl HistoryState {
                 self.in_flight.keys()
             ));
         }
-        let behind = self.in_flight.split_off(&(number + 1));
-        for (number, extra) in std::mem::replace(&mut self.in_flight, behind) {
+        let later = self.in_flight.split_off(&(number + 1));
+        for (number, extra) in std::mem::replace(&mut self.in_flight, later) {
             self.applied_count += 1;
             self.last_applied = number;
             match extra {
@@ -132,15 +132,15 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(number: u64, cluster: Arc<SimCluster>, known: Arc<ClientHistory>) -> Self {
-        known.0.lock().number = number;
+    pub(crate) fn new(number: u64, cluster: Arc<SimCluster>, history: Arc<ClientHistory>) -> Self {
+        history.0.lock().number = number;
         let rng = SimRng::new(cluster.rng.next_u64());
         let (timeout_ms, member) = (rng.in_range(1_000..5_000), rng.in_range(1..cluster.size + 1));
         Self {
             session_client: SessionClient::new(number, timeout_ms),
             cluster,
             rng,
-            history: known,
+            history,
             member,
             last: 0,
         }
@@ -249,13 +249,13 @@ impl Client {
         let number = self.last;
         let own_path = format!("/c{}", self.session_client.number);
         let mut body = multi_operation(5, &set(&own_path, number.to_string().as_bytes()));
-        let mut known = self.history.0.lock();
-        let being_deleted: BTreeSet<u64> = known
+        let mut history = self.history.0.lock();
+        let being_deleted: BTreeSet<u64> = history
             .in_flight
             .values()
             .filter_map(|extra| if let ExtraOperation::Delete(child) = extra { Some(*child) } else { None })
             .collect();
-        let child = known.children.iter().find(|child| !being_deleted.contains(child)).copied();
+        let child = history.children.iter().find(|child| !being_deleted.contains(child)).copied();
         let extra = match (self.rng.in_range(0..6), child) {
             (0..2, _) => ExtraOperation::Create,
             (2, Some(child)) => ExtraOperation::Delete(child),
@@ -277,8 +277,8 @@ impl Client {
             }
         }
         body.extend([0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]);
-        known.in_flight.insert(number, extra);
-        drop(known);
+        history.in_flight.insert(number, extra);
+        drop(history);
         connection.write(Vec::new(), OpCode::Multi, body);
     }
 
@@ -312,15 +312,15 @@ impl Client {
             }
             self.session_client.last_zxid = zxid;
             expected = Some(seq.next());
-            let mut known = self.history.0.lock();
+            let mut history = self.history.0.lock();
             // Multis are answered in the order of their numbers.
             if matches!(&result, Ok(Reply::Multi(_))) {
-                let Some(number) = known.in_flight.keys().next().copied() else {
+                let Some(number) = history.in_flight.keys().next().copied() else {
                     return Err("received an answer without a request".to_owned());
                 };
-                known.apply_through(number)?;
-                known.answered_at = self.cluster.checker.now();
-                drop(known);
+                history.apply_through(number)?;
+                history.answered_at = self.cluster.checker.now();
+                drop(history);
                 self.cluster.acknowledge(zxid);
                 self.cluster.checker.record("writes acknowledged", &[self.session_client.number, zxid.get()]);
             } else {
@@ -341,12 +341,12 @@ impl Client {
             if moved {
                 return Ok(());
             }
-            let mut known = self.history.0.lock();
-            let (number, _) = read_number(machine, &known.path())?;
-            known.apply_through(number)?;
+            let mut history = self.history.0.lock();
+            let (number, _) = read_number(machine, &history.path())?;
+            history.apply_through(number)?;
             // Only writes of this connection can be in flight, and all of them are answered.
-            known.in_flight.clear();
-            known.check(machine)
+            history.in_flight.clear();
+            history.check(machine)
         })
     }
 
@@ -369,7 +369,7 @@ impl Client {
     /// Registers and removes watches.
     fn update_watches(&self, connection: &mut ClientConnection) {
         connection.watch_updates += 1;
-        let notes = (0..self.rng.in_range(1..5)).map(|_| WatchChange {
+        let changes = (0..self.rng.in_range(1..5)).map(|_| WatchChange {
             path: ZnodePath::parse(self.rng.choose(&["/s", "/e", "/c0", "/c1", "/c1/p3", "/"]))
                 .expect("the path is valid"),
             kind: self.rng.choose(&WatchKind::ALL),
@@ -380,7 +380,7 @@ impl Client {
             session: connection.session,
             attachment: connection.attachment,
             number: connection.watch_updates,
-            changes: notes.collect(),
+            changes: changes.collect(),
             seen: self.session_client.last_zxid,
         });
     }

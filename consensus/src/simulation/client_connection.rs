@@ -55,7 +55,7 @@ impl SessionClient {
         let member = running.process.member;
         let connection_id =
             ConnectionId { member: MemberId::new(member), boot: running.boot, number: connection };
-        let mut line = running.recorder.subscribe(Recipient::Connection(connection));
+        let mut outcomes = running.recorder.subscribe(Recipient::Connection(connection));
         let timeout_ms = u32::try_from(self.timeout_ms).unwrap_or(1_000);
         let address = Text::from("10.0.0.1");
         let asked_at = cluster.checker.now();
@@ -70,7 +70,7 @@ impl SessionClient {
                 address,
             },
         });
-        let Ok(Some((zxid, outcome))) = timeout(REPLY_TIMEOUT, line.recv()).await else {
+        let Ok(Some((zxid, outcome))) = timeout(REPLY_TIMEOUT, outcomes.recv()).await else {
             running.consensus.withdraw(connection_id);
             return Ok(None);
         };
@@ -89,12 +89,12 @@ impl SessionClient {
         cluster.checker.record("sessions attached", &[self.number, member, attachment.get()]);
         (self.session, self.connected_at) = (Some(session), asked_at);
         self.last_zxid = zxid;
-        let line = running.recorder.subscribe(Recipient::Session(session));
+        let outcomes = running.recorder.subscribe(Recipient::Session(session));
         Ok(Some(ClientConnection {
             running,
             session,
             attachment,
-            outcomes: line,
+            outcomes,
             seq: Seq::new(0),
             watch_updates: 0,
         }))

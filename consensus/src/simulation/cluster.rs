@@ -133,15 +133,15 @@ impl SimCluster {
             let (recorder, checker) = (recorder.clone(), self.checker.clone());
             async move {
                 let own = Arc::new(OnceLock::new());
-                let look = state_check(member, own.clone(), checker);
+                let checksum_listener = state_check(member, own.clone(), checker);
                 let sync_time = log.sync_time();
-                let (log, closing) = log.open(&process)?;
-                let (store, machine, progress) = state.open(&process, look)?;
+                let (log, close_log) = log.open(&process)?;
+                let (store, machine, progress) = state.open(&process, checksum_listener)?;
                 crate::membership::cluster_id::check_same_cluster(log.known_cluster_id(), &machine)?;
-                let (closed, disk_space) = (store.clone(), Arc::default());
+                let (store_to_close, disk_space) = (store.clone(), Arc::default());
                 let close = resources::close_future(async move {
-                    closing.await;
-                    closed.close();
+                    close_log.await;
+                    store_to_close.close();
                 });
                 let resources =
                     Resources { log, store, machine, progress, network, disk_space, sync_time, close };

@@ -9,12 +9,13 @@ impl SimCluster {
     /// up first are at most those that a quorum can do without.
     fn tolerates_disk_loss(&self, member: u64) -> bool {
         let sim_members = self.sim_members.lock();
-        let is_new = |other: u64, sim_member: &SimMember| {
+        let must_catch_up = |other: u64, sim_member: &SimMember| {
             other == member || sim_member.is_damaged || sim_member.log.is_recovering()
         };
         let voters = sim_members.iter().filter(|(other, _)| **other <= self.voters);
-        let new = voters.filter(|(other, sim_member)| is_new(**other, sim_member)).count() as u64;
-        new <= self.voters - (self.voters / 2 + 1)
+        let catching_up =
+            voters.filter(|(other, sim_member)| must_catch_up(**other, sim_member)).count() as u64;
+        catching_up <= self.voters - (self.voters / 2 + 1)
     }
 
     /// Crashes a member and wipes its disks, if the ensemble tolerates that.

@@ -29,10 +29,10 @@ pub(crate) async fn run(cluster: Arc<SimCluster>) {
                 reconfigure(&cluster, &mut client, connection, &draw_members(&cluster)).await
             }
             Ok(None) => Ok(()),
-            Err(how) => Err(how),
+            Err(violation) => Err(violation),
         };
-        if let Err(how) = result {
-            cluster.checker.report_violation(&format!("the operator {how}"));
+        if let Err(violation) = result {
+            cluster.checker.report_violation(&format!("the operator {violation}"));
         }
     }
 }
@@ -55,9 +55,9 @@ pub(super) async fn reconfigure(
         match outcome {
             Outcome::Answered { attachment, result, .. } if attachment == connection.attachment => {
                 client.last_zxid = zxid;
-                let what =
+                let event =
                     if result.is_ok() { "reconfigurations completed" } else { "reconfigurations rejected" };
-                cluster.checker.record(what, &voters);
+                cluster.checker.record(event, &voters);
                 return Ok(());
             }
             Outcome::Closed { .. } => return client.session_expired(cluster.checker.now()),
@@ -78,9 +78,9 @@ pub(super) fn draw_members(cluster: &SimCluster) -> BTreeMap<u64, bool> {
             _ => drop(members.insert(member, true)),
         }
     }
-    let least = cluster.rng.in_range(2..4);
+    let voters_min = cluster.rng.in_range(2..4);
     for member in 1..=cluster.size {
-        if members.values().filter(|votes| **votes).count() as u64 >= least {
+        if members.values().filter(|votes| **votes).count() as u64 >= voters_min {
             break;
         }
         members.insert(member, true);

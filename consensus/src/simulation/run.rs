@@ -71,8 +71,9 @@ pub(super) fn record_run(verbose: bool, simulation: impl AsyncFnOnce(Arc<Invaria
     });
     let (faults, mut counts) = checker.counts();
     counts.insert("terms", checker.term_count());
-    let (broken, trace, steps) = (checker.violation(), checker.trace_hash(), checker.event_count());
-    SimResult { violation: broken, trace_hash: trace, millis, event_count: steps, faults, counts }
+    let (violation, trace_hash, event_count) =
+        (checker.violation(), checker.trace_hash(), checker.event_count());
+    SimResult { violation, trace_hash, millis, event_count, faults, counts }
 }
 
 async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, workload: Arc<dyn Workload>) {
@@ -97,8 +98,8 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     if let Some(edits) = edits
         && timeout(RECOVERY_MAX, edits).await.is_err()
     {
-        let known: Vec<_> = cluster.all_running().values().filter_map(raft_view).collect();
-        cluster.checker.report_violation(&format!("the edited files have no effect; Raft's view: {known:?}"));
+        let views: Vec<_> = cluster.all_running().values().filter_map(raft_view).collect();
+        cluster.checker.report_violation(&format!("the edited files have no effect; Raft's view: {views:?}"));
     }
     wait_until_recovered(&cluster, &clients).await;
     cluster.finish();
@@ -141,7 +142,7 @@ async fn wait_until_recovered(cluster: &SimCluster, clients: &[Arc<ClientHistory
         let members = cluster.members();
         let serves = |member: &u64| running.get(member).is_some_and(RunningMember::serves);
         let unserved: Vec<_> = members.keys().filter(|member| !serves(member)).collect();
-        let unanswered = clients.iter().filter(|known| known.answered_at() <= faults_ended_at).count();
+        let unanswered = clients.iter().filter(|history| history.answered_at() <= faults_ended_at).count();
         // A removed member may never learn that its removal is complete.
         let is_changing = running
             .iter()
@@ -151,10 +152,10 @@ async fn wait_until_recovered(cluster: &SimCluster, clients: &[Arc<ClientHistory
             return;
         }
         if Instant::now() > until {
-            let known: Vec<_> = running.values().filter_map(raft_view).collect();
+            let views: Vec<_> = running.values().filter_map(raft_view).collect();
             cluster.checker.report_violation(&format!(
                 "all faults ended {RECOVERY_MAX:?} ago, and of the members {members:?} these do not serve: {unserved:?}; \
-                 {unanswered} clients have no answer; reconfiguration pending: {is_changing}; Raft's view: {known:?}"
+                 {unanswered} clients have no answer; reconfiguration pending: {is_changing}; Raft's view: {views:?}"
             ));
         }
     }
@@ -174,8 +175,8 @@ async fn check_final_states(cluster: &SimCluster, clients: &[Arc<ClientHistory>]
     let members = cluster.members();
     let running = || cluster.all_running().into_iter().filter(|(member, _)| members.contains_key(member));
     let states = || -> BTreeMap<u64, (u64, u64)> {
-        let look = |machine: &Machine| (machine.last_zxid().get(), machine.digest());
-        running().map(|(member, it)| (member, it.consensus.read(look))).collect()
+        let zxid_and_digest = |machine: &Machine| (machine.last_zxid().get(), machine.digest());
+        running().map(|(member, it)| (member, it.consensus.read(zxid_and_digest))).collect()
     };
     // The last requests of the clients may still be in flight.
     sleep(Duration::from_secs(1)).await;
@@ -199,9 +200,9 @@ async fn check_final_states(cluster: &SimCluster, clients: &[Arc<ClientHistory>]
             if machine.last_zxid().get() < cluster.acknowledged() {
                 cluster.checker.report_violation(&format!("member {member} lacks acknowledged transactions"));
             }
-            for known in clients {
-                if let Err(how) = known.check(machine) {
-                    cluster.checker.report_violation(&format!("on member {member}: {how}"));
+            for history in clients {
+                if let Err(violation) = history.check(machine) {
+                    cluster.checker.report_violation(&format!("on member {member}: {violation}"));
                 }
             }
         });

@@ -34,8 +34,10 @@ pub fn run_seed(seed: u64, make: &str, run: impl FnOnce(bool) -> SimResult) -> R
     let verbose = std::env::var_os("CORRAL_ALOUD").is_some();
     let command = || format!("\n\nto repeat it: make {make} SEED={seed} SEEDS=1 ALOUD=1\n");
     match catch_unwind(AssertUnwindSafe(|| run(verbose))) {
-        Ok(SimResult { violation: Some(how), .. }) => Err(format!("seed {seed}: {how}{}", command())),
-        Ok(outcome) => Ok(outcome),
+        Ok(SimResult { violation: Some(violation), .. }) => {
+            Err(format!("seed {seed}: {violation}{}", command()))
+        }
+        Ok(result) => Ok(result),
         Err(_) => Err(format!("seed {seed} panicked{}", command())),
     }
 }
@@ -50,33 +52,33 @@ pub fn run_seeds(seeds: u64, attempt: &(dyn Fn(u64) -> Result<SimResult, String>
     let failures = env_number("CORRAL_FAILURES").unwrap_or(1);
     let time_limit = env_number("CORRAL_SECONDS").map_or(Duration::MAX, Duration::from_secs);
     let started = Instant::now();
-    let (next, sum) = (AtomicU64::new(first), Mutex::new(Totals::default()));
+    let (next, totals) = (AtomicU64::new(first), Mutex::new(Totals::default()));
     let (running, (alive, end)) = (RunningSeeds::default(), mpsc::channel());
     std::thread::scope(|scope| {
         for _ in 0..env_number("CORRAL_THREADS").unwrap_or(2) {
             let alive = alive.clone();
-            let (next, sum, running) = (&next, &sum, &running);
+            let (next, totals, running) = (&next, &totals, &running);
             scope.spawn(move || {
-                let _holds = alive;
+                let _alive = alive;
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     let is_over = seed >= first + seeds || started.elapsed() > time_limit;
-                    if is_over || sum.lock().failed.len() as u64 >= failures {
+                    if is_over || totals.lock().failed.len() as u64 >= failures {
                         return;
                     }
                     running.lock().insert(seed, Instant::now());
-                    let outcome = attempt(seed);
+                    let result = attempt(seed);
                     running.lock().remove(&seed);
-                    sum.lock().add(outcome, started.elapsed());
+                    totals.lock().add(result, started.elapsed());
                 }
             });
         }
         drop(alive);
         abort_if_hanging(&running, &end);
     });
-    let sum = sum.into_inner();
-    sum.report(started.elapsed());
-    assert!(sum.failed.is_empty(), "{}", sum.failed.join("\n"));
+    let totals = totals.into_inner();
+    totals.report(started.elapsed());
+    assert!(totals.failed.is_empty(), "{}", totals.failed.join("\n"));
 }
 
 /// The seeds in progress, with their start times.
@@ -111,38 +113,37 @@ struct Totals {
 }
 
 impl Totals {
-    fn add(&mut self, outcome: Result<SimResult, String>, took: Duration) {
+    fn add(&mut self, result: Result<SimResult, String>, elapsed: Duration) {
         self.seeds += 1;
-        match outcome {
-            Ok(outcome) => {
-                self.millis += outcome.millis;
-                self.steps += outcome.event_count;
-                for (sums, counts) in [(&mut self.faults, outcome.faults), (&mut self.counts, outcome.counts)]
-                {
-                    for (what, count) in counts {
-                        *sums.entry(what).or_default() += count;
+        match result {
+            Ok(result) => {
+                self.millis += result.millis;
+                self.steps += result.event_count;
+                for (sums, counts) in [(&mut self.faults, result.faults), (&mut self.counts, result.counts)] {
+                    for (event, count) in counts {
+                        *sums.entry(event).or_default() += count;
                     }
                 }
             }
-            Err(how) => {
-                println!("{how}");
-                self.failed.push(how);
+            Err(failure) => {
+                println!("{failure}");
+                self.failed.push(failure);
             }
         }
-        if took > self.reported_at + REPORT_INTERVAL {
-            self.reported_at = took;
-            self.report(took);
+        if elapsed > self.reported_at + REPORT_INTERVAL {
+            self.reported_at = elapsed;
+            self.report(elapsed);
         }
     }
 
-    fn report(&self, took: Duration) {
+    fn report(&self, elapsed: Duration) {
         println!(
-            "{} seeds, {} failed, {:.2} simulated hours, {} steps in {took:.0?}: {:.0} seeds a minute; faults: {}; other events: {}",
+            "{} seeds, {} failed, {:.2} simulated hours, {} steps in {elapsed:.0?}: {:.0} seeds a minute; faults: {}; other events: {}",
             self.seeds,
             self.failed.len(),
             Duration::from_millis(self.millis).as_secs_f64() / 3_600.0,
             self.steps,
-            60.0 * self.seeds as f64 / took.as_secs_f64(),
+            60.0 * self.seeds as f64 / elapsed.as_secs_f64(),
             invariant_checker::format_counts(&self.faults),
             invariant_checker::format_counts(&self.counts)
         );

@@ -98,13 +98,13 @@ impl SimContext {
     }
 
     /// Records an event, which must be the same for the same seed.
-    pub fn record(&self, what: &'static str, numbers: &[u64]) {
-        self.cluster.checker.record(what, numbers);
+    pub fn record(&self, event: &'static str, numbers: &[u64]) {
+        self.cluster.checker.record(event, numbers);
     }
 
     /// Reports a violated guarantee. Only the first one is kept.
-    pub fn report_violation(&self, how: &str) {
-        self.cluster.checker.report_violation(how);
+    pub fn report_violation(&self, violation: &str) {
+        self.cluster.checker.report_violation(violation);
     }
 
     /// Whether a guarantee was violated, so that the simulation ends.

@@ -97,7 +97,7 @@ pub(crate) struct RecoveryAssessment {
 }
 
 /// Assesses the answers for member `own`. `configs` are the sets of voters: one, or two during a
-/// joint membership. `may_have_lost_votes` tells that `own` is known to have voted before.
+/// joint membership. `may_have_lost_votes` means that `own` is known to have voted before.
 pub(crate) fn assess(
     own: u64,
     configs: &[BTreeSet<u64>],
@@ -114,20 +114,21 @@ pub(crate) fn assess(
         config.iter().filter(|id| **id != own && answers.get(id).is_some_and(counts)).count()
     };
     let quorum = |config: &BTreeSet<u64>| config.len() / 2 + 1;
-    let all = voters_known && voters.iter().all(|id| answers.contains_key(id));
+    let all_answered = voters_known && voters.iter().all(|id| answers.contains_key(id));
     // A peer whose own log is new may have lost the same terms.
     let enough =
         |config: &BTreeSet<u64>| count(config, &|peer| !peer.is_recovering) > config.len() - quorum(config);
-    let all_logs_lost = all
+    let all_logs_lost = all_answered
         && from_voters.iter().all(|peer| peer.is_recovering)
         && (may_have_lost_votes || from_voters.iter().any(|peer| peer.lost_entries));
     let most_complete = from_voters.iter().map(|peer| peer.last_log_id).max().flatten();
     // If no log has any entries, a member that has voted before must not help to bootstrap a new
     // ensemble.
-    let floor = (all && !all_logs_lost && !(may_have_lost_votes && is_bootstrap_log(most_complete)))
-        .then_some(most_complete);
-    let knows_terms = floor.is_some() || (voters_known && configs.iter().all(enough));
-    RecoveryAssessment { term, covers_terms: knows_terms, all_logs_lost, required_log: floor }
+    let required_log =
+        (all_answered && !all_logs_lost && !(may_have_lost_votes && is_bootstrap_log(most_complete)))
+            .then_some(most_complete);
+    let covers_terms = required_log.is_some() || (voters_known && configs.iter().all(enough));
+    RecoveryAssessment { term, covers_terms, all_logs_lost, required_log }
 }
 
 impl VoterRecovery {
@@ -168,7 +169,7 @@ impl VoterRecovery {
         !restrictions.is_recovering
             || match restrictions.vote_policy {
                 VotePolicy::Nobody => false,
-                VotePolicy::AtLeast(floor) => candidate >= floor,
+                VotePolicy::AtLeast(required_log) => candidate >= required_log,
             }
     }
 

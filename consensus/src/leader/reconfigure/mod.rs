@@ -88,10 +88,10 @@ impl Reconfigurer {
                 Ok(leadership) => leadership.term,
                 Err(_) => return,
             };
-            let mut changing = self.leadership.clone();
+            let mut leadership_change = self.leadership.clone();
             tokio::select! {
                 biased;
-                _ = async { changing.wait_for(|now| !now.is_self || now.term != term).await.is_ok() } => {}
+                _ = async { leadership_change.wait_for(|now| !now.is_self || now.term != term).await.is_ok() } => {}
                 () = self.execute_requests(term) => sleep(CHECK_INTERVAL).await,
             }
         }
@@ -235,7 +235,7 @@ impl Reconfigurer {
     }
 
     /// Transfers the leadership of a member that has lost its vote. Raft lets a learner lead, but
-    /// no member could then take over from it in order.
+    /// no member could then take over from it by a leadership transfer.
     async fn step_down(&self) {
         transfer::transfer_leadership(&self.raft, &self.recovering_peers, self.timeouts.quorum_silence_max())
             .await;
@@ -254,8 +254,8 @@ impl Reconfigurer {
             )
             .await;
             let mut leadership = self.leadership.clone();
-            let over = leadership.wait_for(|now| !now.is_self || now.term != term);
-            if timeout_at(Instant::now() + LEADER_TRANSFER_TIMEOUT, over).await.is_ok() {
+            let term_ended = leadership.wait_for(|now| !now.is_self || now.term != term);
+            if timeout_at(Instant::now() + LEADER_TRANSFER_TIMEOUT, term_ended).await.is_ok() {
                 return Err(ReconfigError::NotLeader);
             }
         }
@@ -335,12 +335,13 @@ impl Reconfigurer {
         let deadline = Instant::now() + MEMBER_REMOVAL_TIMEOUT;
         while Instant::now() < deadline {
             let metrics = self.metrics();
-            let has = |id: &u64| {
+            let has_whole_log = |id: &u64| {
                 let replication = metrics.replication.as_ref();
-                let has = replication.and_then(|of| of.get(id)).and_then(Option::as_ref).map(LogId::index);
-                *id == metrics.id || has >= log_end
+                let matched =
+                    replication.and_then(|all| all.get(id)).and_then(Option::as_ref).map(LogId::index);
+                *id == metrics.id || matched >= log_end
             };
-            if removed.iter().all(has) {
+            if removed.iter().all(has_whole_log) {
                 break;
             }
             sleep(CHECK_INTERVAL).await;

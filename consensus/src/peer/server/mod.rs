@@ -170,10 +170,10 @@ impl RaftService for PeerService {
         let requests = requests.take_until(self.stopping.clone().cancelled_owned());
         let replies = self.parts.raft.stream_append(coalesce(requests)).map(|reply| match reply {
             #[cfg(any(test, simulation))]
-            Ok(Err(openraft::raft::StreamAppendError::Conflict(hole)))
+            Ok(Err(openraft::raft::StreamAppendError::Conflict(gap)))
                 if is_injected(Bug::GapAcknowledged) =>
             {
-                Ok(message::encode_append_reply(&Ok(Some(hole))))
+                Ok(message::encode_append_reply(&Ok(Some(gap))))
             }
             Ok(result) => Ok(message::encode_append_reply(&result)),
             Err(fatal) => Err(Status::unavailable(fatal.to_string())),

@@ -22,7 +22,7 @@ const ENTRIES: u64 = 40;
 
 /// Whether the member receives all entries again and accepts clients.
 async fn emptied_member_recovers(bug: Option<Bug>) -> bool {
-    let cluster = three_members(bug, |kept| kept.snapshot_every >= 1_000);
+    let cluster = three_members(bug, |retention| retention.snapshot_every >= 1_000);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     all_votes_recovered(&cluster).await;
@@ -40,8 +40,8 @@ async fn emptied_member_recovers(bug: Option<Bug>) -> bool {
     .await;
     assert!(cluster.lose_disk(emptied));
     start(&cluster, [emptied]);
-    let begun = Instant::now();
-    while begun.elapsed() < TIMEOUT && cluster.log(emptied).last_durable() < Some(last_entry) {
+    let started_at = Instant::now();
+    while started_at.elapsed() < TIMEOUT && cluster.log(emptied).last_durable() < Some(last_entry) {
         sleep(Duration::from_millis(10)).await;
         assert!(!cluster.checker.has_violation(), "{:?}", cluster.checker.violation());
     }

@@ -21,8 +21,8 @@ const IDLE_TIME: Duration = Duration::from_secs(60);
 
 /// The leader and its term, once it and a follower serve.
 async fn elected(cluster: &SimCluster) -> Option<(u64, u64)> {
-    let begun = Instant::now();
-    while begun.elapsed() < ELECTION_TIME_MAX {
+    let started_at = Instant::now();
+    while started_at.elapsed() < ELECTION_TIME_MAX {
         sleep(Duration::from_millis(10)).await;
         assert!(!cluster.checker.has_violation(), "{:?}", cluster.checker.violation());
         let serving = cluster.all_running().values().filter(|member| member.serves()).count();
@@ -45,8 +45,8 @@ async fn leader_is_elected_and_stays(bug: Option<Bug>) -> bool {
     }
     start(&cluster, 1..=3);
     let Some((leader, elected_in)) = elected(&cluster).await else { return false };
-    let begun = Instant::now();
-    while begun.elapsed() < IDLE_TIME {
+    let started_at = Instant::now();
+    while started_at.elapsed() < IDLE_TIME {
         sleep(Duration::from_millis(10)).await;
         let serves = cluster.running(leader).is_some_and(|running| running.serves());
         if !serves || term(&cluster, leader) != elected_in {

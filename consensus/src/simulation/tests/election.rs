@@ -26,17 +26,17 @@ async fn leader_is_elected(bug: Option<Bug>) -> bool {
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     all_votes_recovered(&cluster).await;
-    let gone = leader(&cluster, &[1, 2, 3]).await;
-    write(&cluster, gone).await;
+    let old_leader = leader(&cluster, &[1, 2, 3]).await;
+    write(&cluster, old_leader).await;
     all_serve(&cluster, &[1, 2, 3]).await;
-    let (quick, slow) = others(gone);
+    let (quick, slow) = others(old_leader);
     for member in 1..=3 {
         cluster.crash(member);
     }
     cluster.set_disk_latency(slow, WRITE_LATENCY..WRITE_LATENCY + 1, 0..1);
     start(&cluster, [quick, slow]);
-    let begun = Instant::now();
-    while begun.elapsed() < TIMEOUT {
+    let started_at = Instant::now();
+    while started_at.elapsed() < TIMEOUT {
         sleep(Duration::from_millis(10)).await;
         assert!(!cluster.checker.has_violation(), "{:?}", cluster.checker.violation());
         if [quick, slow].iter().all(|member| cluster.running(*member).is_some_and(|it| it.serves())) {

@@ -21,12 +21,12 @@ fn idle_members_sleep() {
         start(&cluster, 1..=3);
         all_serve(&cluster, &[1, 2, 3]).await;
         all_votes_recovered(&cluster).await;
-        let wakes =
+        let wakeups =
             || -> u64 { (1..=3).map(|member| cluster.running(member).unwrap().process.wakeups()).sum() };
-        let before = wakes();
+        let before = wakeups();
         sleep(OBSERVATION_TIME).await;
-        let beats = u64::try_from(OBSERVATION_TIME.as_millis() / 100).unwrap();
-        let woken = (wakes() - before) / beats;
+        let heartbeats = u64::try_from(OBSERVATION_TIME.as_millis() / 100).unwrap();
+        let woken = (wakeups() - before) / heartbeats;
         assert!(woken <= WAKEUPS_MAX, "tasks woke {woken} times between two heartbeats");
     });
 }

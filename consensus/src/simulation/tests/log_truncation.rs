@@ -25,7 +25,7 @@ const SHORT_TIME: Duration = Duration::from_millis(20);
 
 /// Returns why the deposed leader does not restart, or `None` if it does.
 async fn restart_failure(bug: Option<Bug>) -> Option<String> {
-    let cluster = three_members(bug, |kept| kept.snapshot_every >= 1_000);
+    let cluster = three_members(bug, |retention| retention.snapshot_every >= 1_000);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     all_votes_recovered(&cluster).await;
@@ -43,8 +43,8 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
         assert!(connection.unwrap().is_none(), "the leader is isolated");
     }))
     .await;
-    let overruled = cluster.log(old).last_durable().unwrap();
-    assert_eq!(overruled.index(), before.index() + OVERWRITTEN_ENTRIES);
+    let overwritten = cluster.log(old).last_durable().unwrap();
+    assert_eq!(overwritten.index(), before.index() + OVERWRITTEN_ENTRIES);
     let (one, other) = others(old);
     let new = leader(&cluster, &[one, other]).await;
     cluster.network.partition([]);
@@ -52,17 +52,17 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
     sleep(SHORT_TIME).await;
     let end = cluster.log(new).last_durable().unwrap();
     assert!(
-        end > overruled && end.index() < overruled.index(),
-        "the log must end at {end}, before {overruled}"
+        end > overwritten && end.index() < overwritten.index(),
+        "the log must end at {end}, before {overwritten}"
     );
     // With the bug the truncation has not reached the disk.
-    assert_eq!(cluster.log(old).last_durable(), Some(if bug.is_none() { end } else { overruled }));
+    assert_eq!(cluster.log(old).last_durable(), Some(if bug.is_none() { end } else { overwritten }));
 
     cluster.crash(old);
     start(&cluster, [old]);
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !cluster.checker.has_violation() && cluster.running(old).is_none() {
-        assert!(begun.elapsed() < TIMEOUT, "the member neither starts nor fails");
+        assert!(started_at.elapsed() < TIMEOUT, "the member neither starts nor fails");
         sleep(SHORT_TIME).await;
     }
     if !cluster.checker.has_violation() {
@@ -76,10 +76,10 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
 #[test]
 fn overwritten_entries_do_not_return_after_power_loss() {
     assert_eq!(runtime().block_on(restart_failure(None)), None);
-    let how = runtime().block_on(restart_failure(Some(Bug::TruncationNotFlushed))).unwrap();
+    let violation = runtime().block_on(restart_failure(Some(Bug::TruncationNotFlushed))).unwrap();
     assert!(
-        how.contains(" does not start: log entry ")
-            && how.contains(" has an older term than the entry before it"),
-        "{how}"
+        violation.contains(" does not start: log entry ")
+            && violation.contains(" has an older term than the entry before it"),
+        "{violation}"
     );
 }

@@ -118,10 +118,14 @@ fn injected_bugs_are_found() {
     let (next, missed) = (AtomicU64::new(0), Mutex::new(Vec::new()));
     let look_for = |bug: Bug, within: u64| {
         let within = env_number("CORRAL_SEEDS").unwrap_or(within);
-        let found = (0..within).find_map(|seed| run_seed(seed, Some(bug)).err().map(|how| (seed + 1, how)));
+        let found =
+            (0..within).find_map(|seed| run_seed(seed, Some(bug)).err().map(|failure| (seed + 1, failure)));
         match found {
-            Some((seeds, how)) => {
-                println!("{bug:?}: found within {seeds} seeds: {}", how.lines().next().unwrap_or_default());
+            Some((seeds, failure)) => {
+                println!(
+                    "{bug:?}: found within {seeds} seeds: {}",
+                    failure.lines().next().unwrap_or_default()
+                );
             }
             None => missed.lock().push(format!("{bug:?}: not found within {within} seeds")),
         }

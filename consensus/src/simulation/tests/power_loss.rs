@@ -32,7 +32,7 @@ async fn all_recover(cluster: &SimCluster) -> bool {
 /// Whether all members restart each time. The log is long enough to be purged, and too short for a
 /// flush of the state.
 async fn members_survive_crashes(bug: Option<Bug>) -> bool {
-    let cluster = three_members(bug, |kept| kept.snapshot_every == 60 && kept.keep < 20);
+    let cluster = three_members(bug, |retention| retention.snapshot_every == 60 && retention.keep < 20);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     let leader = leader(&cluster, &[1, 2, 3]).await;

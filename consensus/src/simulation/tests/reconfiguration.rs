@@ -20,7 +20,7 @@ const WRITE_LATENCY: u64 = 100;
 
 /// Whether the added member serves afterwards.
 async fn added_member_remains(bug: Option<Bug>) -> bool {
-    let cluster = three_and_spare_members(bug, 1, |kept| kept.snapshot_every == 25);
+    let cluster = three_and_spare_members(bug, 1, |retention| retention.snapshot_every == 25);
     start(&cluster, 1..=4);
     all_serve(&cluster, &[1, 2, 3]).await;
     let old = leader(&cluster, &[1, 2, 3]).await;
@@ -35,9 +35,9 @@ async fn added_member_remains(bug: Option<Bug>) -> bool {
     cluster.crash(one);
 
     let mut client = SessionClient::new(1_000, 20_000);
-    let through =
+    let running =
         wait_for(&cluster, "it serves", || cluster.running(old).filter(RunningMember::serves)).await;
-    let connection = client.connect(&cluster, through).await.unwrap().unwrap();
+    let connection = client.connect(&cluster, running).await.unwrap().unwrap();
     reconfigure(&cluster, &mut client, connection, &(1..=4).map(|member| (member, member <= 3)).collect())
         .await
         .unwrap();
@@ -50,8 +50,8 @@ async fn added_member_remains(bug: Option<Bug>) -> bool {
     }
     cluster.set_disk_latency(other, WRITE_LATENCY..WRITE_LATENCY + 1, 0..1);
     start(&cluster, [one, other, 4]);
-    let begun = Instant::now();
-    while begun.elapsed() < TIMEOUT {
+    let started_at = Instant::now();
+    while started_at.elapsed() < TIMEOUT {
         sleep(Duration::from_millis(10)).await;
         assert!(!cluster.checker.has_violation(), "{:?}", cluster.checker.violation());
         let is_settled =

@@ -65,12 +65,12 @@ pub(super) fn start(cluster: &Arc<SimCluster>, members: impl IntoIterator<Item =
     }
 }
 
-/// Waits until `look` returns a value. Panics with `what` after the time limit.
-pub(super) async fn wait_for<T>(cluster: &SimCluster, what: &str, look: impl Fn() -> Option<T>) -> T {
+/// Waits until `check` returns a value. Panics with `what` after the time limit.
+pub(super) async fn wait_for<T>(cluster: &SimCluster, what: &str, check: impl Fn() -> Option<T>) -> T {
     let end = Instant::now() + TIMEOUT;
     loop {
         assert!(!cluster.checker.has_violation(), "{what}: {:?}", cluster.checker.violation());
-        if let Some(found) = look() {
+        if let Some(found) = check() {
             return found;
         }
         assert!(Instant::now() < end, "{what}: not within {TIMEOUT:?}");
@@ -95,8 +95,8 @@ pub(super) async fn leader(cluster: &SimCluster, members: &[u64]) -> u64 {
     wait_for(cluster, "one of them leads", || {
         let leads = |member: &u64| {
             let running = cluster.running(*member).filter(RunningMember::serves)?;
-            let own = running.consensus.status().borrow().leader.is_some_and(|it| it.get() == *member);
-            own.then_some(*member)
+            let is_self = running.consensus.status().borrow().leader.is_some_and(|it| it.get() == *member);
+            is_self.then_some(*member)
         };
         members.iter().find_map(leads)
     })

@@ -32,12 +32,12 @@ async fn session_resumes(
     silent: u64,
 ) -> Result<bool, String> {
     let mut client = SessionClient::new(number, SESSION_TIMEOUT);
-    let through = || cluster.running(member).unwrap();
-    let opened = client.connect(cluster, through()).await?.is_some();
+    let running = || cluster.running(member).unwrap();
+    let opened = client.connect(cluster, running()).await?.is_some();
     assert!(opened, "client {number} opens a session");
     sleep(Duration::from_millis(silent)).await;
     // The session may have ended by then.
-    let Some(mut connection) = client.connect(cluster, through()).await? else { return Ok(false) };
+    let Some(mut connection) = client.connect(cluster, running()).await? else { return Ok(false) };
     let end = async {
         loop {
             match connection.outcomes.recv().await {
@@ -54,7 +54,7 @@ async fn session_resumes(
 
 /// Returns how many clients resumed their sessions. An error is a violated guarantee.
 async fn resumed_sessions(bug: Option<Bug>) -> Result<u64, String> {
-    let cluster = three_members(bug, |kept| kept.snapshot_every >= 1_000);
+    let cluster = three_members(bug, |retention| retention.snapshot_every >= 1_000);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     all_votes_recovered(&cluster).await;
@@ -66,16 +66,16 @@ async fn resumed_sessions(bug: Option<Bug>) -> Result<u64, String> {
     let clients = (0..CLIENTS).map(|number| {
         session_resumes(&cluster, leading, number, SESSION_TIMEOUT - 200 + number * SILENCE_STEP)
     });
-    let came_back = join_all(clients).await;
+    let resumed = join_all(clients).await;
     assert!(!cluster.checker.has_violation(), "{:?}", cluster.checker.violation());
     assert_eq!(cluster.leader(), Some(leading));
-    came_back.into_iter().map(|came_back| came_back.map(u64::from)).sum()
+    resumed.into_iter().map(|resumed| resumed.map(u64::from)).sum()
 }
 
 #[test]
 fn reattached_session_survives_a_pending_expiry() {
-    let came_back = runtime().block_on(resumed_sessions(None)).unwrap();
-    assert!((1..CLIENTS).contains(&came_back), "{came_back} of {CLIENTS} came back");
-    let how = runtime().block_on(resumed_sessions(Some(Bug::ExpiryIgnoresAttachment))).unwrap_err();
-    assert!(how.contains("before its timeout"), "{how}");
+    let resumed = runtime().block_on(resumed_sessions(None)).unwrap();
+    assert!((1..CLIENTS).contains(&resumed), "{resumed} of {CLIENTS} came back");
+    let violation = runtime().block_on(resumed_sessions(Some(Bug::ExpiryIgnoresAttachment))).unwrap_err();
+    assert!(violation.contains("before its timeout"), "{violation}");
 }

@@ -27,7 +27,7 @@ async fn member_lacks_purged_log(
     bug: Option<Bug>,
     leave: fn(&SimCluster, u64),
 ) -> (Arc<SimCluster>, u64, u64) {
-    let cluster = three_members(bug, |kept| kept.snapshot_every <= 10);
+    let cluster = three_members(bug, |retention| retention.snapshot_every <= 10);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     let leader = leader(&cluster, &[1, 2, 3]).await;
@@ -48,19 +48,19 @@ async fn member_lacks_purged_log(
 /// Returns how many snapshots an absent member receives until it has caught up.
 async fn snapshots_received(bug: Option<Bug>) -> u64 {
     let (cluster, leader, absent) = member_lacks_purged_log(bug, SimCluster::crash).await;
-    let replaced = || cluster.checker.counts().1.get("snapshots installed").copied().unwrap_or(0);
-    let before = replaced();
+    let installed = || cluster.checker.counts().1.get("snapshots installed").copied().unwrap_or(0);
+    let before = installed();
     start(&cluster, [absent]);
     // Writes until it has caught up. Without them a second snapshot would always suffice.
-    let is_back = || cluster.log(absent).last_durable() >= cluster.log(leader).last_durable();
+    let has_caught_up = || cluster.log(absent).last_durable() >= cluster.log(leader).last_durable();
     for _ in 0..ROUNDS {
         write(&cluster, leader).await;
-        if replaced() > before && is_back() {
+        if installed() > before && has_caught_up() {
             break;
         }
     }
     all_serve(&cluster, &[1, 2, 3]).await;
-    replaced() - before
+    installed() - before
 }
 
 #[test]
@@ -98,14 +98,14 @@ async fn zxid_before_and_after_return(absence: Absence) -> (Zxid, Zxid) {
         }
         Absence::Partitioned => cluster.network.partition([]),
     }
-    let back = wait_for(&cluster, "it serves", serving).await;
-    (before, back.consensus.read(Machine::last_zxid))
+    let running = wait_for(&cluster, "it serves", serving).await;
+    (before, running.consensus.read(Machine::last_zxid))
 }
 
 #[test]
 fn returning_member_accepts_clients_after_it_has_caught_up() {
     for absence in [Absence::Down, Absence::Emptied, Absence::Partitioned] {
-        let (before, has) = runtime().block_on(zxid_before_and_after_return(absence));
-        assert!(before > Zxid::ZERO && has >= before, "{absence:?}: {has} of {before}");
+        let (before, after) = runtime().block_on(zxid_before_and_after_return(absence));
+        assert!(before > Zxid::ZERO && after >= before, "{absence:?}: {after} of {before}");
     }
 }

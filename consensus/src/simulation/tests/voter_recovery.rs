@@ -18,7 +18,7 @@ const OBSERVATION_TIME: Duration = Duration::from_secs(4);
 
 /// Creates three members that keep their whole log.
 fn three(bug: Option<Bug>) -> Arc<SimCluster> {
-    scenario::three_members(bug, |kept| kept.snapshot_every >= 1_000)
+    scenario::three_members(bug, |retention| retention.snapshot_every >= 1_000)
 }
 
 /// Whether a deposed leader gets its leadership confirmed by a member that has lost its disk.
@@ -78,16 +78,21 @@ fn emptied_member_waits_for_votes_in_flight_before_it_acknowledges() {
         all_votes_recovered(&cluster).await;
         let leader = leader(&cluster, &[1, 2, 3, 4, 5]).await;
         let others: Vec<u64> = (1..=5).filter(|member| *member != leader).collect();
-        let [near, emptied, apart, away] = others[..] else { unreachable!() };
-        cluster.crash(away);
+        let [near, emptied, isolated, down] = others[..] else { unreachable!() };
+        cluster.crash(down);
         cluster.crash(emptied);
         assert!(cluster.lose_disk(emptied));
         // Only the emptied member can reach it.
-        cluster.network.partition([(leader, apart), (apart, leader), (near, apart), (apart, near)]);
-        let begun = Instant::now();
+        cluster.network.partition([
+            (leader, isolated),
+            (isolated, leader),
+            (near, isolated),
+            (isolated, near),
+        ]);
+        let started_at = Instant::now();
         start(&cluster, [emptied]);
         write(&cluster, leader).await;
-        let waited = begun.elapsed();
+        let waited = started_at.elapsed();
         assert!(waited >= VOTE_TIMEOUT_MAX, "an entry was acknowledged after only {waited:?}");
     });
 }
@@ -103,15 +108,15 @@ async fn partly_refilled_member_leads(bug: Option<Bug>) -> bool {
     }
     all_votes_recovered(&cluster).await;
     let old = leader(&cluster, &[1, 2, 3]).await;
-    let (emptied, away) = others(old);
-    cluster.partition(&BTreeSet::from([away]));
+    let (emptied, isolated) = others(old);
+    cluster.partition(&BTreeSet::from([isolated]));
     sleep(Duration::from_millis(100)).await;
-    let had = cluster.log(away).last_durable().unwrap();
+    let isolated_last = cluster.log(isolated).last_durable().unwrap();
     write(&cluster, old).await;
     cluster.crash(old);
     cluster.crash(emptied);
     cluster.state(emptied).replace();
-    cluster.log(emptied).start_recovery(had.index() + 1);
+    cluster.log(emptied).start_recovery(isolated_last.index() + 1);
     cluster.network.partition([]);
     start(&cluster, [emptied]);
     let until = Instant::now() + OBSERVATION_TIME;
@@ -136,9 +141,9 @@ fn emptied_member_does_not_lead_before_it_has_caught_up() {
     assert!(runtime().block_on(partly_refilled_member_leads(Some(Bug::EmptyDiskCampaigns))));
 }
 
-/// Restarts a new ensemble after a power failure, with the first leader's first entry on `first`
-/// members.
-async fn restart_new_ensemble(first: usize) {
+/// Restarts a new ensemble after a power failure, with the first leader's first entry on this
+/// many members.
+async fn restart_new_ensemble(members_with_entry: usize) {
     let cluster = three(None);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
@@ -147,7 +152,7 @@ async fn restart_new_ensemble(first: usize) {
     let (one, other) = others(leader);
     for (place, member) in (0..).zip([leader, one, other]) {
         cluster.state(member).replace();
-        cluster.log(member).start_recovery(if place < first { u64::MAX } else { 0 });
+        cluster.log(member).start_recovery(if place < members_with_entry { u64::MAX } else { 0 });
     }
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
@@ -160,8 +165,8 @@ async fn restart_new_ensemble(first: usize) {
 
 #[test]
 fn new_ensemble_starts_with_any_number_of_first_entries() {
-    for first in 1..=3 {
-        runtime().block_on(restart_new_ensemble(first));
+    for members_with_entry in 1..=3 {
+        runtime().block_on(restart_new_ensemble(members_with_entry));
     }
 }
 
