@@ -23,7 +23,7 @@ pub(super) fn report_mismatches(history: &History, replay: &ReplayResult, verdic
         .collect();
     let classifier = Classifier { history, replay, by_zxid };
     for mismatch in &replay.mismatches {
-        let rule = classifier.classify(mismatch);
+        let kind = classifier.classify(mismatch);
         let mut text =
             format!("{}; expected {}", history.describe(mismatch.at), describe_expected(history, mismatch));
         if !mismatch.hints.is_empty() {
@@ -32,7 +32,7 @@ pub(super) fn report_mismatches(history: &History, replay: &ReplayResult, verdic
             let _written =
                 write!(text, "; ruled out as explanations: {}, and {others} others", printed.join("; "));
         }
-        verdict.report(rule, Some(mismatch.at), text);
+        verdict.report(kind, Some(mismatch.at), text);
     }
 }
 
@@ -92,25 +92,25 @@ impl Classifier<'_> {
         }
     }
 
-    fn classify_read(&self, path: &str, mismatch: &Mismatch, shown: &ObservedZnode<'_>) -> ViolationKind {
+    fn classify_read(&self, path: &str, mismatch: &Mismatch, observed: &ObservedZnode<'_>) -> ViolationKind {
         let (states, now) = self.replay.timeline.states_at(path, mismatch.zxid);
         let current = now.and_then(|now| states[now].node.as_deref());
-        if let Some(stat) = shown.stat
+        if let Some(stat) = observed.stat
             && stat.ephemeral_owner != 0
             && self.replay.ended.get(&stat.ephemeral_owner).is_some_and(|ended| *ended <= mismatch.zxid)
         {
             return ViolationKind::OutlivedSession;
         }
-        if shown.stat.is_none() && current.is_some_and(|node| node.owner != 0) {
+        if observed.stat.is_none() && current.is_some_and(|node| node.owner != 0) {
             return ViolationKind::EndedEarly;
         }
-        let Some(stat) = shown.stat else {
+        let Some(stat) = observed.stat else {
             return now.map_or(ViolationKind::Unexplained, |now| {
                 self.classify_missing_write(&states[now], mismatch)
             });
         };
         let own = |node: &ModelZnode| {
-            shown.data.is_none_or(|data| data == node.data) && own_fields_match(node, stat)
+            observed.data.is_none_or(|data| data == node.data) && own_fields_match(node, stat)
         };
         let children = |node: &ModelZnode| children_fields_match(node, stat);
         if current.is_some_and(own) {
@@ -118,12 +118,12 @@ impl Classifier<'_> {
                 .classify_by_time(states, now, mismatch, &children)
                 .unwrap_or(ViolationKind::WrongStat);
         }
-        if let Some(rule) = self.classify_by_time(states, now, mismatch, &own) {
-            return rule;
+        if let Some(kind) = self.classify_by_time(states, now, mismatch, &own) {
+            return kind;
         }
         let Some(node) = current else { return ViolationKind::Unexplained };
         let same_write = stat.mzxid == node.mzxid || node.mzxid < 0;
-        match shown.data {
+        match observed.data {
             Some(data) if data == node.data && !same_write => ViolationKind::DuplicateWrite,
             _ if same_write => ViolationKind::WrongStat,
             _ if stat.version > node.version => ViolationKind::DuplicateWrite,
@@ -143,7 +143,7 @@ impl Classifier<'_> {
         if states[now.map_or(0, |now| now + 1)..].iter().any(shown) {
             return Some(ViolationKind::FutureRead);
         }
-        let before = (0..now.unwrap_or_default()).rev().find(|place| shown(&states[*place]))?;
+        let before = (0..now.unwrap_or_default()).rev().find(|index| shown(&states[*index]))?;
         Some(self.classify_missing_write(&states[before + 1], mismatch))
     }
 
@@ -175,12 +175,13 @@ impl Classifier<'_> {
         }
         if let Some(extra) = names.iter().find(|name| !current.children.contains(*name)) {
             let (states, now) = self.replay.timeline.states_at(&child(extra), mismatch.zxid);
-            let was = now.and_then(|now| states[..now].iter().rev().find_map(|state| state.node.clone()));
-            if was.as_ref().is_some_and(|node| self.replay.ended.contains_key(&node.owner)) {
+            let previous =
+                now.and_then(|now| states[..now].iter().rev().find_map(|state| state.node.clone()));
+            if previous.as_ref().is_some_and(|node| self.replay.ended.contains_key(&node.owner)) {
                 return ViolationKind::OutlivedSession;
             }
             let next = now.map_or(0, |now| now + 1);
-            return match (was, states[next..].iter().any(|state| state.node.is_some())) {
+            return match (previous, states[next..].iter().any(|state| state.node.is_some())) {
                 (_, true) => ViolationKind::FutureRead,
                 (Some(_), false) => self.classify_missing_write(&states[now.unwrap_or_default()], mismatch),
                 // The znode was created without a request, or more often than requested.

@@ -89,16 +89,9 @@ impl RecordingClient {
             let invoked = self.context.now();
             let result = connection.send(&encoding::encode(&request));
             let connection = u32::try_from(self.log.connections.len()).unwrap_or(u32::MAX);
-            let is_last_look = self.is_final_read;
+            let is_final_read = self.is_final_read;
             let (member, index) = (self.member + 1, self.log.ops.len());
-            self.log.ops.push(Operation {
-                connection,
-                member,
-                invoked,
-                request,
-                reply: None,
-                is_final_read: is_last_look,
-            });
+            self.log.ops.push(Operation { connection, member, invoked, request, reply: None, is_final_read });
             match result {
                 Ok(xid) => drop(sent.insert(xid, index)),
                 // A part of the request may have been sent.

@@ -11,9 +11,9 @@ use crate::op::flags;
 /// Encodes a request.
 pub(super) fn encode(request: &Request) -> Op {
     match request {
-        Request::Create { path, data, lifetime: stay, sequential, with_stat } => {
+        Request::Create { path, data, lifetime, sequential, with_stat } => {
             let flags = if *sequential { flags::SEQUENTIAL } else { flags::PERSISTENT };
-            match stay {
+            match lifetime {
                 Lifetime::Container => Op::create_container_with(path, data.as_bytes()),
                 Lifetime::Ephemeral if *with_stat => {
                     Op::create2(path, data.as_bytes(), flags | flags::EPHEMERAL)
@@ -48,9 +48,9 @@ pub(super) fn decode(request: &Request, reply: &connection::Reply) -> Result<Ope
 
 fn decode_answer(request: &Request, r: &mut Reader) -> Result<Answer, Malformed> {
     Ok(match request {
-        Request::Create { lifetime: stay, with_stat, .. } => {
+        Request::Create { lifetime, with_stat, .. } => {
             let path = r.text()?.to_string();
-            let has_stat = *with_stat || *stay == Lifetime::Container;
+            let has_stat = *with_stat || *lifetime == Lifetime::Container;
             Answer::Created(path, if has_stat { Some(read_stat(r)?) } else { None })
         }
         Request::SetData { .. } | Request::Exists(_) => Answer::Stat(read_stat(r)?),

@@ -38,18 +38,18 @@ impl Replayer<'_> {
     /// Skips as many explanations as proved wrong before.
     pub(super) fn find_explanation(&mut self, id: OperationId, zxid: i64, skipped: usize) -> bool {
         self.explanations_to_skip = skipped;
-        SEARCH_MODES.into_iter().any(|(count, in_any_order)| {
+        SEARCH_MODES.into_iter().any(|(size, in_any_order)| {
             self.trials = 0;
-            self.explain_with(id, zxid, count, in_any_order, None)
+            self.explain_with(id, zxid, size, in_any_order, None)
         })
     }
 
-    /// Combines `most` unanswered actions, in any order or in the order of the sessions.
+    /// Combines `size` unanswered actions, in any order or in the order of the sessions.
     fn explain_with(
         &mut self,
         id: OperationId,
         zxid: i64,
-        most: usize,
+        size: usize,
         in_any_order: bool,
         previous: Option<(usize, usize)>,
     ) -> bool {
@@ -64,7 +64,7 @@ impl Replayer<'_> {
             if self.trials > TRIALS_MAX || self.total_trials > TOTAL_TRIALS_MAX {
                 return false;
             }
-            let (mark, zxids) = (self.tree.savepoint(), self.symbols.clone());
+            let (savepoint, zxids) = (self.tree.savepoint(), self.unknown_zxids.clone());
             let before = candidate.action.map(|(session, _)| (session, self.pending[session].clone()));
             let was_possible = match (&candidate.container, candidate.action) {
                 (Some(path), _) => self.delete_container(path, until),
@@ -74,16 +74,16 @@ impl Replayer<'_> {
                 (None, None) => false,
             };
             let is_explained = was_possible
-                && if most > 1 {
-                    self.explain_with(id, zxid, most - 1, in_any_order, candidate.action)
+                && if size > 1 {
+                    self.explain_with(id, zxid, size - 1, in_any_order, candidate.action)
                 } else {
                     self.execute_if_expected(id, zxid) && self.accept_explanation()
                 };
             if is_explained {
                 return true;
             }
-            self.tree.roll_back(mark);
-            self.symbols = zxids;
+            self.tree.roll_back(savepoint);
+            self.unknown_zxids = zxids;
             if let Some((session, pending)) = before {
                 self.pending[session] = pending;
                 self.ended.retain(|ended, _| *ended != self.history.sessions[session].id);
@@ -94,9 +94,9 @@ impl Replayer<'_> {
 
     /// Whether to accept an explanation. The first ones are skipped if they proved wrong before.
     fn accept_explanation(&mut self) -> bool {
-        let is_taken = self.explanations_to_skip == 0;
+        let is_accepted = self.explanations_to_skip == 0;
         self.explanations_to_skip = self.explanations_to_skip.saturating_sub(1);
-        is_taken
+        is_accepted
     }
 
     /// Whether an action can have happened after the last reply that does not show it.
@@ -130,13 +130,13 @@ impl Replayer<'_> {
     pub(super) fn candidates(&self, request: &Request) -> Vec<Candidate> {
         let dependencies = Dependencies::of(request);
         let mut found = Vec::new();
-        for (session, units) in self.pending.iter().enumerate() {
-            for (index, action) in units
+        for (session, actions) in self.pending.iter().enumerate() {
+            for (index, action) in actions
                 .iter()
                 .enumerate()
                 .filter(|(_, action)| action.is_undecided && action.known_zxid.is_none())
             {
-                let concerns = match &action.kind {
+                let affects_reply = match &action.kind {
                     UncertainAction::Write(id) => {
                         self.history.op(*id).request.parts().iter().any(|part| dependencies.depends_on(part))
                     }
@@ -145,13 +145,13 @@ impl Replayer<'_> {
                         owned.iter().any(|path| dependencies.depends_on_deletion(path))
                     }
                 };
-                if concerns && self.can_follow_last_seen(session, action) {
+                if affects_reply && self.can_follow_last_seen(session, action) {
                     found.push(Candidate { action: Some((session, index)), container: None });
                 }
             }
         }
-        let reapable = self.tree.deletable_containers().filter(|_| self.log_outcomes.is_none());
-        for path in reapable.filter(|path| dependencies.depends_on_deletion(path)) {
+        let deletable = self.tree.deletable_containers().filter(|_| self.log_outcomes.is_none());
+        for path in deletable.filter(|path| dependencies.depends_on_deletion(path)) {
             found.push(Candidate { action: None, container: Some(path.to_owned()) });
         }
         found
@@ -167,7 +167,7 @@ impl Replayer<'_> {
         let connection = self.pending[session][index].connection;
         for before in 0..index {
             let action = &self.pending[session][before];
-            if action.known_zxid.is_some_and(|fixed| fixed > until) {
+            if action.known_zxid.is_some_and(|known_zxid| known_zxid > until) {
                 return false;
             }
             if action.is_undecided && action.connection == connection && !self.apply(session, before, until) {
@@ -199,10 +199,10 @@ impl Replayer<'_> {
             }
         };
         let (after, until) = (last_seen.max(action.after), until.min(action.until));
-        let mark = self.tree.savepoint();
-        let zxid = self.symbols.add_range(after, until);
-        let outcome = self.tree.execute(request, id, zxid, &mut self.symbols);
-        if after >= until && self.tree.savepoint() != mark {
+        let savepoint = self.tree.savepoint();
+        let zxid = self.unknown_zxids.add_range(after, until);
+        let outcome = self.tree.execute(request, id, zxid, &mut self.unknown_zxids);
+        if after >= until && self.tree.savepoint() != savepoint {
             return false;
         }
         self.pending[session][index].is_undecided = false;
@@ -223,8 +223,8 @@ impl Replayer<'_> {
     fn delete_container(&mut self, path: &str, until: i64) -> bool {
         let after = self.last_seen.existence_known_until(path);
         if after < until {
-            let zxid = self.symbols.add_range(after, until);
-            self.tree.remove(path, zxid, &mut self.symbols);
+            let zxid = self.unknown_zxids.add_range(after, until);
+            self.tree.remove(path, zxid, &mut self.unknown_zxids);
         }
         after < until
     }

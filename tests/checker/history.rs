@@ -207,9 +207,9 @@ pub struct Session {
 impl Session {
     /// When the client sent the last request that was answered.
     pub fn last_active(&self) -> Micros {
-        let connected = self.connections.iter().map(|(connect_zxid, _)| *connect_zxid);
-        let asked = self.ops.iter().filter(|op| op.reply.is_some()).map(|op| op.invoked);
-        connected.chain(asked).max().unwrap_or_default()
+        let connected = self.connections.iter().map(|(sent_at, _)| *sent_at);
+        let requested = self.ops.iter().filter(|op| op.reply.is_some()).map(|op| op.invoked);
+        connected.chain(requested).max().unwrap_or_default()
     }
 
     /// Zxid of the transaction that opened the session. It is part of the session id.
@@ -245,7 +245,7 @@ impl History {
     /// All operations.
     pub fn ops(&self) -> impl Iterator<Item = (OperationId, &Operation)> {
         self.sessions.iter().enumerate().flat_map(|(session, log)| {
-            log.ops.iter().enumerate().map(move |(op, it)| (OperationId { session, op }, it))
+            log.ops.iter().enumerate().map(move |(op, operation)| (OperationId { session, op }, operation))
         })
     }
 

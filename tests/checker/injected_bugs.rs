@@ -106,7 +106,7 @@ struct RecordedStates {
 impl RecordedStates {
     fn of(history: &History) -> Self {
         let mut states: HashMap<(String, i64), HashMap<i32, (String, Stat)>> = HashMap::new();
-        let mut last_looks = Vec::new();
+        let mut final_reads = Vec::new();
         for (id, op) in history.ops() {
             let (Some(path), Some(Ok(answer))) = (op.request.path(), result_of(history, id)) else {
                 continue;
@@ -118,10 +118,10 @@ impl RecordedStates {
             };
             states.entry((path.to_owned(), state.1.czxid)).or_default().insert(state.1.version, state);
             if op.is_final_read {
-                last_looks.push(id);
+                final_reads.push(id);
             }
         }
-        Self { bounds: ZxidBounds::of(history), states, final_reads: last_looks }
+        Self { bounds: ZxidBounds::of(history), states, final_reads }
     }
 
     /// State of a znode a number of versions later.
@@ -138,9 +138,9 @@ fn zxid(history: &History, id: OperationId) -> i64 {
     history.op(id).zxid().unwrap_or_default()
 }
 
-fn replace_result(history: &mut History, id: OperationId, reported: OperationResult) -> bool {
+fn replace_result(history: &mut History, id: OperationId, result: OperationResult) -> bool {
     let reply = history.op_mut(id).reply.as_mut();
-    reply.map(|reply| reply.result = reported).is_some()
+    reply.map(|reply| reply.result = result).is_some()
 }
 
 fn replace_zxid(history: &mut History, id: OperationId, zxid: i64) -> bool {
@@ -165,12 +165,15 @@ fn successful_read(history: &History, id: OperationId) -> Option<(String, String
 
 /// All operations on this path that returned a Stat.
 fn stats_of(history: &History, path: &str) -> Vec<(OperationId, Stat)> {
-    let of = history.ops().filter(|(_, op)| op.request.path() == Some(path));
-    of.filter_map(|(id, _)| match result_of(history, id) {
-        Some(Ok(Answer::Data(_, stat) | Answer::Stat(stat) | Answer::Children(_, stat))) => Some((id, *stat)),
-        _ => None,
-    })
-    .collect()
+    let on_path = history.ops().filter(|(_, op)| op.request.path() == Some(path));
+    on_path
+        .filter_map(|(id, _)| match result_of(history, id) {
+            Some(Ok(Answer::Data(_, stat) | Answer::Stat(stat) | Answer::Children(_, stat))) => {
+                Some((id, *stat))
+            }
+            _ => None,
+        })
+        .collect()
 }
 
 fn replace_stat(history: &mut History, id: OperationId, data: Option<&str>, stat: Stat) {
@@ -221,15 +224,15 @@ fn reorder(history: &mut History, id: OperationId) -> bool {
     let Some(next) = history.sessions[id.session].ops.get(id.op + 1) else { return false };
     let (op, other) = (history.op(id), OperationId { op: id.op + 1, ..id });
     let (Some(first), Some(second)) = (&op.reply, &next.reply) else { return false };
-    let (first, second, is_one) = (first.place, second.place, op.connection == next.connection);
-    if is_one {
+    let (first, second, is_same_connection) = (first.place, second.place, op.connection == next.connection);
+    if is_same_connection {
         for (id, place) in [(id, second), (other, first)] {
             if let Some(reply) = &mut history.op_mut(id).reply {
                 reply.place = place;
             }
         }
     }
-    is_one
+    is_same_connection
 }
 
 fn decrease_zxid(history: &mut History, id: OperationId) -> bool {
@@ -293,7 +296,7 @@ fn drop_ephemeral(history: &mut History, id: OperationId) -> bool {
     };
     let Some(Ok(Answer::Stat(stat) | Answer::Data(_, stat))) = result_of(history, id) else { return false };
     let owner = history.sessions.iter().find(|session| session.id == stat.ephemeral_owner);
-    let lives_on = owner.is_some_and(|owner| {
+    let is_owner_alive = owner.is_some_and(|owner| {
         owner.ops.iter().any(|op| op.request != Request::Close && op.zxid() > Some(now))
     });
     // An unanswered request may have deleted it.
@@ -304,7 +307,7 @@ fn drop_ephemeral(history: &mut History, id: OperationId) -> bool {
                     |part| matches!(part, Request::Delete { path: other_path, .. } if *other_path == path),
                 )
         });
-    lives_on && !may_be_deleted && replace_result(history, id, Err(-101))
+    is_owner_alive && !may_be_deleted && replace_result(history, id, Err(-101))
 }
 
 fn expire_early(history: &mut History, rng: &mut Rng) -> bool {
@@ -379,7 +382,7 @@ fn execute_late(history: &mut History, id: OperationId) -> bool {
 }
 
 fn reorder_writes(history: &mut History, states: &RecordedStates, id: OperationId) -> bool {
-    let (mine, is_plain) = match &history.op(id).request {
+    let (own_zxid, is_plain) = match &history.op(id).request {
         Request::Create { lifetime: Lifetime::Persistent, .. } | Request::SetData { .. } => {
             (zxid(history, id), true)
         }
@@ -388,12 +391,12 @@ fn reorder_writes(history: &mut History, states: &RecordedStates, id: OperationI
     let shown = states.bounds.shown_before(history.op(id).invoked);
     let earlier = history.ops().find(|(_, op)| {
         op.request.is_write()
-            && op.zxid().is_some_and(|zxid| zxid <= shown && zxid < mine && zxid + 20 > mine)
+            && op.zxid().is_some_and(|zxid| zxid <= shown && zxid < own_zxid && zxid + 20 > own_zxid)
     });
     let Some((other, other_zxid)) =
         earlier.map(|(id, op)| (id, op.zxid().unwrap_or_default())).filter(|_| is_plain)
     else {
         return false;
     };
-    replace_zxid(history, id, other_zxid) && replace_zxid(history, other, mine)
+    replace_zxid(history, id, other_zxid) && replace_zxid(history, other, own_zxid)
 }

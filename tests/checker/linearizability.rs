@@ -64,11 +64,11 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
 /// that have sequential names, or whose parent was missing.
 fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
     let mut calls: BTreeMap<String, Vec<Call>> = BTreeMap::new();
-    let (mut named, mut others) = (HashSet::new(), HashSet::new());
+    let (mut created, mut excluded) = (HashSet::new(), HashSet::new());
     for session in &history.sessions {
-        for (place, op) in session.ops.iter().enumerate() {
-            record_names(op, &mut named, &mut others);
-            let Some(invoked) = earliest_effect(session, place) else { continue };
+        for (position, op) in session.ops.iter().enumerate() {
+            record_names(op, &mut created, &mut excluded);
+            let Some(invoked) = earliest_effect(session, position) else { continue };
             let mut effects: BTreeMap<&str, Vec<Effect>> = BTreeMap::new();
             let result = op.reply.as_ref().map(|reply| &reply.result);
             if matches!(result, Some(Ok(Answer::MultiFailed(_)))) {
@@ -92,31 +92,31 @@ fn calls_by_path(history: &History) -> BTreeMap<String, Vec<Call>> {
             }
         }
     }
-    calls.retain(|path, calls| calls.len() > 1 && named.contains(path) && !others.contains(path));
+    calls.retain(|path, calls| calls.len() > 1 && created.contains(path) && !excluded.contains(path));
     calls
 }
 
-fn record_names(op: &Operation, named: &mut HashSet<String>, others: &mut HashSet<String>) {
+fn record_names(op: &Operation, created: &mut HashSet<String>, excluded: &mut HashSet<String>) {
     for part in op.request.parts() {
-        let Request::Create { path, lifetime: stay, sequential, .. } = part else { continue };
-        others.insert(super::history::parent(path).to_owned());
+        let Request::Create { path, lifetime, sequential, .. } = part else { continue };
+        excluded.insert(super::history::parent(path).to_owned());
         let is_orphan = matches!(op.reply.as_ref().map(|reply| &reply.result), Some(Err(-101 | -108)));
-        if *sequential || *stay != Lifetime::Persistent || is_orphan {
-            others.insert(path.clone());
+        if *sequential || *lifetime != Lifetime::Persistent || is_orphan {
+            excluded.insert(path.clone());
         }
-        named.insert(path.clone());
+        created.insert(path.clone());
     }
 }
 
 /// Earliest time at which an operation took effect. `None` for a read without a preceding sync,
 /// which may be stale.
-fn earliest_effect(session: &Session, place: usize) -> Option<Micros> {
-    let op = &session.ops[place];
+fn earliest_effect(session: &Session, position: usize) -> Option<Micros> {
+    let op = &session.ops[position];
     if op.request.is_write() {
         return Some(op.invoked);
     }
     op.reply.as_ref()?;
-    let before = session.ops[..place].iter().rev().take(4);
+    let before = session.ops[..position].iter().rev().take(4);
     let syncs = before.take_while(|it| it.connection == op.connection);
     let sync = syncs.filter(|it| matches!(it.request, Request::Sync(_)) && it.reply.is_some()).last()?;
     (!matches!(op.request, Request::Sync(_))).then_some(sync.invoked)
@@ -127,7 +127,7 @@ fn earliest_effect(session: &Session, place: usize) -> Option<Micros> {
 fn latest_effect(session: &Session, op: &Operation) -> Micros {
     let next = usize::try_from(op.connection).unwrap_or(usize::MAX);
     match (session.connections.get(next), session.end) {
-        (Some((_, welcomed)), _) => *welcomed,
+        (Some((_, connected_at)), _) => *connected_at,
         (None, SessionEnd::Expired(expired_at)) => expired_at,
         (None, _) => Micros::MAX,
     }
@@ -251,8 +251,8 @@ impl<'a> Search<'a> {
                 Err(-103),
             ) => (state.is_some() && !fits(*version)).then_some(state),
             (Request::GetData(_), Ok(Answer::Data(data, stat))) => {
-                let name = self.data_ids.get(data.as_str()).copied();
-                (state.is_some() && state == name.map(|name| (name, stat.version))).then_some(state)
+                let data_id = self.data_ids.get(data.as_str()).copied();
+                (state.is_some() && state == data_id.map(|data_id| (data_id, stat.version))).then_some(state)
             }
             (Request::Exists(_), Ok(Answer::Stat(stat))) => {
                 state.is_some_and(|(_, version)| version == stat.version).then_some(state)
@@ -265,10 +265,16 @@ impl<'a> Search<'a> {
     fn state_after_unanswered(&mut self, state: ZnodeState, request: &'a Request) -> ZnodeState {
         match (request, state) {
             (Request::Create { data, .. }, None) => Some((self.data_id(data), 0)),
-            (Request::SetData { data, version, .. }, Some((_, now))) if *version == -1 || *version == now => {
-                Some((self.data_id(data), now.wrapping_add(1)))
+            (Request::SetData { data, version, .. }, Some((_, current)))
+                if *version == -1 || *version == current =>
+            {
+                Some((self.data_id(data), current.wrapping_add(1)))
             }
-            (Request::Delete { version, .. }, Some((_, now))) if *version == -1 || *version == now => None,
+            (Request::Delete { version, .. }, Some((_, current)))
+                if *version == -1 || *version == current =>
+            {
+                None
+            }
             _ => state,
         }
     }

@@ -59,7 +59,7 @@ impl Transaction {
         let value: Value = serde_json::from_str(line).ok()?;
         let zxid = i64::try_from(parse_number(&value["zxid"])?).ok()?;
         let session = parse_number(&value["session"]).unwrap_or_default().cast_signed();
-        let act = match value["act"].as_str()? {
+        let action = match value["act"].as_str()? {
             "open" => Action::Open,
             "write" => Action::Write(parse_write_request(&value["request"])),
             "close" => Action::End { is_asked: true },
@@ -67,7 +67,7 @@ impl Transaction {
             "reap" => Action::Reap(value["request"]["path"].as_str()?.to_owned()),
             _ => Action::Other,
         };
-        Some(Self { zxid, session, action: act })
+        Some(Self { zxid, session, action })
     }
 }
 

@@ -3,10 +3,10 @@
 //! The clients of one [round](round::run) send random requests from a seed and record each request
 //! and reply with its zxid. The [check](fn@check) is a pure function of this
 //! [history](history::History). It replays the writes in the order of their zxids and compares each
-//! reply with the expected one. A [linearizability linearizability](linearizability) covers what
-//! zxids cannot decide. The complete [log](log_transaction) of a reference observer shows the
-//! outcome of unanswered writes and the end of each session. Without the log, both are derived from
-//! other replies.
+//! reply with the expected one. A [linearizability search](linearizability) covers what zxids
+//! cannot decide. The complete [log](log_transaction) of a reference observer shows the outcome of
+//! unanswered writes and the end of each session. Without the log, both are derived from other
+//! replies.
 
 mod check;
 mod classify;

@@ -82,8 +82,8 @@ impl ModelTree {
         self.undo.len()
     }
 
-    pub(super) fn roll_back(&mut self, mark: usize) {
-        while self.undo.len() > mark {
+    pub(super) fn roll_back(&mut self, savepoint: usize) {
+        while self.undo.len() > savepoint {
             let Some((path, before)) = self.undo.pop() else { return };
             match before {
                 Some(node) => self.nodes.insert(path, node),
@@ -202,7 +202,7 @@ impl ModelTree {
         zxid: Zxid,
         zxids: &mut UnknownZxids,
     ) -> OperationResult {
-        let Request::Create { path, data, lifetime: stay, sequential, with_stat } = request else {
+        let Request::Create { path, data, lifetime, sequential, with_stat } = request else {
             return Err(NO_NODE);
         };
         let parent_path = parent(path);
@@ -231,24 +231,24 @@ impl ModelTree {
             czxid: zxid,
             mzxid: zxid,
             pzxid: zxid,
-            owner: if *stay == Lifetime::Ephemeral { session } else { 0 },
-            is_container: *stay == Lifetime::Container,
+            owner: if *lifetime == Lifetime::Ephemeral { session } else { 0 },
+            is_container: *lifetime == Lifetime::Container,
             ..ModelZnode::default()
         };
         // The reply to createContainer always contains the Stat.
-        let stat = (*with_stat || *stay == Lifetime::Container).then(|| node.stat());
+        let stat = (*with_stat || *lifetime == Lifetime::Container).then(|| node.stat());
         self.put(&path, node);
         Ok(Answer::Created(path, stat))
     }
 
     fn multi(&mut self, parts: &[Request], session: i64, zxid: Zxid, zxids: &mut UnknownZxids) -> Answer {
-        let mark = self.savepoint();
+        let savepoint = self.savepoint();
         let mut answers = Vec::with_capacity(parts.len());
         for part in parts {
             match self.execute(part, session, zxid, zxids) {
                 Ok(answer) => answers.push(answer),
                 Err(code) => {
-                    self.roll_back(mark);
+                    self.roll_back(savepoint);
                     let mut codes = vec![0; answers.len()];
                     codes.push(code);
                     codes.resize(parts.len(), NOT_EXECUTED);
@@ -287,7 +287,7 @@ impl UnknownZxids {
     }
 
     fn get(&self, zxid: Zxid) -> Option<&UnknownZxid> {
-        (zxid < 0).then(|| self.0.get(symbol_index(zxid))).flatten()
+        (zxid < 0).then(|| self.0.get(unknown_zxid_index(zxid))).flatten()
     }
 
     /// The higher one of two zxids.
@@ -322,7 +322,7 @@ impl UnknownZxids {
         };
         if matches {
             for (zxid, value) in learned {
-                if let Some(unknown) = self.0.get_mut(symbol_index(zxid)) {
+                if let Some(unknown) = self.0.get_mut(unknown_zxid_index(zxid)) {
                     unknown.value = Some(value);
                 }
             }
@@ -391,6 +391,6 @@ impl UnknownZxids {
     }
 }
 
-fn symbol_index(zxid: Zxid) -> usize {
+fn unknown_zxid_index(zxid: Zxid) -> usize {
     usize::try_from(-zxid - 1).unwrap_or(usize::MAX)
 }

@@ -38,17 +38,17 @@ pub(super) struct UncertainOperation {
 pub(super) fn uncertain_operations(
     history: &History,
     bounds: &ZxidBounds,
-    fixed: &HashMap<OperationId, i64>,
+    known_zxids: &HashMap<OperationId, i64>,
 ) -> Vec<Vec<UncertainOperation>> {
     let sessions = history.sessions.iter().enumerate();
-    sessions.map(|(number, session)| in_session(number, session, bounds, fixed)).collect()
+    sessions.map(|(number, session)| in_session(number, session, bounds, known_zxids)).collect()
 }
 
 fn in_session(
     number: usize,
     session: &Session,
     bounds: &ZxidBounds,
-    fixed: &HashMap<OperationId, i64>,
+    known_zxids: &HashMap<OperationId, i64>,
 ) -> Vec<UncertainOperation> {
     let mut found = Vec::new();
     // A later answer bounds all earlier requests of the session, because a request cannot take
@@ -90,7 +90,7 @@ fn in_session(
                     connection: op.connection,
                     after: bounds.shown_before(op.invoked).max(before.unwrap_or_else(|| session.open_zxid())),
                     until,
-                    known_zxid: fixed.get(&id).copied(),
+                    known_zxid: known_zxids.get(&id).copied(),
                     is_undecided: true,
                     was_executed: false,
                     is_ephemeral,

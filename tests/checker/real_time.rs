@@ -16,27 +16,27 @@ pub(super) struct ZxidBounds {
 impl ZxidBounds {
     pub(super) fn of(history: &History) -> Self {
         let replies = || history.ops().filter_map(|(_, op)| op.reply.as_ref().map(|reply| (op, reply)));
-        let mut shown: Vec<_> = replies().map(|(_, reply)| (reply.at, reply.zxid)).collect();
-        shown.sort_unstable();
+        let mut shown_by: Vec<_> = replies().map(|(_, reply)| (reply.at, reply.zxid)).collect();
+        shown_by.sort_unstable();
         let mut highest = 0;
-        for (_, zxid) in &mut shown {
+        for (_, zxid) in &mut shown_by {
             highest = highest.max(*zxid);
             *zxid = highest;
         }
-        let mut ahead: Vec<_> = replies()
+        let mut happened_before: Vec<_> = replies()
             .filter_map(|(op, reply)| match op.request {
                 Request::Sync(_) => Some((op.invoked, reply.zxid)),
                 _ if op.request.is_write() => Some((op.invoked, reply.zxid - 1)),
                 _ => None,
             })
             .collect();
-        ahead.sort_unstable();
+        happened_before.sort_unstable();
         let mut lowest = i64::MAX;
-        for (_, zxid) in ahead.iter_mut().rev() {
+        for (_, zxid) in happened_before.iter_mut().rev() {
             lowest = lowest.min(*zxid);
             *zxid = lowest;
         }
-        Self { shown_by: shown, happened_before: ahead }
+        Self { shown_by, happened_before }
     }
 
     /// Highest zxid that any client knew before this instant. A write that is sent at this instant

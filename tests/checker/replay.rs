@@ -48,7 +48,7 @@ enum ReplayEvent {
     Write(OperationId),
     /// The end of a session, from the log.
     SessionEnded(usize),
-    /// The deletion of a container, from the log. The index refers to the ledger.
+    /// The deletion of a container, from the log. The index refers to `deleted_containers`.
     ContainerDeleted(usize),
     /// The latest zxid at which a session can have ended.
     SessionEndDeadline(usize),
@@ -71,8 +71,9 @@ pub(super) fn replay(
             .push((zxid, if op.request.is_write() { ReplayEvent::Write(id) } else { ReplayEvent::Read(id) }));
     }
     events.extend(evidence.executed.iter().map(|(id, zxid)| (*zxid, ReplayEvent::Write(*id))));
-    let mut taken: HashSet<i64> = history.sessions.iter().map(super::history::Session::open_zxid).collect();
-    taken.extend(
+    let mut known_zxids: HashSet<i64> =
+        history.sessions.iter().map(super::history::Session::open_zxid).collect();
+    known_zxids.extend(
         events.iter().filter(|(_, event)| matches!(event, ReplayEvent::Write(_))).map(|(zxid, _)| *zxid),
     );
     for (number, session) in history.sessions.iter().enumerate() {
@@ -92,23 +93,24 @@ pub(super) fn replay(
                 .iter()
                 .map(|(session, zxid)| (*zxid, ReplayEvent::SessionEnded(*session))),
         );
-        let reaped = log_outcomes.deleted_containers.iter().enumerate();
-        events.extend(reaped.map(|(position, (_, zxid))| (*zxid, ReplayEvent::ContainerDeleted(position))));
+        let containers = log_outcomes.deleted_containers.iter().enumerate();
+        events
+            .extend(containers.map(|(position, (_, zxid))| (*zxid, ReplayEvent::ContainerDeleted(position))));
     }
     events.sort_unstable();
-    let fixed: HashMap<OperationId, i64> = evidence.executed.iter().copied().collect();
+    let read_zxids: HashMap<OperationId, i64> = evidence.executed.iter().copied().collect();
     // With a log, no outcome is unknown.
     let pending = match log_outcomes {
         Some(_) => vec![Vec::new(); history.sessions.len()],
-        None => pending::uncertain_operations(history, bounds, &fixed),
+        None => pending::uncertain_operations(history, bounds, &read_zxids),
     };
     let mut replayer = Replayer {
         history,
         evidence,
         log_outcomes,
-        known_zxids: taken,
+        known_zxids,
         tree: ModelTree::default(),
-        symbols: UnknownZxids::default(),
+        unknown_zxids: UnknownZxids::default(),
         pending,
         last_seen: LastSeen::default(),
         ended: HashMap::new(),
@@ -119,13 +121,13 @@ pub(super) fn replay(
         result: ReplayResult { timeline: Timeline::default(), mismatches: Vec::new(), ended: HashMap::new() },
     };
     replayer.run(&events, verdict);
-    let (found_done, ends) = match log_outcomes {
+    let (executed, ends) = match log_outcomes {
         Some(log_outcomes) => {
             (log_outcomes.unanswered_writes.len() as u64, log_outcomes.session_ends.len() as u64)
         }
         None => (replayer.unanswered_executed(), replayer.session_ends()),
     };
-    verdict.counts.unanswered_executed += found_done;
+    verdict.counts.unanswered_executed += executed;
     verdict.counts.session_ends += ends;
     for change in std::mem::take(&mut replayer.changes) {
         replayer.result.timeline.add(change.0, &change.1);
@@ -141,7 +143,7 @@ pub(super) struct Replayer<'a> {
     /// Zxids of known transactions.
     known_zxids: HashSet<i64>,
     pub(super) tree: ModelTree,
-    pub(super) symbols: UnknownZxids,
+    pub(super) unknown_zxids: UnknownZxids,
     /// Actions with an unknown outcome, for each session.
     pub(super) pending: Vec<Vec<UncertainOperation>>,
     pub(super) last_seen: LastSeen,
@@ -158,9 +160,9 @@ pub(super) struct Replayer<'a> {
 
 /// State before an event, to return to.
 struct Checkpoint {
-    place: usize,
+    position: usize,
     tree: ModelTree,
-    symbols: UnknownZxids,
+    unknown_zxids: UnknownZxids,
     pending: Vec<Vec<UncertainOperation>>,
     last_seen: LastSeen,
     ended: HashMap<i64, i64>,
@@ -204,21 +206,21 @@ impl Replayer<'_> {
 
     fn run(&mut self, events: &[(i64, ReplayEvent)], verdict: &mut Verdict) {
         let (mut position, mut skip, mut backtracks) = (0, 0, 0);
-        let mut taken: Vec<ChosenExplanation> = Vec::new();
+        let mut chosen: Vec<ChosenExplanation> = Vec::new();
         let mut furthest: Option<FurthestMismatch> = None;
         while let Some((zxid, event)) = events.get(position).copied() {
             let id = match event {
                 ReplayEvent::Write(id) | ReplayEvent::Read(id) => id,
                 ReplayEvent::SessionEnded(session) => {
                     let id = self.history.sessions[session].id;
-                    self.tree.end_session(id, zxid, &mut self.symbols);
+                    self.tree.end_session(id, zxid, &mut self.unknown_zxids);
                     self.ended.insert(id, zxid);
                     self.commit_changes(zxid);
                     position += 1;
                     continue;
                 }
-                ReplayEvent::ContainerDeleted(reaped) => {
-                    self.delete_logged_container(reaped, zxid, verdict);
+                ReplayEvent::ContainerDeleted(index) => {
+                    self.delete_logged_container(index, zxid, verdict);
                     position += 1;
                     continue;
                 }
@@ -238,30 +240,30 @@ impl Replayer<'_> {
                 if is_explained {
                 } else if self.find_explanation(id, zxid, skip) {
                     let paths = self.paths_decided_since(&before, id);
-                    taken.push(ChosenExplanation { before, skipped: skip, paths });
+                    chosen.push(ChosenExplanation { before, skipped: skip, paths });
                 } else {
-                    if furthest.as_ref().is_none_or(|furthest| furthest.before.place < position) {
+                    if furthest.as_ref().is_none_or(|furthest| furthest.before.position < position) {
                         let changes = self.changes[..before.changes].to_vec();
                         let violations = verdict.violations[..before.violations].to_vec();
                         furthest = Some(FurthestMismatch { before, changes, violations });
                     }
                     // Only a decision about the same znodes can be the wrong one.
                     let affected = self.paths_of(id);
-                    while taken.pop_if(|choice| choice.paths.is_disjoint(&affected)).is_some() {}
-                    if let Some(ChosenExplanation { before, skipped: passed, .. }) =
-                        taken.pop().filter(|_| backtracks < BACKTRACKS_MAX)
+                    while chosen.pop_if(|choice| choice.paths.is_disjoint(&affected)).is_some() {}
+                    if let Some(ChosenExplanation { before, skipped, .. }) =
+                        chosen.pop().filter(|_| backtracks < BACKTRACKS_MAX)
                     {
                         backtracks += 1;
-                        (position, skip) = (before.place, passed + 1);
+                        (position, skip) = (before.position, skipped + 1);
                         self.restore(before, verdict);
                         continue;
                     }
                     // There is a violation. Continue without backtracking, because the search for
                     // other explanations would not end.
                     backtracks = BACKTRACKS_MAX;
-                    taken.clear();
+                    chosen.clear();
                     if let Some(FurthestMismatch { before, changes, violations }) = furthest.take() {
-                        position = before.place;
+                        position = before.position;
                         (self.changes, verdict.violations) = (changes, violations);
                         self.restore(before, verdict);
                     }
@@ -298,11 +300,9 @@ impl Replayer<'_> {
     /// The znodes of an operation and of everything that explains it.
     fn paths_decided_since(&self, before: &Checkpoint, id: OperationId) -> BTreeSet<String> {
         let mut paths = self.paths_of(id);
-        for (units, units_before) in self.pending.iter().zip(&before.pending) {
-            for (it, _) in units
-                .iter()
-                .zip(units_before)
-                .filter(|(it, unit_before)| unit_before.is_undecided && !it.is_undecided)
+        for (actions, earlier) in self.pending.iter().zip(&before.pending) {
+            for (it, _) in
+                actions.iter().zip(earlier).filter(|(it, old)| old.is_undecided && !it.is_undecided)
             {
                 if let UncertainAction::Write(id) = it.kind {
                     paths.extend(self.paths_of(id));
@@ -313,14 +313,14 @@ impl Replayer<'_> {
     }
 
     /// Deletes a container, as the log says. It must be empty and must have had children.
-    fn delete_logged_container(&mut self, reaped: usize, zxid: i64, verdict: &mut Verdict) {
+    fn delete_logged_container(&mut self, index: usize, zxid: i64, verdict: &mut Verdict) {
         let Some((path, _)) =
-            self.log_outcomes.and_then(|log_outcomes| log_outcomes.deleted_containers.get(reaped))
+            self.log_outcomes.and_then(|log_outcomes| log_outcomes.deleted_containers.get(index))
         else {
             return;
         };
         if self.tree.deletable_containers().any(|it| it == path) {
-            self.tree.remove(path, zxid, &mut self.symbols);
+            self.tree.remove(path, zxid, &mut self.unknown_zxids);
         } else {
             verdict.report(
                 ViolationKind::EndedEarly,
@@ -358,9 +358,9 @@ impl Replayer<'_> {
 
     fn checkpoint(&self, position: usize, verdict: &Verdict) -> Checkpoint {
         Checkpoint {
-            place: position,
+            position,
             tree: self.tree.clone(),
-            symbols: self.symbols.clone(),
+            unknown_zxids: self.unknown_zxids.clone(),
             pending: self.pending.clone(),
             last_seen: self.last_seen.clone(),
             ended: self.ended.clone(),
@@ -371,7 +371,7 @@ impl Replayer<'_> {
 
     fn restore(&mut self, before: Checkpoint, verdict: &mut Verdict) {
         self.tree = before.tree;
-        self.symbols = before.symbols;
+        self.unknown_zxids = before.unknown_zxids;
         self.pending = before.pending;
         self.last_seen = before.last_seen;
         self.ended = before.ended;
@@ -382,18 +382,18 @@ impl Replayer<'_> {
     /// Executes an unanswered write at its known zxid. Earlier writes of the same connection are
     /// executed first, as far as possible. Those of earlier connections can no longer happen.
     fn execute_unanswered(&mut self, id: OperationId, zxid: i64, verdict: &mut Verdict) {
-        let units = &self.pending[id.session];
-        let Some(position) = units.iter().position(|it| it.kind == UncertainAction::Write(id)) else {
+        let actions = &self.pending[id.session];
+        let Some(position) = actions.iter().position(|it| it.kind == UncertainAction::Write(id)) else {
             return;
         };
-        let UncertainOperation { after, until, .. } = units[position];
+        let UncertainOperation { after, until, .. } = actions[position];
         if zxid <= after || zxid > until {
-            let rule = if zxid > until { ViolationKind::ExecutedLate } else { ViolationKind::RealTime };
+            let kind = if zxid > until { ViolationKind::ExecutedLate } else { ViolationKind::RealTime };
             let text = format!(
                 "executed at {zxid:#x}, expected after {after:#x} and at most {until:#x}: {}",
                 self.history.describe(id)
             );
-            verdict.report(rule, Some(id), text);
+            verdict.report(kind, Some(id), text);
         }
         self.apply_earlier_writes(id.session, position, zxid - 1);
         self.pending[id.session][position].is_undecided = false;
@@ -402,15 +402,15 @@ impl Replayer<'_> {
 
     /// Executes an operation and keeps its effect if the reply is the expected one.
     pub(super) fn execute_if_expected(&mut self, id: OperationId, zxid: i64) -> bool {
-        let mark = self.tree.savepoint();
+        let savepoint = self.tree.savepoint();
         let op = self.history.op(id);
         let session = self.history.sessions[id.session].id;
-        let expected = self.tree.execute(&op.request, session, zxid, &mut self.symbols);
+        let expected = self.tree.execute(&op.request, session, zxid, &mut self.unknown_zxids);
         let is_expected = self.evidence.agrees_with(&op.request, &expected, zxid)
             && match &op.reply {
                 Some(reply) => {
-                    let taken = &self.known_zxids;
-                    self.symbols.matches(&reply.result, &expected, &|zxid| taken.contains(&zxid))
+                    let known = &self.known_zxids;
+                    self.unknown_zxids.matches(&reply.result, &expected, &|zxid| known.contains(&zxid))
                 }
                 // A write in the log may have failed.
                 None => {
@@ -418,17 +418,17 @@ impl Replayer<'_> {
                 }
             };
         if !is_expected {
-            self.tree.roll_back(mark);
+            self.tree.roll_back(savepoint);
         }
         is_expected
     }
 
     /// No explanation exists. Continues with the expected result if the operation succeeded.
     fn report_mismatch(&mut self, id: OperationId, zxid: i64) {
-        let mark = self.tree.savepoint();
+        let savepoint = self.tree.savepoint();
         let op = self.history.op(id);
         let session = self.history.sessions[id.session].id;
-        let expected = self.tree.execute(&op.request, session, zxid, &mut self.symbols);
+        let expected = self.tree.execute(&op.request, session, zxid, &mut self.unknown_zxids);
         // A wrong reply to a read has no consequences. Later replies build on the reply to a write.
         if op.request.is_write()
             && let (Some(Ok(result)), Ok(expected)) =
@@ -436,9 +436,9 @@ impl Replayer<'_> {
         {
             self.tree.adopt_version(&op.request, result, expected);
         }
-        let was_refused = |result: &OperationResult| matches!(result, Err(_) | Ok(Answer::MultiFailed(_)));
-        if op.reply.as_ref().is_some_and(|reply| was_refused(&reply.result)) {
-            self.tree.roll_back(mark);
+        let has_failed = |result: &OperationResult| matches!(result, Err(_) | Ok(Answer::MultiFailed(_)));
+        if op.reply.as_ref().is_some_and(|reply| has_failed(&reply.result)) {
+            self.tree.roll_back(savepoint);
         }
         let hints = self
             .candidates(&op.request)

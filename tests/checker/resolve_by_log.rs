@@ -51,17 +51,17 @@ pub(super) fn resolve_by_log(
         };
         matcher.match_transactions(&transactions, &mut outcomes);
     }
-    let places = RoundPaths::from_history(history);
+    let round_paths = RoundPaths::from_history(history);
     for transaction in log {
         match &transaction.action {
-            Action::Reap(path) if places.containers.contains(path.as_str()) => {
+            Action::Reap(path) if round_paths.containers.contains(path.as_str()) => {
                 outcomes.deleted_containers.push((path.clone(), transaction.zxid));
             }
             // All sessions of the round were removed from the map. The rest belongs to other
             // sessions.
             Action::Write(written)
                 if of_session.contains_key(&transaction.session)
-                    && paths(written).any(|path| places.all.contains(path)) =>
+                    && paths(written).any(|path| round_paths.all.contains(path)) =>
             {
                 verdict.report(
                     ViolationKind::Unexplained,
@@ -108,11 +108,11 @@ fn check_acknowledged_writes(history: &History, by_zxid: &HashMap<i64, &Transact
     for (id, op) in history.ops().filter(|(_, op)| op.request.is_write()) {
         let Some(zxid) = op.zxid() else { continue };
         let found = by_zxid.get(&zxid);
-        let is_it = found.is_some_and(|transaction| {
+        let is_logged = found.is_some_and(|transaction| {
             transaction.session == history.sessions[id.session].id
                 && transaction_matches(&transaction.action, &op.request)
         });
-        if !is_it {
+        if !is_logged {
             let text = format!("acknowledged, but the log contains {found:?}: {}", history.describe(id));
             verdict.report(ViolationKind::LostWrite, Some(id), text);
         }
@@ -120,8 +120,8 @@ fn check_acknowledged_writes(history: &History, by_zxid: &HashMap<i64, &Transact
 }
 
 /// Whether a transaction matches a request.
-fn transaction_matches(act: &Action, request: &Request) -> bool {
-    match (act, request) {
+fn transaction_matches(action: &Action, request: &Request) -> bool {
+    match (action, request) {
         (Action::End { is_asked }, Request::Close) => *is_asked,
         (Action::Write(written), request) => write_matches(written, request),
         _ => false,
@@ -132,9 +132,9 @@ fn write_matches(written: &WriteRequest, request: &Request) -> bool {
     match (written, request) {
         (
             WriteRequest::Create(path, data, flags),
-            Request::Create { path: requested, data: requested_data, lifetime: stay, sequential, .. },
+            Request::Create { path: requested, data: requested_data, lifetime, sequential, .. },
         ) => {
-            let kind = match stay {
+            let kind = match lifetime {
                 Lifetime::Persistent => 0,
                 Lifetime::Ephemeral => 1,
                 Lifetime::Container => CONTAINER,
@@ -178,34 +178,34 @@ impl SessionMatcher<'_> {
             .filter_map(|(index, op)| Some((op.zxid()?, index)))
             .collect();
         let (mut next, mut ended) = (0, None);
-        let mut taken = vec![false; ops.len()];
+        let mut matched = vec![false; ops.len()];
         for transaction in transactions {
-            let Transaction { zxid, action: act, .. } = *transaction;
+            let Transaction { zxid, action, .. } = *transaction;
             if let Some(end) = ended {
                 let text = format!("the session had already ended at {end:#x}: {transaction:?}");
                 self.verdict.report(ViolationKind::ExecutedLate, None, text);
             }
-            if matches!(act, Action::End { .. }) {
+            if matches!(action, Action::End { .. }) {
                 ended = Some(*zxid);
             }
             if let Some(index) = answered.get(zxid) {
                 next = index + 1;
                 continue;
             }
-            match act {
+            match action {
                 Action::Open | Action::Other | Action::Reap(_) => {}
                 Action::End { is_asked } => self.session_end_found(*zxid, *is_asked, outcomes),
                 Action::Write(written) => {
-                    let is_asked = |index: &usize| {
+                    let is_match = |index: &usize| {
                         let op = &ops[*index];
-                        op.reply.is_none() && !taken[*index] && write_matches(written, &op.request)
+                        op.reply.is_none() && !matched[*index] && write_matches(written, &op.request)
                     };
                     let end = ops[next..].iter().position(|op| {
                         op.request.is_write() && op.zxid().is_some_and(|answered| answered > *zxid)
                     });
                     let end = end.map_or(ops.len(), |offset| next + offset);
-                    if let Some(index) = (next..end).find(is_asked) {
-                        taken[index] = true;
+                    if let Some(index) = (next..end).find(is_match) {
+                        matched[index] = true;
                         next = index + 1;
                         self.unanswered_write_found(
                             OperationId { session: self.session_index, op: index },
@@ -218,7 +218,7 @@ impl SessionMatcher<'_> {
                 }
             }
         }
-        self.check_missing_requests(&taken);
+        self.check_missing_requests(&matched);
         self.check_reported_expiry(ended);
     }
 
@@ -229,14 +229,14 @@ impl SessionMatcher<'_> {
             return;
         };
         if zxid <= write.after || zxid > write.until {
-            let rule = if zxid > write.until { ViolationKind::ExecutedLate } else { ViolationKind::RealTime };
+            let kind = if zxid > write.until { ViolationKind::ExecutedLate } else { ViolationKind::RealTime };
             let text = format!(
                 "executed at {zxid:#x}, expected after {:#x} and at most {:#x}: {}",
                 write.after,
                 write.until,
                 self.history.describe(id)
             );
-            self.verdict.report(rule, Some(id), text);
+            self.verdict.report(kind, Some(id), text);
         }
     }
 
@@ -244,14 +244,18 @@ impl SessionMatcher<'_> {
     fn report_unmatched(&mut self, transaction: &Transaction) {
         let same =
             self.session.ops.iter().position(|op| transaction_matches(&transaction.action, &op.request));
-        let (rule, at) = match same {
+        let (kind, operation) = match same {
             Some(op) => {
                 (ViolationKind::DuplicateWrite, Some(OperationId { session: self.session_index, op }))
             }
             None => (ViolationKind::Unexplained, None),
         };
-        let sender = at.map_or_else(|| "no client".to_owned(), |id| self.history.describe(id));
-        self.verdict.report(rule, at, format!("the log contains {transaction:?}, requested by {sender}"));
+        let sender = operation.map_or_else(|| "no client".to_owned(), |id| self.history.describe(id));
+        self.verdict.report(
+            kind,
+            operation,
+            format!("the log contains {transaction:?}, requested by {sender}"),
+        );
     }
 
     /// Handles an unacknowledged end of the session.
@@ -274,14 +278,14 @@ impl SessionMatcher<'_> {
     }
 
     /// Checks that no request is missing in the log before a later one of the same connection.
-    fn check_missing_requests(&mut self, taken: &[bool]) {
+    fn check_missing_requests(&mut self, matched: &[bool]) {
         let ops = &self.session.ops;
         let mut last_logged = None;
         for (index, op) in ops.iter().enumerate().rev() {
             if !op.request.is_write() || op.request == Request::Close || op.reply.is_some() {
                 continue;
             }
-            if taken[index] {
+            if matched[index] {
                 last_logged = Some(index);
                 continue;
             }
@@ -290,7 +294,7 @@ impl SessionMatcher<'_> {
             };
             // If an identical request is in the log, it is unknown which of the two is missing.
             let has_duplicate =
-                ops.iter().zip(taken).any(|(other, taken)| *taken && other.request == op.request);
+                ops.iter().zip(matched).any(|(other, matched)| *matched && other.request == op.request);
             if !has_duplicate {
                 let (id, later) = (
                     OperationId { session: self.session_index, op: index },

@@ -33,12 +33,12 @@ impl ReadEvidence {
         for (id, seen) in &self.executed {
             let logged = logged.get(id);
             if logged != Some(seen) {
-                let rule =
+                let kind =
                     if logged.is_some() { ViolationKind::DuplicateWrite } else { ViolationKind::Unexplained };
                 let logged_at = logged.map_or_else(|| "not at all".to_owned(), |zxid| format!("{zxid:#x}"));
                 let text =
                     format!("read at zxid {seen:#x}, but in the log {logged_at}: {}", history.describe(*id));
-                verdict.report(rule, Some(*id), text);
+                verdict.report(kind, Some(*id), text);
             }
         }
         self.executed.clone_from(&log_outcomes.unanswered_writes);
@@ -50,7 +50,7 @@ impl ReadEvidence {
         match (request, outcome) {
             (Request::Create { data, sequential: true, .. }, Ok(Answer::Created(path, _))) => {
                 self.read_in.get(data).is_none_or(|seen| seen == path)
-                    && self.initial_data.get(&(path.clone(), zxid)).is_none_or(|born| born == data)
+                    && self.initial_data.get(&(path.clone(), zxid)).is_none_or(|initial| initial == data)
             }
             (Request::SetData { path, data, .. }, Ok(Answer::Stat(stat))) => {
                 let seen = self.read_versions.get(&(data.clone(), path.clone()));
@@ -120,16 +120,16 @@ pub(super) fn collect(history: &History, verdict: &mut Verdict) -> ReadEvidence 
             verdict.report(ViolationKind::DuplicateWrite, Some(id), text);
         }
     }
-    let mut done: HashMap<OperationId, i64> = HashMap::new();
+    let mut executed: HashMap<OperationId, i64> = HashMap::new();
     for (data, read) in seen {
         if let Some(writer) = writers.get(data)
             && history.op(*writer).reply.is_none()
         {
-            done.insert(*writer, read.zxid);
+            executed.insert(*writer, read.zxid);
         }
         evidence.read_in.insert(data.to_owned(), read.path.to_owned());
     }
-    evidence.executed = done.into_iter().collect();
+    evidence.executed = executed.into_iter().collect();
     evidence.executed.sort_unstable_by_key(|(id, zxid)| (*zxid, *id));
     evidence
 }

@@ -62,7 +62,7 @@ impl RoundResult {
     }
 }
 
-/// Runs a round on members that serve clients. `trouble` injects faults meanwhile and leaves the
+/// Runs a round on members that serve clients. `inject_faults` runs meanwhile and leaves the
 /// members serving. Each round has its own znodes.
 ///
 /// # Panics
@@ -79,7 +79,7 @@ pub fn run(
     let shared = Arc::new(ClientsState { stop: AtomicBool::new(false), opened: AtomicU64::new(0) });
     let threads: Vec<_> = (0..settings.clients)
         .map(|number| {
-            let worker = ClientTask {
+            let task = ClientTask {
                 context: context.clone(),
                 root: root.clone(),
                 rng: rng.fork(),
@@ -88,7 +88,7 @@ pub fn run(
                 sessions: Vec::new(),
             };
             let shared = Arc::clone(&shared);
-            std::thread::spawn(move || worker.run(&shared))
+            std::thread::spawn(move || task.run(&shared))
         })
         .collect();
     {
@@ -109,7 +109,7 @@ pub fn run(
         sessions.push(read_tree(&context, &root, rng.fork()));
     }
     let mut history = History { sessions, abandoned_expired_by: expired_by, log: None };
-    let mut without_log = None;
+    let mut missing_log_reason = None;
     if ensemble.reference_observer().is_some() {
         let last_zxid = history.ops().filter_map(|(_, op)| op.zxid()).max().unwrap_or_default();
         match reference_log::transactions(ensemble, last_zxid) {
@@ -118,7 +118,7 @@ pub fn run(
                 log.retain(|transaction| transaction.zxid >= first);
                 history.log = Some(log);
             }
-            Err(error) => without_log = Some(format!("{error:#}")),
+            Err(error) => missing_log_reason = Some(format!("{error:#}")),
         }
     }
     let verdict = check(&history);
@@ -126,7 +126,7 @@ pub fn run(
     if ensemble.admin_address(1).is_some() {
         differences.extend(ensemble.compare_digests().err());
     }
-    RoundResult { history, verdict, differences, missing_log_reason: without_log }
+    RoundResult { history, verdict, differences, missing_log_reason }
 }
 
 /// Waits until abandoned sessions must have expired. A new leader gives each session its full

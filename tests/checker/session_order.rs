@@ -63,16 +63,16 @@ fn sessions(history: &History, verdict: &mut Verdict) {
 }
 
 fn same_zxid(history: &History, verdict: &mut Verdict) {
-    let mut taken = HashMap::new();
+    let mut by_zxid = HashMap::new();
     for session in &history.sessions {
         let text = format!("session {:#x} was opened", session.id);
-        if let Some(other) = taken.insert(session.open_zxid(), text.clone()) {
+        if let Some(other) = by_zxid.insert(session.open_zxid(), text.clone()) {
             verdict.report(ViolationKind::DuplicateZxid, None, format!("same zxid: {text}; {other}"));
         }
     }
     for (id, op) in history.ops().filter(|(_, op)| op.request.is_write()) {
         let Some(zxid) = op.zxid() else { continue };
-        if let Some(other) = taken.insert(zxid, history.describe(id)) {
+        if let Some(other) = by_zxid.insert(zxid, history.describe(id)) {
             verdict.report(
                 ViolationKind::DuplicateZxid,
                 Some(id),
@@ -102,7 +102,7 @@ fn sequences(history: &History, verdict: &mut Verdict) {
     let mut deletable = BTreeSet::new();
     let mut assigned: BTreeMap<&str, Vec<(i64, usize, &str, OperationId)>> = BTreeMap::new();
     for (id, op) in history.ops() {
-        for (place, part) in op.request.parts().iter().enumerate() {
+        for (position, part) in op.request.parts().iter().enumerate() {
             match part {
                 Request::Create { path, lifetime: Lifetime::Container, .. }
                 | Request::Delete { path, .. } => {
@@ -111,12 +111,12 @@ fn sequences(history: &History, verdict: &mut Verdict) {
                 Request::Create { path, sequential: true, .. } => {
                     let Some(reply) = &op.reply else { continue };
                     let answer = match &reply.result {
-                        Ok(Answer::Multi(answers)) => answers.get(place),
+                        Ok(Answer::Multi(answers)) => answers.get(position),
                         Ok(answer) => Some(answer),
                         Err(_) => None,
                     };
                     if let Some(Answer::Created(name, _)) = answer {
-                        assigned.entry(parent(path)).or_default().push((reply.zxid, place, name, id));
+                        assigned.entry(parent(path)).or_default().push((reply.zxid, position, name, id));
                     }
                 }
                 _ => {}

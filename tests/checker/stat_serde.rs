@@ -6,9 +6,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// The fields in the order of the client protocol.
 type StatRow = (i64, i64, i64, i64, i32, i32, i32, i64, i32, i32, i64);
 
-fn to_row(it: &Stat) -> StatRow {
-    let (own, of_children) = ((it.czxid, it.mzxid, it.ctime, it.mtime), (it.num_children, it.pzxid));
-    let versions = (it.version, it.cversion, it.aversion);
+fn to_row(stat: &Stat) -> StatRow {
+    let (own, of_children) =
+        ((stat.czxid, stat.mzxid, stat.ctime, stat.mtime), (stat.num_children, stat.pzxid));
+    let versions = (stat.version, stat.cversion, stat.aversion);
     (
         own.0,
         own.1,
@@ -17,8 +18,8 @@ fn to_row(it: &Stat) -> StatRow {
         versions.0,
         versions.1,
         versions.2,
-        it.ephemeral_owner,
-        it.data_length,
+        stat.ephemeral_owner,
+        stat.data_length,
         of_children.0,
         of_children.1,
     )
@@ -53,12 +54,12 @@ fn from_row(row: StatRow) -> Stat {
     }
 }
 
-pub(super) fn serialize<S: Serializer>(it: &Stat, to: S) -> Result<S::Ok, S::Error> {
-    to_row(it).serialize(to)
+pub(super) fn serialize<S: Serializer>(stat: &Stat, serializer: S) -> Result<S::Ok, S::Error> {
+    to_row(stat).serialize(serializer)
 }
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Stat, D::Error> {
-    StatRow::deserialize(from).map(from_row)
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Stat, D::Error> {
+    StatRow::deserialize(deserializer).map(from_row)
 }
 
 /// For an optional `Stat`.
@@ -68,13 +69,16 @@ pub(super) mod optional {
 
     use super::{StatRow, from_row, to_row};
 
-    pub(in super::super) fn serialize<S: Serializer>(it: &Option<Stat>, to: S) -> Result<S::Ok, S::Error> {
-        it.as_ref().map(to_row).serialize(to)
+    pub(in super::super) fn serialize<S: Serializer>(
+        stat: &Option<Stat>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        stat.as_ref().map(to_row).serialize(serializer)
     }
 
     pub(in super::super) fn deserialize<'de, D: Deserializer<'de>>(
-        from: D,
+        deserializer: D,
     ) -> Result<Option<Stat>, D::Error> {
-        Ok(Option::<StatRow>::deserialize(from)?.map(from_row))
+        Ok(Option::<StatRow>::deserialize(deserializer)?.map(from_row))
     }
 }

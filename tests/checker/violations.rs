@@ -128,17 +128,17 @@ impl fmt::Display for OperationCounts {
 
 impl Verdict {
     /// Reports a violation.
-    pub(super) fn report(&mut self, rule: ViolationKind, at: Option<OperationId>, text: String) {
-        self.violations.push(Violation { kind: rule, text, operation: at });
+    pub(super) fn report(&mut self, kind: ViolationKind, operation: Option<OperationId>, text: String) {
+        self.violations.push(Violation { kind, text, operation });
     }
 
     /// Number of violations of each kind.
     pub fn count_by_kind(&self) -> BTreeMap<ViolationKind, usize> {
-        let mut rules = BTreeMap::new();
+        let mut counts = BTreeMap::new();
         for violation in &self.violations {
-            *rules.entry(violation.kind).or_default() += 1;
+            *counts.entry(violation.kind).or_default() += 1;
         }
-        rules
+        counts
     }
 }
 

@@ -41,13 +41,13 @@ pub fn create_permanent_znodes(root: &str) -> Vec<Request> {
 impl Workload {
     /// `number` must be unique in the round.
     pub fn new(root: &str, number: u64) -> Self {
-        let (versions, left) = (Vec::new(), Vec::new());
+        let (versions, own_sequential_znodes) = (Vec::new(), Vec::new());
         Self {
             root: root.to_owned(),
             data_prefix: format!("s{number}"),
             data_count: 0,
             versions,
-            own_sequential_znodes: left,
+            own_sequential_znodes,
         }
     }
 
@@ -121,24 +121,18 @@ impl Workload {
 
     fn random_create(&mut self, rng: &mut Rng) -> Request {
         let (path, data) = (self.random_temporary_znode(rng), self.next_data(rng));
-        let stay = match path.rsplit_once('/') {
+        let lifetime = match path.rsplit_once('/') {
             Some((parent, _)) if parent.ends_with("/e") => Lifetime::Ephemeral,
             Some((parent, _)) if parent.ends_with("/k") => Lifetime::Container,
             _ => Lifetime::Persistent,
         };
-        Request::Create { path, data, lifetime: stay, sequential: false, with_stat: rng.bool() }
+        Request::Create { path, data, lifetime, sequential: false, with_stat: rng.bool() }
     }
 
     fn random_sequential_create(&mut self, rng: &mut Rng) -> Request {
         let path = format!("{}/d/q-", self.root);
-        let stay = if rng.u8(..4) == 0 { Lifetime::Ephemeral } else { Lifetime::Persistent };
-        Request::Create {
-            path,
-            data: self.next_data(rng),
-            lifetime: stay,
-            sequential: true,
-            with_stat: rng.bool(),
-        }
+        let lifetime = if rng.u8(..4) == 0 { Lifetime::Ephemeral } else { Lifetime::Persistent };
+        Request::Create { path, data: self.next_data(rng), lifetime, sequential: true, with_stat: rng.bool() }
     }
 
     fn random_multi(&mut self, rng: &mut Rng) -> Request {

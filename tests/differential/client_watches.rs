@@ -20,22 +20,22 @@ pub(super) struct ClientWatches {
 
 impl ClientWatches {
     /// Updates the lists from requests and what the server sent.
-    pub(super) fn update(&mut self, requests: &[Request], lines: &[Message]) {
+    pub(super) fn update(&mut self, requests: &[Request], messages: &[Message]) {
         let mut events = Vec::new();
-        for line in lines {
-            match line.kind {
+        for message in messages {
+            match message.kind {
                 MessageKind::Event => {
-                    self.fire(line);
-                    events.push(line);
+                    self.fire(message);
+                    events.push(message);
                 }
                 MessageKind::Reply(index) => {
                     if let Some(request) = requests.get(index) {
-                        self.apply_reply(request, line);
+                        self.apply_reply(request, message);
                     }
                     // The events that a setWatches request caused precede its reply, but fire the
                     // watches in it.
                     if requests.get(index).is_some_and(|request| matches!(request.op, 101 | 105)) {
-                        events.iter().for_each(|line| self.fire(line));
+                        events.iter().for_each(|message| self.fire(message));
                     }
                     events.clear();
                 }
@@ -44,9 +44,9 @@ impl ClientWatches {
         }
     }
 
-    fn fire(&mut self, line: &Message) {
-        let path = line.field("path").to_owned();
-        match line.field("type") {
+    fn fire(&mut self, message: &Message) {
+        let path = message.field("path").to_owned();
+        match message.field("type") {
             "4" => {
                 self.child.remove(&path);
             }
@@ -62,8 +62,8 @@ impl ClientWatches {
         }
     }
 
-    fn apply_reply(&mut self, request: &Request, line: &Message) {
-        let err = line.field("err");
+    fn apply_reply(&mut self, request: &Request, message: &Message) {
+        let err = message.field("err");
         let mut r = Reader::new(request.body.clone());
         let set = |list: &mut BTreeSet<String>, path: &str| {
             list.insert(path.to_owned());

@@ -33,23 +33,23 @@ pub struct Coverage {
 
 impl Coverage {
     /// Counts requests and the messages that both servers sent.
-    pub(super) fn count(&mut self, requests: &[Request], lines: &[Message]) {
+    pub(super) fn count(&mut self, requests: &[Request], messages: &[Message]) {
         let mut answered = 0;
-        for line in lines {
-            match line.kind {
+        for message in messages {
+            match message.kind {
                 MessageKind::Reply(index) => {
                     answered += 1;
                     let op = requests.get(index).map_or(0, |request| request.op);
                     // ZooKeeper's reply to createSession has no valid header.
-                    let err = if op == -10 { 0 } else { line.field("err").parse().unwrap_or(i32::MIN) };
+                    let err = if op == -10 { 0 } else { message.field("err").parse().unwrap_or(i32::MIN) };
                     *self.replies.entry(op).or_default().entry(err).or_default() += 1;
-                    let inner = line.fields.iter().filter(|(name, _)| name.ends_with(".err"));
+                    let inner = message.fields.iter().filter(|(name, _)| name.ends_with(".err"));
                     for code in inner.filter_map(|(_, code)| code.parse().ok()) {
                         *self.multi_codes.entry(code).or_default() += 1;
                     }
                 }
                 MessageKind::Barrier => self.barriers += 1,
-                MessageKind::Event => *self.events.entry(line.field("type").to_owned()).or_default() += 1,
+                MessageKind::Event => *self.events.entry(message.field("type").to_owned()).or_default() += 1,
                 MessageKind::ConnectResponse => self.connects += 1,
                 MessageKind::Disconnected => self.disconnects += 1,
                 MessageKind::NoAnswer => {}
@@ -89,7 +89,7 @@ impl Coverage {
     /// Returns the names of intended differences that did not occur.
     pub fn unseen(&self) -> Vec<&'static str> {
         let unused = INTENDED.iter().enumerate().filter(|(number, _)| !self.intended.contains_key(number));
-        unused.map(|(_, wanted)| wanted.name).collect()
+        unused.map(|(_, intended)| intended.name).collect()
     }
 }
 
@@ -114,9 +114,13 @@ impl fmt::Display for Coverage {
         self.events.iter().try_for_each(|(kind, count)| write!(f, " type {kind}: {count}"))?;
         writeln!(f, "\nconnects: {}; barriers: {}", self.connects, self.barriers)?;
         writeln!(f, "intended differences:")?;
-        for (number, wanted) in INTENDED.iter().enumerate() {
+        for (number, intended) in INTENDED.iter().enumerate() {
             let count = self.intended.get(&number).copied().unwrap_or_default();
-            writeln!(f, "  {count:>9} {} (PROTOCOL {}): {}", wanted.name, wanted.section, wanted.reason)?;
+            writeln!(
+                f,
+                "  {count:>9} {} (PROTOCOL {}): {}",
+                intended.name, intended.section, intended.reason
+            )?;
         }
         Ok(())
     }

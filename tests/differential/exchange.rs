@@ -23,7 +23,7 @@ impl Exchange {
         let [theirs, ours] = &self.messages;
         let at = theirs.iter().zip(ours).position(|(one, other)| one != other);
         let at = at.unwrap_or(theirs.len().min(ours.len()));
-        let index = [theirs, ours].into_iter().find_map(|lines| match lines.get(at)?.kind {
+        let index = [theirs, ours].into_iter().find_map(|messages| match messages.get(at)?.kind {
             MessageKind::Reply(index) => Some(index),
             _ => None,
         });
@@ -40,7 +40,7 @@ impl Exchange {
                     None => field,
                 }
             }
-            (Some(line), None) | (None, Some(line)) => format!("{:?} is missing", line.kind),
+            (Some(message), None) | (None, Some(message)) => format!("{:?} is missing", message.kind),
             (None, None) => "no answer".into(),
         };
         format!("{op}: {difference}")
@@ -53,11 +53,11 @@ impl fmt::Display for Exchange {
         if theirs == ours {
             return theirs
                 .iter()
-                .try_for_each(|line| writeln!(f, "    client {}, both: {line}", self.client));
+                .try_for_each(|message| writeln!(f, "    client {}, both: {message}", self.client));
         }
-        for (server, lines) in [("ZooKeeper", theirs), ("Corral   ", ours)] {
-            for line in lines {
-                writeln!(f, "    client {}, {server}: {line}", self.client)?;
+        for (server, messages) in [("ZooKeeper", theirs), ("Corral   ", ours)] {
+            for message in messages {
+                writeln!(f, "    client {}, {server}: {message}", self.client)?;
             }
         }
         Ok(())

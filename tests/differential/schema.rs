@@ -319,11 +319,11 @@ fn format_list(items: Option<Vec<String>>) -> String {
 pub fn format_bytes(bytes: &[u8]) -> String {
     const BYTES_MAX: usize = 160;
     let (shown, more) = bytes.split_at(bytes.len().min(BYTES_MAX));
-    let mut words = format!("\"{}\"", shown.escape_ascii());
+    let mut text = format!("\"{}\"", shown.escape_ascii());
     if !more.is_empty() {
         // A checksum of the remaining bytes suffices to compare them.
         let sum = more.iter().fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte)));
-        words.push_str(&format!(" and {} more, {sum:08x}", more.len()));
+        text.push_str(&format!(" and {} more, {sum:08x}", more.len()));
     }
-    words
+    text
 }

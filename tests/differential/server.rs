@@ -234,7 +234,7 @@ impl ServerClients {
         requests: &[Request],
         barrier: Option<&Request>,
     ) -> Vec<Message> {
-        let mut lines = Vec::new();
+        let mut messages = Vec::new();
         let mut expected = requests.iter().chain(barrier).enumerate().peekable();
         while let Some((index, request)) = expected.peek() {
             let Some(socket) = &mut self.clients[client].connection else { break };
@@ -245,22 +245,22 @@ impl ServerClients {
                     } else {
                         MessageKind::Reply(*index)
                     };
-                    let line = self.normalize(client, message_kind, request.op, &frame);
-                    if line.kind != MessageKind::Event {
+                    let message = self.normalize(client, message_kind, request.op, &frame);
+                    if message.kind != MessageKind::Event {
                         expected.next();
                     }
-                    lines.push(line);
+                    messages.push(message);
                 }
                 Err(kind) => {
                     if kind == MessageKind::Disconnected {
                         self.clients[client].connection = None;
                     }
-                    lines.push(Message::without_fields(kind));
+                    messages.push(Message::without_fields(kind));
                     break;
                 }
             }
         }
-        lines
+        messages
     }
 
     fn normalize(&mut self, client: usize, message_kind: MessageKind, op: i32, frame: &Bytes) -> Message {
@@ -276,39 +276,39 @@ impl ServerClients {
             fields.map(|(name, value)| (name.to_owned(), value)).into()
         };
         if xid == -1 {
-            let mut line = Message { kind: MessageKind::Event, fields: header(self.format_zxid(zxid)) };
+            let mut message = Message { kind: MessageKind::Event, fields: header(self.format_zxid(zxid)) };
             let (kind, state, path) = (r.int(), r.int(), r.nullable_text());
             let path = path.ok().flatten().map_or("malformed".into(), |path| path.to_string());
-            line.fields.push(("type".into(), kind.unwrap_or(i32::MIN).to_string()));
-            line.fields.push(("state".into(), state.unwrap_or(i32::MIN).to_string()));
-            line.fields.push(("path".into(), path));
-            return line;
+            message.fields.push(("type".into(), kind.unwrap_or(i32::MIN).to_string()));
+            message.fields.push(("state".into(), state.unwrap_or(i32::MIN).to_string()));
+            message.fields.push(("path".into(), path));
+            return message;
         }
         let state = &mut self.clients[client];
         // ZooKeeper's reply to createSession has no valid header.
         if op != -10 {
             state.last_zxid = state.last_zxid.max(zxid);
         }
-        let mut line = Message { kind: message_kind, fields: header(self.format_zxid(zxid)) };
+        let mut message = Message { kind: message_kind, fields: header(self.format_zxid(zxid)) };
         if err == 0 {
             match schema::read_reply(op, r.clone().rest()) {
                 Ok(fields) => {
                     for (name, value) in fields {
                         let value = self.format_value(value);
-                        line.fields.push((name, value));
+                        message.fields.push((name, value));
                     }
                 }
-                Err(_) => line.fields.push(("malformed".into(), schema::format_bytes(&r.rest()))),
+                Err(_) => message.fields.push(("malformed".into(), schema::format_bytes(&r.rest()))),
             }
         } else if !r.is_empty() {
-            line.fields.push(("body".into(), schema::format_bytes(&r.rest())));
+            message.fields.push(("body".into(), schema::format_bytes(&r.rest())));
         }
-        line
+        message
     }
 
     fn format_value(&mut self, value: FieldValue) -> String {
         match value {
-            FieldValue::Text(words) => words,
+            FieldValue::Text(text) => text,
             FieldValue::Number(number) => number.to_string(),
             FieldValue::Zxid(zxid) => self.format_zxid(zxid),
             FieldValue::Session(session) => self.format_session(session),

@@ -27,7 +27,7 @@ pub fn shorten(
     time_limit: Duration,
 ) -> ShortenedSequence {
     let end = Instant::now() + time_limit;
-    let saved_tally = std::mem::take(&mut pair.coverage);
+    let saved_coverage = std::mem::take(&mut pair.coverage);
     let mut best: Vec<Step> = steps[..=found.step].to_vec();
     let mut shows = |steps: &[Step]| -> Option<usize> {
         if Instant::now() >= end {
@@ -57,10 +57,10 @@ pub fn shorten(
     }
     let mut messages = Vec::new();
     let again = pair.run(&best, Some(&mut messages)).err();
-    let shows = again.is_some();
+    let is_reproduced = again.is_some();
     let difference = again.map_or_else(|| found.clone(), |new| *new);
-    pair.coverage = saved_tally;
-    ShortenedSequence { steps: best, messages, difference, is_reproduced: shows }
+    pair.coverage = saved_coverage;
+    ShortenedSequence { steps: best, messages, difference, is_reproduced }
 }
 
 /// Returns the same sequence with one request in each step.
@@ -93,7 +93,7 @@ impl std::fmt::Display for ShortenedSequence {
                     exchange
                         .messages
                         .iter_mut()
-                        .for_each(|lines| lines.retain(|line| line.kind != MessageKind::Barrier));
+                        .for_each(|messages| messages.retain(|message| message.kind != MessageKind::Barrier));
                 }
                 write!(f, "{exchange}")?;
             }

@@ -41,7 +41,7 @@ impl Request {
     /// Whether the server may close the connection after the reply.
     pub fn may_disconnect(&self) -> bool {
         match self.op {
-            // These are rejected credentials, or end the session.
+            // The server may reject credentials. The others end the session or are for servers.
             100 | 102 | -11 | -10 | 20 => true,
             op => !is_client_operation(op),
         }
@@ -122,7 +122,7 @@ impl fmt::Display for Request {
                     let value = match (value, self.since) {
                         (FieldValue::Zxid(_), Some(ZxidRef::Last(back))) => format!("last seen - {back}"),
                         (FieldValue::Zxid(_), Some(ZxidRef::Fixed(zxid))) => zxid.to_string(),
-                        (FieldValue::Text(words), _) => words,
+                        (FieldValue::Text(text), _) => text,
                         (FieldValue::Number(number) | FieldValue::Zxid(number), _) => number.to_string(),
                         (other, _) => format!("{other:?}"),
                     };

@@ -61,8 +61,8 @@ const INVALID: [&str; 25] = [
 const UNUSUAL: [&str; 6] = ["/a/\u{e4}\u{20ac}", "/a/.x", "/a/..x", "/a/x.", "/a/\u{a0}", "/a/b c"];
 
 /// Chooses one of the values.
-pub(super) fn pick<'a, T: ?Sized>(rng: &mut Rng, words: &[&'a T]) -> &'a T {
-    words[rng.usize(..words.len())]
+pub(super) fn pick<'a, T: ?Sized>(rng: &mut Rng, values: &[&'a T]) -> &'a T {
+    values[rng.usize(..values.len())]
 }
 
 /// Returns true with this probability in percent.
@@ -91,8 +91,8 @@ pub(super) fn path(rng: &mut Rng) -> Option<String> {
 
 /// Returns the path of a sequential znode that may exist.
 fn sequential_path(rng: &mut Rng) -> String {
-    let stem = pick(rng, &["/a/s", "/b/s", "/a/", "/s"]);
-    format!("{stem}{:010}", rng.u32(..6))
+    let prefix = pick(rng, &["/a/s", "/b/s", "/a/", "/s"]);
+    format!("{prefix}{:010}", rng.u32(..6))
 }
 
 /// Chooses the path prefix of a sequential znode.
@@ -182,10 +182,10 @@ fn acl_entry(rng: &mut Rng) -> AclEntry {
 }
 
 /// Generates an ACL. Most are open to all, so that later requests in the sequence can succeed.
-/// `wild` is the percentage of others.
-pub(super) fn acl(rng: &mut Rng, wild: u32) -> Option<Vec<AclEntry>> {
+/// `unusual_percent` is the percentage of others.
+pub(super) fn acl(rng: &mut Rng, unusual_percent: u32) -> Option<Vec<AclEntry>> {
     let open = (31, Some("world".to_owned()), Some("anyone".to_owned()));
-    if !chance(rng, wild) {
+    if !chance(rng, unusual_percent) {
         return Some(vec![open]);
     }
     let count = match rng.u32(..20) {

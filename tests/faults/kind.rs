@@ -35,7 +35,7 @@ pub enum FaultKind {
     KillAll,
     /// A member's disk is full, or writes or syncs of its log or state fail, until the member
     /// exits. Then the disk is repaired and the member restarted. Needs
-    /// [`faulty_disks`](crate::EnsembleOptions::with_disk_faults).
+    /// [`with_disk_faults`](crate::EnsembleOptions::with_disk_faults).
     DiskFailure,
     /// A member is killed while it writes its log, so that the last record is incomplete. All
     /// acknowledged records are complete.
@@ -46,7 +46,7 @@ pub enum FaultKind {
     /// A member loses its disk and is restarted with the same id and address.
     DiskLoss,
     /// The wall clock of one member or of all jumps forward or back, by seconds to days. Needs
-    /// [`shifting_clocks`](crate::EnsembleOptions::with_clock_shifts).
+    /// [`with_clock_shifts`](crate::EnsembleOptions::with_clock_shifts).
     ClockShift,
     /// A member loses its disk and is replaced by a new one with the same id and another address.
     /// Or it is removed and added again with its data. The members must not connect through

@@ -31,10 +31,10 @@ pub fn replace_member(ensemble: &mut Ensemble, id: usize) -> String {
     // Corral does not use ZooKeeper's election port, so it is free for the new address.
     let file = ensemble.directory(id).join("zoo.cfg");
     let text = fs::read_to_string(&file).expect("a member has a zoo.cfg");
-    let stem = format!("server.{id}=127.0.0.1:");
+    let prefix = format!("server.{id}=127.0.0.1:");
     let moved = text.lines().map(|line| {
-        let ports = line.strip_prefix(&stem).and_then(|ports| ports.split_once(':'));
-        ports.map_or_else(|| line.to_owned(), |(peer, election)| format!("{stem}{election}:{peer}"))
+        let ports = line.strip_prefix(&prefix).and_then(|ports| ports.split_once(':'));
+        ports.map_or_else(|| line.to_owned(), |(peer, election)| format!("{prefix}{election}:{peer}"))
     });
     let moved: String = moved.map(|line| line + "\n").collect();
     fs::write(&file, moved).expect("a member's zoo.cfg can be written");

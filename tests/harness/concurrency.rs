@@ -52,11 +52,12 @@ mod tests {
 
     #[test]
     fn thread_with_a_permit_never_waits() {
-        let (sender, had) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
-            let turns: Vec<EnsemblePermit> = (0..=ENSEMBLES_MAX).map(|_| EnsemblePermit::acquire()).collect();
-            sender.send(turns.len())
+            let permits: Vec<EnsemblePermit> =
+                (0..=ENSEMBLES_MAX).map(|_| EnsemblePermit::acquire()).collect();
+            sender.send(permits.len())
         });
-        assert_eq!(had.recv_timeout(TIMEOUT), Ok(ENSEMBLES_MAX + 1));
+        assert_eq!(receiver.recv_timeout(TIMEOUT), Ok(ENSEMBLES_MAX + 1));
     }
 }

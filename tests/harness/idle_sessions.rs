@@ -209,15 +209,17 @@ impl IdleSession {
     }
 
     fn timeout(&self) -> Duration {
-        let agreed =
-            self.connect_response.as_ref().map_or(self.shared.options.timeout_ms, |known| known.timeout_ms);
-        Duration::from_millis(u64::try_from(agreed).unwrap_or_default())
+        let timeout_ms = self
+            .connect_response
+            .as_ref()
+            .map_or(self.shared.options.timeout_ms, |response| response.timeout_ms);
+        Duration::from_millis(u64::try_from(timeout_ms).unwrap_or_default())
     }
 
     /// Sends a connect request and creates the ephemeral znode if it is missing.
     async fn connect(&mut self, address: SocketAddr) -> io::Result<Result<FrameStream<TcpStream>, Expired>> {
         let shared = self.shared.clone();
-        let _turn = shared.connect_permits.acquire().await.map_err(io::Error::other)?;
+        let _permit = shared.connect_permits.acquire().await.map_err(io::Error::other)?;
         // A frozen member accepts the connection and never answers.
         let deadline = Instant::now() + self.timeout() / 3;
         let stream = timeout_at(deadline, TcpStream::connect(address)).await??;

@@ -3,7 +3,7 @@
 //! An [`Ensemble`] is a set of server processes on loopback. A [`Connection`] speaks the
 //! client protocol frame by frame. A [`Session`] behaves like a client library and moves to
 //! the next member when it loses one. A [`Load`] consists of many sessions that record every reply.
-//! [`audit`](load_check::check_load) compares these records with the final state of each member.
+//! [`load_check::check_load`] compares these records with the final state of each member.
 //!
 //! With `CORRAL_TEST_SERVER=apache` in the environment, the ensembles run Apache ZooKeeper from
 //! Debian's package, and with `apache-3.9` a later release. This shows the behaviour to expect.

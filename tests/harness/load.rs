@@ -267,8 +267,8 @@ impl LoadWriter {
     /// Sends a write and counts the acknowledgement. An error reply is a violation, because no
     /// write of the load may fail.
     fn call(&mut self, op: &Op) -> Result<CallOutcome, SessionLost> {
-        let answer = self.session.call(op)?;
-        if let CallOutcome::Reply(reply) = &answer {
+        let outcome = self.session.call(op)?;
+        if let CallOutcome::Reply(reply) = &outcome {
             if reply.err == 0 {
                 self.shared.acknowledged.fetch_add(1, Ordering::SeqCst);
             } else {
@@ -277,24 +277,24 @@ impl LoadWriter {
                 self.update_record(|record, _| record.violations.push(violation));
             }
         }
-        Ok(answer)
+        Ok(outcome)
     }
 
     fn write_named(&mut self, path: String, flags: i32) -> Result<(), SessionLost> {
-        let answer = self.call(&Op::create(&path, znode_data(self.number, self.step).as_bytes(), flags))?;
+        let outcome = self.call(&Op::create(&path, znode_data(self.number, self.step).as_bytes(), flags))?;
         self.update_record(|record, _| {
             if flags == flags::EPHEMERAL {
                 record.ephemeral.insert(path.clone());
             }
-            record.fixed_names.insert(path, matches!(answer, CallOutcome::Reply(_)));
+            record.fixed_names.insert(path, matches!(outcome, CallOutcome::Reply(_)));
         });
         Ok(())
     }
 
-    fn write_sequential(&mut self, stem: &str) -> Result<(), SessionLost> {
+    fn write_sequential(&mut self, prefix: &str) -> Result<(), SessionLost> {
         let value = znode_data(self.number, self.step);
-        let answer = self.call(&Op::create(stem, value.as_bytes(), flags::SEQUENTIAL))?;
-        self.update_record(|record, _| match answer {
+        let outcome = self.call(&Op::create(prefix, value.as_bytes(), flags::SEQUENTIAL))?;
+        self.update_record(|record, _| match outcome {
             CallOutcome::Reply(reply) if reply.err == 0 => {
                 if record.sequential.insert(reply.path(), value).is_some() {
                     record
@@ -315,10 +315,10 @@ impl LoadWriter {
         path: &str,
         counter: fn(&mut WriteRecord) -> &mut WriteCount,
     ) -> Result<(), SessionLost> {
-        let answer = self.call(&Op::set_data(path, znode_data(self.number, self.step).as_bytes(), -1))?;
+        let outcome = self.call(&Op::set_data(path, znode_data(self.number, self.step).as_bytes(), -1))?;
         self.update_record(|record, _| {
             let count = counter(record);
-            match answer {
+            match outcome {
                 CallOutcome::Reply(reply) if reply.err == 0 => {
                     let (last_version, version) = (count.version, reply.stat().version);
                     count.acknowledged += 1;

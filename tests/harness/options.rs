@@ -60,7 +60,7 @@ impl EnsembleOptions {
         }
     }
 
-    /// Adds a [reference observer](Self::with_reference_observer).
+    /// Adds a [reference observer](Self::has_reference_observer).
     #[must_use]
     pub fn with_reference_observer(mut self) -> Self {
         self.has_reference_observer = true;

@@ -30,17 +30,17 @@ impl PortRange {
         let directory = std::env::temp_dir().join("corral-test-ports");
         std::fs::create_dir_all(&directory).with_context(|| format!("create {}", directory.display()))?;
         let start = fastrand::u16(..RANGES);
-        for block in (0..RANGES).map(|offset| (start + offset) % RANGES) {
+        for range in (0..RANGES).map(|offset| (start + offset) % RANGES) {
             // A file of another user cannot be opened. That user holds the range.
-            let path = directory.join(block.to_string());
-            let Ok(claim) = OpenOptions::new().create(true).append(true).open(path) else { continue };
-            if claim.try_lock().is_err() {
+            let path = directory.join(range.to_string());
+            let Ok(lock_file) = OpenOptions::new().create(true).append(true).open(path) else { continue };
+            if lock_file.try_lock().is_err() {
                 continue;
             }
-            let first = FIRST + block * PORTS_IN_RANGE;
+            let first = FIRST + range * PORTS_IN_RANGE;
             let free: Vec<u16> = (first..first + PORTS_IN_RANGE).filter(|port| is_free(*port)).collect();
             if free.len() > usize::from(PORTS_IN_RANGE) / 2 {
-                return Ok(Self { free, _lock_file: claim });
+                return Ok(Self { free, _lock_file: lock_file });
             }
         }
         bail!("no free range of ports between {FIRST} and {}", FIRST + RANGES * PORTS_IN_RANGE);

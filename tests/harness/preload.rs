@@ -20,13 +20,13 @@ pub(crate) fn compile_library(source: &'static str) -> Result<PathBuf> {
     // Other test programs may compile the same library at the same time. The rename is atomic, and
     // the last one wins.
     let folder = tempfile::Builder::new().prefix("preloaded-").tempdir_in(scratch_directory())?;
-    let (draft, library) =
+    let (temporary, library) =
         (folder.path().join(source), scratch_directory().join(source).with_extension("so"));
     let mut compile = Command::new("cc");
-    compile.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&draft).arg(path).arg("-ldl");
+    compile.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&temporary).arg(path).arg("-ldl");
     let status = compile.status().context("run cc")?;
     ensure!(status.success(), "cc failed to compile {source}");
-    std::fs::rename(&draft, &library).context("move the library into place")?;
+    std::fs::rename(&temporary, &library).context("move the library into place")?;
     built.insert(source, library.clone());
     Ok(library)
 }

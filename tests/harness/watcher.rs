@@ -57,17 +57,17 @@ impl Watcher {
     /// # Panics
     /// If this takes too long.
     #[track_caller]
-    pub fn start(members: &[SocketAddr], timeout_ms: i32, paths: &[&str], returning: WatchResend) -> Self {
+    pub fn start(members: &[SocketAddr], timeout_ms: i32, paths: &[&str], watch_resend: WatchResend) -> Self {
         let shared = Arc::new(WatcherState::default());
-        let listener = WatcherTask {
+        let task = WatcherTask {
             shared: shared.clone(),
             members: members.to_vec(),
             paths: paths.iter().map(|path| (*path).to_owned()).collect(),
-            watch_resend: returning,
+            watch_resend,
             connect_request: ConnectRequest::new(timeout_ms),
             connections: 0,
         };
-        let thread = Some(std::thread::spawn(move || listener.run()));
+        let thread = Some(std::thread::spawn(move || task.run()));
         let watcher = Self { shared, thread };
         wait::until("a session had set its watches", || {
             watcher.shared.has_set_watches.load(Ordering::SeqCst).then_some(())

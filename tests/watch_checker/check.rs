@@ -111,30 +111,30 @@ struct SessionCheck<'a> {
 
 impl<'a> SessionCheck<'a> {
     fn new(paths: &'a Paths, (session, log): (usize, &'a SessionLog), expected: Vec<ExpectedEvent>) -> Self {
-        let mut slots: Vec<EventState> = Vec::with_capacity(expected.len());
+        let mut events: Vec<EventState> = Vec::with_capacity(expected.len());
         let mut by_event = HashMap::new();
         let mut by_path: HashMap<PathId, Vec<usize>> = HashMap::new();
-        for due in expected {
-            let position = *by_event.entry((due.zxid, due.kind, due.path)).or_insert(slots.len());
-            match slots.get_mut(position) {
+        for event in expected {
+            let position = *by_event.entry((event.zxid, event.kind, event.path)).or_insert(events.len());
+            match events.get_mut(position) {
                 Some(state) => {
                     state.count += 1;
-                    state.expected.late_replicated_watches += due.late_replicated_watches;
+                    state.expected.late_replicated_watches += event.late_replicated_watches;
                     state.expected.late_from_connection =
-                        state.expected.late_from_connection.min(due.late_from_connection);
+                        state.expected.late_from_connection.min(event.late_from_connection);
                     // If one of several equal events may be missing, it cannot be determined which
                     // one is.
-                    state.expected.requirement = state.expected.requirement.min(due.requirement);
+                    state.expected.requirement = state.expected.requirement.min(event.requirement);
                 }
                 None => {
-                    by_path.entry(due.path).or_default().push(position);
-                    let (is_distorted, is_late, received_late) = (false, false, 0);
-                    slots.push(EventState {
-                        expected: due,
+                    by_path.entry(event.path).or_default().push(position);
+                    let (is_replaced, is_late, received_late) = (false, false, 0);
+                    events.push(EventState {
+                        expected: event,
                         count: 1,
                         received: 0,
                         received_on: (0, 0),
-                        is_replaced: is_distorted,
+                        is_replaced,
                         is_late,
                         received_late,
                     });
@@ -146,7 +146,7 @@ impl<'a> SessionCheck<'a> {
             session,
             log,
             observation: 0,
-            events: slots,
+            events,
             by_event,
             by_path,
             connection: 0,
@@ -163,10 +163,10 @@ impl<'a> SessionCheck<'a> {
         for (position, observation) in self.log.observations.iter().enumerate() {
             self.observation = position;
             match *observation {
-                Observation::Connected { last_zxid: seen, at, .. } => {
+                Observation::Connected { last_zxid, at, .. } => {
                     self.connection += 1;
                     self.connected_at = Some(at);
-                    self.connect_zxid = seen;
+                    self.connect_zxid = last_zxid;
                     self.last_event = 0;
                     self.counts.connections += 1;
                 }
@@ -195,24 +195,24 @@ impl<'a> SessionCheck<'a> {
 
     fn event_received(&mut self, zxid: i64, kind: EventKind, path: PathId, at: Millis) {
         self.counts.events += 1;
-        let (last_event, shown) = (self.last_event, self.highest_zxid);
+        let (last_event, highest_zxid) = (self.last_event, self.highest_zxid);
         self.last_event = self.last_event.max(zxid);
         let Some(&position) = self.by_event.get(&(zxid, kind, path)) else {
             return self.unexpected_event(zxid, kind, path);
         };
         let (connection, connect_zxid) = (self.connection, self.connect_zxid);
         let state = &mut self.events[position];
-        let here = if state.received_on.0 == connection { state.received_on.1 + 1 } else { 1 };
-        state.received_on = (connection, here);
-        let is_new = here > state.received && here <= state.count;
+        let received_here = if state.received_on.0 == connection { state.received_on.1 + 1 } else { 1 };
+        state.received_on = (connection, received_here);
+        let is_new = received_here > state.received && received_here <= state.count;
         let requirement = state.expected.requirement;
-        state.received = state.received.max(here).min(state.count);
-        let (late, disordered) = (is_new && zxid <= shown, zxid < last_event);
+        state.received = state.received.max(received_here).min(state.count);
+        let (late, disordered) = (is_new && zxid <= highest_zxid, zxid < last_event);
         if late || disordered {
             state.is_late = true;
         }
         if !is_new {
-            if here <= state.count && zxid > connect_zxid {
+            if received_here <= state.count && zxid > connect_zxid {
                 self.counts.repeated += 1;
             } else if state.received_late < state.expected.late_replicated_watches
                 && connection >= state.expected.late_from_connection
@@ -221,7 +221,7 @@ impl<'a> SessionCheck<'a> {
                 state.is_late = true;
                 return;
             } else {
-                let repetition = if here > state.count {
+                let repetition = if received_here > state.count {
                     "on the same connection"
                 } else {
                     "although its delivery was confirmed"
@@ -233,7 +233,7 @@ impl<'a> SessionCheck<'a> {
             return;
         }
         if late {
-            let reason = format!("after a reply with zxid {shown:#x}");
+            let reason = format!("after a reply with zxid {highest_zxid:#x}");
             self.report_event(ViolationKind::AfterReply, (zxid, kind, path), &reason);
         } else if disordered && self.connected_at.is_none_or(|since| at < since + WATCH_LIST_WAIT_MS) {
             let reason = format!("after an event with zxid {last_event:#x}");
@@ -245,10 +245,11 @@ impl<'a> SessionCheck<'a> {
     /// as an older version. It counts as the first expected event of its type that it can be.
     fn event_received_without_zxid(&mut self, kind: EventKind, path: PathId) {
         self.counts.events += 1;
-        let (shown, connect_zxid, connection) = (self.highest_zxid, self.connect_zxid, self.connection);
+        let (highest_zxid, connect_zxid, connection) =
+            (self.highest_zxid, self.connect_zxid, self.connection);
         let positions = self.by_path.get(&path).map_or(&[][..], Vec::as_slice);
         let fits = |state: &EventState| {
-            state.expected.kind == kind && state.expected.zxid > shown && state.received < state.count
+            state.expected.kind == kind && state.expected.zxid > highest_zxid && state.received < state.count
         };
         let first = positions.iter().copied().find(|position| fits(&self.events[*position]));
         if let Some(position) = first {
@@ -298,7 +299,7 @@ impl<'a> SessionCheck<'a> {
             let text = self.describe(text);
             self.violations.push(Violation { kind: ViolationKind::Other, text, position: None, event: None });
         }
-        let mut lost = Vec::new();
+        let mut missing_events = Vec::new();
         for state in &self.events {
             let ExpectedEvent { zxid, kind, path, watch, requirement, .. } = state.expected;
             // After the last reply of a session, it is unknown which events it would have received.
@@ -318,10 +319,11 @@ impl<'a> SessionCheck<'a> {
                 count.overtaken += missing;
             } else if missing > 0 {
                 count.missing += missing;
-                lost.push(((zxid, kind, path), format!("watch {watch:?} requires it, but it never came")));
+                missing_events
+                    .push(((zxid, kind, path), format!("watch {watch:?} requires it, but it never came")));
             }
         }
-        for (event, reason) in lost {
+        for (event, reason) in missing_events {
             // The first reply that shows the change: the event must come before it.
             let shows_change = |observation: &Observation| matches!(observation, Observation::ReplyReceived { zxid, .. } if *zxid >= event.0);
             self.observation = self.log.observations.iter().position(shows_change).unwrap_or_default();
@@ -336,19 +338,19 @@ impl<'a> SessionCheck<'a> {
 
     fn report_event(
         &mut self,
-        wrong: ViolationKind,
+        violation_kind: ViolationKind,
         (zxid, kind, path): (i64, EventKind, PathId),
         reason: &str,
     ) {
         let zxid_text = if zxid == i64::MAX { "no zxid".to_owned() } else { format!("{zxid:#x}") };
         let text = format!("event `{kind} {}` of {zxid_text}: {reason}", self.paths.name(path));
-        self.report(wrong, Some((zxid, path)), &text);
+        self.report(violation_kind, Some((zxid, path)), &text);
     }
 
-    fn report(&mut self, wrong: ViolationKind, event: Option<(i64, PathId)>, text: &str) {
+    fn report(&mut self, kind: ViolationKind, event: Option<(i64, PathId)>, text: &str) {
         let text = format!("{} (connection {})", self.describe(text), self.connection);
         self.violations.push(Violation {
-            kind: wrong,
+            kind,
             text,
             position: Some((self.session, self.observation)),
             event,

@@ -108,12 +108,8 @@ impl RecordingClient {
                 }
                 self.connection = Some(connection);
                 self.connect_response = response;
-                let (seen, at) = (self.last_zxid, self.context.now());
-                self.log.observations.push(Observation::Connected {
-                    member: member + 1,
-                    last_zxid: seen,
-                    at,
-                });
+                let (last_zxid, at) = (self.last_zxid, self.context.now());
+                self.log.observations.push(Observation::Connected { member: member + 1, last_zxid, at });
                 return Ok(());
             }
             if Instant::now() >= end {

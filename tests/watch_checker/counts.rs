@@ -123,19 +123,11 @@ impl fmt::Display for EventCounts {
             "missing"
         )?;
         let line = |f: &mut fmt::Formatter<'_>, behavior: &str, watch: &str, count: &WatchCounts| {
-            let WatchCounts {
-                expected: due,
-                received,
-                late,
-                unreplicated: unreported,
-                overtaken: outrun,
-                replaced: distorted,
-                missing: lost,
-            } = count;
+            let WatchCounts { expected, received, late, unreplicated, overtaken, replaced, missing } = count;
             writeln!(
                 f,
-                "{behavior:<12} {watch:<10} {due:>10} {received:>10} {late:>8} {unreported:>12} {outrun:>9} \
-                 {distorted:>8} {lost:>8}"
+                "{behavior:<12} {watch:<10} {expected:>10} {received:>10} {late:>8} {unreplicated:>12} {overtaken:>9} \
+                 {replaced:>8} {missing:>8}"
             )
         };
         for (behavior, counts) in &self.by_behavior {

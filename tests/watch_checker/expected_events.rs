@@ -81,37 +81,37 @@ pub fn expected_events(
         let first = changes.partition_point(|change| change.zxid <= period.after);
         let last = changes.partition_point(|change| change.zxid <= period.until);
         let range = first as u32..(last as u32).max(first as u32);
-        let mut note = |position: u32, is_family: bool, kind, path| {
+        let mut expect = |position: u32, is_child_change: bool, kind, path| {
             let zxid = changes[position as usize].zxid;
             let WatchPeriod { watch, requirement, .. } = period;
-            let late_watches = u32::from(period.late_from_connection.is_some());
-            let late_from = period.late_from_connection.unwrap_or(u32::MAX);
+            let late_replicated_watches = u32::from(period.late_from_connection.is_some());
+            let late_from_connection = period.late_from_connection.unwrap_or(u32::MAX);
             let event = ExpectedEvent {
                 zxid,
                 kind,
                 path,
                 watch,
                 requirement,
-                late_replicated_watches: late_watches,
-                late_from_connection: late_from,
+                late_replicated_watches,
+                late_from_connection,
             };
-            found.push(((position, is_family), event));
+            found.push(((position, is_child_change), event));
         };
         match period.watch {
             Watch::Recursive => {
                 for position in range {
                     let Change { path, kind: change_kind, .. } = changes[position as usize];
                     if paths.is_within(path, period.path) {
-                        note(position, false, change_kind.event(), path);
+                        expect(position, false, change_kind.event(), path);
                     }
                 }
             }
             Watch::Persistent => {
                 for position in ChangeIndex::in_range(&index.own_changes, period.path, &range) {
-                    note(position, false, changes[position as usize].kind.event(), period.path);
+                    expect(position, false, changes[position as usize].kind.event(), period.path);
                 }
                 for position in ChangeIndex::in_range(&index.child_changes, period.path, &range) {
-                    note(position, true, EventKind::ChildrenChanged, period.path);
+                    expect(position, true, EventKind::ChildrenChanged, period.path);
                 }
             }
             Watch::Data | Watch::Exists | Watch::Child => {
@@ -119,19 +119,19 @@ pub fn expected_events(
                 let own = ChangeIndex::in_range(&index.own_changes, period.path, &range)
                     .filter(|position| !is_child || changes[*position as usize].kind == ChangeKind::Deleted);
                 let own = own.map(|position| (position, false));
-                let family = ChangeIndex::in_range(&index.child_changes, period.path, &range);
-                let family = family.filter(|_| is_child).map(|position| (position, true));
+                let child_changes = ChangeIndex::in_range(&index.child_changes, period.path, &range);
+                let child_changes = child_changes.filter(|_| is_child).map(|position| (position, true));
                 // If it is unknown whether the watch existed, any of these may be its first event.
                 let limit = if period.requirement == Requirement::Optional { usize::MAX } else { 1 };
-                let mut places: Vec<(u32, bool)> = own.chain(family).collect();
-                places.sort_unstable();
-                for (position, is_family) in places.into_iter().take(limit) {
-                    let kind = if is_family {
+                let mut positions: Vec<(u32, bool)> = own.chain(child_changes).collect();
+                positions.sort_unstable();
+                for (position, is_child_change) in positions.into_iter().take(limit) {
+                    let kind = if is_child_change {
                         EventKind::ChildrenChanged
                     } else {
                         changes[position as usize].kind.event()
                     };
-                    note(position, is_family, kind, period.path);
+                    expect(position, is_child_change, kind, period.path);
                 }
             }
         }
@@ -176,14 +176,14 @@ impl ChangeIndex {
     }
 
     fn in_range(
-        places: &HashMap<PathId, Vec<u32>>,
+        positions: &HashMap<PathId, Vec<u32>>,
         path: PathId,
         range: &std::ops::Range<u32>,
     ) -> impl Iterator<Item = u32> {
-        let places = places.get(&path).map_or(&[][..], Vec::as_slice);
-        let first = places.partition_point(|position| *position < range.start);
-        let last = places.partition_point(|position| *position < range.end);
-        places[first..last.max(first)].iter().copied()
+        let positions = positions.get(&path).map_or(&[][..], Vec::as_slice);
+        let first = positions.partition_point(|position| *position < range.start);
+        let last = positions.partition_point(|position| *position < range.end);
+        positions[first..last.max(first)].iter().copied()
     }
 }
 
@@ -207,8 +207,8 @@ fn watch_periods(log: &SessionLog, faults: &[FaultRecord]) -> Vec<WatchPeriod> {
         connection: 0,
     };
     let (mut current_member, mut connected_at) = (0, 0);
-    for moment in &log.observations {
-        match *moment {
+    for observation in &log.observations {
+        match *observation {
             Observation::Connected { member, at, .. } => {
                 (current_member, connected_at) = (member, at);
                 reader.connection += 1;
@@ -267,7 +267,11 @@ impl WatchPeriodReader {
     /// the new member's answer. Events between the two may be missing.
     fn handle_replacement(&mut self, watch: Watch, path: PathId, at: Millis, faults: &[FaultRecord]) {
         let Some(state) = self.watches.get_mut(&(watch.slot(), path)) else { return };
-        if state.left_at.take().is_some_and(|left| time_without_fault(left, at, faults) < REPLICATION_MS) {
+        if state
+            .left_at
+            .take()
+            .is_some_and(|left_at| time_without_fault(left_at, at, faults) < REPLICATION_MS)
+        {
             for &period in &state.open_periods {
                 self.periods[period].requirement =
                     self.periods[period].requirement.min(Requirement::Overtaken);
@@ -319,20 +323,20 @@ impl WatchPeriodReader {
             });
         }
         for state in self.watches.values_mut() {
-            if state.left_at.is_some_and(|left| time_without_fault(left, at, faults) < REPLICATION_MS) {
+            if state.left_at.is_some_and(|left_at| time_without_fault(left_at, at, faults) < REPLICATION_MS) {
                 for &period in &state.open_periods {
                     self.periods[period].requirement =
                         self.periods[period].requirement.min(Requirement::Overtaken);
                 }
             }
-            let Some(fresh) = state.set_at.take() else { continue };
+            let Some(set_at) = state.set_at.take() else { continue };
             // The member was killed while the client was connected or after it had left.
             let died = faults.iter().any(|fault| {
                 let is_ours =
                     fault.is_kill && fault.member == member && fault.from.saturating_add(100) >= connected_at;
-                is_ours && time_without_fault(fresh, fault.from, faults) < REPLICATION_MS
+                is_ours && time_without_fault(set_at, fault.from, faults) < REPLICATION_MS
             });
-            if !died && time_without_fault(fresh, at, faults) >= REPLICATION_MS {
+            if !died && time_without_fault(set_at, at, faults) >= REPLICATION_MS {
                 continue;
             }
             for &period in &state.open_periods {

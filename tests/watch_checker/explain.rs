@@ -56,8 +56,8 @@ pub fn explain(paths: &Paths, history: &History, violation: &Violation) -> Strin
     text
 }
 
-/// Time of the observation at `place`, or of the last one before it that has a time.
-fn time_at(log: &SessionLog, place: usize) -> Millis {
+/// Time of the observation at `position`, or of the last one before it that has a time.
+fn time_at(log: &SessionLog, position: usize) -> Millis {
     let at = |observation: &Observation| match *observation {
         Observation::Connected { at, .. }
         | Observation::EventReceived { at, .. }
@@ -65,7 +65,7 @@ fn time_at(log: &SessionLog, place: usize) -> Millis {
         | Observation::Disconnected { at } => Some(at),
         _ => None,
     };
-    log.observations.iter().take(place + 1).rev().find_map(at).unwrap_or_default()
+    log.observations.iter().take(position + 1).rev().find_map(at).unwrap_or_default()
 }
 
 fn is_about(observation: &Observation, wanted: super::paths::PathId) -> bool {
@@ -81,8 +81,8 @@ fn is_about(observation: &Observation, wanted: super::paths::PathId) -> bool {
 
 fn describe(paths: &Paths, observation: &Observation) -> String {
     match *observation {
-        Observation::Connected { member, last_zxid: seen, at } => {
-            format!("{at} connected to member {member}, last zxid {seen:#x}")
+        Observation::Connected { member, last_zxid, at } => {
+            format!("{at} connected to member {member}, last zxid {last_zxid:#x}")
         }
         Observation::EventReceived { zxid, kind, path, at } => {
             format!("{at} received event {kind} {} of {zxid:#x}", paths.name(path))

@@ -39,8 +39,8 @@ pub struct EventBugInjector {
 impl EventBugInjector {
     /// Injects the bug repeatedly. A single injection may do no harm: the event may belong to a
     /// watch that was set just before a disconnect, and such events may be repeated.
-    pub fn new(plan: Option<(EventBug, u32)>) -> Self {
-        Self { bug: plan, ..Self::default() }
+    pub fn new(bug: Option<(EventBug, u32)>) -> Self {
+        Self { bug, ..Self::default() }
     }
 
     /// Adds a received message.

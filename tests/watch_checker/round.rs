@@ -89,8 +89,9 @@ pub fn run(ensemble: &mut Ensemble, settings: &RoundSettings) -> RoundResult {
     let writers: Vec<_> = znodes
         .writer_znodes
         .into_iter()
-        .map(|plot| {
-            let writer = Writer::new(open(ReconnectBehavior::Nothing, rng.fork()), plot, settings.pause);
+        .map(|writer_znodes| {
+            let writer =
+                Writer::new(open(ReconnectBehavior::Nothing, rng.fork()), writer_znodes, settings.pause);
             let stop = Arc::clone(&stop);
             std::thread::spawn(move || writer.run(&stop))
         })
@@ -160,28 +161,28 @@ impl RoundZnodes {
         let mut paths = Paths::default();
         let root = format!("/audit-{:016x}", rng.u64(..));
         let mut permanent = vec![paths.add(&root)];
-        let mut writers = Vec::new();
-        let mut targets = WatchTargets { znodes: Vec::new(), busy_subtrees: vec![permanent[0]] };
+        let mut writer_znodes = Vec::new();
+        let mut watch_targets = WatchTargets { znodes: Vec::new(), busy_subtrees: vec![permanent[0]] };
         for writer in 0..settings.writers {
             let base = paths.add(&format!("{root}/w{writer}"));
             permanent.push(base);
-            targets.busy_subtrees.push(base);
-            targets.znodes.push(base);
+            watch_targets.busy_subtrees.push(base);
+            watch_targets.znodes.push(base);
             let mut znodes = Vec::new();
             for znode in 0..5 {
                 let path = paths.add(&format!("{root}/w{writer}/n{znode}"));
                 let child = |child| paths.add(&format!("{root}/w{writer}/n{znode}/c{child}"));
                 let children: Vec<PathId> = (0..3).map(child).collect();
-                targets.znodes.push(path);
-                targets.znodes.extend(&children);
+                watch_targets.znodes.push(path);
+                watch_targets.znodes.extend(&children);
                 znodes.push((path, children));
             }
-            writers.push(WriterZnodes { base, znodes });
+            writer_znodes.push(WriterZnodes { base, znodes });
         }
-        let own: Vec<PathId> =
+        let watcher_znodes: Vec<PathId> =
             (0..settings.watchers).map(|watcher| paths.add(&format!("{root}/s{watcher}"))).collect();
-        permanent.extend(&own);
-        Self { paths, permanent, writer_znodes: writers, watcher_znodes: own, watch_targets: targets }
+        permanent.extend(&watcher_znodes);
+        Self { paths, permanent, writer_znodes, watcher_znodes, watch_targets }
     }
 
     fn create(&self, ensemble: &Ensemble) {

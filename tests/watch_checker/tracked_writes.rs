@@ -26,9 +26,9 @@ pub(super) struct TrackedWrites {
 }
 
 impl TrackedWrites {
-    /// `witness` must exist with version 0 and belong to this session.
-    pub(super) fn new(witness: PathId) -> Self {
-        Self { marker: witness, versions: [(witness, 0)].into(), changes: Vec::new(), pending: Vec::new() }
+    /// `marker` must exist with version 0 and belong to this session.
+    pub(super) fn new(marker: PathId) -> Self {
+        Self { marker, versions: [(marker, 0)].into(), changes: Vec::new(), pending: Vec::new() }
     }
 
     pub(super) fn exists(&self, path: PathId) -> bool {
@@ -134,9 +134,9 @@ fn encode(path: &str, change: ChangeKind) -> Op {
 }
 
 fn describe(client: &RecordingClient, changes: &[(PathId, ChangeKind)]) -> String {
-    let words: Vec<String> = changes
+    let parts: Vec<String> = changes
         .iter()
         .map(|(path, change)| format!("{change:?} {}", client.context.paths.name(*path)))
         .collect();
-    words.join(", ")
+    parts.join(", ")
 }

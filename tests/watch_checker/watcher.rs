@@ -73,9 +73,9 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    pub(super) fn new(mut client: RecordingClient, own: PathId, targets: WatchTargets) -> Self {
-        let leaves = client.rng.u32(..20);
-        let writes = [10, 60, 200][client.rng.usize(..3)];
+    pub(super) fn new(mut client: RecordingClient, own_znode: PathId, targets: WatchTargets) -> Self {
+        let disconnect_rate = client.rng.u32(..20);
+        let write_rate = [10, 60, 200][client.rng.usize(..3)];
         // Set one watch at the start, so that there are events from the beginning.
         let first = match client.log.reconnect_behavior {
             ReconnectBehavior::SetWatches => {
@@ -83,20 +83,20 @@ impl Watcher {
             }
             _ => (Watch::Recursive, targets.busy_subtrees[client.rng.usize(..targets.busy_subtrees.len())]),
         };
-        let (active, wanted, left) = (HashMap::new(), vec![first], Vec::new());
-        let (doubtful, is_hasty) = (Vec::new(), client.rng.bool());
+        let (active, to_set, to_remove) = (HashMap::new(), vec![first], Vec::new());
+        let (to_set_later, sets_at_once) = (Vec::new(), client.rng.bool());
         Self {
             client,
-            writes: TrackedWrites::new(own),
-            own_znode: own,
+            writes: TrackedWrites::new(own_znode),
+            own_znode,
             targets,
             active,
-            to_set: wanted,
-            to_set_later: doubtful,
-            sets_at_once: is_hasty,
-            to_remove: left,
-            disconnect_rate: leaves,
-            write_rate: writes,
+            to_set,
+            to_set_later,
+            sets_at_once,
+            to_remove,
+            disconnect_rate,
+            write_rate,
         }
     }
 
@@ -131,9 +131,9 @@ impl Watcher {
     /// Waits until all changes up to `end` are visible and late events have had time to arrive.
     fn wait_until_visible(&mut self, end: i64) -> Result<(), Disconnected> {
         self.client.receive_events(Duration::from_millis(500))?;
-        let root = self.client.context.paths.name(self.own_znode).to_owned();
+        let path = self.client.context.paths.name(self.own_znode).to_owned();
         let result = wait::within(wait::TIMEOUT, || {
-            let reply = self.client.call(&Op::sync(&root));
+            let reply = self.client.call(&Op::sync(&path));
             reply.map_or_else(
                 |disconnected| Some(Err(disconnected)),
                 |reply| (reply.zxid >= end).then_some(Ok(())),
@@ -202,11 +202,12 @@ impl Watcher {
             Watch::Recursive => self.targets.busy_subtrees[rng.usize(..self.targets.busy_subtrees.len())],
             _ => self.targets.znodes[rng.usize(..self.targets.znodes.len())],
         };
-        let has = |fits: fn(Watch) -> bool| self.active.values().filter(|active| fits(active.watch)).count();
+        let count =
+            |fits: fn(Watch) -> bool| self.active.values().filter(|active| fits(active.watch)).count();
         let has_enough = match watch {
-            Watch::Persistent => has(|watch| watch == Watch::Persistent) >= PERSISTENT_MAX,
-            Watch::Recursive => has(|watch| watch == Watch::Recursive) >= RECURSIVE_MAX,
-            _ => has(Watch::is_one_shot) >= ONE_SHOT_MAX,
+            Watch::Persistent => count(|watch| watch == Watch::Persistent) >= PERSISTENT_MAX,
+            Watch::Recursive => count(|watch| watch == Watch::Recursive) >= RECURSIVE_MAX,
+            _ => count(Watch::is_one_shot) >= ONE_SHOT_MAX,
         };
         if has_enough || self.active.contains_key(&(path, watch.slot())) {
             return self.client.receive_events(Duration::from_millis(5));

@@ -28,8 +28,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(client: RecordingClient, plot: WriterZnodes, pause: Duration) -> Self {
-        Self { writes: TrackedWrites::new(plot.base), client, znodes: plot, pause }
+    pub(super) fn new(client: RecordingClient, znodes: WriterZnodes, pause: Duration) -> Self {
+        Self { writes: TrackedWrites::new(znodes.base), client, znodes, pause }
     }
 
     /// Writes until `stop` is set. Returns all changes and all violations.
@@ -40,14 +40,14 @@ impl Writer {
     }
 
     /// Runs one step. Returns whether there is more to do.
-    fn run_step(&mut self, is_over: bool) -> Result<bool, SessionLost> {
+    fn run_step(&mut self, is_stopping: bool) -> Result<bool, SessionLost> {
         if !self.client.is_connected() {
             self.client.connect()?;
         }
         if self.writes.resolve_unanswered(&mut self.client).is_err() {
             return Ok(true);
         }
-        if !is_over {
+        if !is_stopping {
             // If the connection breaks, the next step determines the outcome of the last write.
             let _broken = self.write_randomly();
             let pause = self.client.rng.f64() * 2.0 * self.pause.as_secs_f64();
@@ -55,7 +55,7 @@ impl Writer {
         }
         // A session without watches does not need its observations.
         self.client.log.observations.clear();
-        Ok(!is_over)
+        Ok(!is_stopping)
     }
 
     fn write_randomly(&mut self) -> Result<(), Disconnected> {

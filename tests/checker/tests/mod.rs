@@ -24,11 +24,11 @@ impl HistoryBuilder {
             connections: vec![(0, 1), (5_000, 5_001), (10_000, 10_001)],
             ..Session::default()
         };
-        let mut script =
+        let mut builder =
             Self(History { sessions: (1..=sessions).map(session).collect(), ..History::default() });
-        script.answered(0, 10, 10, create("/r"), Ok(Answer::Created("/r".into(), None)));
-        script.answered(0, 20, 20, create("/r/a"), Ok(Answer::Created("/r/a".into(), None)));
-        script
+        builder.answered(0, 10, 10, create("/r"), Ok(Answer::Created("/r".into(), None)));
+        builder.answered(0, 20, 20, create("/r/a"), Ok(Answer::Created("/r/a".into(), None)));
+        builder
     }
 
     fn op(
@@ -81,25 +81,21 @@ impl HistoryBuilder {
     fn add_log(&mut self, additional: &[(usize, i64, Action)]) {
         let mut log: Vec<Transaction> = additional
             .iter()
-            .map(|(session, zxid, act)| self.transaction(*session, *zxid, act.clone()))
+            .map(|(session, zxid, action)| self.transaction(*session, *zxid, action.clone()))
             .collect();
         for (id, op) in self.0.ops().filter(|(_, op)| op.request.is_write()) {
-            let act = match &op.request {
+            let action = match &op.request {
                 Request::Close => Action::End { is_asked: true },
                 request => Action::Write(to_write_request(request)),
             };
-            log.extend(op.zxid().map(|zxid| self.transaction(id.session, zxid, act)));
+            log.extend(op.zxid().map(|zxid| self.transaction(id.session, zxid, action)));
         }
         log.sort_by_key(|transaction| transaction.zxid);
         self.0.log = Some(log);
     }
 
-    fn transaction(&self, session: usize, zxid: i64, act: Action) -> Transaction {
-        Transaction {
-            zxid,
-            session: self.0.sessions.get(session).map_or(0, |session| session.id),
-            action: act,
-        }
+    fn transaction(&self, session: usize, zxid: i64, action: Action) -> Transaction {
+        Transaction { zxid, session: self.0.sessions.get(session).map_or(0, |session| session.id), action }
     }
 
     #[track_caller]
@@ -112,12 +108,12 @@ impl HistoryBuilder {
 
 fn to_write_request(request: &Request) -> WriteRequest {
     match request {
-        Request::Create { path, data, lifetime: stay, sequential, .. } => {
-            let flags = i32::from(*stay == Lifetime::Ephemeral) + if *sequential { 2 } else { 0 };
+        Request::Create { path, data, lifetime, sequential, .. } => {
+            let flags = i32::from(*lifetime == Lifetime::Ephemeral) + if *sequential { 2 } else { 0 };
             WriteRequest::Create(
                 path.clone(),
                 data.clone(),
-                if *stay == Lifetime::Container { 4 } else { flags },
+                if *lifetime == Lifetime::Container { 4 } else { flags },
             )
         }
         Request::SetData { path, data, version } => {
@@ -163,60 +159,60 @@ fn written(mzxid: i64, version: i32, data: &str) -> OperationResult {
 
 #[test]
 fn correct_history_has_no_violations() {
-    let mut script = HistoryBuilder::new(2);
-    script.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
-    script.answered(1, 31, 20, get(), data("of /r/a", 20, 0));
-    script.answered(1, 40, 30, Request::Sync("/r".into()), Ok(Answer::Done));
-    script.answered(1, 41, 30, get(), data("x", 30, 1));
-    script.check(&[]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
+    builder.answered(1, 31, 20, get(), data("of /r/a", 20, 0));
+    builder.answered(1, 40, 30, Request::Sync("/r".into()), Ok(Answer::Done));
+    builder.answered(1, 41, 30, get(), data("x", 30, 1));
+    builder.check(&[]);
 }
 
 #[test]
 fn unanswered_write_may_be_visible_or_not() {
     for happened in [false, true] {
-        let mut script = HistoryBuilder::new(2);
-        script.unanswered(0, 30, set("/r/a", "x"));
-        script.reconnect(0, 5_010, 35);
+        let mut builder = HistoryBuilder::new(2);
+        builder.unanswered(0, 30, set("/r/a", "x"));
+        builder.reconnect(0, 5_010, 35);
         let expected = if happened { data("x", 33, 1) } else { data("of /r/a", 20, 0) };
-        script.answered(1, 5_020, 35, get(), expected);
-        script.check(&[]);
+        builder.answered(1, 5_020, 35, get(), expected);
+        builder.check(&[]);
     }
 }
 
 #[test]
 fn later_version_reveals_unanswered_write() {
-    let mut script = HistoryBuilder::new(2);
-    script.unanswered(0, 30, set("/r/a", "x"));
-    script.answered(1, 40, 40, set("/r/a", "y"), written(40, 2, "y"));
-    script.check(&[]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.unanswered(0, 30, set("/r/a", "x"));
+    builder.answered(1, 40, 40, set("/r/a", "y"), written(40, 2, "y"));
+    builder.check(&[]);
     // Without such a write, the version is wrong.
-    let mut script = HistoryBuilder::new(2);
-    script.answered(1, 40, 40, set("/r/a", "y"), written(40, 2, "y"));
-    script.check(&[ViolationKind::DuplicateWrite, ViolationKind::NotLinearizable]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.answered(1, 40, 40, set("/r/a", "y"), written(40, 2, "y"));
+    builder.check(&[ViolationKind::DuplicateWrite, ViolationKind::NotLinearizable]);
 }
 
 #[test]
 fn unanswered_write_cannot_follow_later_requests_of_its_session() {
-    let mut script = HistoryBuilder::new(2);
-    script.unanswered(0, 30, set("/r/a", "x"));
-    script.reconnect(0, 5_010, 35);
-    script.answered(1, 5_020, 36, get(), data("x", 36, 1));
-    script.check(&[ViolationKind::ExecutedLate]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.unanswered(0, 30, set("/r/a", "x"));
+    builder.reconnect(0, 5_010, 35);
+    builder.answered(1, 5_020, 36, get(), data("x", 36, 1));
+    builder.check(&[ViolationKind::ExecutedLate]);
     // The same if only the later version shows the write: the read proves that it had not been
     // executed before.
-    let mut script = HistoryBuilder::new(2);
-    script.unanswered(0, 30, set("/r/a", "x"));
-    script.reconnect(0, 5_010, 35);
-    script.answered(1, 5_020, 35, get(), data("of /r/a", 20, 0));
-    script.answered(1, 5_030, 40, set("/r/a", "y"), written(40, 2, "y"));
-    script.check(&[ViolationKind::DuplicateWrite]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.unanswered(0, 30, set("/r/a", "x"));
+    builder.reconnect(0, 5_010, 35);
+    builder.answered(1, 5_020, 35, get(), data("of /r/a", 20, 0));
+    builder.answered(1, 5_030, 40, set("/r/a", "y"), written(40, 2, "y"));
+    builder.check(&[ViolationKind::DuplicateWrite]);
 }
 
 #[test]
 fn earlier_requests_of_the_connection_were_executed_too() {
-    let mut script = HistoryBuilder::new(2);
-    script.unanswered(0, 30, set("/r/a", "x"));
-    script.unanswered(0, 31, create("/r/b"));
+    let mut builder = HistoryBuilder::new(2);
+    builder.unanswered(0, 30, set("/r/a", "x"));
+    builder.unanswered(0, 31, create("/r/b"));
     let children = |version, names: &[&str], pzxid| {
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
         let num_children = i32::try_from(names.len()).unwrap();
@@ -231,19 +227,19 @@ fn earlier_requests_of_the_connection_were_executed_too() {
         };
         Ok(Answer::Children(names, stat))
     };
-    script.answered(1, 40, 40, Request::Children("/r".into()), children(2, &["a", "b"], 33));
-    script.answered(1, 41, 40, get(), data("of /r/a", 20, 0));
-    script.check(&[ViolationKind::StaleRead]);
+    builder.answered(1, 40, 40, Request::Children("/r".into()), children(2, &["a", "b"], 33));
+    builder.answered(1, 41, 40, get(), data("of /r/a", 20, 0));
+    builder.check(&[ViolationKind::StaleRead]);
 }
 
 #[test]
 fn lost_write_is_reported() {
-    let mut script = HistoryBuilder::new(2);
-    script.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
-    script.answered(1, 40, 40, Request::Sync("/r".into()), Ok(Answer::Done));
-    script.answered(1, 41, 40, get(), data("of /r/a", 20, 0));
-    script.0.sessions[1].ops[1].is_final_read = true;
-    script.check(&[ViolationKind::LostWrite, ViolationKind::NotLinearizable]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
+    builder.answered(1, 40, 40, Request::Sync("/r".into()), Ok(Answer::Done));
+    builder.answered(1, 41, 40, get(), data("of /r/a", 20, 0));
+    builder.0.sessions[1].ops[1].is_final_read = true;
+    builder.check(&[ViolationKind::LostWrite, ViolationKind::NotLinearizable]);
 }
 
 #[test]
@@ -256,10 +252,10 @@ fn ephemeral_znode_lives_exactly_as_long_as_its_session() {
         with_stat: false,
     };
     let base = || {
-        let mut script = HistoryBuilder::new(2);
-        script.0.sessions[0].connections.truncate(1);
-        script.answered(0, 30, 30, ephemeral.clone(), Ok(Answer::Created("/r/e".into(), None)));
-        script
+        let mut builder = HistoryBuilder::new(2);
+        builder.0.sessions[0].connections.truncate(1);
+        builder.answered(0, 30, 30, ephemeral.clone(), Ok(Answer::Created("/r/e".into(), None)));
+        builder
     };
     let owner =
         Stat { czxid: 30, mzxid: 30, pzxid: 30, data_length: 1, ephemeral_owner: ID + 1, ..Stat::default() };
@@ -268,85 +264,85 @@ fn ephemeral_znode_lives_exactly_as_long_as_its_session() {
 
     // After a silence longer than the timeout, the session may have expired or not.
     for result in [existing.clone(), Err(-101)] {
-        let mut script = base();
-        script.answered(1, 2_000, 40, exists.clone(), result);
-        script.check(&[]);
+        let mut builder = base();
+        builder.answered(1, 2_000, 40, exists.clone(), result);
+        builder.check(&[]);
     }
-    let mut script = base();
-    script.answered(1, 500, 40, exists.clone(), Err(-101));
-    script.check(&[ViolationKind::EndedEarly]);
+    let mut builder = base();
+    builder.answered(1, 500, 40, exists.clone(), Err(-101));
+    builder.check(&[ViolationKind::EndedEarly]);
     // After the session was reported as expired, no client may see its znode.
-    let mut script = base();
-    script.0.sessions[0].end = SessionEnd::Expired(2_000);
-    script.answered(1, 3_000, 40, Request::Sync("/r".into()), Ok(Answer::Done));
-    script.answered(1, 3_010, 40, exists.clone(), existing.clone());
-    script.check(&[ViolationKind::OutlivedSession]);
+    let mut builder = base();
+    builder.0.sessions[0].end = SessionEnd::Expired(2_000);
+    builder.answered(1, 3_000, 40, Request::Sync("/r".into()), Ok(Answer::Done));
+    builder.answered(1, 3_010, 40, exists.clone(), existing.clone());
+    builder.check(&[ViolationKind::OutlivedSession]);
     // The session must not be reported as expired too early.
-    let mut script = base();
-    script.0.sessions[0].end = SessionEnd::Expired(900);
-    script.check(&[ViolationKind::EndedEarly]);
+    let mut builder = base();
+    builder.0.sessions[0].end = SessionEnd::Expired(900);
+    builder.check(&[ViolationKind::EndedEarly]);
     // The session was closed.
-    let mut script = base();
-    script.answered(0, 40, 40, Request::Close, Ok(Answer::Done));
-    script.answered(1, 50, 40, exists, existing);
-    script.check(&[ViolationKind::OutlivedSession]);
+    let mut builder = base();
+    builder.answered(0, 40, 40, Request::Close, Ok(Answer::Done));
+    builder.answered(1, 50, 40, exists, existing);
+    builder.check(&[ViolationKind::OutlivedSession]);
 }
 
 #[test]
 fn zxids_follow_session_order_and_real_time() {
-    let mut script = HistoryBuilder::new(2);
-    script.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
-    script.answered(1, 40, 25, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
-    script.check(&[ViolationKind::RealTime]);
-    let mut script = HistoryBuilder::new(2);
-    script.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
-    script.answered(1, 40, 20, Request::Sync("/r".into()), Ok(Answer::Done));
-    script.check(&[ViolationKind::StaleSync]);
-    let mut script = HistoryBuilder::new(2);
-    script.answered(1, 30, 20, get(), data("of /r/a", 20, 0));
-    script.answered(1, 40, 19, Request::Sync("/r".into()), Ok(Answer::Done));
-    script.check(&[ViolationKind::StaleSync, ViolationKind::ZxidDecreased]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
+    builder.answered(1, 40, 25, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
+    builder.check(&[ViolationKind::RealTime]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
+    builder.answered(1, 40, 20, Request::Sync("/r".into()), Ok(Answer::Done));
+    builder.check(&[ViolationKind::StaleSync]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.answered(1, 30, 20, get(), data("of /r/a", 20, 0));
+    builder.answered(1, 40, 19, Request::Sync("/r".into()), Ok(Answer::Done));
+    builder.check(&[ViolationKind::StaleSync, ViolationKind::ZxidDecreased]);
 }
 
 #[test]
 fn missing_reply_is_reported() {
-    let mut script = HistoryBuilder::new(1);
-    script.unanswered(0, 30, set("/r/a", "x"));
-    script.answered(0, 40, 40, set("/r/a", "y"), written(40, 1, "y"));
-    script.check(&[]);
-    script.0.sessions[0].ops.last_mut().unwrap().connection = 1;
-    script.check(&[ViolationKind::ReplyOrder]);
+    let mut builder = HistoryBuilder::new(1);
+    builder.unanswered(0, 30, set("/r/a", "x"));
+    builder.answered(0, 40, 40, set("/r/a", "y"), written(40, 1, "y"));
+    builder.check(&[]);
+    builder.0.sessions[0].ops.last_mut().unwrap().connection = 1;
+    builder.check(&[ViolationKind::ReplyOrder]);
 }
 
 #[test]
 fn two_sessions_cannot_open_at_the_same_zxid() {
-    let mut script = HistoryBuilder::new(3);
-    script.check(&[]);
-    script.0.sessions[2].id = script.0.sessions[1].id ^ (3 << 56);
-    script.check(&[ViolationKind::DuplicateZxid]);
+    let mut builder = HistoryBuilder::new(3);
+    builder.check(&[]);
+    builder.0.sessions[2].id = builder.0.sessions[1].id ^ (3 << 56);
+    builder.check(&[ViolationKind::DuplicateZxid]);
 }
 
 #[test]
 fn linearizability_search_needs_no_zxids() {
     use super::linearizability::check as search;
     use super::violations::Verdict;
-    let search = |script: &HistoryBuilder| {
+    let search = |builder: &HistoryBuilder| {
         let mut verdict = Verdict::default();
-        search(&script.0, &mut verdict);
+        search(&builder.0, &mut verdict);
         assert!(verdict.counts.searched > 0);
         verdict.violations.is_empty()
     };
     // Two concurrent writes: either may come first.
     for (first, second) in [(1, 2), (2, 1)] {
-        let mut script = HistoryBuilder::new(3);
-        script.answered(0, 30, 30, set("/r/a", "x"), written(0, first, "x"));
-        script.answered(1, 30, 31, set("/r/a", "y"), written(0, second, "y"));
-        script.answered(2, 40, 40, Request::Sync("/r".into()), Ok(Answer::Done));
+        let mut builder = HistoryBuilder::new(3);
+        builder.answered(0, 30, 30, set("/r/a", "x"), written(0, first, "x"));
+        builder.answered(1, 30, 31, set("/r/a", "y"), written(0, second, "y"));
+        builder.answered(2, 40, 40, Request::Sync("/r".into()), Ok(Answer::Done));
         let last = if first == 2 { "x" } else { "y" };
-        script.answered(2, 41, 40, get(), data(last, 0, 2));
-        assert!(search(&script));
+        builder.answered(2, 41, 40, get(), data(last, 0, 2));
+        assert!(search(&builder));
         // The other write cannot be the last one as well.
-        script.answered(2, 45, 40, get(), data(if first == 2 { "y" } else { "x" }, 0, 2));
-        assert!(!search(&script));
+        builder.answered(2, 45, 40, get(), data(if first == 2 { "y" } else { "x" }, 0, 2));
+        assert!(!search(&builder));
     }
 }

@@ -30,125 +30,125 @@ fn to_action(request: &Request) -> Action {
 /// the replay assumes that the first session owns it and then reports wrong violations.
 #[test]
 fn log_shows_the_owner_of_an_unanswered_sequential_znode() {
-    let mut script = HistoryBuilder::new(4);
-    script.unanswered(0, 30, sequential("of the first"));
-    script.unanswered(1, 31, sequential("of the second"));
+    let mut builder = HistoryBuilder::new(4);
+    builder.unanswered(0, 30, sequential("of the first"));
+    builder.unanswered(1, 31, sequential("of the second"));
     for session in [0, 1] {
-        script.0.sessions[session].connections.truncate(1);
+        builder.0.sessions[session].connections.truncate(1);
     }
     let list_children = || Request::Children("/r".into());
-    script.answered(2, 40, 40, Request::Sync("/r".into()), Ok(Answer::Done));
-    script.answered(2, 50, 40, list_children(), children(&["a", "q-0000000001"], 2, 35));
+    builder.answered(2, 40, 40, Request::Sync("/r".into()), Ok(Answer::Done));
+    builder.answered(2, 50, 40, list_children(), children(&["a", "q-0000000001"], 2, 35));
     // The second session is closed without an answer. The first one stays alive.
-    script.unanswered(1, 60, Request::Close);
-    script.answered(2, 70, 70, list_children(), children(&["a"], 3, 65));
-    script.answered(0, 80, 80, Request::Sync("/r".into()), Ok(Answer::Done));
-    script.0.sessions[0].ops.last_mut().unwrap().connection = 2;
-    script.0.sessions[0].connections.push((75, 76));
-    script.add_log(&[
+    builder.unanswered(1, 60, Request::Close);
+    builder.answered(2, 70, 70, list_children(), children(&["a"], 3, 65));
+    builder.answered(0, 80, 80, Request::Sync("/r".into()), Ok(Answer::Done));
+    builder.0.sessions[0].ops.last_mut().unwrap().connection = 2;
+    builder.0.sessions[0].connections.push((75, 76));
+    builder.add_log(&[
         (1, 35, to_action(&sequential("of the second"))),
         (1, 65, Action::End { is_asked: true }),
     ]);
-    script.check(&[]);
+    builder.check(&[]);
     // The other owner is impossible.
-    script
+    builder
         .add_log(&[(0, 35, to_action(&sequential("of the first"))), (1, 65, Action::End { is_asked: true })]);
-    script.check(&[ViolationKind::EndedEarly]);
+    builder.check(&[ViolationKind::EndedEarly]);
 }
 
 #[test]
 fn acknowledged_write_must_be_in_the_log() {
-    let mut script = HistoryBuilder::new(2);
-    script.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
-    script.add_log(&[]);
-    script.check(&[]);
-    script.0.log.as_mut().unwrap().pop();
-    script.check(&[ViolationKind::LostWrite]);
+    let mut builder = HistoryBuilder::new(2);
+    builder.answered(0, 30, 30, set("/r/a", "x"), written(30, 1, "x"));
+    builder.add_log(&[]);
+    builder.check(&[]);
+    builder.0.log.as_mut().unwrap().pop();
+    builder.check(&[ViolationKind::LostWrite]);
     // A transaction of another session or with another request does not match.
-    script.0.log.as_mut().unwrap().push(Transaction {
+    builder.0.log.as_mut().unwrap().push(Transaction {
         zxid: 30,
         session: ID + 2,
         action: to_action(&set("/r/a", "x")),
     });
-    script.check(&[ViolationKind::LostWrite, ViolationKind::Unexplained]);
+    builder.check(&[ViolationKind::LostWrite, ViolationKind::Unexplained]);
 }
 
 #[test]
 fn every_logged_write_needs_a_request() {
     let build = || {
-        let mut script = HistoryBuilder::new(2);
-        script.unanswered(0, 30, set("/r/a", "x"));
-        script.reconnect(0, 5_010, 50);
-        script
+        let mut builder = HistoryBuilder::new(2);
+        builder.unanswered(0, 30, set("/r/a", "x"));
+        builder.reconnect(0, 5_010, 50);
+        builder
     };
     let x = to_action(&set("/r/a", "x"));
-    let read = |script: &mut HistoryBuilder, result| script.answered(1, 5_020, 50, get(), result);
+    let read = |builder: &mut HistoryBuilder, result| builder.answered(1, 5_020, 50, get(), result);
 
     // An unanswered write may be in the log or not.
-    let mut script = build();
-    script.add_log(&[(0, 33, x.clone())]);
-    read(&mut script, data("x", 33, 1));
-    script.check(&[]);
-    let mut script = build();
-    script.add_log(&[]);
-    read(&mut script, data("of /r/a", 20, 0));
-    script.check(&[]);
+    let mut builder = build();
+    builder.add_log(&[(0, 33, x.clone())]);
+    read(&mut builder, data("x", 33, 1));
+    builder.check(&[]);
+    let mut builder = build();
+    builder.add_log(&[]);
+    read(&mut builder, data("of /r/a", 20, 0));
+    builder.check(&[]);
     // The log contains the write, but it is not visible.
-    let mut script = build();
-    script.add_log(&[(0, 33, x.clone())]);
-    read(&mut script, data("of /r/a", 20, 0));
-    script.check(&[ViolationKind::StaleRead]);
+    let mut builder = build();
+    builder.add_log(&[(0, 33, x.clone())]);
+    read(&mut builder, data("of /r/a", 20, 0));
+    builder.check(&[ViolationKind::StaleRead]);
     // The write is visible, but the log does not contain it, or has it at another zxid.
-    let mut script = build();
-    script.add_log(&[]);
-    read(&mut script, data("x", 33, 1));
-    script.check(&[ViolationKind::DuplicateWrite, ViolationKind::Unexplained]);
-    let mut script = build();
-    script.add_log(&[(0, 34, x.clone())]);
-    read(&mut script, data("x", 33, 1));
-    script.check(&[ViolationKind::DuplicateWrite]);
+    let mut builder = build();
+    builder.add_log(&[]);
+    read(&mut builder, data("x", 33, 1));
+    builder.check(&[ViolationKind::DuplicateWrite, ViolationKind::Unexplained]);
+    let mut builder = build();
+    builder.add_log(&[(0, 34, x.clone())]);
+    read(&mut builder, data("x", 33, 1));
+    builder.check(&[ViolationKind::DuplicateWrite]);
     // The log contains the write twice.
-    let mut script = build();
-    script.add_log(&[(0, 33, x.clone()), (0, 34, x.clone())]);
-    read(&mut script, data("x", 33, 1));
-    script.check(&[ViolationKind::DuplicateWrite]);
+    let mut builder = build();
+    builder.add_log(&[(0, 33, x.clone()), (0, 34, x.clone())]);
+    read(&mut builder, data("x", 33, 1));
+    builder.check(&[ViolationKind::DuplicateWrite]);
     // The write is executed after a later request of the session.
-    let mut script = build();
-    script.answered(0, 5_030, 60, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
-    script.add_log(&[(0, 55, x.clone())]);
-    script.check(&[ViolationKind::ExecutedLate]);
+    let mut builder = build();
+    builder.answered(0, 5_030, 60, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
+    builder.add_log(&[(0, 55, x.clone())]);
+    builder.check(&[ViolationKind::ExecutedLate]);
     // The write belongs to an unknown session.
-    let mut script = build();
-    script.add_log(&[]);
-    script.0.log.as_mut().unwrap().push(Transaction { zxid: 33, session: ID + 9, action: x });
-    script.check(&[ViolationKind::Unexplained]);
+    let mut builder = build();
+    builder.add_log(&[]);
+    builder.0.log.as_mut().unwrap().push(Transaction { zxid: 33, session: ID + 9, action: x });
+    builder.check(&[ViolationKind::Unexplained]);
 }
 
 #[test]
 fn log_cannot_skip_a_request_of_a_connection() {
     for connection in [1, 2] {
-        let mut script = HistoryBuilder::new(2);
-        script.unanswered(0, 30, create("/r/b"));
-        script.unanswered(0, 31, create("/r/c"));
-        script.0.sessions[0].ops.last_mut().unwrap().connection = connection;
-        script.add_log(&[(0, 33, to_action(&create("/r/c")))]);
-        script.check(if connection == 1 { &[ViolationKind::ReplyOrder] } else { &[] });
+        let mut builder = HistoryBuilder::new(2);
+        builder.unanswered(0, 30, create("/r/b"));
+        builder.unanswered(0, 31, create("/r/c"));
+        builder.0.sessions[0].ops.last_mut().unwrap().connection = connection;
+        builder.add_log(&[(0, 33, to_action(&create("/r/c")))]);
+        builder.check(if connection == 1 { &[ViolationKind::ReplyOrder] } else { &[] });
     }
 }
 
 #[test]
 fn log_must_end_sessions_in_time() {
     let base = |end: Option<i64>| {
-        let mut script = HistoryBuilder::new(3);
-        script.0.sessions[0].connections.truncate(1);
-        script.0.sessions[0].end = SessionEnd::Abandoned;
-        script.0.abandoned_expired_by = Some(3_000);
-        script.answered(1, 500, 40, Request::Sync("/r".into()), Ok(Answer::Done));
-        script.answered(1, 2_000, 50, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
-        script.answered(1, 4_000, 60, create("/r/c"), Ok(Answer::Created("/r/c".into(), None)));
+        let mut builder = HistoryBuilder::new(3);
+        builder.0.sessions[0].connections.truncate(1);
+        builder.0.sessions[0].end = SessionEnd::Abandoned;
+        builder.0.abandoned_expired_by = Some(3_000);
+        builder.answered(1, 500, 40, Request::Sync("/r".into()), Ok(Answer::Done));
+        builder.answered(1, 2_000, 50, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
+        builder.answered(1, 4_000, 60, create("/r/c"), Ok(Answer::Created("/r/c".into(), None)));
         let end = end.map(|zxid| (0, zxid, Action::End { is_asked: false }));
-        script.add_log(&end.into_iter().collect::<Vec<_>>());
-        script
+        builder.add_log(&end.into_iter().collect::<Vec<_>>());
+        builder
     };
     base(Some(45)).check(&[]);
     base(Some(55)).check(&[]);
@@ -170,15 +170,15 @@ fn only_empty_containers_are_deleted() {
             with_stat: false,
         };
         let stat = Stat { czxid: 30, mzxid: 30, pzxid: 30, data_length: 1, ..Stat::default() };
-        let mut script = HistoryBuilder::new(2);
-        script.answered(0, 30, 30, container, Ok(Answer::Created("/r/k".into(), Some(stat))));
-        script.answered(0, 40, 40, create("/r/k/a"), Ok(Answer::Created("/r/k/a".into(), None)));
+        let mut builder = HistoryBuilder::new(2);
+        builder.answered(0, 30, 30, container, Ok(Answer::Created("/r/k".into(), Some(stat))));
+        builder.answered(0, 40, 40, create("/r/k/a"), Ok(Answer::Created("/r/k/a".into(), None)));
         if path == "/r/k/a" {
             let delete = Request::Delete { path: path.into(), version: -1 };
-            script.answered(0, 50, 50, delete, Ok(Answer::Done));
+            builder.answered(0, 50, 50, delete, Ok(Answer::Done));
         }
-        script.add_log(&[(9, 60, Action::Reap("/r/k".into()))]);
-        script
+        builder.add_log(&[(9, 60, Action::Reap("/r/k".into()))]);
+        builder
     };
     base("/r/k/a").check(&[]);
     base("").check(&[ViolationKind::EndedEarly]);
@@ -190,17 +190,17 @@ fn only_empty_containers_are_deleted() {
 #[test]
 fn log_explains_many_sessions_that_end_together() {
     const SESSIONS: i64 = 40;
-    let mut script = HistoryBuilder::new(42);
+    let mut builder = HistoryBuilder::new(42);
     let mut ends = Vec::new();
     let mut names = vec!["a".to_owned()];
     for number in 0..SESSIONS {
         let session = usize::try_from(number + 1).unwrap();
-        script.0.sessions[session].id = ID + 31 + number;
-        script.0.sessions[session].connections.truncate(1);
+        builder.0.sessions[session].id = ID + 31 + number;
+        builder.0.sessions[session].connections.truncate(1);
         let name = format!("q-{:010}", number + 1);
         let result = Ok(Answer::Created(format!("/r/{name}"), None));
         let zxid = 100 + number;
-        script.answered(
+        builder.answered(
             session,
             u64::try_from(zxid).unwrap(),
             zxid,
@@ -212,14 +212,14 @@ fn log_explains_many_sessions_that_end_together() {
     }
     let existing: Vec<&str> = names.iter().map(String::as_str).collect();
     let list_children = || Request::Children("/r".into());
-    script.0.sessions[41].id = ID + 90;
-    script.answered(41, 160, 150, list_children(), children(&existing, 41, 139));
-    script.answered(41, 2_000, 300, Request::Sync("/r".into()), Ok(Answer::Done));
-    script.answered(41, 2_010, 300, list_children(), children(&["a"], 81, 239));
-    script.add_log(&ends);
-    script.check(&[]);
+    builder.0.sessions[41].id = ID + 90;
+    builder.answered(41, 160, 150, list_children(), children(&existing, 41, 139));
+    builder.answered(41, 2_000, 300, Request::Sync("/r".into()), Ok(Answer::Done));
+    builder.answered(41, 2_010, 300, list_children(), children(&["a"], 81, 239));
+    builder.add_log(&ends);
+    builder.check(&[]);
     // One session has no end in the log, although its znode is missing.
     ends.pop();
-    script.add_log(&ends);
-    script.check(&[ViolationKind::EndedEarly]);
+    builder.add_log(&ends);
+    builder.check(&[ViolationKind::EndedEarly]);
 }

@@ -9,18 +9,18 @@ use crate::differential::values::pick;
 /// Truncates, extends or changes the body of a request.
 pub(super) fn corrupt(rng: &mut Rng, request: &Request) -> Request {
     let mut body = request.body.to_vec();
-    let place = |rng: &mut Rng, len: usize| if len == 0 { 0 } else { rng.usize(..len) };
+    let random_offset = |rng: &mut Rng, len: usize| if len == 0 { 0 } else { rng.usize(..len) };
     match rng.u32(..10) {
-        0..4 => body.truncate(place(rng, request.body.len())),
+        0..4 => body.truncate(random_offset(rng, request.body.len())),
         4..6 => body.extend_from_slice(&[0xee; 5][..rng.usize(1..5)]),
         6..9 if body.len() >= 4 => {
             // Often overwrite a length: the first field, or any multiple of four.
-            let at = if rng.bool() { 0 } else { place(rng, body.len() - 3) & !3 };
+            let at = if rng.bool() { 0 } else { random_offset(rng, body.len() - 3) & !3 };
             let number: i32 = *pick(rng, &[&-1, &-2, &0, &1, &i32::MAX, &i32::MIN, &1000, &0x0010_0000]);
             body[at..at + 4].copy_from_slice(&number.to_be_bytes());
         }
         _ if !body.is_empty() => {
-            let at = place(rng, body.len());
+            let at = random_offset(rng, body.len());
             body[at] = rng.u8(..);
         }
         _ => body.push(0),

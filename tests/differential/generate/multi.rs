@@ -33,8 +33,8 @@ fn operation(rng: &mut Rng, options: &SequenceOptions) -> Request {
         // like.
         _ if options.has(Area::Malformed) => {
             let op = *pick(rng, &[&4, &8, &3, &6, &7, &9, &14, &16, &20, &100, &-11, &-10, &77, &0]);
-            let watch = RequestBuilder::default().string(path(rng).as_deref()).byte(0);
-            if op == 14 { watch.end_of_multi().request(op) } else { watch.request(op) }
+            let body = RequestBuilder::default().string(path(rng).as_deref()).byte(0);
+            if op == 14 { body.end_of_multi().request(op) } else { body.request(op) }
         }
         _ => simple_operation(rng),
     }

@@ -32,8 +32,8 @@ pub(super) fn set_watches_with_any_paths(rng: &mut Rng) -> Request {
         })
         .collect();
     // No client has both a data watch and an exists watch on the same path.
-    let seen: Vec<String> = lists[0].iter().chain(&lists[2]).cloned().collect();
-    lists[1].retain(|path| !seen.contains(path));
+    let existing: Vec<String> = lists[0].iter().chain(&lists[2]).cloned().collect();
+    lists[1].retain(|path| !existing.contains(path));
     let since = if rng.u32(..10) == 0 { ZxidRef::Fixed(i64::MAX) } else { ZxidRef::Last(rng.i64(0..12)) };
     set_watches(*pick(rng, &[&101, &105]), since, &lists)
 }

@@ -139,16 +139,16 @@ pub const INTENDED: &[IntendedDifference] = &[
 
 /// Removes all intended differences from the messages, and returns which ones were found.
 pub(super) fn remove_intended(exchange: &mut Exchange) -> Vec<(usize, Repair)> {
-    let mut used = Vec::new();
-    for (number, wanted) in INTENDED.iter().enumerate() {
+    let mut found = Vec::new();
+    for (number, intended) in INTENDED.iter().enumerate() {
         // The same difference can occur several times.
         while exchange.messages[0] != exchange.messages[1]
-            && let Some(repair) = (wanted.remove)(exchange)
+            && let Some(repair) = (intended.remove)(exchange)
         {
-            used.push((number, repair));
+            found.push((number, repair));
         }
     }
-    used
+    found
 }
 
 /// Returns the requests that the servers answered differently, with both replies.
@@ -158,7 +158,7 @@ fn different_replies(
     let [theirs, ours] = &mut exchange.messages;
     let requests = &exchange.requests;
     // There may be events between the replies.
-    let is_reply = |line: &&mut Message| matches!(line.kind, MessageKind::Reply(_));
+    let is_reply = |message: &&mut Message| matches!(message.kind, MessageKind::Reply(_));
     theirs.iter_mut().filter(is_reply).zip(ours.iter_mut().filter(is_reply)).filter_map(|(one, other)| {
         let MessageKind::Reply(index) = one.kind else { return None };
         (one.kind == other.kind && one != other).then_some((requests.get(index)?, one, other))
@@ -201,7 +201,7 @@ fn ephemeral_container(request: &Request) -> Option<Text> {
 fn zxid_of_malformed_request(exchange: &mut Exchange) -> Option<Repair> {
     let extra_zxid = different_replies(exchange).find_map(|(request, one, other)| {
         let is_write = matches!(request.op, 1 | 2 | 5 | 7 | 14..=16 | 19 | 21);
-        let zxid = |line: &Message| line.field("zxid").strip_prefix('+')?.parse::<i64>().ok();
+        let zxid = |message: &Message| message.field("zxid").strip_prefix('+')?.parse::<i64>().ok();
         let is_next = zxid(other) == zxid(one).map(|zxid| zxid + 1);
         let matches = is_write && is_next && one.is_reply_with_code(-5) && other.is_reply_with_code(-5);
         matches.then(|| zxid(other)).flatten()
@@ -211,8 +211,8 @@ fn zxid_of_malformed_request(exchange: &mut Exchange) -> Option<Repair> {
 }
 
 /// Renumbers the relative zxids in messages after one of them is ignored.
-pub(super) fn ignore_zxid(lines: &mut [Message], ignored: i64) {
-    for (name, value) in lines.iter_mut().flat_map(|line| &mut line.fields) {
+pub(super) fn ignore_zxid(messages: &mut [Message], ignored: i64) {
+    for (name, value) in messages.iter_mut().flat_map(|message| &mut message.fields) {
         if name.ends_with("zxid")
             && let Some(zxid) = value.strip_prefix('+').and_then(|zxid| zxid.parse::<i64>().ok())
             && zxid >= ignored
@@ -224,8 +224,8 @@ pub(super) fn ignore_zxid(lines: &mut [Message], ignored: i64) {
 
 /// The entries are the same. ZooKeeper returns them in the order of a hash table.
 fn auth_entry_order(exchange: &mut Exchange) -> Option<Repair> {
-    let sorted = |line: &Message| {
-        let list = line.field("acl");
+    let sorted = |message: &Message| {
+        let list = message.field("acl");
         let inner = list.strip_prefix('[').and_then(|list| list.strip_suffix(']'));
         let mut entries: Vec<String> = inner.unwrap_or(list).split(", ").map(str::to_owned).collect();
         entries.sort();
@@ -255,8 +255,9 @@ fn write_that_reduces_usage(exchange: &mut Exchange) -> Option<Repair> {
 
 /// The servers disagree about which operation exceeds a quota.
 fn quota_inside_multi(exchange: &mut Exchange) -> Option<Repair> {
-    let is_exceeded =
-        |line: &Message| line.fields.iter().any(|(name, value)| name.ends_with(".err") && value == "-125");
+    let is_exceeded = |message: &Message| {
+        message.fields.iter().any(|(name, value)| name.ends_with(".err") && value == "-125")
+    };
     let found = different_replies(exchange)
         .any(|(request, one, other)| request.op == 14 && (is_exceeded(one) || is_exceeded(other)));
     found.then(|| end_sequence(exchange))
@@ -288,7 +289,7 @@ fn null_in_acl(exchange: &mut Exchange) -> Option<Repair> {
     let (failed, is_refused) = different_replies(exchange).find_map(|(request, one, other)| {
         let fields = schema::read_request(request.op, request.body.clone()).ok()?;
         let has_null = |value: &FieldValue| {
-            matches!(value, FieldValue::Text(words) if words.contains(":null may") || words.contains("null:"))
+            matches!(value, FieldValue::Text(text) if text.contains(":null may") || text.contains("null:"))
         };
         let has_null_entry = fields.iter().any(|(name, value)| name.ends_with("acl") && has_null(value));
         let is_refused = other.is_reply_with_code(-114)

@@ -81,9 +81,9 @@ fn events_before_replies(exchange: &Exchange) -> Vec<SetWatchesEvents> {
     exchange.requests.iter().enumerate().filter_map(before_reply).collect()
 }
 
-fn events_before(lines: &[Message], place: usize) -> Option<Range<usize>> {
-    let end = lines.iter().position(|line| line.kind == MessageKind::Reply(place))?;
-    let count = lines[..end].iter().rev().take_while(|line| line.kind == MessageKind::Event).count();
+fn events_before(messages: &[Message], index: usize) -> Option<Range<usize>> {
+    let end = messages.iter().position(|message| message.kind == MessageKind::Reply(index))?;
+    let count = messages[..end].iter().rev().take_while(|message| message.kind == MessageKind::Event).count();
     Some(end - count..end)
 }
 
@@ -98,9 +98,9 @@ fn unmatched_events(exchange: &Exchange, events: &SetWatchesEvents) -> (Vec<usiz
     let mut left: Vec<usize> = events.theirs.clone().collect();
     let mut extra = Vec::new();
     for at in events.ours.clone() {
-        match left.iter().position(|place| is_same_event(&theirs[*place], &ours[at])) {
-            Some(place) => {
-                left.remove(place);
+        match left.iter().position(|index| is_same_event(&theirs[*index], &ours[at])) {
+            Some(index) => {
+                left.remove(index);
             }
             None => extra.push(at),
         }
@@ -114,9 +114,9 @@ pub(super) fn missed_persistent_events(exchange: &mut Exchange) -> Option<Repair
     for events in events_before_replies(exchange).into_iter().rev() {
         let (extra, _) = unmatched_events(exchange, &events);
         for at in extra.into_iter().rev() {
-            let line = &exchange.messages[1][at];
-            let has_zxid = line.field("zxid").starts_with('+');
-            if has_zxid && events.lists.matches_persistent(line.field("type"), line.field("path")) {
+            let message = &exchange.messages[1][at];
+            let has_zxid = message.field("zxid").starts_with('+');
+            if has_zxid && events.lists.matches_persistent(message.field("type"), message.field("path")) {
                 exchange.messages[1].remove(at);
                 found = Some(Repair::Nothing);
             }
@@ -133,7 +133,7 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
         let (extra, mut left) = unmatched_events(exchange, &events);
         // A matched event of ZooKeeper may have matched one that Corral sent to a persistent watch
         // on the same path.
-        let matched: Vec<usize> = events.theirs.clone().filter(|place| !left.contains(place)).collect();
+        let matched: Vec<usize> = events.theirs.clone().filter(|other| !left.contains(other)).collect();
         left.extend(matched);
         // Only the first event on a path belongs to the one-shot watch. Use a copy to find it,
         // because the messages are changed below.
@@ -146,8 +146,8 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
             // the deletion is no longer known.
             let has_zxid = ours.field("zxid").starts_with('+') || kind == "2";
             // The event that ZooKeeper sent to the same watch instead.
-            let instead = left.iter().position(|place| {
-                let theirs = &exchange.messages[0][*place];
+            let instead = left.iter().position(|other| {
+                let theirs = &exchange.messages[0][*other];
                 let is_of = |list: &[String], kinds: [&str; 3]| {
                     let mut earlier = original[..at - first].iter();
                     list.iter().any(|watched| watched == path)
@@ -175,9 +175,9 @@ pub(super) fn created_and_deleted(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
         let (extra, _) = unmatched_events(exchange, &events);
         for at in extra {
-            let line = &exchange.messages[1][at];
-            let path = line.field("path").to_owned();
-            if line.is_event(1) && events.lists.exist.contains(&path) {
+            let message = &exchange.messages[1][at];
+            let path = message.field("path").to_owned();
+            if message.is_event(1) && events.lists.exist.contains(&path) {
                 exchange.messages[1].remove(at);
                 // ZooKeeper's watch is still set.
                 return Some(Repair::RemoveWatch(path));
@@ -217,7 +217,7 @@ pub(super) fn zxids_and_order(exchange: &mut Exchange) -> Option<Repair> {
         }
         let [theirs, ours] = &mut exchange.messages;
         let (theirs, ours) = (&theirs[events.theirs.clone()], &mut ours[events.ours.clone()]);
-        let without_zxid = theirs.iter().all(|line| line.field("zxid") == "-1");
+        let without_zxid = theirs.iter().all(|message| message.field("zxid") == "-1");
         if without_zxid && theirs != ours && is_zxid_order(ours) {
             ours.clone_from_slice(theirs);
             found = Some(Repair::Nothing);
@@ -227,8 +227,8 @@ pub(super) fn zxids_and_order(exchange: &mut Exchange) -> Option<Repair> {
 }
 
 /// Whether events with a zxid are in ascending order.
-fn is_zxid_order(lines: &[Message]) -> bool {
+fn is_zxid_order(messages: &[Message]) -> bool {
     let zxid =
-        |line: &Message| line.field("zxid").strip_prefix('+').and_then(|zxid| zxid.parse::<u64>().ok());
-    lines.iter().filter_map(zxid).is_sorted()
+        |message: &Message| message.field("zxid").strip_prefix('+').and_then(|zxid| zxid.parse::<u64>().ok());
+    messages.iter().filter_map(zxid).is_sorted()
 }

@@ -32,9 +32,9 @@ impl ServerPair {
             if self.has_diverged {
                 break;
             }
-            for (side, zxid) in self.compare(step, exchanges[at].clone())? {
+            for (server, zxid) in self.compare(step, exchanges[at].clone())? {
                 let rest = exchanges[at + 1..].iter_mut();
-                rest.for_each(|exchange| intended::ignore_zxid(&mut exchange.messages[side], zxid));
+                rest.for_each(|exchange| intended::ignore_zxid(&mut exchange.messages[server], zxid));
             }
         }
         Ok(())
@@ -44,17 +44,17 @@ impl ServerPair {
     /// Returns the zxids to ignore from here on, each with the index of the server that has it.
     fn compare(&mut self, step: usize, mut exchange: Exchange) -> Result<Vec<(usize, i64)>, Box<Difference>> {
         let original = exchange.clone();
-        let used = intended::remove_intended(&mut exchange);
+        let found = intended::remove_intended(&mut exchange);
         let [theirs, ours] = &exchange.messages;
-        let silent = ours.iter().any(|line| line.kind == MessageKind::NoAnswer);
-        if theirs != ours || silent {
-            let kind = exchange.summary();
-            return Err(Box::new(Difference { step, exchange: original, summary: kind }));
+        let is_silent = ours.iter().any(|message| message.kind == MessageKind::NoAnswer);
+        if theirs != ours || is_silent {
+            let summary = exchange.summary();
+            return Err(Box::new(Difference { step, exchange: original, summary }));
         }
         self.coverage.count(&exchange.requests, theirs);
         self.watches[exchange.client].update(&exchange.requests, theirs);
         let mut ignored = Vec::new();
-        for (number, repair) in used {
+        for (number, repair) in found {
             *self.coverage.intended.entry(number).or_default() += 1;
             match repair {
                 Repair::Nothing => {}
@@ -74,7 +74,7 @@ impl ServerPair {
     /// Closes the client's connections. One server may have assigned zxids to its last requests,
     /// and the other not: returns these, to be ignored.
     fn disconnect(&mut self, client: usize) -> Vec<(usize, i64)> {
-        self.servers.iter_mut().for_each(|side| side.disconnect(client));
+        self.servers.iter_mut().for_each(|server| server.disconnect(client));
         let zxids = self.super_users.each_mut().map(SuperUser::ping);
         let relative = [0, 1].map(|at| self.servers[at].relative_zxid(zxids[at]));
         let mut ignored = Vec::new();
@@ -93,9 +93,9 @@ impl ServerPair {
     /// already fired on one of them.
     fn remove_watch(&mut self, client: usize, path: &str) {
         let request = [RequestBuilder::default().string(Some(path)).int(2).request(18)];
-        for side in &mut self.servers {
-            side.send(client, &request, None);
-            side.receive(client, &request, None);
+        for server in &mut self.servers {
+            server.send(client, &request, None);
+            server.receive(client, &request, None);
         }
         self.watches[client].remove_data_watch(path);
     }

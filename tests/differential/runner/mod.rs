@@ -51,7 +51,7 @@ pub type StepMessages = Vec<Exchange>;
 /// Returns the options of a server for this test, with all features enabled that clients can
 /// notice.
 pub fn server_options(server: ServerKind, members: usize) -> EnsembleOptions {
-    let mut plan = EnsembleOptions::members(members)
+    let mut options = EnsembleOptions::members(members)
         .with_config_line("forceSync=no")
         .with_config_line("enforceQuota=true")
         .with_config_line("extendedTypesEnabled=true")
@@ -61,10 +61,10 @@ pub fn server_options(server: ServerKind, members: usize) -> EnsembleOptions {
         ))
         // Disable the cleanup of containers and TTL znodes, because its time is not compared.
         .with_jvm_flag("-Dznode.container.checkIntervalMs=100000000");
-    plan.server = server;
-    plan.tick_ms = 10_000;
-    plan.in_memory = true;
-    plan
+    options.server = server;
+    options.tick_ms = 10_000;
+    options.in_memory = true;
+    options
 }
 
 impl ServerPair {
@@ -80,21 +80,21 @@ impl ServerPair {
     ///
     /// # Panics
     /// If they do not start.
-    pub fn start_with(mut plans: [EnsembleOptions; 2]) -> Self {
-        plans[1].skips_concurrency_limit = true;
-        let enforces = plans[1].config_lines.iter().any(|line| line == "enforce.auth.enabled=true");
-        let ensembles = plans.each_ref().map(Ensemble::start);
-        std::thread::sleep(if enforces { SETTLE_TIME_WITH_AUTH } else { SETTLE_TIME });
-        let sides = ensembles.each_ref().map(|ensemble| ServerClients::new(ensemble.addresses()));
-        let super_users = sides.each_ref().map(|side| SuperUser::new(side.address()));
+    pub fn start_with(mut options: [EnsembleOptions; 2]) -> Self {
+        options[1].skips_concurrency_limit = true;
+        let requires_auth = options[1].config_lines.iter().any(|line| line == "enforce.auth.enabled=true");
+        let ensembles = options.each_ref().map(Ensemble::start);
+        std::thread::sleep(if requires_auth { SETTLE_TIME_WITH_AUTH } else { SETTLE_TIME });
+        let servers = ensembles.each_ref().map(|ensemble| ServerClients::new(ensemble.addresses()));
+        let super_users = servers.each_ref().map(|server| SuperUser::new(server.address()));
         Self {
             _ensembles: ensembles,
-            servers: sides,
+            servers,
             super_users,
             watches: Vec::new(),
             sessions: 0,
             has_diverged: false,
-            requires_auth: enforces,
+            requires_auth,
             coverage: Coverage::default(),
         }
     }
@@ -139,8 +139,8 @@ impl ServerPair {
         self.super_users.iter_mut().for_each(SuperUser::delete_all);
         reset::equalize_versions(&mut self.super_users);
         let bases = self.super_users.each_mut().map(SuperUser::current_zxid_and_time);
-        for (side, base) in self.servers.iter_mut().zip(bases) {
-            side.reset(clients, base);
+        for (server, base) in self.servers.iter_mut().zip(bases) {
+            server.reset(clients, base);
         }
         self.watches = vec![ClientWatches::default(); clients];
         self.sessions = 0;
@@ -150,19 +150,19 @@ impl ServerPair {
     /// Closes all sessions, so that none of them expires during a later sequence.
     fn close_sessions(&mut self) {
         let close = [RequestBuilder::default().request(-11)];
-        for side in &mut self.servers {
-            for client in 0..side.clients() {
-                if !side.has_session(client) {
+        for server in &mut self.servers {
+            for client in 0..server.clients() {
+                if !server.has_session(client) {
                     continue;
                 }
-                side.disconnect(client);
-                side.connect(client, ReconnectMode::Correct, TIMEOUT_MS, 1);
+                server.disconnect(client);
+                server.connect(client, ReconnectMode::Correct, TIMEOUT_MS, 1);
                 for request in self.requires_auth.then(credentials).iter().chain(&close) {
                     let request = std::slice::from_ref(request);
-                    side.send(client, request, None);
-                    side.receive(client, request, None);
+                    server.send(client, request, None);
+                    server.receive(client, request, None);
                 }
-                side.disconnect(client);
+                server.disconnect(client);
             }
         }
     }
@@ -172,18 +172,20 @@ impl ServerPair {
             Step::Requests { client, requests } => self.burst(*client, requests),
             Step::SetWatches { client, request } => {
                 let mut exchanges = Vec::new();
-                if self.servers.iter().any(|side| side.has_session(*client)) {
+                if self.servers.iter().any(|server| server.has_session(*client)) {
                     exchanges = self.burst(*client, &[RequestBuilder::default().request(-11)]);
                 }
                 exchanges.extend(self.burst(*client, std::slice::from_ref(request)));
                 exchanges
             }
             Step::Disconnect(client) => {
-                self.servers.iter_mut().for_each(|side| side.disconnect(*client));
+                self.servers.iter_mut().for_each(|server| server.disconnect(*client));
                 Vec::new()
             }
             Step::Reconnect(client, mode) => {
-                if self.is_connected(*client) || !self.servers.iter().all(|side| side.has_session(*client)) {
+                if self.is_connected(*client)
+                    || !self.servers.iter().all(|server| server.has_session(*client))
+                {
                     return Vec::new();
                 }
                 self.connect(*client, *mode, TIMEOUT_MS)
@@ -198,14 +200,14 @@ impl ServerPair {
                 let visitor = self.one_step_client();
                 let mut exchanges = self.open_connection(visitor, ReconnectMode::Correct, TIMEOUT_MS);
                 exchanges.extend(self.burst(visitor, std::slice::from_ref(request)));
-                self.servers.iter_mut().for_each(|side| side.disconnect(visitor));
+                self.servers.iter_mut().for_each(|server| server.disconnect(visitor));
                 exchanges.extend(self.burst(visitor, &[RequestBuilder::default().request(-11)]));
                 exchanges
             }
             Step::InvalidBytes { client, bytes } => {
                 let mut exchanges = self.ensure_connected(*client);
-                for side in &mut self.servers {
-                    if let Some(socket) = &mut side.client(*client).connection {
+                for server in &mut self.servers {
+                    if let Some(socket) = &mut server.client(*client).connection {
                         let _broken = socket.write(bytes);
                     }
                 }
@@ -221,7 +223,7 @@ impl ServerPair {
     }
 
     fn is_connected(&self, client: usize) -> bool {
-        self.servers.iter().any(|side| side.is_connected(client))
+        self.servers.iter().any(|server| server.is_connected(client))
     }
 
     fn burst(&mut self, client: usize, requests: &[Request]) -> Vec<Exchange> {
@@ -232,14 +234,14 @@ impl ServerPair {
         let may_end = self.requires_auth && client == self.one_step_client()
             || requests.iter().any(Request::may_disconnect);
         let barrier = (!may_end).then_some(&barrier);
-        self.servers.iter_mut().for_each(|side| side.send(client, requests, barrier));
-        let lines = self.servers.each_mut().map(|side| side.receive(client, requests, barrier));
-        let mut exchange = Exchange { client, requests: requests.to_vec(), messages: lines };
+        self.servers.iter_mut().for_each(|server| server.send(client, requests, barrier));
+        let messages = self.servers.each_mut().map(|server| server.receive(client, requests, barrier));
+        let mut exchange = Exchange { client, requests: requests.to_vec(), messages };
         let rest = self.barrier(barrier.map(|_| client));
         for mut further in rest {
             if further.client == client {
-                for (lines, more) in exchange.messages.iter_mut().zip(&mut further.messages) {
-                    lines.append(more);
+                for (messages, more) in exchange.messages.iter_mut().zip(&mut further.messages) {
+                    messages.append(more);
                 }
             } else {
                 exchanges.push(further);
@@ -250,12 +252,12 @@ impl ServerPair {
             exchanges
                 .iter_mut()
                 .flat_map(|exchange| &mut exchange.messages)
-                .for_each(|lines| sort_events(lines));
-            exchange.messages.iter_mut().for_each(|lines| sort_events(lines));
-            for (side, lines) in self.servers.iter_mut().zip(&exchange.messages) {
-                let is_refused = lines.iter().any(|line| line.is_reply_with_code(-124));
-                if !side.is_connected(client) && !is_refused {
-                    side.forget_session(client);
+                .for_each(|messages| sort_events(messages));
+            exchange.messages.iter_mut().for_each(|messages| sort_events(messages));
+            for (server, messages) in self.servers.iter_mut().zip(&exchange.messages) {
+                let is_refused = messages.iter().any(|message| message.is_reply_with_code(-124));
+                if !server.is_connected(client) && !is_refused {
+                    server.forget_session(client);
                 }
             }
         }
@@ -270,17 +272,17 @@ impl ServerPair {
             .filter(|client| Some(*client) != except && self.is_connected(*client))
             .collect();
         for client in &others {
-            self.servers.iter_mut().for_each(|side| side.send(*client, &[], Some(&request)));
+            self.servers.iter_mut().for_each(|server| server.send(*client, &[], Some(&request)));
         }
         let receive = |client: usize| {
-            let lines = self.servers.each_mut().map(|side| side.receive(client, &[], Some(&request)));
-            Exchange { client, requests: Vec::new(), messages: lines }
+            let messages = self.servers.each_mut().map(|server| server.receive(client, &[], Some(&request)));
+            Exchange { client, requests: Vec::new(), messages }
         };
         others.into_iter().map(receive).collect()
     }
 
     fn barrier_request(&self) -> Request {
-        let is_single_member = self.servers.iter().all(|side| side.members() == 1);
+        let is_single_member = self.servers.iter().all(|server| server.members() == 1);
         let builder = RequestBuilder::default();
         // A single member sends events in order, so a ping suffices. Other members must apply the
         // change first, so use a sync.
@@ -313,9 +315,9 @@ impl ServerPair {
             // Send the credentials alone: Corral sends missed events before the reply to any other
             // request.
             let requests = vec![credentials()];
-            self.servers.iter_mut().for_each(|side| side.send(client, &requests, None));
-            let lines = self.servers.each_mut().map(|side| side.receive(client, &requests, None));
-            exchanges.push(Exchange { client, requests, messages: lines });
+            self.servers.iter_mut().for_each(|server| server.send(client, &requests, None));
+            let messages = self.servers.each_mut().map(|server| server.receive(client, &requests, None));
+            exchanges.push(Exchange { client, requests, messages });
         }
         if self.is_connected(client)
             && let Some(request) = self.watches[client].set_watches_request()
@@ -331,14 +333,14 @@ impl ServerPair {
         self.sessions += 1;
         let number = self.sessions;
         let messages =
-            self.servers.each_mut().map(|side| vec![side.connect(client, mode, timeout_ms, number)]);
+            self.servers.each_mut().map(|server| vec![server.connect(client, mode, timeout_ms, number)]);
         if !has_session {
             self.watches[client] = ClientWatches::default();
         }
         if mode == ReconnectMode::Correct && has_session {
-            for side in &mut self.servers {
-                if !side.is_connected(client) {
-                    side.forget_session(client);
+            for server in &mut self.servers {
+                if !server.is_connected(client) {
+                    server.forget_session(client);
                 }
             }
         }
@@ -357,22 +359,22 @@ fn credentials() -> Request {
 
 /// Returns the number of clients in a sequence, including the one for single steps.
 fn client_count(steps: &[Step]) -> usize {
-    let named = steps.iter().map(|step| match step {
+    let clients = steps.iter().map(|step| match step {
         Step::Requests { client, .. }
         | Step::InvalidBytes { client, .. }
         | Step::SetWatches { client, .. } => *client,
         Step::Disconnect(client) | Step::Reconnect(client, _) => *client,
         Step::OpenAndClose(_) | Step::Unauthenticated(_) => 0,
     });
-    named.max().unwrap_or_default() + 2
+    clients.max().unwrap_or_default() + 2
 }
 
 /// Sorts adjacent events of the same transaction.
-fn sort_events(lines: &mut [Message]) {
+fn sort_events(messages: &mut [Message]) {
     let is_same_transaction = |a: &Message, b: &Message| {
         a.kind == MessageKind::Event && b.kind == MessageKind::Event && a.field("zxid") == b.field("zxid")
     };
-    for group in lines.chunk_by_mut(is_same_transaction) {
+    for group in messages.chunk_by_mut(is_same_transaction) {
         group.sort_by(|a, b| a.fields.cmp(&b.fields));
     }
 }

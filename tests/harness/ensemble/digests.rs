@@ -19,7 +19,7 @@ impl Ensemble {
         self.members[id - 1].admin
     }
 
-    /// Compares the digests of all running members at the same log position (`corral
+    /// Compares the digests of all members at the same log position (`corral
     /// digest`). The reference observer is included.
     ///
     /// # Errors

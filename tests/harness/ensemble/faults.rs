@@ -23,8 +23,8 @@ impl Ensemble {
     /// If the record cannot be created.
     #[track_caller]
     pub fn record_syncs(&self, id: usize) {
-        let list = disk_faults::synced_path(&self.members[id - 1].directory.join("zoo.cfg"));
-        std::fs::write(&list, "").unwrap_or_else(|error| panic!("create {}: {error}", list.display()));
+        let path = disk_faults::synced_path(&self.members[id - 1].directory.join("zoo.cfg"));
+        std::fs::write(&path, "").unwrap_or_else(|error| panic!("create {}: {error}", path.display()));
     }
 
     /// Returns the paths of the files that a member has synced since
@@ -34,9 +34,9 @@ impl Ensemble {
     /// If there is no record.
     #[track_caller]
     pub fn synced_files(&self, id: usize) -> Vec<String> {
-        let list = disk_faults::synced_path(&self.members[id - 1].directory.join("zoo.cfg"));
-        let text = std::fs::read_to_string(&list);
-        let text = text.unwrap_or_else(|error| panic!("read {}: {error}", list.display()));
+        let path = disk_faults::synced_path(&self.members[id - 1].directory.join("zoo.cfg"));
+        let text = std::fs::read_to_string(&path);
+        let text = text.unwrap_or_else(|error| panic!("read {}: {error}", path.display()));
         text.lines().map(str::to_owned).collect()
     }
 

@@ -36,8 +36,8 @@ impl HistoryBuilder {
         self.paths.find(path).unwrap()
     }
 
-    fn change(mut self, zxid: i64, path: &str, change: ChangeKind) -> Self {
-        self.history.changes.push(Change { zxid, path: self.path(path), kind: change });
+    fn change(mut self, zxid: i64, path: &str, kind: ChangeKind) -> Self {
+        self.history.changes.push(Change { zxid, path: self.path(path), kind });
         self
     }
 
@@ -53,15 +53,15 @@ impl HistoryBuilder {
         self.change(zxid, path, ChangeKind::DataChanged)
     }
 
-    pub(super) fn observe(mut self, moment: Observation) -> Self {
-        self.log.observations.push(moment);
+    pub(super) fn observe(mut self, observation: Observation) -> Self {
+        self.log.observations.push(observation);
         self
     }
 
-    pub(super) fn connect(mut self, seen: i64) -> Self {
+    pub(super) fn connect(mut self, last_zxid: i64) -> Self {
         self.now += 1_000;
         let at = self.now;
-        self.observe(Observation::Connected { member: 1, last_zxid: seen, at })
+        self.observe(Observation::Connected { member: 1, last_zxid, at })
     }
 
     pub(super) fn disconnect(self) -> Self {
@@ -121,11 +121,11 @@ impl HistoryBuilder {
     }
 
     #[track_caller]
-    pub(super) fn check(self, due: u64, wrong: &[ViolationKind]) -> Verdict {
+    pub(super) fn check(self, expected_events: u64, violations: &[ViolationKind]) -> Verdict {
         let verdict = self.finish();
         let found: Vec<ViolationKind> = verdict.violations.iter().map(|violation| violation.kind).collect();
-        assert_eq!(found, wrong, "{verdict:#?}");
-        assert_eq!(verdict.counts.total().expected, due, "{verdict:#?}");
+        assert_eq!(found, violations, "{verdict:#?}");
+        assert_eq!(verdict.counts.total().expected, expected_events, "{verdict:#?}");
         verdict
     }
 }

@@ -187,31 +187,31 @@ fn unconfirmed_event_may_be_repeated() {
 #[test]
 fn events_of_an_uncertain_watch_are_optional() {
     let path = |history: &HistoryBuilder| history.path("/a");
-    let asked = || {
+    let setting = || {
         let history = history_with_resent_watches().write(6, "/a").write(8, "/a").reply(5);
         let path = path(&history);
         history.observe(Observation::SettingWatch(Watch::Data, path)).disconnect().connect(5)
     };
-    asked().reply(9).check(0, NO_VIOLATIONS);
-    asked().receive(6, DataChanged, "/a").reply(9).check(0, NO_VIOLATIONS);
+    setting().reply(9).check(0, NO_VIOLATIONS);
+    setting().receive(6, DataChanged, "/a").reply(9).check(0, NO_VIOLATIONS);
     // After the watch is known to be set, every event is required.
-    asked().set_watch(7, Watch::Data, "/a").reply(9).check(1, &[ViolationKind::Missing]);
-    asked()
+    setting().set_watch(7, Watch::Data, "/a").reply(9).check(1, &[ViolationKind::Missing]);
+    setting()
         .receive(6, DataChanged, "/a")
         .set_watch(7, Watch::Data, "/a")
         .receive(8, DataChanged, "/a")
         .reply(9)
         .check(1, NO_VIOLATIONS);
 
-    let leaving = || {
+    let removing = || {
         let history =
             history_with_resent_watches().write(6, "/a").write(8, "/a").set_watch(5, Watch::Persistent, "/a");
         let path = path(&history);
         history.observe(Observation::RemovingWatch(Watch::Persistent, path)).disconnect().connect(5)
     };
-    leaving().reply(9).check(0, NO_VIOLATIONS);
-    leaving().receive(6, DataChanged, "/a").reply(9).check(0, NO_VIOLATIONS);
-    leaving()
+    removing().reply(9).check(0, NO_VIOLATIONS);
+    removing().receive(6, DataChanged, "/a").reply(9).check(0, NO_VIOLATIONS);
+    removing()
         .remove_watch(7, Watch::Persistent, "/a")
         .receive(8, DataChanged, "/a")
         .reply(9)
@@ -262,7 +262,7 @@ fn event_may_be_repeated_for_a_late_replicated_watch() {
         .check(1, &[ViolationKind::Duplicate]);
     // A client that resends its watches receives the event at once. The event may be repeated only
     // on a later connection.
-    let named = || {
+    let resent = || {
         let history = history_with_resent_watches()
             .write(6, "/a")
             .set_watch(5, Watch::Data, "/a")
@@ -270,8 +270,8 @@ fn event_may_be_repeated_for_a_late_replicated_watch() {
             .connect(5);
         history.receive(6, DataChanged, "/a").reply(7)
     };
-    named().receive(6, DataChanged, "/a").reply(9).check(1, &[ViolationKind::Duplicate]);
-    named().disconnect().connect(7).receive(6, DataChanged, "/a").reply(9).check(1, NO_VIOLATIONS);
+    resent().receive(6, DataChanged, "/a").reply(9).check(1, &[ViolationKind::Duplicate]);
+    resent().disconnect().connect(7).receive(6, DataChanged, "/a").reply(9).check(1, NO_VIOLATIONS);
 }
 
 #[test]
@@ -333,11 +333,15 @@ fn event_without_zxid_matches_the_first_possible_change() {
     let history = || {
         history_with_resent_watches().delete(6, "/a/b").create(7, "/a/b").set_watch(5, Watch::Data, "/a/b")
     };
-    let back = || history().disconnect().connect(5);
-    back().receive(-1, Deleted, "/a/b").reply(9).check(1, NO_VIOLATIONS);
-    let verdict = back().receive(-1, DataChanged, "/a/b").reply(9).check(1, &[ViolationKind::Replaced]);
+    let reconnected = || history().disconnect().connect(5);
+    reconnected().receive(-1, Deleted, "/a/b").reply(9).check(1, NO_VIOLATIONS);
+    let verdict =
+        reconnected().receive(-1, DataChanged, "/a/b").reply(9).check(1, &[ViolationKind::Replaced]);
     assert_eq!((verdict.counts.total().replaced, verdict.counts.total().missing), (1, 0));
-    back().receive(-1, Created, "/a").reply(9).check(1, &[ViolationKind::Unexpected, ViolationKind::Missing]);
+    reconnected()
+        .receive(-1, Created, "/a")
+        .reply(9)
+        .check(1, &[ViolationKind::Unexpected, ViolationKind::Missing]);
     let again = history().receive(6, Deleted, "/a/b").disconnect().connect(5).receive(-1, Deleted, "/a/b");
     again.reply(9).check(1, NO_VIOLATIONS);
 }
