@@ -39,8 +39,8 @@ struct AdminEnsemble {
 }
 
 impl AdminEnsemble {
-    fn prepare(plan: &EnsembleOptions) -> Self {
-        let ensemble = Ensemble::prepare(&plan.clone().with_admin());
+    fn prepare(options: &EnsembleOptions) -> Self {
+        let ensemble = Ensemble::prepare(&options.clone().with_admin());
         let admin = ensemble.ids().map(|id| ensemble.admin_address(id).unwrap().to_string()).collect();
         Self { ensemble, admin }
     }
@@ -175,18 +175,18 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     }
     let scratch = tempfile::tempdir().unwrap();
     let (file, damaged) = (scratch.path().join("backup"), scratch.path().join("damaged"));
-    let mut operated = AdminEnsemble::prepare(&EnsembleOptions::members(1));
-    operated.start();
-    let (mut client, _) = Connection::open(operated.ensemble.address(1), TIMEOUT_MS);
+    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
+    cluster.start();
+    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     for number in 0..50 {
         create(&mut client, &format!("/n-{number}"), PERSISTENT);
     }
-    let taken = operated.backup(1, &file, &[]);
+    let taken = cluster.backup(1, &file, &[]);
     assert!(taken.status.success(), "{}", output_text(&taken));
-    let while_running = operated.restore(1, &file, &["--replace"]);
+    let while_running = cluster.restore(1, &file, &["--replace"]);
     assert!(output_text(&while_running).contains("runs: "), "{}", output_text(&while_running));
-    operated.ensemble.stop(1);
-    let before = file_names(&operated.data_dirs()[0]);
+    cluster.ensemble.stop(1);
+    let before = file_names(&cluster.data_dirs()[0]);
 
     let backup = fs::read(&file).unwrap();
     let flipped = |at: usize| {
@@ -204,26 +204,26 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
         (extended, "is damaged: there is data after its end"),
     ] {
         fs::write(&damaged, bytes).unwrap();
-        let refused = operated.restore(1, &damaged, &["--replace"]);
+        let refused = cluster.restore(1, &damaged, &["--replace"]);
         assert_eq!(refused.status.code(), Some(1), "{}", output_text(&refused));
         assert!(output_text(&refused).contains(expected), "{expected}: {}", output_text(&refused));
     }
-    let without_replace = operated.restore(1, &file, &[]);
+    let without_replace = cluster.restore(1, &file, &[]);
     assert!(output_text(&without_replace).contains("add --replace"), "{}", output_text(&without_replace));
-    assert_eq!(file_names(&operated.data_dirs()[0]), before);
+    assert_eq!(file_names(&cluster.data_dirs()[0]), before);
 
     // A second restore would reuse zxids that clients have seen after the first one.
-    operated.restore_all(&file, &["--replace"]);
-    operated.start();
+    cluster.restore_all(&file, &["--replace"]);
+    cluster.start();
     let older = {
-        operated.ensemble.stop(1);
-        operated.restore(1, &file, &["--replace"])
+        cluster.ensemble.stop(1);
+        cluster.restore(1, &file, &["--replace"])
     };
     assert_eq!(older.status.code(), Some(1), "{}", output_text(&older));
     assert!(output_text(&older).contains("add --zxids-above 0x1"), "{}", output_text(&older));
-    operated.restore_all(&file, &["--replace", "--zxids-above", "0x100000007"]);
-    operated.start();
-    let (mut client, _) = Connection::open(operated.ensemble.address(1), TIMEOUT_MS);
+    cluster.restore_all(&file, &["--replace", "--zxids-above", "0x100000007"]);
+    cluster.start();
+    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     assert!(client.call(&Op::get_data("/n-7", false)).zxid >= 0x2_0000_0000);
 }
 
@@ -240,10 +240,10 @@ fn backup_format_1_is_restored() {
     assert_eq!(value_after(&checked, "digest"), "59da99eb161de997, verified");
     assert!(!output_text(&checked).contains("STALE"), "{}", output_text(&checked));
 
-    let mut operated = AdminEnsemble::prepare(&EnsembleOptions::members(1));
-    operated.restore_all(&file, &[]);
-    operated.start();
-    let (mut client, _) = Connection::open(operated.ensemble.address(1), TIMEOUT_MS);
+    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
+    cluster.restore_all(&file, &[]);
+    cluster.start();
+    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     for number in 0..10 {
         let data = client.call(&Op::get_data(&format!("/filled-{number}"), false)).data().0.unwrap();
         assert_eq!(data.len(), if number == 3 { 3 } else { 300 }, "/filled-{number}");
@@ -261,30 +261,30 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
     }
     let scratch = tempfile::tempdir().unwrap();
     let (file, stale) = (scratch.path().join("backup"), scratch.path().join("stale"));
-    let mut operated = AdminEnsemble::prepare(
+    let mut cluster = AdminEnsemble::prepare(
         &EnsembleOptions::members(3).with_relays().with_config_line("admin.rateLimiterIntervalInMS=0"),
     );
-    operated.start();
-    let (mut client, _) = Connection::open(operated.ensemble.address(1), TIMEOUT_MS);
+    cluster.start();
+    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     create(&mut client, "/before", PERSISTENT);
-    let current = operated.backup(3, &scratch.path().join("whole"), &["--stale"]);
+    let current = cluster.backup(3, &scratch.path().join("whole"), &["--stale"]);
     assert!(
         current.status.success() && !output_text(&current).contains("STALE"),
         "{}",
         output_text(&current)
     );
 
-    operated.ensemble.isolate(3);
-    let (mut client, _) = Connection::open(operated.ensemble.address(1), TIMEOUT_MS);
+    cluster.ensemble.isolate(3);
+    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     create(&mut client, "/acknowledged", PERSISTENT);
-    let refused = operated.backup(3, &file, &[]);
+    let refused = cluster.backup(3, &file, &[]);
     assert_eq!(refused.status.code(), Some(1), "{}", output_text(&refused));
     // Soon afterwards the member does not serve any requests, which gives the other error.
     let reasons = ["the backup might lack acknowledged writes", "not currently serving requests"];
     assert!(reasons.iter().any(|reason| output_text(&refused).contains(reason)), "{}", output_text(&refused));
     assert!(!file.exists());
 
-    let taken = operated.backup(3, &stale, &["--stale"]);
+    let taken = cluster.backup(3, &stale, &["--stale"]);
     assert!(taken.status.success(), "{}", output_text(&taken));
     assert!(value_after(&taken, "STALE").contains("may be missing"), "{}", output_text(&taken));
     let checked = run(&["restore", "--check", stale.to_str().unwrap()]);
@@ -306,25 +306,25 @@ fn backup_needs_all_permissions_on_the_root() {
     }
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("backup");
-    let plan = EnsembleOptions::members(1)
+    let options = EnsembleOptions::members(1)
         .with_config_line(SUPER_DIGEST)
         .with_config_line("admin.rateLimiterIntervalInMS=3600000");
-    let mut operated = AdminEnsemble::prepare(&plan);
-    operated.start();
-    let (mut client, _) = Connection::open(operated.ensemble.address(1), TIMEOUT_MS);
+    let mut cluster = AdminEnsemble::prepare(&options);
+    cluster.start();
+    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     assert_eq!(client.call(&Op::set_acl("/", 31, "digest", "bob:x")).err, 0);
     for (flags, expected) in
         [(&[][..], "403"), (&["--auth", "digest:eve:guess"], "403"), (&["--auth", "sasl:eve"], "401")]
     {
-        let refused = operated.backup(1, &file, flags);
+        let refused = cluster.backup(1, &file, flags);
         assert_eq!(refused.status.code(), Some(1));
         assert!(output_text(&refused).contains(expected), "{expected}: {}", output_text(&refused));
         assert!(!file.exists());
     }
-    let taken = operated.backup(1, &file, &["--auth", SUPER]);
+    let taken = cluster.backup(1, &file, &["--auth", SUPER]);
     assert!(taken.status.success(), "{}", output_text(&taken));
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-    let too_soon = operated.backup(1, &scratch.path().join("another"), &["--auth", SUPER]);
+    let too_soon = cluster.backup(1, &scratch.path().join("another"), &["--auth", SUPER]);
     assert!(output_text(&too_soon).contains("429"), "{}", output_text(&too_soon));
 }
 

@@ -22,11 +22,11 @@ fn settings() -> RoundSettings {
 fn history() -> (RoundSettings, RoundResult) {
     let settings = settings();
     eprintln!("CORRAL_SEED={}", settings.seed);
-    let plan = EnsembleOptions::members(3).with_config_line("znode.container.checkIntervalMs=700");
+    let options = EnsembleOptions::members(3).with_config_line("znode.container.checkIntervalMs=700");
     let mut ensemble = Ensemble::start(&if ServerKind::under_test().is_apache() {
-        plan
+        options
     } else {
-        plan.with_reference_observer()
+        options.with_reference_observer()
     });
     let outcome = run(&mut ensemble, &settings, |ensemble| {
         for id in ensemble.ids() {
@@ -61,7 +61,7 @@ fn checker_finds_every_injected_bug() {
         let (settings, outcome) = history();
         assert!(outcome.is_clean(), "CORRAL_SEED={}:\n{}", settings.seed, outcome.verdict);
         remaining.retain(|(bug, rule)| {
-            let attempts = (0..4).filter(|number| {
+            let injections = (0..4).filter(|number| {
                 let mut history = outcome.history.clone();
                 let mut rng = fastrand::Rng::with_seed(settings.seed.wrapping_add(*number));
                 let applied = bug.inject(&mut history, &mut rng);
@@ -76,7 +76,7 @@ fn checker_finds_every_injected_bug() {
                 eprintln!("{bug:?} {number}: {:?}", verdict.count_by_kind());
                 true
             });
-            attempts.count() == 0
+            injections.count() == 0
         });
         if remaining.is_empty() {
             return;

@@ -57,8 +57,8 @@ fn difference_is_found_and_shrunk() {
     if ServerKind::under_test().is_apache() {
         return;
     }
-    let plans = [server_options(ServerKind::Apache39, 1), server_options(ServerKind::Corral, 1)];
-    let [reference, mut other] = plans;
+    let options = [server_options(ServerKind::Apache39, 1), server_options(ServerKind::Corral, 1)];
+    let [reference, mut other] = options;
     for line in &mut other.config_lines {
         if line == "extendedTypesEnabled=true" {
             *line = "extendedTypesEnabled=false".into();

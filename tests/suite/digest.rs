@@ -72,7 +72,7 @@ fn running_members_are_compared_at_one_log_position_under_load() {
                 })
             })
             .collect();
-        let stopping = wait::StopOnDrop(&stop);
+        let stop_guard = wait::StopOnDrop(&stop);
         // Any member can run the comparison. The client skips a server that it cannot reach.
         let first_unreachable = format!("127.0.0.1:1,{}", admin[1]);
         for server in [&admin[0], &admin[2], &first_unreachable] {
@@ -84,7 +84,7 @@ fn running_members_are_compared_at_one_log_position_under_load() {
                 "{text}"
             );
         }
-        drop(stopping);
+        drop(stop_guard);
         for writer in writers {
             assert!(writer.join().unwrap() > 0);
         }

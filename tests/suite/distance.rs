@@ -25,11 +25,11 @@ const WRITE_TIME_MAX: Duration = Duration::from_millis(30);
 /// Waits for a leader that accepts sessions.
 #[track_caller]
 fn serving_leader(ensemble: &Ensemble, limit: Duration) -> usize {
-    let begun = Instant::now();
+    let start = Instant::now();
     let leader = wait::within(limit, || {
         ensemble.leader().filter(|leader| accepts_sessions(ensemble.address(*leader)))
     });
-    eprintln!("leader {leader:?} after {:?}", begun.elapsed());
+    eprintln!("leader {leader:?} after {:?}", start.elapsed());
     leader.unwrap_or_else(|| panic!("no leader within {limit:?}"))
 }
 
@@ -52,21 +52,24 @@ fn distant_members_elect_a_leader_keep_it_and_replace_it() {
 
     std::thread::sleep(IDLE_TIME);
     assert_eq!(ensemble.leader(), Some(leader), "an idle leader was replaced");
-    let led_for = ensemble.metric(leader, "leader_uptime");
-    assert!(u128::try_from(led_for).unwrap() >= IDLE_TIME.as_millis(), "elected again {led_for} ms ago");
+    let leader_uptime = ensemble.metric(leader, "leader_uptime");
+    assert!(
+        u128::try_from(leader_uptime).unwrap() >= IDLE_TIME.as_millis(),
+        "elected again {leader_uptime} ms ago"
+    );
 
     let (mut client, _) = Connection::open(ensemble.address(leader), 10_000);
     assert_eq!(client.call(&Op::create("/a", b"", PERSISTENT)).err, 0);
     let mut times: Vec<Duration> = (0..20)
         .map(|_| {
-            let begun = Instant::now();
+            let start = Instant::now();
             assert_eq!(client.call(&Op::set_data("/a", b"b", -1)).err, 0);
-            begun.elapsed()
+            start.elapsed()
         })
         .collect();
     times.sort_unstable();
     eprintln!("writes at {:?} to the nearest voter: {times:?}", nearest(leader));
-    // The fastest ones show how many round trips a write needs, also on a busy machine.
+    // The fastest write shows how many round trips a write needs, also on a busy machine.
     assert!(times[0] <= nearest(leader) + WRITE_TIME_MAX, "{times:?}");
 
     ensemble.wait_until_recovered();
@@ -95,12 +98,12 @@ fn distant_observer_serves_reads() {
 
     let (mut reader, _) = Connection::open(ensemble.address(observer), 10_000);
     assert_eq!(reader.call(&Op::sync("/a")).err, 0);
-    let begun = Instant::now();
+    let start = Instant::now();
     let mut fastest = ROUND_TRIP;
-    while begun.elapsed() < READ_FOR {
-        let asked = Instant::now();
+    while start.elapsed() < READ_FOR {
+        let sent_at = Instant::now();
         assert_eq!(reader.call(&Op::get_data("/a", false)).err, 0);
-        fastest = fastest.min(asked.elapsed());
+        fastest = fastest.min(sent_at.elapsed());
         std::thread::sleep(Duration::from_millis(50));
     }
     assert!(fastest < ROUND_TRIP / 2, "the observer asks the leader for each read");

@@ -185,8 +185,8 @@ struct Pipeline {
 
 impl Pipeline {
     fn start(member: SocketAddr, number: usize) -> Self {
-        let answered = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&answered);
+        let replies = Arc::new(AtomicUsize::new(0));
+        let reply_counter = Arc::clone(&replies);
         let (mut connection, _) = Connection::open(member, TIMEOUT_MS);
         assert_eq!(connection.call(&Op::create(&counter_path(number), b"", PERSISTENT)).err, 0);
         let thread = std::thread::spawn(move || {
@@ -198,18 +198,18 @@ impl Pipeline {
                     in_flight.push_back(connection.send(&request_at(number, sent)).unwrap());
                     sent += 1;
                 }
-                let waited = Instant::now();
+                let wait_start = Instant::now();
                 let reply = connection.expect_reply();
-                longest_wait = longest_wait.max(waited.elapsed());
+                longest_wait = longest_wait.max(wait_start.elapsed());
                 assert_eq!(Some(reply.xid), in_flight.pop_front(), "a reply is out of order");
                 assert!(reply.zxid >= zxid, "the zxid went back from {zxid:#x}: {reply:?}");
                 zxid = reply.zxid;
                 check_reply(request, &reply, &mut created);
-                counted.fetch_add(1, Ordering::SeqCst);
+                reply_counter.fetch_add(1, Ordering::SeqCst);
             }
             (created, longest_wait)
         });
-        Self { replies: answered, thread }
+        Self { replies, thread }
     }
 
     /// Waits until this many requests are answered or the client has failed. `finish` reports the

@@ -20,11 +20,11 @@ const SESSIONS: usize = 6;
 /// run.
 #[track_caller]
 fn check(ensemble: &Ensemble, load: &Load, after: &str) {
-    let ledgers = load.pause();
-    let znodes = check_load(&ensemble.addresses(), &ledgers);
-    let unknown: usize = ledgers
+    let records = load.pause();
+    let znodes = check_load(&ensemble.addresses(), &records);
+    let unknown: usize = records
         .iter()
-        .map(|ledger| ledger.fixed_names.values().filter(|acknowledged| !**acknowledged).count())
+        .map(|record| record.fixed_names.values().filter(|acknowledged| !**acknowledged).count())
         .sum();
     eprintln!(
         "after {after}: {} acknowledged writes, {unknown} unknown creates, {znodes} znodes",
@@ -129,9 +129,9 @@ fn follower_clients_stay_connected_when_the_leader_crashes() {
     load.wait_for_progress(WRITES_PER_PHASE);
     ensemble.kill(leader);
     load.wait_for_progress(WRITES_PER_PHASE);
-    let ledgers = load.pause();
-    check_load(&survivors, &ledgers);
-    let broken: Vec<u32> = ledgers.iter().map(|ledger: &WriteRecord| ledger.connections_lost).collect();
+    let records = load.pause();
+    check_load(&survivors, &records);
+    let broken: Vec<u32> = records.iter().map(|record: &WriteRecord| record.connections_lost).collect();
     assert_eq!(broken, vec![0; SESSIONS], "connections broke, counted by session");
 }
 
@@ -260,16 +260,16 @@ fn minority_disconnects_its_clients_while_its_old_leader_answers_at() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(5).with_relays());
     let minority = [ensemble.wait_for_leader(), ensemble.follower()];
     let others: Vec<usize> = ensemble.ids().filter(|id| !minority.contains(id)).collect();
-    let part = || ensemble.partition(&minority, &others);
-    check_client_moves(ensemble.address(minority[1]), ensemble.address(others[0]), part);
+    let partition = || ensemble.partition(&minority, &others);
+    check_client_moves(ensemble.address(minority[1]), ensemble.address(others[0]), partition);
 }
 
 #[test]
 fn member_that_cannot_reach_its_leader_disconnects_its_clients() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays().with_slow_elections());
     let (leader, member) = (ensemble.wait_for_leader(), ensemble.follower());
-    let cut = || ensemble.relay(member, leader).unwrap().block();
-    check_client_moves(ensemble.address(member), ensemble.address(leader), cut);
+    let block_link = || ensemble.relay(member, leader).unwrap().block();
+    check_client_moves(ensemble.address(member), ensemble.address(leader), block_link);
     // The member still receives heartbeats, so it starts no election, and serves again as soon as
     // the leader receives its replies.
     assert_eq!(ensemble.wait_for_leader(), leader);

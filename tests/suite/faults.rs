@@ -20,17 +20,18 @@ fn check(test: &str, members: usize, kinds: &[FaultKind], seconds: u64) {
     let seed = seed.unwrap_or_else(|| fastrand::u64(..));
     let command = format!("CORRAL_SEED={seed} cargo test -p tests --test faults {test}");
     eprintln!("{command}");
-    let plan = EnsembleOptions::members(members)
+    let options = EnsembleOptions::members(members)
         .with_relays()
         .with_reference_observer()
         .with_admin()
         .with_config_line("znode.container.checkIntervalMs=1000");
     // Keep enough log for the reference observer. Its log decides the outcome of unanswered
     // requests.
-    let plan = plan.with_config_line("corral.snapshotEvery=300").with_config_line("corral.logKeep=5000");
-    let plan = if kinds.contains(&FaultKind::DiskFailure) { plan.with_disk_faults() } else { plan };
-    let plan = if kinds.contains(&FaultKind::ClockShift) { plan.with_clock_shifts() } else { plan };
-    let mut ensemble = Ensemble::start(&plan);
+    let options =
+        options.with_config_line("corral.snapshotEvery=300").with_config_line("corral.logKeep=5000");
+    let options = if kinds.contains(&FaultKind::DiskFailure) { options.with_disk_faults() } else { options };
+    let options = if kinds.contains(&FaultKind::ClockShift) { options.with_clock_shifts() } else { options };
+    let mut ensemble = Ensemble::start(&options);
     let settings = RoundSettings { seed, clients: 12, pause: Duration::from_millis(10) };
     let mut rng = Rng::with_seed(seed);
     let mut faults = Vec::new();

@@ -116,8 +116,9 @@ impl Drop for SmallDisk {
 /// Starts three members, each with a small disk.
 fn start(lines: &[&str]) -> (Ensemble, Vec<SmallDisk>) {
     let reserve = format!("corral.diskReserveMiB={}", RESERVE_BYTES >> 20);
-    let plan = EnsembleOptions::members(3).with_admin().with_config_line(&reserve);
-    let mut ensemble = Ensemble::prepare(&lines.iter().fold(plan, |plan, line| plan.with_config_line(line)));
+    let options = EnsembleOptions::members(3).with_admin().with_config_line(&reserve);
+    let mut ensemble =
+        Ensemble::prepare(&lines.iter().fold(options, |options, line| options.with_config_line(line)));
     let disks = ensemble.ids().map(|id| SmallDisk::mount(&ensemble, id)).collect();
     for id in ensemble.ids() {
         ensemble.start_member(id);
@@ -173,6 +174,6 @@ fn leader_with_a_low_disk() {
         let path = format!("/{created}");
         assert_eq!(client.call(&Op::create(&path, b"", PERSISTENT)).err, 0, "a majority has disk space");
         created += 1;
-        ensemble.leader().filter(|now| *now != leader)
+        ensemble.leader().filter(|current| *current != leader)
     });
 }

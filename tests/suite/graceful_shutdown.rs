@@ -35,16 +35,16 @@ fn rolling_restart_loses_no_write_session_or_event() {
     let mut ensemble = Ensemble::start_three();
     let addresses = ensemble.addresses();
     let load = Load::start(&addresses, SESSIONS);
-    let counter = ZnodeWriter::start(&addresses);
+    let writer = ZnodeWriter::start(&addresses);
     let watchers: Vec<Watcher> = (0..6)
         .map(|number| {
             let mut members = addresses.clone();
             members.rotate_left(number % 3);
-            let returning = if number < 3 { WatchResend::SetWatches } else { WatchResend::Nothing };
-            Watcher::start(&members, TIMEOUT_MS, &[WATCHED], returning)
+            let resend = if number < 3 { WatchResend::SetWatches } else { WatchResend::Nothing };
+            Watcher::start(&members, TIMEOUT_MS, &[WATCHED], resend)
         })
         .collect();
-    let version_at_start = counter.changes_so_far();
+    let version_at_start = writer.changes_so_far();
     load.wait_for_progress(WRITES_PER_PHASE);
 
     // Restart the current leader first and last, so that one of them has received leadership by
@@ -55,10 +55,10 @@ fn rolling_restart_loses_no_write_session_or_event() {
     order.push(0);
     for id in order {
         let id = if id == 0 { ensemble.wait_for_leader() } else { id };
-        let led = ensemble.leader() == Some(id);
+        let was_leader = ensemble.leader() == Some(id);
         let status = ensemble.stop(id);
         assert_eq!(status.code(), Some(0), "exit code of member {id}");
-        if led {
+        if was_leader {
             let log = ensemble.log(id);
             assert!(
                 log.contains("transferred leadership"),
@@ -71,9 +71,9 @@ fn rolling_restart_loses_no_write_session_or_event() {
         load.wait_for_progress(WRITES_PER_PHASE);
     }
 
-    let ledgers = load.pause();
-    let znodes = check_load(&ensemble.addresses(), &ledgers);
-    let history = counter.stop();
+    let records = load.pause();
+    let znodes = check_load(&ensemble.addresses(), &records);
+    let history = writer.stop();
     eprintln!(
         "{} acknowledged writes, {znodes} znodes, {} changes of the watched znode",
         load.acknowledged(),
@@ -171,7 +171,7 @@ fn stopping_member_answers_requests_in_flight() {
     const REQUESTS: usize = 3_000;
     // Few reads, because each waits for the writes before it. A stopping member waits two seconds
     // for all of them, also on a slow disk.
-    let reads = |request: usize| request % 100 == 99;
+    let is_read = |request: usize| request % 100 == 99;
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper disconnects at once.
     }
@@ -183,7 +183,8 @@ fn stopping_member_answers_requests_in_flight() {
     assert_eq!(busy.call(&Op::create("/writes", b"", PERSISTENT)).err, 0);
     let mut sent = Vec::new();
     for request in 0..REQUESTS {
-        let op = if reads(request) { Op::exists("/writes", false) } else { Op::set_data("/writes", b"", -1) };
+        let op =
+            if is_read(request) { Op::exists("/writes", false) } else { Op::set_data("/writes", b"", -1) };
         sent.push(busy.send(&op).unwrap());
     }
     // The first reply shows that the member has begun to read the requests.
@@ -208,7 +209,7 @@ fn stopping_member_answers_requests_in_flight() {
     idle.expect_disconnect();
     // Each proposed write was answered, so the client knows every write that was applied.
     let applied = data_version(ensemble.address(ensemble.wait_for_leader()), "/writes");
-    let acknowledged = (0..answered).filter(|request| !reads(*request)).count();
+    let acknowledged = (0..answered).filter(|request| !is_read(*request)).count();
     eprintln!("{answered} of {REQUESTS} requests were answered, {applied} writes were applied");
     assert_eq!(usize::try_from(applied).unwrap(), acknowledged);
 }
@@ -229,6 +230,6 @@ fn members_that_stop_together_do_not_wait_for_each_other() {
     }
     ensemble.wait_until_serving();
     load.wait_for_progress(WRITES_PER_PHASE);
-    let ledgers = load.pause();
-    check_load(&ensemble.addresses(), &ledgers);
+    let records = load.pause();
+    check_load(&ensemble.addresses(), &records);
 }

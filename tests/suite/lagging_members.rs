@@ -41,8 +41,8 @@ const ENTRIES_BETWEEN_COMPACTIONS_MAX: i64 = 1_000;
 /// Stops a member while the others are written to, and restarts it. For a long absence, waits until
 /// its next log entries are compacted. Returns whether the member received a snapshot.
 #[track_caller]
-fn receives_snapshot_after_absence(plan: &EnsembleOptions, is_long: bool) -> bool {
-    let mut ensemble = Ensemble::start(&plan.clone().with_slow_elections());
+fn receives_snapshot_after_absence(options: &EnsembleOptions, is_long: bool) -> bool {
+    let mut ensemble = Ensemble::start(&options.clone().with_slow_elections());
     let leader = ensemble.wait_for_leader();
     let stopped = ensemble.follower();
     let others: Vec<usize> = ensemble.ids().filter(|id| *id != stopped).collect();
@@ -67,19 +67,19 @@ fn receives_snapshot_after_absence(plan: &EnsembleOptions, is_long: bool) -> boo
     ensemble.wait_until_serving();
     load.wait_for_progress(WRITES_PER_PHASE);
 
-    let ledgers = load.pause();
+    let records = load.pause();
     assert_eq!(ensemble.wait_for_leader(), leader, "the leader changed");
     assert_eq!(self::elections(&ensemble, &others), elections, "there was an election");
-    check_load(&ensemble.addresses(), &ledgers);
-    for ledger in &ledgers {
-        assert_eq!(ledger.violations, Vec::<String>::new(), "session {}", ledger.number);
+    check_load(&ensemble.addresses(), &records);
+    for record in &records {
+        assert_eq!(record.violations, Vec::<String>::new(), "session {}", record.number);
         // Sessions were opened on the members in turn.
-        let home = ledger.number % ensemble.ids().count() + 1;
-        assert!(home == stopped || ledger.connections_lost == 0, "a connection to member {home} broke");
+        let home = record.number % ensemble.ids().count() + 1;
+        assert!(home == stopped || record.connections_lost == 0, "a connection to member {home} broke");
     }
     for watcher in [&moving, &staying] {
         wait::until("a watcher received all events", || {
-            missing_events(&ledgers, &watcher.events()).is_empty().then_some(())
+            missing_events(&records, &watcher.events()).is_empty().then_some(())
         });
     }
     ensemble.log(stopped).contains(SNAPSHOT_INSTALLED)
@@ -92,7 +92,7 @@ fn elections(ensemble: &Ensemble, members: &[usize]) -> Vec<i64> {
 
 /// Lists acknowledged changes that a watcher of the whole tree has not received. An event may be
 /// repeated after a reconnect, if it came after the last reply that the watcher had received.
-fn missing_events(ledgers: &[WriteRecord], received: &[ReceivedEvent]) -> Vec<String> {
+fn missing_events(records: &[WriteRecord], received: &[ReceivedEvent]) -> Vec<String> {
     let mut events: BTreeMap<(i32, &str), i32> = BTreeMap::new();
     let received: BTreeSet<_> = received.iter().map(|event| (event.zxid, event.kind, &*event.path)).collect();
     for (_, kind, path) in received {
@@ -100,12 +100,12 @@ fn missing_events(ledgers: &[WriteRecord], received: &[ReceivedEvent]) -> Vec<St
     }
     let times = |kind: i32, path: &str| events.get(&(kind, path)).copied().unwrap_or_default();
     let mut missing = Vec::new();
-    for ledger in ledgers {
+    for record in records {
         let named =
-            ledger.fixed_names.iter().filter(|(_, acknowledged)| **acknowledged).map(|(path, _)| path);
-        let created = named.chain(ledger.sequential.keys()).filter(|path| times(CREATED, path) != 1);
+            record.fixed_names.iter().filter(|(_, acknowledged)| **acknowledged).map(|(path, _)| path);
+        let created = named.chain(record.sequential.keys()).filter(|path| times(CREATED, path) != 1);
         missing.extend(created.map(|path| format!("creation of {path}")));
-        let (counter, count) = (format!("{}/counter", ledger.root()), ledger.counter_writes);
+        let (counter, count) = (format!("{}/counter", record.root()), record.counter_writes);
         let changes = times(DATA_CHANGED, &counter);
         if changes < count.acknowledged || changes > count.acknowledged + count.unknown {
             missing.push(format!("{counter}: {changes} change events for {count:?}"));
@@ -128,10 +128,10 @@ fn long_absence_is_caught_up_by_snapshot_without_disturbance() {
         return;
     }
     // These settings compact the log so early that a short absence requires a snapshot.
-    let plan = EnsembleOptions::members(3)
+    let options = EnsembleOptions::members(3)
         .with_config_line("corral.snapshotEvery=50")
         .with_config_line("corral.logKeep=10");
-    assert!(receives_snapshot_after_absence(&plan, true));
+    assert!(receives_snapshot_after_absence(&options, true));
 }
 
 /// Log size limit of the members of the next test, in MiB.

@@ -27,8 +27,9 @@ const NO_NODE: i32 = -101;
 /// Starts a standalone server with these configuration lines. Returns `None` for ZooKeeper,
 /// which has no such delay and reads most of these keys only from system properties.
 fn start_standalone(lines: &[&str]) -> Option<Ensemble> {
-    let plan = lines.iter().fold(EnsembleOptions::members(1), |plan, line| plan.with_config_line(line));
-    (!ServerKind::under_test().is_apache()).then(|| Ensemble::start(&plan))
+    let options =
+        lines.iter().fold(EnsembleOptions::members(1), |options, line| options.with_config_line(line));
+    (!ServerKind::under_test().is_apache()).then(|| Ensemble::start(&options))
 }
 
 #[track_caller]
@@ -88,12 +89,12 @@ fn clients_leave_file_descriptors_to_the_log_and_the_state() {
     if ServerKind::under_test().is_apache() {
         return;
     }
-    let plan = EnsembleOptions::members(1)
+    let options = EnsembleOptions::members(1)
         .with_config_line("maxClientCnxns=0")
         // Small segments, and a flush of the state after every few of them.
         .with_config_line("corral.logMaxMiB=8")
         .with_config_line("corral.snapshotEvery=10");
-    let mut ensemble = Ensemble::prepare(&plan);
+    let mut ensemble = Ensemble::prepare(&options);
     let limited = ensemble.directory(1).join("limited-corral");
     let corral = corral_binary().unwrap();
     fs::write(&limited, format!("#!/bin/sh\nulimit -n 1024\nexec '{}' \"$@\"\n", corral.display())).unwrap();

@@ -27,8 +27,8 @@ fn run_bench(ensemble: &Ensemble, arguments: &[&str]) -> Value {
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     assert!(output_text.contains("p99"), "{output_text}");
     for plot in ["latency.svg", "throughput.svg"] {
-        let drawn = fs::read_to_string(plots.join(plot)).unwrap();
-        assert!(drawn.starts_with("<svg") && drawn.trim_end().ends_with("</svg>"), "{plot}");
+        let svg = fs::read_to_string(plots.join(plot)).unwrap();
+        assert!(svg.starts_with("<svg") && svg.trim_end().ends_with("</svg>"), "{plot}");
     }
     serde_json::from_slice(&fs::read(json).unwrap()).unwrap()
 }
@@ -58,16 +58,16 @@ fn every_workload_reports_its_request_kinds() {
         (&["read", "--mix", "exists=1,watch=1,sync=1"], &["exists", "watch", "sync", "all"]),
     ] {
         let results = run_bench(&ensemble, arguments);
-        let answers = reply_counts(&results);
-        let found: Vec<&str> = answers.iter().map(|(kind, _)| kind.as_str()).collect();
+        let counts = reply_counts(&results);
+        let found: Vec<&str> = counts.iter().map(|(kind, _)| kind.as_str()).collect();
         assert_eq!(found, kinds, "{arguments:?}: {results}");
         let is_idle = arguments == ["idle"];
-        assert!(answers.iter().all(|(_, count)| (*count == 0) == is_idle), "{arguments:?}: {answers:?}");
+        assert!(counts.iter().all(|(_, count)| (*count == 0) == is_idle), "{arguments:?}: {counts:?}");
         assert_eq!((&results["refused"], &results["broken_connections"]), (&Value::Array(vec![]), &0.into()));
     }
     let ladder = run_bench(&ensemble, &["ladder"]);
-    let rungs = ladder["rows"].as_array().unwrap().iter().filter(|row| row["kind"] == "all");
-    assert_eq!(rungs.map(|row| row["connections"].as_u64().unwrap()).collect::<Vec<_>>(), [1, 2, 4, 6]);
+    let steps = ladder["rows"].as_array().unwrap().iter().filter(|row| row["kind"] == "all");
+    assert_eq!(steps.map(|row| row["connections"].as_u64().unwrap()).collect::<Vec<_>>(), [1, 2, 4, 6]);
 
     let after = TreeSnapshot::read(ensemble.address(1), "/").unwrap();
     assert_eq!(
@@ -104,19 +104,19 @@ fn comparison_measures_both_servers_and_reports_goals() {
 
     let results = fs::read(folder.path().join("report/results.json")).unwrap();
     let results: Value = serde_json::from_slice(&results).unwrap();
-    let takes = results["takes"].as_array().unwrap();
-    let measured: Vec<_> = takes.iter().map(|it| (it["row"].as_str(), it["side"].as_str())).collect();
+    let runs = results["takes"].as_array().unwrap();
+    let measured: Vec<_> = runs.iter().map(|it| (it["row"].as_str(), it["side"].as_str())).collect();
     let both = rows[..4].iter().flat_map(|row| ["ZooKeeper", "Corral"].map(|side| (Some(*row), Some(side))));
     assert_eq!(measured, both.chain([(Some("join"), Some("Corral"))]).collect::<Vec<_>>());
-    for take in takes {
-        let figures = take["figures"].as_object().unwrap();
+    for run in runs {
+        let figures = run["figures"].as_object().unwrap();
         // On a busy machine, the short load may take less than one tick of the CPU clock.
         let mut positive = figures.iter().filter(|(name, _)| *name != "load_cpus");
-        assert!(figures.len() > 1 && positive.all(|(_, it)| it.as_f64().unwrap() > 0.0), "{take}");
-        assert!(take["syncs"].as_i64().unwrap() > 0, "{take}");
+        assert!(figures.len() > 1 && positive.all(|(_, it)| it.as_f64().unwrap() > 0.0), "{run}");
+        assert!(run["syncs"].as_i64().unwrap() > 0, "{run}");
         // The joining member has no entry, because it is another process in each run.
-        let members = if take["row"] == "join" { 2 } else { 3 };
-        assert_eq!(take["members"].as_array().unwrap().len(), members, "{take}");
+        let members = if run["row"] == "join" { 2 } else { 3 };
+        assert_eq!(run["members"].as_array().unwrap().len(), members, "{run}");
     }
     assert!(results["about"]["jvm"].as_array().unwrap().contains(&"-Xmx2g".into()), "{}", results["about"]);
 
@@ -125,13 +125,13 @@ fn comparison_measures_both_servers_and_reports_goals() {
         |line: &&str| line.starts_with('|') && (line.ends_with("| yes |") || line.ends_with("| **no** |"));
     assert_eq!(report.lines().filter(has_result).count(), 2 + 3 + 2 + 2 + 2, "{report}");
     assert!(report.contains("**A small run") && !report.contains("not measured |"), "{report}");
-    let drawings =
+    let plots =
         report.lines().filter_map(|line| line.strip_prefix("![")?.split_once("](")?.1.strip_suffix(')'));
-    let drawings: Vec<&str> = drawings.collect();
-    assert_eq!(drawings.len(), 4, "{report}");
-    for drawing in drawings {
-        let drawn = fs::read_to_string(folder.path().join(drawing)).unwrap();
-        assert!(drawn.starts_with("<svg") && drawn.contains("ZooKeeper"), "{drawing}");
+    let plots: Vec<&str> = plots.collect();
+    assert_eq!(plots.len(), 4, "{report}");
+    for plot in plots {
+        let svg = fs::read_to_string(folder.path().join(plot)).unwrap();
+        assert!(svg.starts_with("<svg") && svg.contains("ZooKeeper"), "{plot}");
     }
 
     // The report can be recreated from the results file alone.

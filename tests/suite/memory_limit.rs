@@ -57,8 +57,8 @@ impl Writer {
         let mut members = members.to_vec();
         members.rotate_left(number);
         let session = Session::open(&members, TIMEOUT_MS).expect("a session");
-        let (there, unknown) = (BTreeSet::new(), BTreeSet::new());
-        Self { session, number, next: 0, existing: there, unknown, unexpected: Vec::new() }
+        let (existing, unknown) = (BTreeSet::new(), BTreeSet::new());
+        Self { session, number, next: 0, existing, unknown, unexpected: Vec::new() }
     }
 
     /// Creates a znode. Returns whether the memory limit rejected it.
@@ -86,18 +86,18 @@ impl Writer {
 
     /// Creates znodes until three in a row are rejected.
     fn fill(&mut self) {
-        let mut refused = 0;
-        while refused < 3 && self.unexpected.is_empty() {
-            refused = if self.create() { refused + 1 } else { 0 };
+        let mut rejected = 0;
+        while rejected < 3 && self.unexpected.is_empty() {
+            rejected = if self.create() { rejected + 1 } else { 0 };
             assert!(self.existing.len() < 2 * MEMORY_MAX as usize / ZNODE_BYTES, "no write is rejected");
         }
     }
 
     /// Creates znodes, and deletes some, until `stop` is set.
-    fn churn(&mut self, stop: &AtomicBool, refused: &AtomicU64) {
+    fn churn(&mut self, stop: &AtomicBool, rejected: &AtomicU64) {
         while !stop.load(Ordering::SeqCst) {
             for _ in 0..4 {
-                refused.fetch_add(u64::from(self.create()), Ordering::SeqCst);
+                rejected.fetch_add(u64::from(self.create()), Ordering::SeqCst);
             }
             self.delete();
         }
@@ -174,10 +174,10 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper runs out of memory.
     }
-    let plan = EnsembleOptions::members(3)
+    let options = EnsembleOptions::members(3)
         .with_admin()
         .with_config_line(&format!("corral.memoryMaxMiB={}", MEMORY_MAX >> 20));
-    let mut ensemble = Ensemble::start(&plan);
+    let mut ensemble = Ensemble::start(&options);
     let created = with_session(&ensemble, 1, |client| client.call(&Op::create(ROOT, b"", PERSISTENT)).err);
     assert_eq!(created, 0);
     let members = ensemble.addresses();
@@ -194,8 +194,8 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     assert!((MEMORY_MAX + 1..bytes_max).contains(&bytes), "the state takes {bytes} bytes");
     for id in ensemble.ids() {
         assert_eq!(ensemble.metric(id, "corral_world_bytes_max"), MEMORY_MAX);
-        let refused = ensemble.metric(id, "corral_writes_refused_full");
-        assert!(refused >= 3 * WRITERS as i64, "member {id} counts {refused} rejected writes");
+        let rejected = ensemble.metric(id, "corral_writes_refused_full");
+        assert!(rejected >= 3 * WRITERS as i64, "member {id} counts {rejected} rejected writes");
         let log = ensemble.log(id);
         assert!(
             log.contains(NEAR_LIMIT)
@@ -207,16 +207,16 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     }
     check(&ensemble, &writers);
 
-    let (stop, refused) = (AtomicBool::new(false), AtomicU64::new(0));
+    let (stop, rejected) = (AtomicBool::new(false), AtomicU64::new(0));
     let leader = ensemble.wait_for_leader();
     std::thread::scope(|scope| {
         for writer in &mut writers {
-            scope.spawn(|| writer.churn(&stop, &refused));
+            scope.spawn(|| writer.churn(&stop, &rejected));
         }
-        let _stopping = wait::StopOnDrop(&stop);
+        let _stop_guard = wait::StopOnDrop(&stop);
         let wait_for_rejections = |when: &str| {
-            let before = refused.load(Ordering::SeqCst);
-            wait::until(when, || (refused.load(Ordering::SeqCst) > before + 30).then_some(()));
+            let before = rejected.load(Ordering::SeqCst);
+            wait::until(when, || (rejected.load(Ordering::SeqCst) > before + 30).then_some(()));
         };
         wait_for_rejections("some writes were rejected");
         ensemble.kill(leader);
@@ -256,9 +256,9 @@ fn writes_in_flight_exceed_the_memory_limit_by_one_entry_at_most() {
         return;
     }
     // Slow disks make the leader batch as many writes into an entry as it may.
-    let plan =
+    let options =
         EnsembleOptions::members(3).with_config_line(&format!("corral.memoryMaxMiB={}", MEMORY_MAX >> 20));
-    let ensemble = Ensemble::start(&plan.with_config_line("corral.syncDelayMs=50"));
+    let ensemble = Ensemble::start(&options.with_config_line("corral.syncDelayMs=50"));
     let leader = ensemble.wait_for_leader();
     let errors: Vec<i32> = with_session(&ensemble, leader, |client| {
         let mut errors = Vec::new();
@@ -276,8 +276,8 @@ fn writes_in_flight_exceed_the_memory_limit_by_one_entry_at_most() {
         (0..IN_FLIGHT).for_each(|_| errors.push(client.expect_reply().err));
         errors
     });
-    let (done, refused): (Vec<i32>, Vec<i32>) = errors.into_iter().partition(|err| *err == 0);
-    assert!(refused.iter().all(|err| *err == THROTTLED), "{refused:?}");
+    let (done, rejected): (Vec<i32>, Vec<i32>) = errors.into_iter().partition(|err| *err == 0);
+    assert!(rejected.iter().all(|err| *err == THROTTLED), "{rejected:?}");
     let bytes = state_bytes(&ensemble);
     eprintln!("created {} znodes; the state exceeds its limit by {} bytes", done.len(), bytes - MEMORY_MAX);
     assert!(

@@ -20,10 +20,10 @@ fn read_only_request() -> ConnectRequest {
 
 /// Starts three members with read-only mode.
 fn start_ensemble() -> Ensemble {
-    let plan = EnsembleOptions::members(3).with_jvm_flag("-Dreadonlymode.enabled=true");
+    let options = EnsembleOptions::members(3).with_jvm_flag("-Dreadonlymode.enabled=true");
     // Without this setting, ZooKeeper's reply to a read-only connect request is malformed.
-    let is_apache = plan.server.is_apache();
-    Ensemble::start(&if is_apache { plan.with_config_line("localSessionsEnabled=true") } else { plan })
+    let is_apache = options.server.is_apache();
+    Ensemble::start(&if is_apache { options.with_config_line("localSessionsEnabled=true") } else { options })
 }
 
 /// Kills the other members and waits until this one serves reads. Restarting one other member gives

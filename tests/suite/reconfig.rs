@@ -127,9 +127,9 @@ fn reconfig_to_unreachable_majority_is_rejected() {
     // No member listens on the ports 1 to 3.
     let moved = |id: usize| {
         let own = server_line(&ensemble, id, "participant");
-        let (at, rest) = own.split_once(":").unwrap();
+        let (prefix, rest) = own.split_once(":").unwrap();
         let (_, rest) = rest.split_once(":").unwrap();
-        format!("{at}:{id}:{rest}")
+        format!("{prefix}:{id}:{rest}")
     };
     let lines: Vec<String> = ensemble.ids().filter(|id| *id != leader).map(moved).collect();
     assert_eq!(client.call(&join(&lines.join(",")).to_op()).err, NO_QUORUM);
@@ -146,9 +146,9 @@ const WRITES_PER_PHASE: u64 = 60;
 /// Prepares `all` members and starts the first `first` of them. The others are listed only in their
 /// own configuration files.
 fn start_first(first: usize, all: usize) -> Ensemble {
-    let plan =
+    let options =
         EnsembleOptions::members(all).with_config_line("reconfigEnabled=true").with_config_line(SUPER_DIGEST);
-    let mut ensemble = Ensemble::prepare(&plan);
+    let mut ensemble = Ensemble::prepare(&options);
     for id in 1..=first {
         let file = ensemble.directory(id).join("zoo.cfg");
         let text = std::fs::read_to_string(&file).unwrap();
@@ -193,8 +193,8 @@ fn replacing_each_member_in_turn_loses_no_acknowledged_write() {
         replace_member(&mut ensemble, id);
         ensemble.wait_until_serving();
         load.wait_for_progress(WRITES_PER_PHASE);
-        let ledgers = load.pause();
-        check_load(&ensemble.addresses(), &ledgers);
+        let records = load.pause();
+        check_load(&ensemble.addresses(), &records);
         load.resume();
     }
     eprintln!("{} acknowledged writes", load.acknowledged());
@@ -255,9 +255,9 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     let load = Load::start(&ensemble.addresses()[..3], 6);
     load.wait_for_progress(WRITES_PER_PHASE);
     ensemble.start_member(4);
-    let four = server_line(&ensemble, 4, "observer");
-    let text = run_member_command(&ensemble, 2, &["add", &four]);
-    assert!(text.contains(&four), "{text}");
+    let observer_line = server_line(&ensemble, 4, "observer");
+    let text = run_member_command(&ensemble, 2, &["add", &observer_line]);
+    assert!(text.contains(&observer_line), "{text}");
     ensemble.wait_until_serving();
     assert!(ensemble.four_letter(4, "srvr").unwrap().contains("Mode: observer"));
     assert_eq!(client.expect_event(), (3, "/zookeeper/config".to_owned()));
@@ -288,6 +288,6 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     let remaining: Vec<_> =
         ensemble.ids().filter(|id| ensemble.pid(*id).is_some()).map(|id| ensemble.address(id)).collect();
     assert_eq!(remaining.len(), 2);
-    let ledgers = load.pause();
-    check_load(&remaining, &ledgers);
+    let records = load.pause();
+    check_load(&remaining, &records);
 }

@@ -38,7 +38,7 @@ fn prepare() -> (Ensemble, Connection) {
     (ensemble, connection)
 }
 
-fn session_plan(timeout_ms: i32) -> idle_sessions::IdleSessionOptions {
+fn session_options(timeout_ms: i32) -> idle_sessions::IdleSessionOptions {
     idle_sessions::IdleSessionOptions {
         sessions: session_count(),
         timeout_ms,
@@ -85,22 +85,22 @@ fn check_reconnect(fault: impl Fn(&mut Ensemble, usize)) {
     let (mut ensemble, _) = prepare();
     let lost = ensemble.wait_for_leader();
     let survivors: Vec<usize> = ensemble.ids().filter(|id| *id != lost).collect();
-    let opening = Instant::now();
+    let opening_start = Instant::now();
     let idle_sessions =
-        IdleSessions::start(&session_plan(10_000), &[ensemble.address(lost)], &ensemble.addresses());
+        IdleSessions::start(&session_options(10_000), &[ensemble.address(lost)], &ensemble.addresses());
     idle_sessions.wait_until_connected();
-    eprintln!("{} sessions opened within {:?}", idle_sessions.connected(), opening.elapsed());
+    eprintln!("{} sessions opened within {:?}", idle_sessions.connected(), opening_start.elapsed());
     let before = idle_sessions.longest_disconnect();
 
     let start = Instant::now();
     fault(&mut ensemble, lost);
-    let ended = start.elapsed();
+    let fault_time = start.elapsed();
     wait::until("every session lost its connection", || {
         (idle_sessions.connections_lost() >= session_count()).then_some(())
     });
     idle_sessions.wait_until_connected();
     eprintln!(
-        "the fault took {ended:?}; all sessions were attached after {:?}; the longest interruption was {:?} \
+        "the fault took {fault_time:?}; all sessions were attached after {:?}; the longest interruption was {:?} \
          (first connect: {before:?})",
         start.elapsed(),
         idle_sessions.longest_disconnect()
@@ -121,7 +121,7 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     const SHORT_MS: i32 = 6_000;
     let (mut ensemble, mut client) = prepare();
     let addresses = ensemble.addresses();
-    let mut idle_sessions = IdleSessions::start(&session_plan(SHORT_MS), &addresses, &addresses);
+    let mut idle_sessions = IdleSessions::start(&session_options(SHORT_MS), &addresses, &addresses);
     idle_sessions.wait_until_connected();
     let all: BTreeSet<String> = (0..session_count()).map(|number| format!("{PARENT}/e{number}")).collect();
     let watchers: Vec<Watcher> = addresses
@@ -138,17 +138,17 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     let load = Load::start(&addresses, 6);
     load.wait_for_progress(40);
     idle_sessions.disconnect_all();
-    let cut = Instant::now();
+    let disconnected_at = Instant::now();
     // Other clients continue to write. Measure the longest time that one of them waits.
-    let mut others = WriteGaps::start(&load);
+    let mut write_gaps = WriteGaps::start(&load);
     wait::until("all ephemerals were deleted", || {
-        others.sample(&load);
+        write_gaps.sample(&load);
         (count_ephemerals(addresses[0]) == 0).then_some(())
     });
     eprintln!(
-        "{} sessions expired within {:?} after they lost their connections; {others}",
+        "{} sessions expired within {:?} after they lost their connections; {write_gaps}",
         session_count(),
-        cut.elapsed()
+        disconnected_at.elapsed()
     );
     for member in &addresses {
         assert_eq!(count_ephemerals(*member), 0);
@@ -221,8 +221,8 @@ fn leader_frozen_for_longer_than_the_timeout_expires_no_session() {
     const SHORT_MS: i32 = 6_000;
     let (mut ensemble, _) = prepare();
     let addresses = ensemble.addresses();
-    let plan = idle_sessions::IdleSessionOptions { sessions: 300, ..session_plan(SHORT_MS) };
-    let idle_sessions = IdleSessions::start(&plan, &addresses, &addresses);
+    let options = idle_sessions::IdleSessionOptions { sessions: 300, ..session_options(SHORT_MS) };
+    let idle_sessions = IdleSessions::start(&options, &addresses, &addresses);
     idle_sessions.wait_until_connected();
 
     let frozen = ensemble.wait_for_leader();
@@ -234,7 +234,7 @@ fn leader_frozen_for_longer_than_the_timeout_expires_no_session() {
     pass_time(2 * SHORT_MS, &idle_sessions);
     idle_sessions.wait_until_connected();
     for id in ensemble.ids() {
-        assert_eq!(count_ephemerals(ensemble.address(id)), plan.sessions, "on member {id}");
+        assert_eq!(count_ephemerals(ensemble.address(id)), options.sessions, "on member {id}");
         assert!(
             expiry_log_lines(&ensemble, id).is_empty(),
             "member {id} expired sessions:\n{}",
@@ -255,15 +255,15 @@ fn frozen_standalone_server_expires_no_session() {
     let addresses = ensemble.addresses();
     let (mut connection, _) = Connection::open(addresses[0], TIMEOUT_MS);
     assert_eq!(connection.call(&Op::create(PARENT, b"", PERSISTENT)).err, 0);
-    let plan = idle_sessions::IdleSessionOptions { sessions: 300, ..session_plan(SHORT_MS) };
-    let idle_sessions = IdleSessions::start(&plan, &addresses, &addresses);
+    let options = idle_sessions::IdleSessionOptions { sessions: 300, ..session_options(SHORT_MS) };
+    let idle_sessions = IdleSessions::start(&options, &addresses, &addresses);
     idle_sessions.wait_until_connected();
     ensemble.pause(1);
     pass_time(2 * SHORT_MS, &idle_sessions);
     ensemble.resume(1);
     pass_time(2 * SHORT_MS, &idle_sessions);
     idle_sessions.wait_until_connected();
-    assert_eq!(count_ephemerals(addresses[0]), plan.sessions);
+    assert_eq!(count_ephemerals(addresses[0]), options.sessions);
 }
 
 /// Waits for this time. The passage of time is what is tested, so there is no event to wait for.

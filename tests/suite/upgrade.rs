@@ -1,4 +1,4 @@
-//! Tests upgrades from the first release, returns to it, and what ends the way back.
+//! Tests upgrades from the first release, and downgrades until the feature level is raised.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use std::fs;

@@ -52,11 +52,11 @@ fn no_watch_event_is_lost_while_members_fail() {
         let settings = RoundSettings { reconnect_behaviors: behaviors, faults, ..settings(25) };
         eprintln!("seed {}", settings.seed);
         // A member that was down for long receives a snapshot, which includes the watches.
-        let plan = EnsembleOptions::members(3)
+        let options = EnsembleOptions::members(3)
             .with_relays()
             .with_config_line("corral.snapshotEvery=300")
             .with_config_line("corral.logKeep=100");
-        let mut ensemble = Ensemble::start(&plan);
+        let mut ensemble = Ensemble::start(&options);
         let outcome = run(&mut ensemble, &settings);
         let text = describe(&outcome);
         eprintln!("{text}\n{} faults", outcome.history.faults.len());
@@ -72,9 +72,9 @@ fn no_watch_event_is_lost_while_members_fail() {
 #[test]
 fn checker_finds_every_injected_bug() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3));
-    for (bug, wrong) in [
-        // After a lost event the checker takes a one-shot watch for armed, so it may report a later
-        // event instead.
+    for (bug, expected_kinds) in [
+        // After a lost event the checker considers a one-shot watch still set, so it may report a
+        // later event instead.
         (EventBug::Drop, &[ViolationKind::Missing, ViolationKind::Replaced][..]),
         (EventBug::Duplicate, &[ViolationKind::Duplicate]),
         (EventBug::Reorder, &[ViolationKind::OutOfOrder]),
@@ -89,7 +89,7 @@ fn checker_finds_every_injected_bug() {
         let outcome = run(&mut ensemble, &settings);
         let verdict = &outcome.verdict;
         assert!(
-            verdict.counts.violations.keys().any(|found| wrong.contains(found)),
+            verdict.counts.violations.keys().any(|found| expected_kinds.contains(found)),
             "{bug:?}, seed {}:\n{}",
             settings.seed,
             describe(&outcome)

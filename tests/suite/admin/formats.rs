@@ -107,14 +107,14 @@ fn output_forms_match_zookeeper() {
     }
     let mut forms = String::new();
     for members in [1, 3] {
-        let mut plan = EnsembleOptions::members(members);
+        let mut options = EnsembleOptions::members(members);
         if write_golden {
-            plan.server = ServerKind::Apache39;
+            options.server = ServerKind::Apache39;
         }
-        let mut operated = AdminEnsemble::prepare_with(&plan, "admin.enableServer=true\n");
-        operated.start_all();
-        let leader = operated.ensemble.wait_for_leader();
-        for id in operated.ensemble.ids() {
+        let mut cluster = AdminEnsemble::prepare_with(&options, "admin.enableServer=true\n");
+        cluster.start_all();
+        let leader = cluster.ensemble.wait_for_leader();
+        for id in cluster.ensemble.ids() {
             let role = match (members, id == leader) {
                 (1, _) => "standalone",
                 (_, true) => "leader",
@@ -122,14 +122,14 @@ fn output_forms_match_zookeeper() {
                 _ if id == 3 || leader == 3 && id == 2 => "follower",
                 _ => continue,
             };
-            let _clients = clients(&operated, id);
+            let _clients = clients(&cluster, id);
             for word in WORDS {
-                let actual = operated.ensemble.four_letter(id, word).unwrap_or_default();
+                let actual = cluster.ensemble.four_letter(id, word).unwrap_or_default();
                 let form = if word == "mntr" { metric_names(&actual) } else { answer_lines(word, &actual) };
                 let _written = write!(forms, "=== {role} {word}\n{form}");
             }
             for command in COMMANDS {
-                let (status, body) = http(operated.admin(id), "GET", &format!("/commands/{command}"));
+                let (status, body) = http(cluster.admin(id), "GET", &format!("/commands/{command}"));
                 let actual: Value =
                     serde_json::from_str(&body).unwrap_or_else(|error| panic!("{error}: {body}"));
                 let mut keys = BTreeSet::new();
@@ -157,8 +157,8 @@ fn output_forms_match_zookeeper() {
 }
 
 /// Opens sessions that have ephemerals and watches, so that the answers are not empty.
-fn clients(operated: &AdminEnsemble, id: usize) -> [Connection; 2] {
-    let open = || Connection::open(operated.ensemble.address(id), TIMEOUT_MS).0;
+fn clients(cluster: &AdminEnsemble, id: usize) -> [Connection; 2] {
+    let open = || Connection::open(cluster.ensemble.address(id), TIMEOUT_MS).0;
     let (mut one, mut two) = (open(), open());
     let _may_exist = one.call(&Op::create("/made", b"", PERSISTENT));
     assert_eq!(one.call(&Op::create(&format!("/held-{id}"), b"", EPHEMERAL)).err, 0);
@@ -281,7 +281,9 @@ fn keys_of(value: &Value, prefix: &str, keys: &mut BTreeSet<String>) {
                 keys.insert(key);
             }
         }
-        Value::Array(all) => all.iter().for_each(|element| keys_of(element, &format!("{prefix}[]"), keys)),
+        Value::Array(elements) => {
+            elements.iter().for_each(|element| keys_of(element, &format!("{prefix}[]"), keys));
+        }
         _ => {}
     }
 }

@@ -36,29 +36,29 @@ impl AdminEnsemble {
         )
     }
 
-    /// Like `prepare`, for this plan and with more configuration lines for each member.
-    fn prepare_with(plan: &EnsembleOptions, more: &str) -> Self {
-        let ensemble = Ensemble::prepare(&plan.clone().with_admin());
-        let mut block = PortRange::reserve().unwrap();
+    /// Like `prepare`, with these options and with more configuration lines for each member.
+    fn prepare_with(options: &EnsembleOptions, extra_lines: &str) -> Self {
+        let ensemble = Ensemble::prepare(&options.clone().with_admin());
+        let mut port_range = PortRange::reserve().unwrap();
         let mut ports = Vec::new();
         for id in ensemble.ids() {
-            let metrics = SocketAddr::from((Ipv4Addr::LOCALHOST, block.take().unwrap()));
+            let metrics = SocketAddr::from((Ipv4Addr::LOCALHOST, port_range.take().unwrap()));
             let file = ensemble.directory(id).join("zoo.cfg");
             let text = std::fs::read_to_string(&file).unwrap();
             let lines = format!(
-                "{more}metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={}\n",
+                "{extra_lines}metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={}\n",
                 metrics.port()
             );
             std::fs::write(file, text + &lines).unwrap();
             ports.push([ensemble.admin_address(id).unwrap(), metrics]);
         }
-        Self { ensemble, ports, _ports: block }
+        Self { ensemble, ports, _ports: port_range }
     }
 
     fn start(members: usize) -> Self {
-        let mut operated = Self::prepare(members);
-        operated.start_all();
-        operated
+        let mut cluster = Self::prepare(members);
+        cluster.start_all();
+        cluster
     }
 
     fn start_all(&mut self) {
@@ -100,9 +100,9 @@ impl AdminEnsemble {
     fn wait_for(&self, id: usize, name: &str, value: f64) {
         let mut last = None;
         let reached = wait::within(wait::TIMEOUT, || {
-            let now = self.metric(id, name);
-            last = Some(now);
-            (now.total_cmp(&value).is_eq()).then_some(())
+            let current = self.metric(id, name);
+            last = Some(current);
+            (current.total_cmp(&value).is_eq()).then_some(())
         });
         assert!(reached.is_some(), "{name} of member {id} is {last:?} instead of {value}");
     }
@@ -143,8 +143,8 @@ fn every_member_lists_all_watches_and_their_home_members() {
     if is_apache() {
         return; // A ZooKeeper server lists the watches of its own clients only.
     }
-    let operated = AdminEnsemble::start(3);
-    let ((mut one, first), (mut two, second)) = (operated.client(1), operated.client(2));
+    let cluster = AdminEnsemble::start(3);
+    let ((mut one, first), (mut two, second)) = (cluster.client(1), cluster.client(2));
     assert_eq!(one.call(&Op::create("/made", b"", PERSISTENT)).err, 0);
     assert_eq!(one.call(&Op::get_data("/made", true)).err, 0);
     assert_eq!(one.call(&Op::exists("/missing", true)).err, -101);
@@ -156,22 +156,21 @@ fn every_member_lists_all_watches_and_their_home_members() {
     // The top byte of a session id is the member that created it, so the first session is listed
     // first.
     let (a, b) = (first.session, second.session);
-    operated
-        .wait_for_word("wchc", &format!("{a:#x}\n\t/made\n\t/missing\n\t/tree\n{b:#x}\n\t/\n\t/made\n\n"));
-    operated.wait_for_word(
+    cluster.wait_for_word("wchc", &format!("{a:#x}\n\t/made\n\t/missing\n\t/tree\n{b:#x}\n\t/\n\t/made\n\n"));
+    cluster.wait_for_word(
         "wchp",
         &format!("/\n\t{b:#x}\n/made\n\t{a:#x}\n\t{b:#x}\n/missing\n\t{a:#x}\n/tree\n\t{a:#x}\n\n"),
     );
-    operated.wait_for_word(
+    cluster.wait_for_word(
         "wchs",
         "2 connections watching 4 paths\nTotal watches:5\n\
          Member 1: 1 connections, 3 watches\nMember 2: 1 connections, 2 watches\n",
     );
     let (a_text, b_text) = (a.to_string(), b.to_string());
-    for id in operated.ensemble.ids() {
+    for id in cluster.ensemble.ids() {
         let homes = json!({ &a_text: 1, &b_text: 2 });
         assert_eq!(
-            operated.command(id, "watches"),
+            cluster.command(id, "watches"),
             json!({
                 "command": "watches",
                 "error": null,
@@ -183,7 +182,7 @@ fn every_member_lists_all_watches_and_their_home_members() {
             })
         );
         assert_eq!(
-            operated.command(id, "wchp"),
+            cluster.command(id, "wchp"),
             json!({
                 "command": "watches_by_path",
                 "error": null,
@@ -192,7 +191,7 @@ fn every_member_lists_all_watches_and_their_home_members() {
             })
         );
         assert_eq!(
-            operated.command(id, "watch_summary"),
+            cluster.command(id, "watch_summary"),
             json!({
                 "command": "watch_summary",
                 "error": null,
@@ -210,27 +209,27 @@ fn every_member_lists_all_watches_and_their_home_members() {
     // A fired watch is no longer listed, even while its client is disconnected. A client that
     // reconnects elsewhere has another home member.
     drop(one);
-    let (mut writer, _) = operated.client(3);
+    let (mut writer, _) = cluster.client(3);
     let changed = writer.call(&Op::set_data("/made", b"new", -1));
     assert_eq!(changed.err, 0);
     assert_eq!(two.expect_event(), (DATA_CHANGED, "/made".to_owned()));
-    operated.wait_for_word("wchc", &format!("{a:#x}\n\t/missing\n\t/tree\n{b:#x}\n\t/\n\n"));
+    cluster.wait_for_word("wchc", &format!("{a:#x}\n\t/missing\n\t/tree\n{b:#x}\n\t/\n\n"));
     let resume = ConnectRequest::resume(&first, changed.zxid - 1);
-    let (mut one, response) = Connection::connect(operated.ensemble.address(3), &resume);
+    let (mut one, response) = Connection::connect(cluster.ensemble.address(3), &resume);
     assert_eq!(response.session, a);
     one.send(&Op::ping()).unwrap();
     assert_eq!(one.expect_event(), (DATA_CHANGED, "/made".to_owned()));
     assert_eq!(one.expect_reply().xid, -2);
-    operated.wait_for_word(
+    cluster.wait_for_word(
         "wchs",
         "2 connections watching 3 paths\nTotal watches:3\n\
          Member 2: 1 connections, 1 watches\nMember 3: 1 connections, 2 watches\n",
     );
-    assert_eq!(operated.command(1, "wchc")["session_id_to_home_member"], json!({ &a_text: 3, &b_text: 2 }));
+    assert_eq!(cluster.command(1, "wchc")["session_id_to_home_member"], json!({ &a_text: 3, &b_text: 2 }));
 
     // Watches of a closed session are not listed.
     assert_eq!(one.call(&Op::close_session()).err, 0);
-    operated.wait_for_word("wchc", &format!("{b:#x}\n\t/\n\n"));
+    cluster.wait_for_word("wchc", &format!("{b:#x}\n\t/\n\n"));
 }
 
 #[test]
@@ -238,67 +237,67 @@ fn metrics_count_armed_fired_and_replayed_watches() {
     if is_apache() {
         return;
     }
-    let operated = AdminEnsemble::start(3);
-    let (mut client, response) = operated.client(1);
-    let (mut writer, _) = operated.client(2);
+    let cluster = AdminEnsemble::start(3);
+    let (mut client, response) = cluster.client(1);
+    let (mut writer, _) = cluster.client(2);
     assert_eq!(writer.call(&Op::create("/made", b"", PERSISTENT)).err, 0);
     assert_eq!(client.call(&Op::sync("/made")).err, 0);
     assert_eq!(client.call(&Op::get_data("/made", true)).err, 0);
     assert_eq!(client.call(&Op::exists("/missing", true)).err, -101);
 
     let armed =
-        |id, kind: &str| operated.metric(id, &format!("corral_watches_armed_total{{kind=\"{kind}\"}}"));
+        |id, kind: &str| cluster.metric(id, &format!("corral_watches_armed_total{{kind=\"{kind}\"}}"));
     let armed = |id| ["data", "exist", "child", "persistent", "recursive"].map(|kind| armed(id, kind));
     assert_eq!(armed(1), [1.0, 1.0, 0.0, 0.0, 0.0]);
     assert_eq!(armed(2), [0.0; 5]);
-    operated.wait_for(1, "watch_count", 2.0);
-    for id in operated.ensemble.ids() {
-        operated.wait_for(id, "corral_known_watches", 2.0);
+    cluster.wait_for(1, "watch_count", 2.0);
+    for id in cluster.ensemble.ids() {
+        cluster.wait_for(id, "corral_known_watches", 2.0);
     }
-    operated.wait_for(1, "corral_watch_notes_total", 2.0);
-    operated.wait_for(1, "corral_watch_notes_waiting", 0.0);
-    assert!((1.0..=2.0).contains(&operated.metric(1, "corral_watch_reports_total")));
+    cluster.wait_for(1, "corral_watch_notes_total", 2.0);
+    cluster.wait_for(1, "corral_watch_notes_waiting", 0.0);
+    assert!((1.0..=2.0).contains(&cluster.metric(1, "corral_watch_reports_total")));
 
     // One watch fires, and its connected client receives the event.
     assert_eq!(writer.call(&Op::set_data("/made", b"new", -1)).err, 0);
     assert_eq!(client.expect_event(), (DATA_CHANGED, "/made".to_owned()));
-    operated.wait_for(1, "corral_watch_events_fired_total", 1.0);
-    operated.wait_for(2, "corral_watch_events_fired_total", 0.0);
+    cluster.wait_for(1, "corral_watch_events_fired_total", 1.0);
+    cluster.wait_for(2, "corral_watch_events_fired_total", 0.0);
     let seen = client.call(&Op::exists("/made", false)).zxid;
 
     // Another event is missed, and replayed by the member to which the client reconnects.
     drop(client);
-    operated.wait_for(1, "watch_count", 0.0);
+    cluster.wait_for(1, "watch_count", 0.0);
     assert_eq!(writer.call(&Op::create("/missing", b"", PERSISTENT)).err, 0);
     let resume = ConnectRequest::resume(&response, seen);
-    let (mut client, _) = Connection::connect(operated.ensemble.address(3), &resume);
+    let (mut client, _) = Connection::connect(cluster.ensemble.address(3), &resume);
     client.send(&Op::ping()).unwrap();
     assert_eq!(client.expect_event(), (CREATED, "/missing".to_owned()));
     let replayed = |id: usize, cause: &str| {
-        operated.metric(id, &format!("corral_watch_events_replayed_total{{cause=\"{cause}\"}}"))
+        cluster.metric(id, &format!("corral_watch_events_replayed_total{{cause=\"{cause}\"}}"))
     };
     assert_eq!(
         ["attach", "set_watches", "late", "snapshot"].map(|cause| replayed(3, cause)),
         [1.0, 0.0, 0.0, 0.0]
     );
-    operated.wait_for(3, "corral_watch_events_fired_total", 0.0);
-    operated.wait_for(3, "corral_catch_ups_not_whole_total", 0.0);
+    cluster.wait_for(3, "corral_watch_events_fired_total", 0.0);
+    cluster.wait_for(3, "corral_catch_ups_not_whole_total", 0.0);
     // Events for a client that sends its watches are counted as such.
     drop(client);
     let deleted = writer.call(&Op::delete("/made"));
     assert_eq!(deleted.err, 0);
     let resume = ConnectRequest::resume(&response, deleted.zxid - 1);
-    let (mut client, _) = Connection::connect(operated.ensemble.address(1), &resume);
+    let (mut client, _) = Connection::connect(cluster.ensemble.address(1), &resume);
     client.send_as(-8, &Op::set_watches(deleted.zxid - 1, [&["/made"], &[], &[]])).unwrap();
     assert_eq!(client.expect_event(), (2, "/made".to_owned()));
     assert_eq!(replayed(1, "set_watches"), 1.0);
 
     // `mntr`, `monitor` and the AdminServer's metrics have the same values.
-    let mntr = operated.four_letter(1, "mntr");
+    let mntr = cluster.four_letter(1, "mntr");
     assert!(mntr.contains("\nzk_corral_watches_armed\t2\n"), "{mntr}");
     assert!(mntr.contains("\nzk_corral_watch_events_fired\t1\n"), "{mntr}");
-    assert_eq!(operated.command(3, "monitor")["corral_watch_events_replayed"], 1);
-    let (_, metrics) = http(operated.admin(1), "GET", "/metrics");
+    assert_eq!(cluster.command(3, "monitor")["corral_watch_events_replayed"], 1);
+    let (_, metrics) = http(cluster.admin(1), "GET", "/metrics");
     assert!(
         metrics.contains("corral_watch_events_fired_total 1\n") && metrics.ends_with("# EOF\n"),
         "{metrics}"
@@ -310,20 +309,23 @@ fn admin_server_answers_commands_and_rejects_invalid_requests() {
     if is_apache() {
         return;
     }
-    let operated = AdminEnsemble::start(3);
-    let leader = operated.ensemble.wait_for_leader();
-    for id in operated.ensemble.ids() {
-        assert_eq!(operated.command(id, "ruok"), json!({ "command": "ruok", "error": null }));
-        let led = operated.command(id, "lead");
-        assert_eq!((&led["is_leader"], &led["leader_id"]), (&json!(id == leader), &json!(leader)));
+    let cluster = AdminEnsemble::start(3);
+    let leader = cluster.ensemble.wait_for_leader();
+    for id in cluster.ensemble.ids() {
+        assert_eq!(cluster.command(id, "ruok"), json!({ "command": "ruok", "error": null }));
+        let leader_info = cluster.command(id, "lead");
+        assert_eq!(
+            (&leader_info["is_leader"], &leader_info["leader_id"]),
+            (&json!(id == leader), &json!(leader))
+        );
         let mode = if id == leader { "leader" } else { "follower" };
-        assert_eq!(operated.command(id, "srvr")["server_stats"]["server_state"], mode);
-        assert_eq!(operated.command(id, "conf")["server_id"], id);
-        assert_eq!(operated.command(id, "isro")["read_only"], false);
+        assert_eq!(cluster.command(id, "srvr")["server_stats"]["server_state"], mode);
+        assert_eq!(cluster.command(id, "conf")["server_id"], id);
+        assert_eq!(cluster.command(id, "isro")["read_only"], false);
     }
-    let unknown = operated.command(1, "reconfigure");
+    let unknown = cluster.command(1, "reconfigure");
     assert_eq!(unknown, json!({ "command": "reconfigure", "error": "Unknown command: reconfigure" }));
-    let (status, links) = http(operated.admin(1), "GET", "/commands");
+    let (status, links) = http(cluster.admin(1), "GET", "/commands");
     assert!(status == 200 && links.contains("<a href=\"/commands/watches\">"), "{status} {links}");
     for (method, path, expected) in [
         ("POST", "/commands/ruok", 405),
@@ -332,18 +334,18 @@ fn admin_server_answers_commands_and_rejects_invalid_requests() {
         ("GET", "/commands/a/b", 200),
         ("GET", "/commands/%ff", 400),
     ] {
-        assert_eq!(http(operated.admin(1), method, path).0, expected, "{method} {path}");
+        assert_eq!(http(cluster.admin(1), method, path).0, expected, "{method} {path}");
     }
     // The metrics port serves no commands.
-    assert_eq!(http(operated.ports[0][1], "GET", "/commands").0, 404);
+    assert_eq!(http(cluster.ports[0][1], "GET", "/commands").0, 404);
 
     // Silent connections and input that is not HTTP delay neither other requests nor the shutdown.
-    let mut operated = operated;
-    let silent: Vec<TcpStream> = (0..3).map(|_| TcpStream::connect(operated.admin(1)).unwrap()).collect();
-    let mut noise = TcpStream::connect(operated.admin(1)).unwrap();
+    let mut cluster = cluster;
+    let silent: Vec<TcpStream> = (0..3).map(|_| TcpStream::connect(cluster.admin(1)).unwrap()).collect();
+    let mut noise = TcpStream::connect(cluster.admin(1)).unwrap();
     noise.write_all(&[0xff; 4_096]).unwrap();
-    assert_eq!(operated.command(1, "ruok")["error"], Value::Null);
-    assert!(operated.ensemble.stop(1).success());
+    assert_eq!(cluster.command(1, "ruok")["error"], Value::Null);
+    assert!(cluster.ensemble.stop(1).success());
     drop(silent);
 }
 
@@ -352,11 +354,11 @@ fn member_serves_clients_when_its_admin_ports_are_taken() {
     if is_apache() {
         return;
     }
-    let mut operated = AdminEnsemble::prepare(1);
-    let _taken = operated.ports[0].map(|address| TcpListener::bind(address).unwrap());
-    operated.start_all();
-    let (mut client, _) = operated.client(1);
+    let mut cluster = AdminEnsemble::prepare(1);
+    let _taken = cluster.ports[0].map(|address| TcpListener::bind(address).unwrap());
+    cluster.start_all();
+    let (mut client, _) = cluster.client(1);
     assert_eq!(client.call(&Op::exists("/", false)).err, 0);
-    let log = operated.ensemble.log(1);
+    let log = cluster.ensemble.log(1);
     assert_eq!(log.matches("the member runs without it").count(), 2, "{log}");
 }

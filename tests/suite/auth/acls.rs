@@ -5,17 +5,19 @@ use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind};
 
 use crate::digest_md5::authenticate;
-use crate::{ALL, AUTH_FAILED, INVALID_ACL, NO_AUTH, READ, TIMEOUT_MS, open, plan_with_users, with_property};
+use crate::{
+    ALL, AUTH_FAILED, INVALID_ACL, NO_AUTH, READ, TIMEOUT_MS, open, options_with_users, with_property,
+};
 
 const DATA_CHANGED: i32 = 3;
 const CHILDREN_CHANGED: i32 = 4;
 
 #[test]
 fn sasl_acls_apply_on_every_member() {
-    let (plan, _jaas) = plan_with_users(3);
-    let plan =
-        with_property(plan.with_config_line("superUser=eve"), "zookeeper.letAnySaslUserDoX", "anybody");
-    let mut ensemble = Ensemble::start(&plan);
+    let (options, _jaas) = options_with_users(3);
+    let options =
+        with_property(options.with_config_line("superUser=eve"), "zookeeper.letAnySaslUserDoX", "anybody");
+    let mut ensemble = Ensemble::start(&options);
     let (mut bob, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     authenticate(&mut bob, "bob", "bobsecret");
     assert_eq!(bob.call(&Op::create_with_acl("/mine", ALL, "auth", "")).err, 0);
@@ -79,9 +81,9 @@ fn schemes_that_are_not_enabled_are_rejected() {
 
 #[test]
 fn digest_scheme_follows_its_configuration() {
-    let plan = EnsembleOptions::members(1);
+    let options = EnsembleOptions::members(1);
     let ensemble = Ensemble::start(&with_property(
-        plan.clone(),
+        options.clone(),
         "zookeeper.DigestAuthenticationProvider.digestAlg",
         "SHA-256",
     ));
@@ -93,7 +95,7 @@ fn digest_scheme_follows_its_configuration() {
     drop(ensemble);
 
     let ensemble =
-        Ensemble::start(&with_property(plan, "zookeeper.DigestAuthenticationProvider.enabled", "false"));
+        Ensemble::start(&with_property(options, "zookeeper.DigestAuthenticationProvider.enabled", "false"));
     let mut anna = open(&ensemble, 1);
     assert_eq!(anna.call(&Op::create_with_acl("/a", ALL, "digest", "a:b")).err, INVALID_ACL);
     assert_eq!(anna.call(&Op::auth("digest", b"anna:secret")).err, AUTH_FAILED);
@@ -103,12 +105,12 @@ fn digest_scheme_follows_its_configuration() {
 #[test]
 fn client_of_another_ensemble_name_is_disconnected() {
     let class = "authProvider.1=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider";
-    let plan = with_property(
+    let options = with_property(
         EnsembleOptions::members(1).with_config_line(class),
         "zookeeper.ensembleAuthName",
         "blue,green",
     );
-    let ensemble = Ensemble::start(&plan);
+    let ensemble = Ensemble::start(&options);
     for name in ["blue", "green", ""] {
         let mut connection = open(&ensemble, 1);
         assert_eq!(connection.call(&Op::auth("ensemble", name.as_bytes())).err, 0, "{name}");

@@ -69,7 +69,8 @@ fn each_member_records_its_own_clients_also_across_a_crash() {
     ensemble.stop_all();
     for id in ensemble.ids() {
         let text = audit_file(&ensemble, id);
-        let recorded: Vec<_> = ensemble.ids().filter(|at| text.contains(&format!("/at-{at}"))).collect();
+        let recorded: Vec<_> =
+            ensemble.ids().filter(|other| text.contains(&format!("/at-{other}"))).collect();
         assert_eq!(recorded, [id], "{text}");
         assert!(
             text.contains("serverStart\tresult=success") && text.ends_with("serverStop\tresult=invoked\n"),

@@ -11,7 +11,7 @@ use harness::containers::run_successfully;
 use harness::{Connection, Ensemble, Op, wait};
 
 use crate::TIMEOUT_MS;
-use crate::tls::{tunnel_to, unified_port_plan};
+use crate::tls::{tunnel_to, unified_port_options};
 
 fn is_accepted(ensemble: &Ensemble, certificates: &Certificates, identity: &Path) -> bool {
     let tunnel = tunnel_to(ensemble, 1, certificates, Some(identity));
@@ -50,7 +50,7 @@ fn renewal_keeps_connections_and_survives_unusable_files() {
         store.display()
     );
     let ensemble =
-        Ensemble::start(&unified_port_plan(3, &certificates).with_admin().with_config_line(&lines));
+        Ensemble::start(&unified_port_options(3, &certificates).with_admin().with_config_line(&lines));
     let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&alice));
     let (mut connected, _) = Connection::open(tunnel.address, 60_000);
     ensemble.wait_for_line(1, &["expires within 7 days"]);
@@ -79,7 +79,7 @@ fn revocation_takes_effect_without_a_restart() {
     let certificates = Certificates::new();
     let [alice, bob] = ["alice", "bob"].map(|name| certificates.issue(name, &format!("/CN={name}")));
     let lines = format!("ssl.crl=true\ncorral.crlFiles={}", certificates.revoke(&[]).display());
-    let ensemble = Ensemble::start(&unified_port_plan(1, &certificates).with_config_line(&lines));
+    let ensemble = Ensemble::start(&unified_port_options(1, &certificates).with_config_line(&lines));
     assert!(is_accepted(&ensemble, &certificates, &bob));
 
     certificates.revoke(&["bob"]);
@@ -91,7 +91,8 @@ fn revocation_takes_effect_without_a_restart() {
 #[test]
 fn certificate_must_name_the_address_of_its_client_on_request() {
     let certificates = Certificates::new();
-    let options = unified_port_plan(1, &certificates).with_config_line("ssl.clientHostnameVerification=true");
+    let options =
+        unified_port_options(1, &certificates).with_config_line("ssl.clientHostnameVerification=true");
     let ensemble = Ensemble::start(&options);
     let accepted = ["IP:127.0.0.1", "DNS:localhost", "IP:127.0.0.9"].map(|host| {
         is_accepted(&ensemble, &certificates, &certificates.issue_for("client", "/CN=client", host, 2))

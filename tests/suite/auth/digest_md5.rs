@@ -26,7 +26,7 @@ pub(crate) struct Response {
 const CNONCE: &str = "0123456789abcdef";
 
 impl Response {
-    /// Creates the correct response, provided that the password is.
+    /// Creates the correct response, if the password is correct.
     pub(crate) fn new(user: &str, password: &str, challenge: &str) -> Self {
         let nonce = challenge.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next());
         Self {
@@ -70,14 +70,14 @@ impl Response {
         format!("rspauth={}", self.value(":"))
     }
 
-    fn value(&self, what: &str) -> String {
+    fn value(&self, a2_prefix: &str) -> String {
         let Self { user, password, realm, nonce, uri, count, qop, .. } = self;
         let mut a1 = Md5::digest(format!("{user}:{realm}:{password}")).to_vec();
         a1.extend(format!(":{nonce}:{CNONCE}").bytes());
         if let Some(authzid) = &self.authzid {
             a1.extend(format!(":{authzid}").bytes());
         }
-        let (a1, a2) = (hex(&a1), hex(format!("{what}{uri}").as_bytes()));
+        let (a1, a2) = (hex(&a1), hex(format!("{a2_prefix}{uri}").as_bytes()));
         hex(format!("{a1}:{nonce}:{count}:{CNONCE}:{qop}:{a2}").as_bytes())
     }
 }

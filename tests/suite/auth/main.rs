@@ -39,8 +39,8 @@ fn open(ensemble: &Ensemble, member: usize) -> Connection {
     Connection::open(ensemble.address(member), TIMEOUT_MS).0
 }
 
-/// Returns a plan with SASL users, and their JAAS file, which must exist as long as the ensemble.
-fn plan_with_users(members: usize) -> (EnsembleOptions, NamedTempFile) {
+/// Returns options with SASL users, and their JAAS file, which must exist as long as the ensemble.
+fn options_with_users(members: usize) -> (EnsembleOptions, NamedTempFile) {
     let mut jaas = tempfile::Builder::new().prefix("jaas-").tempfile_in(scratch_directory()).unwrap();
     jaas.write_all(
         b"/* Users of the\n   servers */\n\
@@ -58,11 +58,11 @@ fn plan_with_users(members: usize) -> (EnsembleOptions, NamedTempFile) {
         };\n",
     )
     .unwrap();
-    let plan = EnsembleOptions::members(members).with_config_line(SASL_CLASS);
-    (with_property(plan, "java.security.auth.login.config", &jaas.path().display().to_string()), jaas)
+    let options = EnsembleOptions::members(members).with_config_line(SASL_CLASS);
+    (with_property(options, "java.security.auth.login.config", &jaas.path().display().to_string()), jaas)
 }
 
 /// Adds a setting that ZooKeeper reads only from a Java system property.
-fn with_property(plan: EnsembleOptions, name: &str, value: &str) -> EnsembleOptions {
-    plan.with_jvm_flag(&format!("-D{name}={value}"))
+fn with_property(options: EnsembleOptions, name: &str, value: &str) -> EnsembleOptions {
+    options.with_jvm_flag(&format!("-D{name}={value}"))
 }

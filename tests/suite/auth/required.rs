@@ -5,7 +5,7 @@ use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind};
 
 use crate::digest_md5::{authenticate, log_in, token};
-use crate::{AUTH_REQUIRED, SASL_CLASS, TIMEOUT_MS, open, plan_with_users};
+use crate::{AUTH_REQUIRED, SASL_CLASS, TIMEOUT_MS, open, options_with_users};
 
 fn requests() -> Vec<Op> {
     vec![
@@ -23,10 +23,10 @@ fn requests() -> Vec<Op> {
 
 #[test]
 fn unauthenticated_client_is_disconnected_after_any_request() {
-    let plan = EnsembleOptions::members(1)
+    let options = EnsembleOptions::members(1)
         .with_config_line("enforce.auth.enabled=true")
         .with_config_line("enforce.auth.schemes=digest");
-    let mut ensemble = Ensemble::prepare(&plan);
+    let mut ensemble = Ensemble::prepare(&options);
     ensemble.start_member(1);
     ensemble.wait_until_serving();
     for op in requests() {
@@ -55,8 +55,8 @@ fn unauthenticated_client_is_disconnected_after_any_request() {
 
 #[test]
 fn session_survives_a_rejected_connection_without_authentication() {
-    let (plan, _jaas) = plan_with_users(3);
-    let ensemble = Ensemble::start(&plan.with_config_line("sessionRequireClientSASLAuth=true"));
+    let (options, _jaas) = options_with_users(3);
+    let ensemble = Ensemble::start(&options.with_config_line("sessionRequireClientSASLAuth=true"));
     let (mut connection, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     assert_eq!(connection.call(&Op::ping()).err, AUTH_REQUIRED);
     connection.expect_disconnect();
@@ -84,8 +84,8 @@ fn missed_events_are_sent_only_after_authentication() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper sends missed events only to clients that send their watches.
     }
-    let (plan, _jaas) = plan_with_users(2);
-    let ensemble = Ensemble::start(&plan.with_config_line("sessionRequireClientSASLAuth=true"));
+    let (options, _jaas) = options_with_users(2);
+    let ensemble = Ensemble::start(&options.with_config_line("sessionRequireClientSASLAuth=true"));
     let (mut watcher, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     authenticate(&mut watcher, "bob", "bobsecret");
     let seen = watcher.call(&Op::create("/a", b"", PERSISTENT)).zxid;
@@ -115,8 +115,9 @@ fn configuration_that_rejects_all_clients_prevents_the_start() {
         &["enforce.auth.enabled=true"],
         &["enforce.auth.enabled=true", "enforce.auth.schemes=x509", SASL_CLASS],
     ] {
-        let plan = lines.iter().fold(EnsembleOptions::members(1), |plan, line| plan.with_config_line(line));
-        let mut ensemble = Ensemble::prepare(&plan);
+        let options =
+            lines.iter().fold(EnsembleOptions::members(1), |options, line| options.with_config_line(line));
+        let mut ensemble = Ensemble::prepare(&options);
         ensemble.start_member(1);
         assert!(!ensemble.wait_for_exit(1).success(), "{lines:?}");
     }

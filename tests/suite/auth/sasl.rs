@@ -4,12 +4,12 @@ use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, EnsembleOptions, Op, ServerKind};
 
 use crate::digest_md5::{Response, authenticate, challenge, log_in, token};
-use crate::{AUTH_FAILED, AUTH_REQUIRED, open, plan_with_users};
+use crate::{AUTH_FAILED, AUTH_REQUIRED, open, options_with_users};
 
 #[test]
 fn users_of_the_jaas_file_can_authenticate() {
-    let (plan, _jaas) = plan_with_users(1);
-    let ensemble = Ensemble::start(&plan.with_config_line("superUser.one=eve"));
+    let (options, _jaas) = options_with_users(1);
+    let ensemble = Ensemble::start(&options.with_config_line("superUser.one=eve"));
     for (user, password, expected) in [
         ("bob", "bobsecret", vec!["ip:127.0.0.1", "sasl:bob"]),
         ("two words", "a \"quoted\" secret", vec!["ip:127.0.0.1", "sasl:two words"]),
@@ -37,8 +37,8 @@ fn users_of_the_jaas_file_can_authenticate() {
 
 #[test]
 fn invalid_response_is_rejected_and_disconnects() {
-    let (plan, _jaas) = plan_with_users(1);
-    let ensemble = Ensemble::start(&plan);
+    let (options, _jaas) = options_with_users(1);
+    let ensemble = Ensemble::start(&options);
     type Change = fn(&mut Response);
     let rows: [(&str, Change, bool); 24] = [
         ("unchanged", |_| {}, true),
@@ -84,8 +84,8 @@ fn invalid_response_is_rejected_and_disconnects() {
 
 #[test]
 fn replayed_response_and_second_exchange_are_rejected() {
-    let (plan, _jaas) = plan_with_users(1);
-    let ensemble = Ensemble::start(&plan);
+    let (options, _jaas) = options_with_users(1);
+    let ensemble = Ensemble::start(&options);
     let mut bob = open(&ensemble, 1);
     let token_of_bob = Response::new("bob", "bobsecret", &challenge(&mut bob)).token();
     assert_eq!(bob.call(&Op::sasl(token_of_bob.as_bytes())).err, 0);
@@ -115,9 +115,9 @@ fn token_is_ignored_without_configured_users() {
 
 #[test]
 fn failed_client_stays_connected_if_configured() {
-    let (plan, _jaas) = plan_with_users(1);
-    let plan = plan.with_config_line("allowSaslFailedClients=true");
-    let ensemble = Ensemble::start(&plan);
+    let (options, _jaas) = options_with_users(1);
+    let options = options.with_config_line("allowSaslFailedClients=true");
+    let ensemble = Ensemble::start(&options);
     let mut connection = open(&ensemble, 1);
     let (reply, _) = log_in(&mut connection, "bob", "wrong");
     assert_eq!((reply.zxid, reply.err, token(&reply)), (0, 0, None));
@@ -127,7 +127,7 @@ fn failed_client_stays_connected_if_configured() {
     drop(ensemble);
 
     // Where SASL is required, the client is disconnected all the same.
-    let ensemble = Ensemble::start(&plan.with_config_line("sessionRequireClientSASLAuth=true"));
+    let ensemble = Ensemble::start(&options.with_config_line("sessionRequireClientSASLAuth=true"));
     let mut connection = open(&ensemble, 1);
     let (reply, _) = log_in(&mut connection, "bob", "wrong");
     assert_eq!((reply.zxid, reply.err, token(&reply)), (0, AUTH_REQUIRED, None));
@@ -139,8 +139,8 @@ fn tokens_are_answered_in_request_order() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper answers tokens at once, before earlier requests.
     }
-    let (plan, _jaas) = plan_with_users(3);
-    let ensemble = Ensemble::start(&plan);
+    let (options, _jaas) = options_with_users(3);
+    let ensemble = Ensemble::start(&options);
     let mut connection = open(&ensemble, ensemble.follower());
     for round in 0..20 {
         connection.send(&Op::create(&format!("/{round}"), b"", PERSISTENT)).unwrap();
@@ -166,8 +166,8 @@ fn malformed_token_is_rejected_without_affecting_other_clients() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper disconnects on a malformed body without a reply, and has no size limit.
     }
-    let (plan, _jaas) = plan_with_users(1);
-    let ensemble = Ensemble::start(&plan);
+    let (options, _jaas) = options_with_users(1);
+    let ensemble = Ensemble::start(&options);
     let mut bob = open(&ensemble, 1);
     authenticate(&mut bob, "bob", "bobsecret");
 

@@ -15,16 +15,20 @@ use crate::{ALL, AUTH_REQUIRED, INVALID_ACL, NO_AUTH, TIMEOUT_MS, open, with_pro
 
 const X509_CLASS: &str = "authProvider.x509=org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 
-/// Returns a plan for members whose client port accepts plain connections and TLS with a client
+/// Returns options for members whose client port accepts plain connections and TLS with a client
 /// certificate.
-pub(crate) fn unified_port_plan(members: usize, certificates: &Certificates) -> EnsembleOptions {
-    let plan = certificates
+pub(crate) fn unified_port_options(members: usize, certificates: &Certificates) -> EnsembleOptions {
+    let options = certificates
         .config_lines(&certificates.file("server.pem"))
         .iter()
-        .fold(EnsembleOptions::members(members), |plan, line| plan.with_config_line(line))
+        .fold(EnsembleOptions::members(members), |options, line| options.with_config_line(line))
         .with_config_line(X509_CLASS)
         .with_config_line("client.portUnification=true");
-    with_property(plan, "zookeeper.serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")
+    with_property(
+        options,
+        "zookeeper.serverCnxnFactory",
+        "org.apache.zookeeper.server.NettyServerCnxnFactory",
+    )
 }
 
 pub(crate) fn tunnel_to(
@@ -48,9 +52,12 @@ fn certificate_identity_applies_on_every_member() {
     let admin = certificates.issue("admin", "/CN=admin/emailAddress=admin@example.com");
     let admins_name = "1.2.840.113549.1.9.1=#161161646d696e406578616d706c652e636f6d,CN=admin";
     let alices_name = "CN=alice,O=Example\\, Inc.,C=DE";
-    let plan = unified_port_plan(3, &certificates);
-    let mut ensemble =
-        Ensemble::start(&with_property(plan, "zookeeper.X509AuthenticationProvider.superUser", admins_name));
+    let options = unified_port_options(3, &certificates);
+    let mut ensemble = Ensemble::start(&with_property(
+        options,
+        "zookeeper.X509AuthenticationProvider.superUser",
+        admins_name,
+    ));
     let tunnels: Vec<Tunnel> =
         ensemble.ids().map(|id| tunnel_to(&ensemble, id, &certificates, Some(&alice))).collect();
 
@@ -83,8 +90,7 @@ fn certificate_identity_applies_on_every_member() {
         assert_eq!(codes, [0, NO_AUTH, NO_AUTH], "member {id}");
     }
 
-    // The session moves to another member with its ephemerals, and the certificate gives the same
-    // rights.
+    // The session moves to another member, and the certificate gives the same rights.
     let seen = first.call(&Op::exists("/mine", false)).zxid;
     ensemble.kill(1);
     ensemble.wait_for_leader();
@@ -106,7 +112,8 @@ fn client_auth_setting_decides_about_missing_and_untrusted_certificates() {
         [("need", false, false), ("want", true, false), ("none", true, true)]
     {
         let ensemble = Ensemble::start(
-            &unified_port_plan(1, &certificates).with_config_line(&format!("ssl.clientAuth={client_auth}")),
+            &unified_port_options(1, &certificates)
+                .with_config_line(&format!("ssl.clientAuth={client_auth}")),
         );
         for (identity, is_accepted) in
             [(None, accepts_none), (Some(&stranger), accepts_untrusted), (Some(&good), true)]
@@ -134,11 +141,11 @@ fn client_auth_setting_decides_about_missing_and_untrusted_certificates() {
 #[test]
 fn self_signed_certificate_is_accepted_if_trusted() {
     let (certificates, others) = (Certificates::new(), Certificates::new());
-    let (own, strange) = (certificates.issue_self_signed("own"), others.issue_self_signed("strange"));
-    let ensemble = Ensemble::start(&unified_port_plan(1, &certificates));
+    let (own, foreign) = (certificates.issue_self_signed("own"), others.issue_self_signed("strange"));
+    let ensemble = Ensemble::start(&unified_port_options(1, &certificates));
     let trusted = tunnel_to(&ensemble, 1, &certificates, Some(&own));
     assert_eq!(open_at(trusted.address).call(&Op::who_am_i()).identities(), ["ip:127.0.0.1", "x509:CN=own"]);
-    let untrusted = tunnel_to(&ensemble, 1, &certificates, Some(&strange));
+    let untrusted = tunnel_to(&ensemble, 1, &certificates, Some(&foreign));
     assert!(
         Connection::dial(untrusted.address).unwrap().handshake(&ConnectRequest::new(TIMEOUT_MS)).is_err()
     );
@@ -150,20 +157,20 @@ fn secure_port_accepts_only_tls() {
     let alice = certificates.issue("alice", "/CN=alice");
     let mut ports = PortRange::reserve().unwrap();
     let port = ports.take().unwrap();
-    let plan = certificates
+    let options = certificates
         .config_lines(&certificates.file("server.pem"))
         .iter()
-        .fold(EnsembleOptions::members(1), |plan, line| plan.with_config_line(line))
+        .fold(EnsembleOptions::members(1), |options, line| options.with_config_line(line))
         .with_config_line(&format!("secureClientPort={port}"))
         .with_config_line("secureClientPortAddress=127.0.0.1")
         .with_config_line("enforce.auth.enabled=true")
         .with_config_line("enforce.auth.schemes=x509");
-    let plan = with_property(
-        plan,
+    let options = with_property(
+        options,
         "zookeeper.serverCnxnFactory",
         "org.apache.zookeeper.server.NettyServerCnxnFactory",
     );
-    let ensemble = Ensemble::start(&plan);
+    let ensemble = Ensemble::start(&options);
     let secure = SocketAddr::from(([127, 0, 0, 1], port));
 
     let tunnel = Tunnel::new(secure, &certificates.file("authority.pem"), Some(&alice));
@@ -186,7 +193,7 @@ fn secure_port_accepts_only_tls() {
 fn large_replies_and_single_events_arrive_over_tls() {
     let certificates = Certificates::new();
     let alice = certificates.issue("alice", "/CN=alice");
-    let ensemble = Ensemble::start(&unified_port_plan(1, &certificates));
+    let ensemble = Ensemble::start(&unified_port_options(1, &certificates));
     let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&alice));
     let mut reader = open_at(tunnel.address);
     let data: Vec<u8> = (0..900_000_u32).map(|byte| (byte % 251) as u8).collect();
@@ -215,7 +222,7 @@ fn key_stores_open_in_every_supported_format() {
     let alice = certificates.issue("alice", "/CN=alice");
     certificates.write("password", &format!("{PASSWORD}\n"));
     let authority = certificates.file("authority.pem");
-    for (store, more) in [
+    for (store, extra_lines) in [
         (certificates.create_pkcs12("server"), vec![]),
         (certificates.file("server.crt"), vec![]),
         (certificates.encrypt_key("server", "-v1 PBE-SHA1-3DES"), vec![]),
@@ -233,15 +240,16 @@ fn key_stores_open_in_every_supported_format() {
             ],
         ),
     ] {
-        let lines: Vec<String> = certificates.config_lines(&store).into_iter().chain(more).collect();
-        let plan = lines.iter().fold(EnsembleOptions::members(1), |plan, line| plan.with_config_line(line));
-        let plan = plan.with_config_line(X509_CLASS).with_config_line("client.portUnification=true");
-        let plan = with_property(
-            plan,
+        let lines: Vec<String> = certificates.config_lines(&store).into_iter().chain(extra_lines).collect();
+        let options =
+            lines.iter().fold(EnsembleOptions::members(1), |options, line| options.with_config_line(line));
+        let options = options.with_config_line(X509_CLASS).with_config_line("client.portUnification=true");
+        let options = with_property(
+            options,
             "zookeeper.serverCnxnFactory",
             "org.apache.zookeeper.server.NettyServerCnxnFactory",
         );
-        let ensemble = Ensemble::start(&plan);
+        let ensemble = Ensemble::start(&options);
         let tunnel = Tunnel::new(ensemble.address(1), &authority, Some(&alice));
         let identities = open_at(tunnel.address).call(&Op::who_am_i()).identities();
         assert_eq!(identities, ["ip:127.0.0.1", "x509:CN=alice"], "{lines:?}");
@@ -277,8 +285,9 @@ fn invalid_tls_settings_prevent_the_start_with_a_clear_error() {
         (with("ssl.ciphersuites=TLS_RSA_WITH_NULL_MD5".into()), "contains no supported cipher suite"),
         (with("ssl.clientAuth=maybe".into()), "must be `none`, `want` or `need`"),
     ] {
-        let plan = lines.iter().fold(EnsembleOptions::members(1), |plan, line| plan.with_config_line(line));
-        let mut ensemble = Ensemble::prepare(&plan.with_config_line("client.portUnification=true"));
+        let options =
+            lines.iter().fold(EnsembleOptions::members(1), |options, line| options.with_config_line(line));
+        let mut ensemble = Ensemble::prepare(&options.with_config_line("client.portUnification=true"));
         ensemble.start_member(1);
         assert!(!ensemble.wait_for_exit(1).success(), "{lines:?}");
         let log = ensemble.log(1);
@@ -294,9 +303,9 @@ fn incomplete_handshake_does_not_block_other_clients() {
     if harness::ServerKind::under_test().is_apache() {
         return; // Tests Corral's own limit.
     }
-    let plan =
-        unified_port_plan(1, &certificates).with_config_line("netty.server.outstandingHandshake.limit=1");
-    let ensemble = Ensemble::start(&plan);
+    let options =
+        unified_port_options(1, &certificates).with_config_line("netty.server.outstandingHandshake.limit=1");
+    let ensemble = Ensemble::start(&options);
     let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&alice));
     let mut healthy = open_at(tunnel.address);
 

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::tls::unified_port_plan;
+use crate::tls::unified_port_options;
 use crate::tunnel;
 
 /// Long enough for every session to survive the restart.
@@ -48,7 +48,7 @@ fn clients_that_return_together_shake_hands_once() {
     assert!(take_all_file_descriptors() > 500 + count as u64, "{count} clients need more open files");
     let certificates = Certificates::new();
     let identity = certificates.issue("client", "/CN=client");
-    let options = unified_port_plan(1, &certificates).with_config_line("maxClientCnxns=0");
+    let options = unified_port_options(1, &certificates).with_config_line("maxClientCnxns=0");
     let mut ensemble = Ensemble::start(&options);
     let config = Arc::new(tunnel::config(&certificates.file("authority.pem"), Some(&identity)));
 

@@ -29,15 +29,15 @@ impl Tunnel {
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).unwrap();
         let address = listener.local_addr().unwrap();
         runtime.spawn(async move {
-            while let Ok((mut near, _)) = listener.accept().await {
+            while let Ok((mut plain, _)) = listener.accept().await {
                 let connector = connector.clone();
                 tokio::spawn(async move {
-                    let far = TcpStream::connect(target).await.unwrap();
-                    far.set_nodelay(true).unwrap();
+                    let upstream = TcpStream::connect(target).await.unwrap();
+                    upstream.set_nodelay(true).unwrap();
                     let name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::LOCALHOST));
-                    // If the member rejects the handshake, the near side is closed.
-                    if let Ok(mut far) = connector.connect(name, far).await {
-                        let _ended = copy_bidirectional(&mut near, &mut far).await;
+                    // If the member rejects the handshake, the plain connection is closed.
+                    if let Ok(mut upstream) = connector.connect(name, upstream).await {
+                        let _ended = copy_bidirectional(&mut plain, &mut upstream).await;
                     }
                 });
             }

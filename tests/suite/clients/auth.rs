@@ -52,10 +52,10 @@ fn clients_authenticate_by_sasl() {
         "Server {{ {} }};",
         login_module("user_bob=\"bobsecret\" user_eve=\"evesecret\"")
     ));
-    let plan = EnsembleOptions::members(3)
+    let options = EnsembleOptions::members(3)
         .with_config_line(&format!("java.security.auth.login.config={}", users.path().display()))
         .with_config_line("authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
-    let ensemble = Ensemble::start(&plan);
+    let ensemble = Ensemble::start(&options);
     assert_eq!(run(&mut kazoo(&ensemble, &["/kazoo", "sasl", "bob", "bobsecret"])), "owned by sasl:bob\n");
     assert_eq!(run(&mut kazoo(&ensemble, &["/no", "sasl", "bob", "evesecret"])), "refused\n");
 
@@ -89,13 +89,13 @@ fn clients_authenticate_by_certificate() {
     let certificates = Certificates::new();
     let alice = certificates.issue("alice", "/C=DE/O=Example, Inc./CN=alice");
     let (authority, name) = (certificates.file("authority.pem"), "x509:CN=alice,O=Example\\, Inc.,C=DE");
-    let plan = certificates
+    let options = certificates
         .config_lines(&certificates.file("server.pem"))
         .iter()
-        .fold(EnsembleOptions::members(3), |plan, line| plan.with_config_line(line))
+        .fold(EnsembleOptions::members(3), |options, line| options.with_config_line(line))
         .with_config_line("client.portUnification=true")
         .with_config_line("authProvider.x509=org.apache.zookeeper.server.auth.X509AuthenticationProvider");
-    let ensemble = Ensemble::start(&plan);
+    let ensemble = Ensemble::start(&options);
     let files = [authority.to_str().unwrap(), alice.to_str().unwrap()];
     let output = run(&mut kazoo(&ensemble, &["/kazoo", "tls", files[0], files[1]]));
     assert_eq!(output, format!("owned by {name}\n"));

@@ -50,11 +50,11 @@ fn the_c_client_creates_container_and_ttl_znodes() {
 fn check(part: &str) {
     let golden = source_dir().join("expected").join(part).with_extension("txt");
     let write_golden = std::env::var_os("CORRAL_GOLDEN_FROM_APACHE").is_some();
-    let mut plan = all_znode_types(200);
+    let mut options = all_znode_types(200);
     if write_golden {
-        plan.server = ServerKind::Apache39;
+        options.server = ServerKind::Apache39;
     }
-    let mut ensemble = Ensemble::start(&plan);
+    let mut ensemble = Ensemble::start(&options);
     let printed = run(&mut ensemble, part);
     if write_golden {
         std::fs::write(golden, printed).unwrap();

@@ -116,9 +116,9 @@ impl CacheProgram {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let questions = child.stdin.take();
-        let answers = BufReader::new(child.stdout.take().unwrap());
-        let mut caches = Self { child, input: questions, output: answers };
+        let input = child.stdin.take();
+        let output = BufReader::new(child.stdout.take().unwrap());
+        let mut caches = Self { child, input, output };
         assert_eq!(caches.read_line(), "ready");
         caches
     }
@@ -130,8 +130,8 @@ impl CacheProgram {
         line.trim_end_matches('\n').to_owned()
     }
 
-    fn request(&mut self, question: &str) -> Vec<String> {
-        writeln!(self.input.as_mut().unwrap(), "{question}").unwrap();
+    fn request(&mut self, request: &str) -> Vec<String> {
+        writeln!(self.input.as_mut().unwrap(), "{request}").unwrap();
         std::iter::from_fn(|| Some(self.read_line()).filter(|line| line != ".")).collect()
     }
 

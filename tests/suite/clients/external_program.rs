@@ -67,7 +67,7 @@ pub(crate) fn restart_killed(ensemble: &mut Ensemble, killed: &mut Vec<usize>) {
     ensemble.wait_until_serving();
 }
 
-/// Returns a plan for three members that support all znode types and check for expired containers
+/// Returns options for three members that support all znode types and check for expired containers
 /// at this interval.
 pub(crate) fn all_znode_types(check_ms: u32) -> EnsembleOptions {
     // ZooKeeper reads the interval only from a Java system property, Corral from `zoo.cfg`.

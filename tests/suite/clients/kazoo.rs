@@ -43,8 +43,8 @@ fn kazoo_receives_missed_events_without_sending_its_watches() {
                 let stopped = match member {
                     "leader" => ensemble.wait_for_leader(),
                     address => {
-                        let is_it = |id: &usize| ensemble.address(*id).to_string() == address;
-                        ensemble.ids().find(is_it).unwrap()
+                        let has_address = |id: &usize| ensemble.address(*id).to_string() == address;
+                        ensemble.ids().find(has_address).unwrap()
                     }
                 };
                 script.signal(Signal::STOP);

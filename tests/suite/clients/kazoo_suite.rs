@@ -44,12 +44,12 @@ fn check(members: usize, baseline: &str) {
         return write_baseline(members, &baseline);
     }
     let expected = lines(&baseline);
-    let awaited = expected_failures();
+    let known_failures = expected_failures();
     let mut outcomes = run(members, ServerKind::under_test(), None);
     let failed = |outcomes: &Outcomes| -> BTreeSet<String> {
         let passed = |test: &&String| outcomes.get(*test).is_some_and(|(outcome, _)| outcome == PASSED);
         let failures = expected.iter().filter(|test| !passed(test));
-        failures.filter(|test| !awaited.contains_key(*test)).cloned().collect()
+        failures.filter(|test| !known_failures.contains_key(*test)).cloned().collect()
     };
     let failures = failed(&outcomes);
     if (1..=RETRIES_MAX).contains(&failures.len()) {
@@ -63,7 +63,7 @@ fn check(members: usize, baseline: &str) {
         None => format!("--- {test} was not run"),
     };
     let mut errors: Vec<String> = failed(&outcomes).iter().map(describe).collect();
-    for (test, reason) in awaited.iter().filter(|(test, _)| expected.contains(*test)) {
+    for (test, reason) in known_failures.iter().filter(|(test, _)| expected.contains(*test)) {
         if outcomes.get(test).is_some_and(|(outcome, _)| outcome == PASSED) {
             errors.push(format!("--- {test} passes: remove it from awaited.txt ({reason})"));
         }
@@ -130,7 +130,7 @@ fn run(members: usize, server: ServerKind, only: Option<&BTreeSet<String>>) -> O
                 // Stop the old ensemble first, because the number of ensembles at a time is
                 // limited.
                 drop(ensemble.take());
-                let prepared = Ensemble::prepare(&plan(&command, server));
+                let prepared = Ensemble::prepare(&ensemble_options(&command, server));
                 let addresses: Vec<String> = prepared.addresses().iter().map(ToString::to_string).collect();
                 ensemble = Some(prepared);
                 json!({ "addresses": addresses })
@@ -154,29 +154,31 @@ fn run(members: usize, server: ServerKind, only: Option<&BTreeSet<String>>) -> O
     outcomes
 }
 
-/// Returns the plan of the ensemble that kazoo's tests requested.
-fn plan(command: &Value, server: ServerKind) -> EnsembleOptions {
+/// Returns the options of the ensemble that kazoo's tests requested.
+fn ensemble_options(command: &Value, server: ServerKind) -> EnsembleOptions {
     let strings = |key: &str| -> Vec<String> {
         command[key].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
     };
     let members = usize::try_from(command["members"].as_u64().unwrap()).unwrap();
-    let mut plan =
+    let mut options =
         EnsembleOptions { server, jvm_flags: strings("flags"), ..EnsembleOptions::members(members) };
     // The harness enables the four-letter words itself.
-    plan.config_lines = strings("lines").into_iter().filter(|line| !line.starts_with("4lw.")).collect();
+    options.config_lines = strings("lines").into_iter().filter(|line| !line.starts_with("4lw.")).collect();
     // Corral reads ZooKeeper's Java properties as keys of `zoo.cfg`.
-    let keys = plan.jvm_flags.iter().filter_map(|flag| flag.strip_prefix("-Dzookeeper.")).map(str::to_owned);
-    plan.config_lines.extend(keys);
+    let keys =
+        options.jvm_flags.iter().filter_map(|flag| flag.strip_prefix("-Dzookeeper.")).map(str::to_owned);
+    options.config_lines.extend(keys);
     if let Some(users) = command["jaas"].as_str() {
         let path = scratch_directory().join(format!("kazoo-jaas-{members}.conf"));
         std::fs::write(&path, users).unwrap();
         let property = format!("java.security.auth.login.config={}", path.display());
-        plan.jvm_flags.push(format!("-D{property}"));
-        plan.config_lines.push(property);
-        plan.config_lines
+        options.jvm_flags.push(format!("-D{property}"));
+        options.config_lines.push(property);
+        options
+            .config_lines
             .push("authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider".into());
     }
-    plan
+    options
 }
 
 /// Starts kazoo's tests.

@@ -32,21 +32,21 @@ impl TrackedChanges {
         eprintln!("seed of the changes: {seed:#x}");
         let mut session = Session::open(members, 40_000).unwrap();
         assert_eq!(session.call_until_answered(&Op::create(ROOT, b"", PERSISTENT)).unwrap().err, 0);
-        let (orders, ordered) = channel();
-        let (finished, done) = channel();
+        let (requests, counts) = channel();
+        let (done_sender, done) = channel();
         let thread = std::thread::spawn(move || {
             let rng = fastrand::Rng::with_seed(seed);
             let mut writer = Writer { session, rng, znodes: BTreeMap::new(), changes: Vec::new() };
-            for count in ordered {
+            for count in counts {
                 let end = writer.changes.len() + count;
                 while writer.changes.len() < end {
                     writer.step();
                 }
-                let _noticed = finished.send(());
+                let _sent = done_sender.send(());
             }
             writer.changes
         });
-        Self { requests: orders, done, thread }
+        Self { requests, done, thread }
     }
 
     /// Starts at least `count` changes without waiting for them.
@@ -85,10 +85,10 @@ struct Writer {
 impl Writer {
     /// Makes one, two or three changes of one znode.
     fn step(&mut self) {
-        let folder = format!("{ROOT}/{}", self.rng.usize(..6));
-        let path = format!("{folder}/{}", self.rng.usize(..6));
-        if !self.znodes.contains_key(&folder) {
-            return self.create(&folder);
+        let parent = format!("{ROOT}/{}", self.rng.usize(..6));
+        let path = format!("{parent}/{}", self.rng.usize(..6));
+        if !self.znodes.contains_key(&parent) {
+            return self.create(&parent);
         }
         match (self.znodes.contains_key(&path), self.rng.usize(..5)) {
             (false, 0) => {
@@ -141,13 +141,13 @@ impl Writer {
     fn change(&mut self, path: &str, op: &Op, events: &[i32]) {
         let before = self.znodes.get(path).copied();
         loop {
-            let answer = self.session.call(op).expect("the session of the writer did not expire");
-            if let CallOutcome::Reply(reply) = &answer {
+            let outcome = self.session.call(op).expect("the session of the writer did not expire");
+            if let CallOutcome::Reply(reply) = &outcome {
                 assert_eq!(reply.err, 0, "no other client writes to {path}");
             }
-            let now = self.read_version(path);
-            if now != before {
-                match now {
+            let after = self.read_version(path);
+            if after != before {
+                match after {
                     Some(version) => self.znodes.insert(path.to_owned(), version),
                     None => self.znodes.remove(path),
                 };
@@ -155,7 +155,7 @@ impl Writer {
                 return;
             }
             assert!(
-                matches!(answer, CallOutcome::NoReply),
+                matches!(outcome, CallOutcome::NoReply),
                 "the acknowledged change of {path} is not visible"
             );
         }

@@ -35,10 +35,10 @@ fn zkcli_output_matches_that_against_zookeeper() {
 /// Runs all commands of the help text, with the command line and the members of ZooKeeper 3.9.
 #[test]
 fn zkcli_output_of_every_command_matches_that_against_zookeeper() {
-    let plan = EnsembleOptions::members(3)
+    let options = EnsembleOptions::members(3)
         .with_config_line("extendedTypesEnabled=true")
         .with_config_line("enforceQuota=true");
-    check(ServerKind::Apache39, plan, "commands.txt", "commands-expected.txt", || {
+    check(ServerKind::Apache39, options, "commands.txt", "commands-expected.txt", || {
         assert!(Path::new(COMMONS_CLI).exists(), "no {COMMONS_CLI}: `apt-get install zookeeper`");
         let mut command = Command::new("java");
         command.args(["-Xmx128m", "-cp", &format!("{}:{COMMONS_CLI}", java_class_path().unwrap())]);
@@ -51,7 +51,7 @@ fn zkcli_output_of_every_command_matches_that_against_zookeeper() {
 #[track_caller]
 fn check(
     reference: ServerKind,
-    mut plan: EnsembleOptions,
+    mut options: EnsembleOptions,
     session: &str,
     golden: &str,
     zkcli: impl FnOnce() -> Command,
@@ -61,9 +61,9 @@ fn check(
     let session = std::fs::read_to_string(folder.join(session)).unwrap();
     let write_golden = std::env::var_os("CORRAL_GOLDEN_FROM_APACHE").is_some();
     if write_golden {
-        plan.server = reference;
+        options.server = reference;
     }
-    let ensemble = Ensemble::start(&plan);
+    let ensemble = Ensemble::start(&options);
     let transcript = run(&ensemble, &session, zkcli());
     if write_golden {
         std::fs::write(golden, transcript).unwrap();

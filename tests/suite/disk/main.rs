@@ -31,8 +31,8 @@ fn create_znodes(ensemble: &Ensemble, member: usize, numbers: std::ops::Range<us
 
 /// Starts an ensemble of Corral, whichever server is under test, and creates this many znodes
 /// through its leader. Returns the leader too.
-fn start_with_znodes(plan: EnsembleOptions, znodes: usize) -> (Ensemble, usize) {
-    let ensemble = Ensemble::start(&EnsembleOptions { server: ServerKind::Corral, ..plan });
+fn start_with_znodes(options: EnsembleOptions, znodes: usize) -> (Ensemble, usize) {
+    let ensemble = Ensemble::start(&EnsembleOptions { server: ServerKind::Corral, ..options });
     let leader = ensemble.wait_for_leader();
     create_znodes(&ensemble, leader, 0..znodes);
     (ensemble, leader)
@@ -181,9 +181,9 @@ fn damaged_log_record_prevents_the_start_until_recovery() {
     assert!(output_text(&running).contains("runs: "), "{}", output_text(&running));
 
     ensemble.kill(damaged);
-    let well = recover(&ensemble, damaged, &[]);
-    assert_eq!(well.status.code(), Some(1));
-    assert!(output_text(&well).contains("nothing is wrong"), "{}", output_text(&well));
+    let undamaged = recover(&ensemble, damaged, &[]);
+    assert_eq!(undamaged.status.code(), Some(1));
+    assert!(output_text(&undamaged).contains("nothing is wrong"), "{}", output_text(&undamaged));
 
     flip_bit(&log_dir(&ensemble, damaged), "", &znode_data(20)[..64]);
     let last = start_error(&mut ensemble, damaged);
@@ -247,11 +247,11 @@ fn log_of_another_member_is_rejected() {
 /// the member has all acknowledged writes after a restart.
 fn check_disk_failure(fault: DiskFault, part_of_path: &str, expected: &str) {
     // Write the state to disk after every few entries, or no write of it would fail.
-    let plan = EnsembleOptions::members(3)
+    let options = EnsembleOptions::members(3)
         .with_disk_faults()
         .with_config_line("corral.snapshotEvery=20")
         .with_config_line("corral.logKeep=20");
-    let (mut ensemble, leader) = start_with_znodes(plan, 30);
+    let (mut ensemble, leader) = start_with_znodes(options, 30);
     let failing = ensemble.follower();
     ensemble.set_disk_fault(failing, Some((fault, part_of_path)));
     create_znodes(&ensemble, leader, 30..130);

@@ -93,8 +93,8 @@ impl Cluster {
         wait::until("a container led", || (0..SERVICES.len()).find(|index| self.leads(*index)))
     }
 
-    pub(crate) fn wait_for_leader_besides(&self, gone: usize) {
-        let others: Vec<usize> = (0..SERVICES.len()).filter(|index| *index != gone).collect();
+    pub(crate) fn wait_for_leader_besides(&self, old_leader: usize) {
+        let others: Vec<usize> = (0..SERVICES.len()).filter(|index| *index != old_leader).collect();
         wait::until("another container led", || others.iter().find(|index| self.leads(**index)));
     }
 

@@ -98,9 +98,9 @@ fn containers_survive_kills_pauses_partitions_and_volume_loss() {
         // Each container once, beginning with the current leader.
         let first = cluster.leader();
         for index in (first..first + cluster.addresses.len()).map(|index| index % cluster.addresses.len()) {
-            let led = cluster.leads(index);
+            let was_leader = cluster.leads(index);
             fault.begin(&cluster, index);
-            if led {
+            if was_leader {
                 cluster.wait_for_leader_besides(index);
             }
             load.wait_for_progress(30);
@@ -112,7 +112,7 @@ fn containers_survive_kills_pauses_partitions_and_volume_loss() {
             log(&format!(
                 "{fault:?} of {}{}: writes continued, it serves again, and no write is lost",
                 cluster::SERVICES[index],
-                if led { " (leader)" } else { "" }
+                if was_leader { " (leader)" } else { "" }
             ));
         }
     }

@@ -76,12 +76,12 @@ fn repeated_checks_of_a_long_acl_do_not_block_the_member() {
         out.text("/l");
         out.buffer(Some(b""));
         out.count(40_001);
-        for line in 0..40_001 {
+        for entry in 0..40_001 {
             out.int(31);
             out.text("ip");
             // Only the last entry of the ACL matches the attacker.
-            out.text(&if line < 40_000 {
-                format!("10.0.{}.{}", line >> 8, line & 0xff)
+            out.text(&if entry < 40_000 {
+                format!("10.0.{}.{}", entry >> 8, entry & 0xff)
             } else {
                 "127.0.0.1".into()
             });
@@ -185,15 +185,15 @@ fn acl_that_expands_to_millions_of_entries_is_rejected() {
         assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
     }
     // Each `auth` entry stands for all identities of the client: four million entries.
-    let create = |path: &str, lines: i32| {
+    let create = |path: &str, entries: i32| {
         Op::raw(1, |out| {
             out.text(path);
             out.buffer(None);
-            out.int(lines);
-            for line in 0..lines {
+            out.int(entries);
+            for entry in 0..entries {
                 out.int(31);
                 out.text("auth");
-                out.text(&line.to_string());
+                out.text(&entry.to_string());
             }
             out.int(0);
         })
@@ -222,8 +222,8 @@ fn multi_with_many_expanding_acls_is_rejected() {
             out.text("/many-");
             out.buffer(None);
             out.int(32);
-            for line in 0..32 {
-                out.int(32 * list + line + 1);
+            for entry in 0..32 {
+                out.int(32 * list + entry + 1);
                 out.text("auth");
                 out.text("");
             }
@@ -250,10 +250,10 @@ fn changes_of_a_znode_with_a_long_acl_use_bounded_memory() {
         out.text("/x");
         out.buffer(None);
         out.int(10_000);
-        for line in 0..10_000 {
+        for entry in 0..10_000 {
             out.int(2);
-            out.text(if line == 0 { "world" } else { "digest" });
-            out.text(&if line == 0 { "anyone".to_owned() } else { format!("user{line}:x") });
+            out.text(if entry == 0 { "world" } else { "digest" });
+            out.text(&if entry == 0 { "anyone".to_owned() } else { format!("user{entry}:x") });
         }
         out.int(0);
     });
@@ -288,8 +288,8 @@ fn repeated_quota_setup_is_throttled() {
     let stats = "/zookeeper/quota/a/zookeeper_stats";
     let setup = [Op::create(stats, b"", PERSISTENT), Op::delete(stats)];
     check_multi_succeeded(&attacker.call(&Op::multi(&setup)));
-    let errors = attacker.call(&Op::multi(&setup.iter().cloned().cycle().take(6_000).collect::<Vec<_>>()));
-    assert_eq!(errors.multi_errors().iter().find(|error| **error != 0), Some(&THROTTLED));
+    let reply = attacker.call(&Op::multi(&setup.iter().cloned().cycle().take(6_000).collect::<Vec<_>>()));
+    assert_eq!(reply.multi_errors().iter().find(|error| **error != 0), Some(&THROTTLED));
     target.check("repeated setup of a quota");
 }
 

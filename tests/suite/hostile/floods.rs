@@ -34,8 +34,8 @@ fn unread_replies_use_bounded_memory() {
     target.check_with_memory("four clients that do not read");
     for flood in &mut floods {
         // A client receives its replies as soon as it reads.
-        let mut some = vec![0; 2 << 20];
-        flood.read_exact(&mut some).unwrap();
+        let mut buffer = vec![0; 2 << 20];
+        flood.read_exact(&mut buffer).unwrap();
     }
     drop(floods);
     target.check_with_memory("disconnects of four clients that did not read");
@@ -111,22 +111,22 @@ fn half_closed_connections_are_closed() {
 #[test]
 fn abrupt_disconnects_release_sessions_and_connections() {
     let mut target = Target::standalone();
-    let hello = encode_connect_request(&ConnectRequest::new(1_000));
+    let connect_request = encode_connect_request(&ConnectRequest::new(1_000));
     for number in 0..2_000 {
         let mut stranger = target.dial();
         match number % 5 {
             0 => {}
-            1 => stranger.write_all(&hello[..number % hello.len()]).unwrap(),
-            2 => stranger.write_all(&hello).unwrap(),
+            1 => stranger.write_all(&connect_request[..number % connect_request.len()]).unwrap(),
+            2 => stranger.write_all(&connect_request).unwrap(),
             3 => {
                 // The client leaves replies unread, which resets the connection.
-                stranger.write_all(&hello).unwrap();
+                stranger.write_all(&connect_request).unwrap();
                 for xid in 0..10 {
                     stranger.write_all(&framed(xid, &Op::create("/vanished-", &[7; 100], 3))).unwrap();
                 }
             }
             _ => {
-                stranger.write_all(&hello).unwrap();
+                stranger.write_all(&connect_request).unwrap();
                 let mut answer = [0; 41];
                 stranger.read_exact(&mut answer).unwrap();
                 stranger.write_all(&framed(1, &Op::exists("/witness", true))).unwrap();

@@ -69,8 +69,8 @@ fn send(address: SocketAddr, bytes: &[u8]) -> TcpStream {
     stream.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
     // The server may close the connection before it has read everything.
     let _ = stream.write_all(bytes);
-    let mut some = [0; 4_096];
-    let _ = stream.read(&mut some);
+    let mut buffer = [0; 4_096];
+    let _ = stream.read(&mut buffer);
     stream
 }
 
@@ -101,9 +101,10 @@ fn invalid_input_on_the_operator_ports_is_harmless() {
     if is_apache() {
         return;
     }
-    let mut block = PortRange::reserve().unwrap();
-    let [admin, metrics] = [(); 2].map(|()| SocketAddr::from((Ipv4Addr::LOCALHOST, block.take().unwrap())));
-    let plan = EnsembleOptions::members(1)
+    let mut port_range = PortRange::reserve().unwrap();
+    let [admin, metrics] =
+        [(); 2].map(|()| SocketAddr::from((Ipv4Addr::LOCALHOST, port_range.take().unwrap())));
+    let options = EnsembleOptions::members(1)
         .with_config_line("admin.enableServer=true")
         .with_config_line(&format!("admin.serverPort={}", admin.port()))
         .with_config_line(
@@ -111,7 +112,7 @@ fn invalid_input_on_the_operator_ports_is_harmless() {
         )
         .with_config_line("metricsProvider.httpHost=127.0.0.1")
         .with_config_line(&format!("metricsProvider.httpPort={}", metrics.port()));
-    let mut target = Target::start(&plan);
+    let mut target = Target::start(&options);
     for port in [admin, metrics] {
         for (what, bytes) in invalid_inputs() {
             for _ in 0..3 {

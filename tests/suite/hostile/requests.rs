@@ -13,7 +13,7 @@ const INVALID_ACL: i32 = -114;
 
 /// Returns a valid request for every operation with a record, with paths that exist.
 fn valid_requests() -> Vec<(&'static str, Op)> {
-    let list = |out: &mut BytesMut| {
+    let write_acl = |out: &mut BytesMut| {
         out.count(2);
         for (scheme, id) in [("world", "anyone"), ("ip", "10.0.0.0/8")] {
             out.int(31);
@@ -41,7 +41,7 @@ fn valid_requests() -> Vec<(&'static str, Op)> {
         Op::raw(opcode, |out| {
             out.text("/x/n");
             out.buffer(Some(b"data"));
-            list(out);
+            write_acl(out);
             out.int(2);
         })
     };
@@ -55,7 +55,7 @@ fn valid_requests() -> Vec<(&'static str, Op)> {
         (
             "setACL",
             with_path(7, &|out| {
-                list(out);
+                write_acl(out);
                 out.int(-1);
             }),
         ),
@@ -406,25 +406,28 @@ fn huge_acl_is_validated_quickly() {
     let mut target = Target::standalone();
     let mut attacker = connect_and_create(&target);
     // ZooKeeper compares each entry with all others, so it gets only a few thousand.
-    let lines = if is_apache() { 2_000 } else { 30_000 };
+    let entries = if is_apache() { 2_000 } else { 30_000 };
     let create = |path: &str, scheme: &str, id: &dyn Fn(usize) -> String| {
         Op::raw(1, |out| {
             out.text(path);
             out.buffer(None);
-            out.count(lines);
-            for line in 0..lines {
+            out.count(entries);
+            for entry in 0..entries {
                 out.int(31);
                 out.text(scheme);
-                out.text(&id(line));
+                out.text(&id(entry));
             }
             out.int(0);
         })
     };
     assert_eq!(attacker.call(&create("/same", "world", &|_| "anyone".into())).err, 0);
-    assert_eq!(attacker.call(&create("/all", "digest", &|line| format!("user{line}:hash"))).err, 0);
-    assert_eq!(error_code(&attacker.call(&create("/none", "nobody", &|line| line.to_string()))), INVALID_ACL);
-    let one_bad = create("/one", "ip", &|line| {
-        if line == 1_999 { "bad".into() } else { format!("10.0.0.{}", line % 256) }
+    assert_eq!(attacker.call(&create("/all", "digest", &|entry| format!("user{entry}:hash"))).err, 0);
+    assert_eq!(
+        error_code(&attacker.call(&create("/none", "nobody", &|entry| entry.to_string()))),
+        INVALID_ACL
+    );
+    let one_bad = create("/one", "ip", &|entry| {
+        if entry == 1_999 { "bad".into() } else { format!("10.0.0.{}", entry % 256) }
     });
     assert_eq!(error_code(&attacker.call(&one_bad)), INVALID_ACL);
     let read = |path: &str| Op::raw(6, |out| out.text(path));

@@ -37,8 +37,8 @@ impl Target {
 
     /// Starts an ensemble. Its first member is the target.
     #[track_caller]
-    pub(crate) fn start(plan: &EnsembleOptions) -> Self {
-        let ensemble = Ensemble::start(plan);
+    pub(crate) fn start(options: &EnsembleOptions) -> Self {
+        let ensemble = Ensemble::start(options);
         let pid = ensemble.pid(1).unwrap();
         let (mut witness, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
         assert_eq!(witness.call(&Op::create("/witness", b"", PERSISTENT)).err, 0);

@@ -83,7 +83,7 @@ fn ensemble_continues_without_its_logs_only_after_a_clean_stop() {
     start_and_find(&mut ensemble, "/first");
     ensemble.wait_until_recovered();
 
-    // One lost log is filled by the others.
+    // A single lost log is restored from the other members.
     create(&ensemble, 1, "/second");
     ensemble.kill(1);
     ensemble.stop_all();

@@ -29,7 +29,7 @@ fn start_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
     ensemble.start_member(id);
 }
 
-/// Starts `members` of `all` prepared ones, and waits until they may vote.
+/// Prepares `all` members, starts `members`, and waits until they may vote.
 fn start_some(all: usize, members: &[usize]) -> Ensemble {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(all));
     members.iter().for_each(|id| start_with(&mut ensemble, *id, members));

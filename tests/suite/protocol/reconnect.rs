@@ -109,8 +109,8 @@ fn set_watches_returns_the_missed_events() {
         },
     ];
     for (member, row) in rows.into_iter().enumerate().map(|(index, row)| (index % 3 + 1, row)) {
-        let mut returning = open(&ensemble, member);
-        returning.call(&Op::sync("/"));
+        let mut reconnected = open(&ensemble, member);
+        reconnected.call(&Op::sync("/"));
         let mut lists: [&[&str]; 5] = [&[]; 5];
         let path = [row.path];
         lists[row.list] = &path;
@@ -120,15 +120,15 @@ fn set_watches_returns_the_missed_events() {
             Op::set_watches2(seen, lists)
         };
         // The C client sends its watches with this xid.
-        returning.send_as(-8, &op).unwrap();
+        reconnected.send_as(-8, &op).unwrap();
         for &(kind, path) in row.expected {
-            assert_eq!(returning.expect_event(), (kind, path.to_owned()), "{}", row.name);
+            assert_eq!(reconnected.expect_event(), (kind, path.to_owned()), "{}", row.name);
         }
-        let reply = returning.expect_reply();
+        let reply = reconnected.expect_reply();
         assert_eq!((reply.xid, reply.err, reply.body.len()), (-8, 0, 0), "{}", row.name);
         if let Some((change, kind, path)) = row.next_change {
             assert_eq!(writer.call(&change).err, 0, "{}", row.name);
-            assert_eq!(returning.expect_event(), (kind, path.to_owned()), "{}", row.name);
+            assert_eq!(reconnected.expect_event(), (kind, path.to_owned()), "{}", row.name);
         }
     }
 }

@@ -108,7 +108,7 @@ impl ApplyListener for Recorder {
         self.listener.replaced(old, new);
     }
 
-    fn measured(&self, amount: Measurement) {
-        self.listener.measured(amount);
+    fn measured(&self, measurement: Measurement) {
+        self.listener.measured(measurement);
     }
 }

@@ -211,10 +211,10 @@ impl Client {
         let timeout_ms = if self.response.is_some() { request.timeout_ms } else { response.timeout_ms };
         self.response = Some(ConnectResponse { timeout_ms, ..response });
         self.connection = Some(connection);
-        let (seen, at) = (self.last_zxid, self.now());
+        let (last_zxid, at) = (self.last_zxid, self.now());
         self.log.observations.push(Observation::Connected {
             member: usize::try_from(member).unwrap(),
-            last_zxid: seen,
+            last_zxid,
             at,
         });
         Ok(true)

@@ -39,10 +39,10 @@ impl Members {
     pub(crate) fn prepare(&self, member: MemberId, boot: u64) -> Arc<dyn ApplyListener> {
         let mut loaded = config::load(Path::new("zoo.cfg"), &SimulatedHost(member)).unwrap();
         loaded.config.consensus.boot = boot;
-        let prepared = SimulatedServerBuilder::new(loaded.config);
-        let observer = prepared.apply_listener();
-        self.members.lock().unwrap().insert(member.get(), Member::Prepared(boot, prepared));
-        observer
+        let builder = SimulatedServerBuilder::new(loaded.config);
+        let listener = builder.apply_listener();
+        self.members.lock().unwrap().insert(member.get(), Member::Prepared(boot, builder));
+        listener
     }
 
     /// Connects the process to its running consensus.
@@ -50,10 +50,10 @@ impl Members {
         let mut members = self.members.lock().unwrap();
         let member = handle.member().get();
         match members.remove(&member) {
-            Some(Member::Prepared(boot, prepared)) if boot == handle.boot() => {
-                let (simulated, going_on) = prepared.build(consensus);
-                drop(handle.spawn(going_on));
-                members.insert(member, Member::Open(handle, simulated, Arc::new(())));
+            Some(Member::Prepared(boot, builder)) if boot == handle.boot() => {
+                let (server, background_tasks) = builder.build(consensus);
+                drop(handle.spawn(background_tasks));
+                members.insert(member, Member::Open(handle, server, Arc::new(())));
             }
             Some(other) => drop(members.insert(member, other)),
             None => {}
@@ -67,16 +67,16 @@ impl Members {
 
     /// Stops accepting clients. Returns when all connections are closed.
     pub(crate) async fn stop(self: Arc<Self>, member: MemberId) {
-        let (simulated, connections) = match self.members.lock().unwrap().get(&member.get()) {
-            Some(Member::Open(_, simulated, connections)) => (simulated.clone(), connections.clone()),
+        let (server, connections) = match self.members.lock().unwrap().get(&member.get()) {
+            Some(Member::Open(_, server, connections)) => (server.clone(), connections.clone()),
             _ => return,
         };
-        simulated.shut_down();
+        server.shut_down();
         let until = Instant::now() + SimulatedServer::SHUTDOWN_WAIT;
         // One reference belongs to the member state, and one to this function.
         while Arc::strong_count(&connections) > 2 {
             if Instant::now() > until {
-                simulated.disconnect_all();
+                server.disconnect_all();
             }
             sleep(Duration::from_millis(5)).await;
         }
@@ -85,11 +85,11 @@ impl Members {
     /// Opens a stream to a member, if it is running.
     pub(crate) fn dial(&self, member: u64) -> Option<DuplexStream> {
         let members = self.members.lock().unwrap();
-        let Some(Member::Open(handle, simulated, connections)) = members.get(&member) else { return None };
+        let Some(Member::Open(handle, server, connections)) = members.get(&member) else { return None };
         let (client_end, server_end) = tokio::io::duplex(STREAM_BYTES);
-        let (simulated, connection) = (simulated.clone(), connections.clone());
+        let (server, connection) = (server.clone(), connections.clone());
         drop(handle.spawn(async move {
-            let reason = simulated.serve(server_end).await;
+            let reason = server.serve(server_end).await;
             drop(connection);
             assert_ne!(reason, "internal error: replies to writes are out of order");
         }));

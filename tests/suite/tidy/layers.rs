@@ -85,8 +85,8 @@ pub(crate) fn upward_imports(
     if is_root(&own) {
         return Vec::new();
     }
-    let place = |module: &str| layers.iter().position(|layer| layer.iter().any(|name| name == module));
-    let Some(own_place) = place(&own) else { return Vec::new() };
+    let layer_index = |module: &str| layers.iter().position(|layer| layer.iter().any(|name| name == module));
+    let Some(own_layer_index) = layer_index(&own) else { return Vec::new() };
     let mut targets = first_names(&only_code(code), "crate::");
     // `super` in a top-level module is the crate.
     let is_top =
@@ -96,8 +96,8 @@ pub(crate) fn upward_imports(
     let mut violations = BTreeSet::new();
     for target in targets {
         let module = re_exports.get(&target).unwrap_or(&target);
-        match place(module) {
-            Some(place) if *module != own && place >= own_place => {
+        match layer_index(module) {
+            Some(index) if *module != own && index >= own_layer_index => {
                 violations.insert(format!("`{own}` imports from `{module}`, which is not in a lower layer"));
             }
             _ => {}
@@ -155,15 +155,15 @@ pub(crate) fn names_crate(code: &str, krate: &str) -> bool {
 
 /// The crates that a manifest depends on, without those for tests.
 pub(crate) fn dependencies(manifest: &str) -> BTreeSet<String> {
-    let mut counts = false;
+    let mut in_dependencies = false;
     let mut names = BTreeSet::new();
     for line in manifest.lines().map(str::trim) {
         if line.starts_with('[') {
-            counts = line == "[dependencies]";
+            in_dependencies = line == "[dependencies]";
             if let Some(name) = line.strip_prefix("[dependencies.") {
                 names.insert(name.trim_end_matches(']').to_owned());
             }
-        } else if counts && let Some((name, _)) = line.split_once(['.', '=', ' ']) {
+        } else if in_dependencies && let Some((name, _)) = line.split_once(['.', '=', ' ']) {
             names.insert(name.to_owned());
         }
     }

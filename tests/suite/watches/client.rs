@@ -97,19 +97,19 @@ impl Client {
     }
 
     /// Records the description of a reply.
-    pub(crate) fn note(&mut self, text: String) {
+    pub(crate) fn record_reply(&mut self, text: String) {
         self.received.push(Received::Reply { zxid: None, text });
     }
 
     /// Records that nothing was received, if so.
-    pub(crate) fn note_if_nothing(&mut self) {
+    pub(crate) fn record_if_nothing(&mut self) {
         if self.received.is_empty() {
             self.received.push(Received::Nothing);
         }
     }
 
     /// Records the outcome of a write.
-    pub(crate) fn note_write(&mut self, reply: &Reply, text: String) {
+    pub(crate) fn record_write(&mut self, reply: &Reply, text: String) {
         let zxid = (reply.err == 0).then_some(reply.zxid);
         self.received.push(Received::Reply { zxid, text });
     }
@@ -218,7 +218,7 @@ impl Client {
                 .collect::<Vec<_>>()
         });
         let [data, exist, child, persistent, recursive] = lists.each_ref().map(Vec::as_slice);
-        let sent = match self.style {
+        let op = match self.style {
             // Libraries send no empty lists.
             ReconnectStyle::SetWatches2 if lists.iter().all(Vec::is_empty) => return Ok(()),
             ReconnectStyle::SetWatches if lists[..PERSISTENT].iter().all(Vec::is_empty) => return Ok(()),
@@ -228,8 +228,8 @@ impl Client {
             ReconnectStyle::SetWatches => Op::set_watches(self.last_zxid, [data, exist, child]),
             ReconnectStyle::Nothing => return Ok(()),
         };
-        let reply = self.call(&sent)?;
-        self.note(match (self.style, reply.err) {
+        let reply = self.call(&op)?;
+        self.record_reply(match (self.style, reply.err) {
             (ReconnectStyle::SetWatches, 0) => "set-watches".to_owned(),
             (_, 0) => "set-watches-2".to_owned(),
             (_, err) => format!("error {err}"),
@@ -250,8 +250,8 @@ impl Client {
     fn accept(&mut self, packet: Packet) -> Option<Reply> {
         match packet {
             Packet::Event { zxid, kind, path } => {
-                let (late, awaited) = (zxid >= 0 && zxid <= self.shown, self.fire(kind, &path));
-                self.received.push(Received::Event { zxid, kind, path, late, expected: awaited });
+                let (late, expected) = (zxid >= 0 && zxid <= self.shown, self.fire(kind, &path));
+                self.received.push(Received::Event { zxid, kind, path, late, expected });
                 None
             }
             Packet::Reply(reply) => {

@@ -74,9 +74,9 @@ fn main() -> ExitCode {
     let trials = scripts.into_iter().map(|script| {
         let name = script.file_name().unwrap().to_string_lossy().into_owned();
         let trial = Trial::test(name, move || {
-            let mut stage = TraceRunner::default();
+            let mut runner = TraceRunner::default();
             // Panic, because then the harness prints the logs of the members.
-            goldenscript::run(&mut stage, &script).unwrap_or_else(|error| panic!("{error}"));
+            goldenscript::run(&mut runner, &script).unwrap_or_else(|error| panic!("{error}"));
             Ok(())
         });
         // ZooKeeper does not deliver all of these events.

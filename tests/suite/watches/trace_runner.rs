@@ -23,7 +23,7 @@ pub(crate) struct TraceRunner {
     /// Whether the log is compacted so early that a short absence requires a snapshot.
     lagging: bool,
     /// Zxid of the last write before a member was disconnected.
-    left_at: i64,
+    disconnect_zxid: i64,
 }
 
 /// Upper bound in a script for log entries that are not client writes.
@@ -59,15 +59,16 @@ impl goldenscript::Runner for TraceRunner {
 
 impl TraceRunner {
     fn members(&mut self, words: &mut Words) -> Fallible<()> {
-        let mut plan = EnsembleOptions::members(3);
+        let mut options = EnsembleOptions::members(3);
         if words.flag("wired") {
-            plan = plan.with_relays();
+            options = options.with_relays();
         }
         self.lagging = words.flag("lagging");
         if self.lagging {
-            plan = plan.with_config_line("corral.snapshotEvery=50").with_config_line("corral.logKeep=10");
+            options =
+                options.with_config_line("corral.snapshotEvery=50").with_config_line("corral.logKeep=10");
         }
-        self.ensemble = Some(Ensemble::start(&plan));
+        self.ensemble = Some(Ensemble::start(&options));
         Ok(())
     }
 
@@ -93,9 +94,9 @@ impl TraceRunner {
             role => vec![self.member(role)?],
         };
         if fault == "disconnect" {
-            self.left_at = self.writes.last().copied().unwrap_or_default();
+            self.disconnect_zxid = self.writes.last().copied().unwrap_or_default();
         }
-        let compacted_to = self.left_at + OTHER_ENTRIES_MAX;
+        let compacted_to = self.disconnect_zxid + OTHER_ENTRIES_MAX;
         let needs_snapshot = self.lagging && fault == "rejoin";
         let ensemble = self.ensemble()?;
         if needs_snapshot {
@@ -142,8 +143,8 @@ impl TraceRunner {
         for name in &actors {
             words.0.clone_from(&arguments);
             if verb == "opens" {
-                let address = self.member(&words.next()?)?;
-                let address = self.ensemble()?.address(address);
+                let member = self.member(&words.next()?)?;
+                let address = self.ensemble()?.address(member);
                 let style = words.next_or("nothing");
                 let timeout_ms = words.number("timeout")?.unwrap_or(60_000);
                 self.clients
@@ -191,13 +192,13 @@ impl TraceRunner {
                 if let Some(kind) = kind.filter(|_| watch) {
                     client.add_watch(kind, &path)?;
                 }
-                client.note(describe(verb, &reply));
+                client.record_reply(describe(verb, &reply));
             }
             "watches" => {
                 let (kind, path) = (words.next()?, words.next()?);
                 let reply = client.call(&Op::add_watch(&path, i32::from(kind == "recursive")))?;
                 client.add_watch(&kind, &path)?;
-                client.note(describe("watches", &reply));
+                client.record_reply(describe("watches", &reply));
             }
             "remembers" => {
                 let (kind, path) = (words.next()?, words.next()?);
@@ -209,21 +210,21 @@ impl TraceRunner {
                     ["child", "data", "any", "persistent", "recursive"].iter().position(|it| *it == kind);
                 let number = i32::try_from(number.ok_or("unknown kind of watch")? + 1)?;
                 let reply = client.call(&Op::remove_watches(&path, number))?;
-                let gone: &[&str] = match kind.as_str() {
+                let removed_kinds: &[&str] = match kind.as_str() {
                     "data" => &["data", "exist"],
                     "any" => &["data", "exist", "child", "persistent", "recursive"],
                     kind => &[kind],
                 };
-                for kind in gone {
+                for kind in removed_kinds {
                     client.remove_watch(kind, &path)?;
                 }
-                client.note(describe("unwatches", &reply));
+                client.record_reply(describe("unwatches", &reply));
             }
             "creates" => {
                 let flags = if words.flag("ephemeral") { EPHEMERAL } else { PERSISTENT };
                 let (path, data) = (words.next()?, words.next_or(""));
                 let reply = client.call(&Op::create(&path, data.as_bytes(), flags))?;
-                client.note_write(&reply, describe(verb, &reply));
+                client.record_write(&reply, describe(verb, &reply));
             }
             "sets" => {
                 let times: Option<u32> = words.number("times")?;
@@ -234,29 +235,29 @@ impl TraceRunner {
                     client.call(&Op::set_data(&path, data.as_bytes(), -1))?;
                 }
                 let reply = client.call(&Op::set_data(&path, data.as_bytes(), -1))?;
-                client.note_write(&reply, describe(verb, &reply));
+                client.record_write(&reply, describe(verb, &reply));
             }
             "deletes" => {
                 let reply = client.call(&Op::delete(&words.next()?))?;
-                client.note_write(&reply, describe(verb, &reply));
+                client.record_write(&reply, describe(verb, &reply));
             }
             "shuts" | "frees" => {
                 let (scheme, id) = if verb == "shuts" { ("auth", "") } else { ("world", "anyone") };
                 let reply = client.call(&Op::set_acl(&words.next()?, 31, scheme, id))?;
-                client.note_write(&reply, describe(verb, &reply));
+                client.record_write(&reply, describe(verb, &reply));
             }
             "proves" => {
                 let reply = client.call(&Op::auth("digest", words.next()?.as_bytes()))?;
-                client.note(describe(verb, &reply));
+                client.record_reply(describe(verb, &reply));
             }
             "hears" => {
                 client.call(&Op::sync("/"))?;
                 client.call(&Op::ping())?;
-                client.note_if_nothing();
+                client.record_if_nothing();
             }
             "pings" => {
                 client.call(&Op::ping())?;
-                client.note_if_nothing();
+                client.record_if_nothing();
             }
             "awaits" => {
                 for _ in 0..words.next_or("1").parse()? {
@@ -266,20 +267,20 @@ impl TraceRunner {
             "leaves" => client.disconnect(),
             "loses" => {
                 client.read_until_disconnected()?;
-                client.note("hung up".to_owned());
+                client.record_reply("hung up".to_owned());
             }
             "closes" => {
                 let reply = client.call(&Op::close_session())?;
-                client.note_write(&reply, describe(verb, &reply));
+                client.record_write(&reply, describe(verb, &reply));
                 client.disconnect();
             }
             "returns" => {
                 let address = address.ok_or("a member to return to is missing")?;
                 if client.reconnect(address)? {
-                    client.note("welcome".to_owned());
+                    client.record_reply("welcome".to_owned());
                     client.set_watches(of.as_deref())?;
                 } else {
-                    client.note("session expired".to_owned());
+                    client.record_reply("session expired".to_owned());
                 }
             }
             "adds" => client.set_watches(of.as_deref())?,
@@ -319,21 +320,24 @@ impl TraceRunner {
                 in_flight.push_back((client.send(&read)?, client.send(&Op::ping())?));
             }
             let (read, ping) = in_flight.pop_front().ok_or("no request is in flight")?;
-            let now = client.reply_to(read)?.data().1.version;
+            let new_version = client.reply_to(read)?.data().1.version;
             let events = client.take_received();
             let late = events.iter().any(|event| matches!(event, Received::Event { late: true, .. }));
-            if late || events.len() != usize::from(now != version) {
-                return Err(format!("events between version {version} and version {now}: {events:?}").into());
+            if late || events.len() != usize::from(new_version != version) {
+                return Err(format!(
+                    "events between version {version} and version {new_version}: {events:?}"
+                )
+                .into());
             }
             client.add_watch("data", &path)?;
-            version = now;
+            version = new_version;
             (replies, changes) = (replies + 1, changes + events.len());
             client.reply_to(ping)?;
         }
         if changes < 10 {
             return Err(format!("{replies} replies showed only {changes} of {times} changes").into());
         }
-        client.note(format!("version {version}, each change told in front of what showed it"));
+        client.record_reply(format!("version {version}, each change told in front of what showed it"));
         let writing = written.join().map_err(|_| "the writer failed")??;
         self.clients.insert(writer, writing);
         Ok(())
@@ -363,14 +367,14 @@ impl TraceRunner {
         out
     }
 
-    fn format_received(&self, names: &str, heard: &Received) -> String {
-        match heard {
+    fn format_received(&self, names: &str, received: &Received) -> String {
+        match received {
             Received::Reply { zxid: Some(zxid), text } => {
                 format!("{} {names} ← {text}", self.write_number(*zxid))
             }
             Received::Reply { zxid: None, text } => format!("{names} ← {text}"),
             Received::Nothing => format!("{names} heard nothing"),
-            Received::Event { zxid, kind, path, late, expected: awaited } => {
+            Received::Event { zxid, kind, path, late, expected } => {
                 let kind = match kind {
                     1 => "created",
                     2 => "deleted",
@@ -379,7 +383,7 @@ impl TraceRunner {
                     _ => "?",
                 };
                 let late = if *late { ", late" } else { "" };
-                let unasked = if *awaited { "" } else { ", unasked" };
+                let unasked = if *expected { "" } else { ", unasked" };
                 format!("{} {names} ! {kind} {path}{late}{unasked}", self.write_number(*zxid))
             }
         }
