@@ -88,10 +88,10 @@ impl Reconfigurer {
                 Ok(leadership) => leadership.term,
                 Err(_) => return,
             };
-            let mut leadership_change = self.leadership.clone();
+            let mut changes = self.leadership.clone();
             tokio::select! {
                 biased;
-                _ = async { leadership_change.wait_for(|now| !now.is_self || now.term != term).await.is_ok() } => {}
+                _ = async { changes.wait_for(|now| !now.is_self || now.term != term).await.is_ok() } => {}
                 () = self.execute_requests(term) => sleep(CHECK_INTERVAL).await,
             }
         }
