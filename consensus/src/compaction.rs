@@ -83,8 +83,8 @@ impl LogCompaction {
         let (durable, purged) = {
             // Read in place: the metrics change all the time, and copying them is expensive.
             let metrics = self.raft.metrics();
-            let now = metrics.borrow_watched();
-            (self.durable.purgeable(&now), now.purged)
+            let current = metrics.borrow_watched();
+            (self.durable.purgeable(&current), current.purged)
         };
         // A member that receives the state up to `held` needs the entry after it next, and the id
         // of the entry at `held` to check that they follow.
@@ -125,7 +125,7 @@ impl LogCompaction {
         }
         if self.purgeable() < Some(upto) {
             self.raft.trigger().snapshot().await?;
-            if !self.wait_for(|now| self.durable.purgeable(now) >= Some(upto)).await? {
+            if !self.wait_for(|current| self.durable.purgeable(current) >= Some(upto)).await? {
                 return Ok(false);
             }
         }
@@ -138,7 +138,7 @@ impl LogCompaction {
             floor = floor.max(kept_from.saturating_sub(self.retention.keep));
         }
         self.peers.stop_replication_below(floor);
-        let purged = self.wait_for(|now| now.purged >= Some(upto)).await;
+        let purged = self.wait_for(|current| current.purged >= Some(upto)).await;
         self.peers.stop_replication_below(0);
         purged
     }

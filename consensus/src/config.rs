@@ -213,7 +213,7 @@ impl Config {
             max_append_entries: Some(4_096),
             install_snapshot_timeout: millis(SNAPSHOT_WAIT_MAX),
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(snapshot_every),
-            // The purger decides what is purged, not openraft.
+            // `LogCompaction` decides what is purged, not openraft.
             max_in_snapshot_log_to_keep: u64::MAX,
             ..openraft::Config::default()
         };

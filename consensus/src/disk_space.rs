@@ -119,10 +119,10 @@ impl DiskSpace {
 
 impl Disk {
     fn measure(&self, reserve: u64) {
-        let Ok(found) = statvfs(&self.dir) else { return };
-        let free = found.f_bavail.saturating_mul(found.f_frsize);
+        let Ok(stats) = statvfs(&self.dir) else { return };
+        let free = stats.f_bavail.saturating_mul(stats.f_frsize);
         // A small disk would otherwise be low from the beginning.
-        let reserve = reserve.min(found.f_blocks.saturating_mul(found.f_frsize) / DISK_RESERVE_DIVISOR);
+        let reserve = reserve.min(stats.f_blocks.saturating_mul(stats.f_frsize) / DISK_RESERVE_DIVISOR);
         self.free.store(free, Ordering::Relaxed);
         let was_low = self.is_low.load(Ordering::Relaxed);
         let is_low = is_low(was_low, free, reserve);
@@ -145,7 +145,7 @@ fn is_low(was_low: bool, free: u64, reserve: u64) -> bool {
 }
 
 fn device(dir: &Path) -> Option<u64> {
-    fs::metadata(dir).map(|about| about.dev()).ok()
+    fs::metadata(dir).map(|metadata| metadata.dev()).ok()
 }
 
 #[cfg(test)]

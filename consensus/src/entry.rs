@@ -82,12 +82,12 @@ pub(crate) fn encode(proposal: Proposal) -> Bytes {
                 body,
             })
         }
-        Proposal::UpdateWatches { session, attachment, number, changes: notes, seen } => {
+        Proposal::UpdateWatches { session, attachment, number, changes, seen } => {
             transaction::Act::Watch(log::Watch {
                 session: session.to_wire(),
                 attachment: attachment.get(),
                 number,
-                notes: notes.into_iter().map(encode_watch_change).collect(),
+                notes: changes.into_iter().map(encode_watch_change).collect(),
                 seen: seen.get(),
             })
         }
@@ -119,12 +119,12 @@ pub(crate) fn cluster_id_in(batch: &Bytes) -> Option<ClusterId> {
 }
 
 /// Encodes the outcome of the reconfiguration that a session has requested.
-pub(crate) fn encode_reconfig_result(request: &Reconfiguration, refusal: Option<Code>) -> Bytes {
+pub(crate) fn encode_reconfig_result(request: &Reconfiguration, error: Option<Code>) -> Bytes {
     encode_transaction(transaction::Act::Reconfigured(log::Reconfigured {
         session: request.session.to_wire(),
         attachment: request.attachment.get(),
         seq: request.seq.get(),
-        refusal: refusal.map_or(0, |code| code as i32),
+        refusal: error.map_or(0, |code| code as i32),
     }))
 }
 
@@ -138,15 +138,17 @@ pub(crate) fn encode_feature_level(to: FeatureLevel) -> Bytes {
     encode_transaction(transaction::Act::RaiseFeatureLevel(log::RaiseFeatureLevel { to: to.number() }))
 }
 
-/// Encodes a batch of transactions as one entry, with the leader's timestamp and rules.
-pub(crate) fn encode_batch(time: Millis, rules: EntryFlags, transactions: Vec<Bytes>) -> Bytes {
-    log::Batch { time_ms: time, transactions, rules: rules.bits(), mark: 0 }.encode_to_vec().into()
+/// Encodes a batch of transactions as one entry, with the leader's timestamp and flags.
+pub(crate) fn encode_batch(time: Millis, flags: EntryFlags, transactions: Vec<Bytes>) -> Bytes {
+    log::Batch { time_ms: time, transactions, rules: flags.bits(), mark: 0 }.encode_to_vec().into()
 }
 
 /// Encodes a digest marker: an entry that changes nothing, at which every member computes the
 /// digest of its state.
-pub(crate) fn encode_digest_marker(time: Millis, mark: NonZeroU64) -> Bytes {
-    log::Batch { time_ms: time, transactions: Vec::new(), rules: 0, mark: mark.get() }.encode_to_vec().into()
+pub(crate) fn encode_digest_marker(time: Millis, marker: NonZeroU64) -> Bytes {
+    log::Batch { time_ms: time, transactions: Vec::new(), rules: 0, mark: marker.get() }
+        .encode_to_vec()
+        .into()
 }
 
 /// Decodes the commands of an entry.
@@ -165,17 +167,17 @@ pub(crate) fn decode(batch: &Bytes) -> Result<Vec<Command>, Fault> {
 pub(crate) fn decode_with_marker(batch: &Bytes) -> Result<(Vec<Command>, Option<NonZeroU64>), Fault> {
     let batch = log::Batch::decode(batch.clone()).map_err(|error| decode_error(&error.to_string()))?;
     let time = batch.time_ms;
-    let rules = EntryFlags::from_bits(batch.rules).ok_or_else(|| decode_error("an unknown entry flag"))?;
-    let mark = NonZeroU64::new(batch.mark);
+    let flags = EntryFlags::from_bits(batch.rules).ok_or_else(|| decode_error("an unknown entry flag"))?;
+    let marker = NonZeroU64::new(batch.mark);
     // A loop, because `collect` into a `Result` cannot reserve the capacity.
     let mut commands = Vec::with_capacity(batch.transactions.len());
     for bytes in batch.transactions {
-        commands.push(Command { time, flags: rules, action: decode_act(bytes)? });
+        commands.push(Command { time, flags, action: decode_action(bytes)? });
     }
-    Ok((commands, mark))
+    Ok((commands, marker))
 }
 
-fn decode_act(bytes: Bytes) -> Result<Action, Fault> {
+fn decode_action(bytes: Bytes) -> Result<Action, Fault> {
     let transaction = log::Transaction::decode(bytes).map_err(|error| decode_error(&error.to_string()))?;
     Ok(match transaction.act.ok_or_else(|| decode_error("an unknown kind of transaction"))? {
         transaction::Act::Open(open) => Action::Open {
@@ -213,11 +215,11 @@ fn decode_act(bytes: Bytes) -> Result<Action, Fault> {
         transaction::Act::Name(name) => Action::SetClusterId {
             cluster: ClusterId::new(name.cluster).ok_or_else(|| decode_error("an invalid cluster id"))?,
         },
-        transaction::Act::Reconfigured(done) => Action::FinishReconfig {
-            session: SessionId::from_wire(done.session),
-            attachment: Attachment::new(done.attachment),
-            seq: Seq::new(done.seq),
-            error: decode_reconfig_error(done.refusal)?,
+        transaction::Act::Reconfigured(result) => Action::FinishReconfig {
+            session: SessionId::from_wire(result.session),
+            attachment: Attachment::new(result.attachment),
+            seq: Seq::new(result.seq),
+            error: decode_reconfig_error(result.refusal)?,
         },
         transaction::Act::Reap(reap) => Action::ExpireZnode {
             path: ZnodePath::parse(&reap.path).map_err(|_| decode_error("the removal of an invalid path"))?,
@@ -244,8 +246,8 @@ fn decode_operation(op: i32, body: Bytes) -> Result<Operation, Fault> {
     Ok(Operation { op, write: read_write(op, body).ok() })
 }
 
-fn decode_reconfig_error(refusal: i32) -> Result<Option<Code>, Fault> {
-    match refusal {
+fn decode_reconfig_error(error: i32) -> Result<Option<Code>, Fault> {
+    match error {
         0 => Ok(None),
         number if number == Code::NewConfigNoQuorum as i32 => Ok(Some(Code::NewConfigNoQuorum)),
         _ => Err(decode_error("an unknown reconfiguration error")),
@@ -277,9 +279,9 @@ fn encode_identity(id: Id) -> log::Identity {
     log::Identity { scheme: id.scheme.into(), id: id.id.into() }
 }
 
-fn encode_watch_change(note: WatchChange) -> log::WatchNote {
-    let WatchChange { path, kind, zxid, is_set: armed } = note;
-    log::WatchNote { path: path.to_string(), kind: kind as u32, zxid: zxid.get(), armed }
+fn encode_watch_change(change: WatchChange) -> log::WatchNote {
+    let WatchChange { path, kind, zxid, is_set } = change;
+    log::WatchNote { path: path.to_string(), kind: kind as u32, zxid: zxid.get(), armed: is_set }
 }
 
 fn decode_watch_change(note: &log::WatchNote) -> Result<WatchChange, Fault> {
@@ -312,10 +314,10 @@ mod tests {
     use super::*;
 
     const CONNECTION: ConnectionId = ConnectionId { member: MemberId::new(3), boot: u64::MAX, number: 17 };
-    const RULES: EntryFlags = EntryFlags::QUOTA_ENFORCED;
+    const FLAGS: EntryFlags = EntryFlags::QUOTA_ENFORCED;
 
     fn round_trip(proposal: Proposal) -> Command {
-        let batch = encode_batch(1_234, RULES, vec![encode(proposal)]);
+        let batch = encode_batch(1_234, FLAGS, vec![encode(proposal)]);
         let mut commands = decode(&batch).unwrap();
         assert_eq!(commands.len(), 1);
         commands.remove(0)
@@ -346,7 +348,7 @@ mod tests {
             timeout_ms: 4_000,
             address: Text::from_static("10.0.0.1"),
         };
-        assert_eq!(command, Command { time: 1_234, flags: RULES, action });
+        assert_eq!(command, Command { time: 1_234, flags: FLAGS, action });
     }
 
     #[test]
@@ -434,43 +436,43 @@ mod tests {
     #[test]
     fn cluster_id_survives_a_round_trip() {
         let cluster = ClusterId::new(0x0123_4567_89ab_cdef).unwrap();
-        let batch = encode_batch(1, RULES, vec![encode_member_list(&[]), encode_cluster_id(cluster)]);
+        let batch = encode_batch(1, FLAGS, vec![encode_member_list(&[]), encode_cluster_id(cluster)]);
         assert_eq!(decode(&batch).unwrap()[1].action, Action::SetClusterId { cluster });
         assert_eq!(cluster_id_in(&batch), Some(cluster));
-        assert_eq!(cluster_id_in(&encode_batch(1, RULES, vec![encode_member_list(&[])])), None);
-        let nameless = encode_transaction(transaction::Act::Name(log::Name { cluster: 0 }));
-        assert!(decode(&encode_batch(1, RULES, vec![nameless])).is_err());
+        assert_eq!(cluster_id_in(&encode_batch(1, FLAGS, vec![encode_member_list(&[])])), None);
+        let zero_id = encode_transaction(transaction::Act::Name(log::Name { cluster: 0 }));
+        assert!(decode(&encode_batch(1, FLAGS, vec![zero_id])).is_err());
     }
 
     #[test]
     fn reconfig_result_survives_a_round_trip() {
         let (session, attachment, seq) = (SessionId::from_wire(-5), Attachment::new(2), Seq::new(3));
-        let asked = Reconfiguration { session, attachment, seq, lines: Vec::new() };
-        for refusal in [None, Some(Code::NewConfigNoQuorum)] {
-            let batch = encode_batch(1, RULES, vec![encode_reconfig_result(&asked, refusal)]);
-            let action = Action::FinishReconfig { session, attachment, seq, error: refusal };
-            assert_eq!(decode(&batch).unwrap(), [Command { time: 1, flags: RULES, action }]);
+        let request = Reconfiguration { session, attachment, seq, lines: Vec::new() };
+        for error in [None, Some(Code::NewConfigNoQuorum)] {
+            let batch = encode_batch(1, FLAGS, vec![encode_reconfig_result(&request, error)]);
+            let action = Action::FinishReconfig { session, attachment, seq, error };
+            assert_eq!(decode(&batch).unwrap(), [Command { time: 1, flags: FLAGS, action }]);
         }
         let unknown = log::Reconfigured { refusal: -4, ..Default::default() };
         let transaction = encode_transaction(transaction::Act::Reconfigured(unknown));
-        assert!(decode(&encode_batch(1, RULES, vec![transaction])).is_err());
+        assert!(decode(&encode_batch(1, FLAGS, vec![transaction])).is_err());
     }
 
     #[test]
     fn znode_expiry_survives_a_round_trip() {
         let path = ZnodePath::parse("/a/b").unwrap();
-        let batch = encode_batch(1, RULES, vec![encode_znode_expiry(&path, 9)]);
+        let batch = encode_batch(1, FLAGS, vec![encode_znode_expiry(&path, 9)]);
         let action = Action::ExpireZnode { path, never_used_ms: 9 };
-        assert_eq!(decode(&batch).unwrap(), [Command { time: 1, flags: RULES, action }]);
+        assert_eq!(decode(&batch).unwrap(), [Command { time: 1, flags: FLAGS, action }]);
     }
 
     #[test]
     fn batch_keeps_the_order_of_its_transactions() {
         let expiries = (1..=3).map(|n| encode_expiry(SessionId::from_wire(n), Attachment::new(7))).collect();
-        let commands = decode(&encode_batch(-1, RULES, expiries)).unwrap();
+        let commands = decode(&encode_batch(-1, FLAGS, expiries)).unwrap();
         let expected = (1..=3).map(|n| Command {
             time: -1,
-            flags: RULES,
+            flags: FLAGS,
             action: Action::ExpireSession {
                 session: SessionId::from_wire(n),
                 attachment: Attachment::new(7),
@@ -481,22 +483,22 @@ mod tests {
 
     #[test]
     fn undecodable_entry_is_a_fault() {
-        let cut_short = encode_batch(1, RULES, vec![encode(delete(OpCode::Delete, b""))]);
+        let cut_short = encode_batch(1, FLAGS, vec![encode(delete(OpCode::Delete, b""))]);
         assert!(decode(&cut_short.slice(..cut_short.len() - 1)).is_err());
         assert!(
-            decode(&encode_batch(1, RULES, vec![Bytes::new()])).is_err(),
+            decode(&encode_batch(1, FLAGS, vec![Bytes::new()])).is_err(),
             "a transaction without content"
         );
         let unknown =
             encode_transaction(transaction::Act::Write(log::Write { op: 9_999, ..Default::default() }));
-        assert!(decode(&encode_batch(1, RULES, vec![unknown])).is_err(), "an operation of a later release");
+        assert!(decode(&encode_batch(1, FLAGS, vec![unknown])).is_err(), "an operation of a later release");
         let note = |path: &str, kind| log::WatchNote { path: path.to_owned(), kind, zxid: 1, armed: true };
-        let nowhere = transaction::Act::Reap(log::Reap { path: "a".to_owned(), never_used_ms: 0 });
-        assert!(decode(&encode_batch(1, RULES, vec![encode_transaction(nowhere)])).is_err());
+        let invalid_path = transaction::Act::Reap(log::Reap { path: "a".to_owned(), never_used_ms: 0 });
+        assert!(decode(&encode_batch(1, FLAGS, vec![encode_transaction(invalid_path)])).is_err());
         for note in [note("/a", 0), note("/a", 6), note("a", 1)] {
             let watch = log::Watch { notes: vec![note], ..Default::default() };
             assert!(
-                decode(&encode_batch(1, RULES, vec![encode_transaction(transaction::Act::Watch(watch))]))
+                decode(&encode_batch(1, FLAGS, vec![encode_transaction(transaction::Act::Watch(watch))]))
                     .is_err()
             );
         }
@@ -505,9 +507,9 @@ mod tests {
             password: Bytes::from_static(b"short"),
             ..Default::default()
         }));
-        assert!(decode(&encode_batch(1, RULES, vec![short])).is_err(), "a password of the wrong length");
-        let ruled = log::Batch { rules: 1 << 31, ..Default::default() }.encode_to_vec();
-        assert!(decode(&ruled.into()).is_err(), "a rule of a later release");
+        assert!(decode(&encode_batch(1, FLAGS, vec![short])).is_err(), "a password of the wrong length");
+        let unknown_flag = log::Batch { rules: 1 << 31, ..Default::default() }.encode_to_vec();
+        assert!(decode(&unknown_flag.into()).is_err(), "a rule of a later release");
     }
 
     /// Field numbers are permanent, because entries are on disk. These are the bytes of a released
@@ -515,7 +517,7 @@ mod tests {
     #[test]
     fn entry_bytes_match_the_released_format() {
         let session = SessionId::from_wire(0x0102_0304_0506_0708);
-        let batch = encode_batch(1, RULES, vec![encode_expiry(session, Attachment::new(2))]);
+        let batch = encode_batch(1, FLAGS, vec![encode_expiry(session, Attachment::new(2))]);
         assert_eq!(
             batch.as_ref(),
             [0x08, 1, 0x12, 13, 0x22, 11, 0x09, 8, 7, 6, 5, 4, 3, 2, 1, 0x10, 2, 0x18, 1],

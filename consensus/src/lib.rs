@@ -173,10 +173,10 @@ impl Consensus {
         if stale && leaderless == StaleBackup::Refused {
             return Err(BackupError::NoLeader);
         }
-        let pinned = self.member.store.view_after_queued().await?.await;
-        let pinned = pinned.map_err(|_| Fault::Other("the state store was closed".to_owned()))??;
+        let view = self.member.store.view_after_queued().await?.await;
+        let view = view.map_err(|_| Fault::Other("the state store was closed".to_owned()))??;
         let member = self.member.digest_comparison.own;
-        Ok(runtime::run_low_priority(move || Backup::read(pinned, member, stale)).await?)
+        Ok(runtime::run_low_priority(move || Backup::read(view, member, stale)).await?)
     }
 
     /// Compares the state of all members at one log position, by digests. It appends a marker

@@ -84,12 +84,12 @@ impl Replica {
     pub(crate) fn new(
         machine: Machine,
         hooks: Vec<Arc<dyn ApplyHook>>,
-        observer: Arc<dyn ApplyListener>,
+        listener: Arc<dyn ApplyListener>,
     ) -> Self {
-        Self { machine: RwLock::new(machine), hooks, listener: observer }
+        Self { machine: RwLock::new(machine), hooks, listener }
     }
 
-    /// Reports a measurement to the observer.
+    /// Reports a measurement to the listener.
     pub(crate) fn measured(&self, measurement: Measurement) {
         self.listener.measured(measurement);
     }
@@ -105,9 +105,9 @@ impl Replica {
         let started = Instant::now();
         for command in commands {
             #[cfg(any(test, simulation))]
-            let tampered = crate::runtime::injected_bugs::altered_command(&machine, command);
+            let altered = crate::runtime::injected_bugs::altered_command(&machine, command);
             #[cfg(any(test, simulation))]
-            let command = tampered.as_ref().unwrap_or(command);
+            let command = altered.as_ref().unwrap_or(command);
             let applied = machine.apply(command);
             for hook in &self.hooks {
                 hook.applied(&machine, command, &applied);

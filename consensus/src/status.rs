@@ -105,7 +105,7 @@ pub(crate) struct StatusReporter {
     /// How often to check whether the leader or the quorum has fallen silent, which Raft does not
     /// report.
     pub(crate) period: Duration,
-    /// Say how long the leader or the quorum may be silent.
+    /// Determine how long the leader or the quorum may be silent.
     pub(crate) timeouts: AdaptiveTimeouts,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) catch_up: CatchUp,

@@ -57,7 +57,8 @@ impl Applier {
 
     /// Applies the decoded entries, answers openraft and queues the changes for the store.
     async fn apply_decoded(&mut self, decoded: &mut DecodedEntries) -> Result<(), Fault> {
-        let DecodedEntries { commands, responders, progress, digest_marker: mark } = std::mem::take(decoded);
+        let DecodedEntries { commands, responders, progress, digest_marker: marker } =
+            std::mem::take(decoded);
         let Some(progress) = progress else { return Ok(()) };
         let mut changes = Vec::new();
         let mut chunks = commands.chunks(limits::APPLY_TRANSACTIONS_PER_LOCK_MAX).peekable();
@@ -80,8 +81,10 @@ impl Applier {
         }
         self.progress = progress;
         self.store.write(changes, self.progress.clone()).await?;
-        match mark.zip(self.progress.applied) {
-            Some((mark, applied)) => self.digests.marker_applied(mark, applied.index(), &self.store).await,
+        match marker.zip(self.progress.applied) {
+            Some((marker, applied)) => {
+                self.digests.marker_applied(marker, applied.index(), &self.store).await
+            }
             None => Ok(()),
         }
     }
@@ -112,13 +115,13 @@ impl DecodedEntries {
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(Batch(bytes)) => {
-                let (mut commands, mark) = entry::decode_with_marker(&bytes)?;
+                let (mut commands, marker) = entry::decode_with_marker(&bytes)?;
                 if self.commands.is_empty() {
                     self.commands = commands;
                 } else {
                     self.commands.append(&mut commands);
                 }
-                self.digest_marker = mark;
+                self.digest_marker = marker;
             }
             EntryPayload::Membership(membership) => {
                 progress.membership = StoredMembership::new(Some(log_id), membership);
@@ -239,15 +242,15 @@ async fn copy_own_snapshot(
     store: &StateStore,
     data: &SnapshotHandle,
 ) -> Result<Box<dyn ReceivedSnapshot>, Fault> {
-    let mut pieces = data.chunks();
+    let mut chunks = data.chunks();
     let (store, meta) = (store.clone(), data.meta().clone());
     let handle = run_low_priority(move || {
         let mut checksum = crate::snapshot::Checksum::default();
         let mut receiver = SnapshotReceiver::new(&store, meta)?;
-        while let Some(piece) = pieces.blocking_recv() {
-            let piece = piece?;
-            checksum.add(&piece);
-            receiver.push(piece)?;
+        while let Some(chunk) = chunks.blocking_recv() {
+            let chunk = chunk?;
+            checksum.add(&chunk);
+            receiver.push(chunk)?;
         }
         let (bytes, crc) = checksum.get();
         receiver.finish(bytes, crc)

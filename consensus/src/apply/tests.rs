@@ -22,7 +22,7 @@ impl ApplyListener for NoListener {
 
 struct StoreFactory;
 
-/// Closes the log after a test: RocksDB must not be in use when the process ends.
+/// Closes the log after a test, before its directory is deleted.
 struct OpenLog {
     log: Option<Log>,
     _dir: TempDir,

@@ -82,7 +82,7 @@ impl EntryCache {
 
     /// The entries in memory.
     pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
-        self.entries.iter().map(|held| &held.entry)
+        self.entries.iter().map(|cached| &cached.entry)
     }
 
     /// Bytes of entries that are not yet on disk.
@@ -121,7 +121,7 @@ impl EntryCache {
     /// Records that all appends up to `ticket` are on disk.
     pub(super) fn saved(&mut self, ticket: Ticket) {
         self.saved = ticket;
-        while let Some((_, bytes)) = self.unsaved.pop_front_if(|(of, _)| *of <= ticket) {
+        while let Some((_, bytes)) = self.unsaved.pop_front_if(|(unsaved, _)| *unsaved <= ticket) {
             self.unsaved_bytes -= bytes;
         }
         self.evict();
@@ -129,8 +129,8 @@ impl EntryCache {
 
     /// Removes all entries after `last`.
     pub(super) fn truncate(&mut self, last: Option<LogId>) {
-        while let Some(held) = self.entries.pop_back_if(|held| held.entry.index() >= next_index(last)) {
-            self.bytes -= held.bytes;
+        while let Some(cached) = self.entries.pop_back_if(|cached| cached.entry.index() >= next_index(last)) {
+            self.bytes -= cached.bytes;
         }
         self.log_size.truncate(last);
         self.last = self.last.min(last).max(self.purged);
@@ -138,8 +138,8 @@ impl EntryCache {
 
     /// Removes all entries up to and including `upto`, which may be after the end of the log.
     pub(super) fn purge(&mut self, upto: LogId) {
-        while let Some(held) = self.entries.pop_front_if(|held| held.entry.index() <= upto.index()) {
-            self.bytes -= held.bytes;
+        while let Some(cached) = self.entries.pop_front_if(|cached| cached.entry.index() <= upto.index()) {
+            self.bytes -= cached.bytes;
         }
         self.log_size.purge(upto);
         self.purged = self.purged.max(Some(upto));
@@ -151,7 +151,7 @@ impl EntryCache {
     /// memory.
     pub(super) fn read(&self, range: Range<u64>, bytes_max: usize) -> (Range<u64>, Vec<Entry>) {
         let range = range.start.max(self.start())..range.end.min(self.end());
-        let first = self.entries.front().map_or(self.end(), |held| held.entry.index());
+        let first = self.entries.front().map_or(self.end(), |cached| cached.entry.index());
         let on_disk = range.start..range.end.min(first).max(range.start);
         let mut bytes = 0;
         let skip = usize::try_from(on_disk.end.saturating_sub(first)).unwrap_or(usize::MAX);
@@ -161,21 +161,21 @@ impl EntryCache {
             .iter()
             .skip(skip)
             .take(take)
-            .take_while(|held| {
+            .take_while(|cached| {
                 // The first entry always fits, so that a large entry can be read.
-                let goes = bytes == 0 || bytes + held.bytes <= bytes_max;
-                bytes += held.bytes;
-                goes
+                let fits = bytes == 0 || bytes + cached.bytes <= bytes_max;
+                bytes += cached.bytes;
+                fits
             })
-            .map(|held| held.entry.clone())
+            .map(|cached| cached.entry.clone())
             .collect();
         (on_disk, in_memory)
     }
 
     fn evict(&mut self) {
         while self.bytes > self.bytes_max {
-            let Some(held) = self.entries.pop_front_if(|held| held.ticket <= self.saved) else { break };
-            self.bytes -= held.bytes;
+            let Some(cached) = self.entries.pop_front_if(|cached| cached.ticket <= self.saved) else { break };
+            self.bytes -= cached.bytes;
         }
     }
 }
@@ -206,55 +206,55 @@ mod tests {
 
     #[test]
     fn unsaved_entries_stay_in_memory() {
-        let mut tail = EntryCache::new(None, None, 2 * ONE);
-        tail.append((0..4).map(|index| entry(1, index)), 1);
-        tail.append((4..6).map(|index| entry(1, index)), 2);
-        assert_eq!(tail.unsaved_bytes(), 6 * ONE);
-        let (on_disk, in_memory) = tail.read(0..6, usize::MAX);
+        let mut cache = EntryCache::new(None, None, 2 * ONE);
+        cache.append((0..4).map(|index| entry(1, index)), 1);
+        cache.append((4..6).map(|index| entry(1, index)), 2);
+        assert_eq!(cache.unsaved_bytes(), 6 * ONE);
+        let (on_disk, in_memory) = cache.read(0..6, usize::MAX);
         assert!(on_disk.is_empty());
         assert_eq!(indexes(&in_memory), [0, 1, 2, 3, 4, 5]);
 
-        tail.saved(1);
-        assert_eq!(tail.unsaved_bytes(), 2 * ONE);
-        let (on_disk, in_memory) = tail.read(1..6, usize::MAX);
+        cache.saved(1);
+        assert_eq!(cache.unsaved_bytes(), 2 * ONE);
+        let (on_disk, in_memory) = cache.read(1..6, usize::MAX);
         assert_eq!(on_disk, 1..4);
         assert_eq!(indexes(&in_memory), [4, 5]);
     }
 
     #[test]
     fn entry_that_replaces_a_saved_one_is_unsaved() {
-        let mut tail = EntryCache::new(None, None, 0);
-        tail.append((0..10).map(|index| entry(1, index)), 1);
-        tail.truncate(Some(id(1, 4)));
-        tail.append((5..7).map(|index| entry(2, index)), 3);
-        tail.saved(1);
-        let (on_disk, in_memory) = tail.read(0..100, usize::MAX);
+        let mut cache = EntryCache::new(None, None, 0);
+        cache.append((0..10).map(|index| entry(1, index)), 1);
+        cache.truncate(Some(id(1, 4)));
+        cache.append((5..7).map(|index| entry(2, index)), 3);
+        cache.saved(1);
+        let (on_disk, in_memory) = cache.read(0..100, usize::MAX);
         assert_eq!(on_disk, 0..5);
         assert_eq!(indexes(&in_memory), [5, 6]);
-        assert_eq!(tail.last(), Some(id(2, 6)));
+        assert_eq!(cache.last(), Some(id(2, 6)));
     }
 
     #[test]
     fn read_is_limited_but_never_empty() {
-        let mut tail = EntryCache::new(None, None, usize::MAX);
-        tail.append((0..10).map(|index| entry(1, index)), 1);
-        assert_eq!(indexes(&tail.read(2..9, 3 * ONE).1), [2, 3, 4]);
-        assert_eq!(indexes(&tail.read(2..9, 1).1), [2]);
-        assert_eq!(indexes(&tail.read(9..12, 0).1), [9]);
-        assert!(tail.read(12..14, 0).1.is_empty());
+        let mut cache = EntryCache::new(None, None, usize::MAX);
+        cache.append((0..10).map(|index| entry(1, index)), 1);
+        assert_eq!(indexes(&cache.read(2..9, 3 * ONE).1), [2, 3, 4]);
+        assert_eq!(indexes(&cache.read(2..9, 1).1), [2]);
+        assert_eq!(indexes(&cache.read(9..12, 0).1), [9]);
+        assert!(cache.read(12..14, 0).1.is_empty());
     }
 
     #[test]
     fn purge_may_go_beyond_the_end() {
-        let mut tail = EntryCache::new(None, None, usize::MAX);
-        tail.append((0..10).map(|index| entry(1, index)), 1);
-        tail.purge(id(1, 3));
-        assert_eq!((tail.start(), tail.end()), (4, 10));
-        assert_eq!(indexes(&tail.read(0..6, usize::MAX).1), [4, 5]);
-        tail.purge(id(2, 20));
-        assert_eq!((tail.start(), tail.end()), (21, 21));
-        assert_eq!((tail.purged(), tail.last()), (Some(id(2, 20)), Some(id(2, 20))));
-        tail.append([entry(3, 21)], 2);
-        assert_eq!(indexes(&tail.read(0..99, usize::MAX).1), [21]);
+        let mut cache = EntryCache::new(None, None, usize::MAX);
+        cache.append((0..10).map(|index| entry(1, index)), 1);
+        cache.purge(id(1, 3));
+        assert_eq!((cache.start(), cache.end()), (4, 10));
+        assert_eq!(indexes(&cache.read(0..6, usize::MAX).1), [4, 5]);
+        cache.purge(id(2, 20));
+        assert_eq!((cache.start(), cache.end()), (21, 21));
+        assert_eq!((cache.purged(), cache.last()), (Some(id(2, 20)), Some(id(2, 20))));
+        cache.append([entry(3, 21)], 2);
+        assert_eq!(indexes(&cache.read(0..99, usize::MAX).1), [21]);
     }
 }

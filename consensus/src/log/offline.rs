@@ -38,15 +38,15 @@ impl OfflineLog {
     /// # Errors
     /// A [`Fault`] if it is too damaged to be opened, or has another format.
     pub(crate) fn open(dir: &Path) -> Result<Self, Fault> {
-        let place = dir.display();
+        let directory = dir.display();
         if !has_journal(dir)? {
-            return Err(Fault::Other(format!("there is no log in {place}")));
+            return Err(Fault::Other(format!("there is no log in {directory}")));
         }
         let journal = Journal::open_to_read(dir)?;
         match recovery::metadata_number(&journal, &keys::FORMAT_KEY)? {
             Some(keys::FORMAT) => Ok(Self { journal }),
             Some(format) => Err(format_error(dir, format)),
-            None => Err(Fault::Damaged(format!("the log in {place} does not name its format"))),
+            None => Err(Fault::Damaged(format!("the log in {directory} does not name its format"))),
         }
     }
 
@@ -62,9 +62,8 @@ impl OfflineLog {
 
     /// Reads and verifies the whole log, as a start does.
     pub(crate) fn verify(&self) -> Result<LogSummary, Fault> {
-        let LogContents { cache: tail, vote, committed, is_recovering: new, .. } =
-            recovery::load(&self.journal, 0)?;
-        Ok(LogSummary { purged: tail.purged(), last: tail.last(), vote, committed, is_recovering: new })
+        let LogContents { cache, vote, committed, is_recovering, .. } = recovery::load(&self.journal, 0)?;
+        Ok(LogSummary { purged: cache.purged(), last: cache.last(), vote, committed, is_recovering })
     }
 
     /// The log id of the entry at `index`, if it is there.
@@ -92,8 +91,8 @@ pub(crate) struct InitialLog {
 ///
 /// Without `after`, the log replaces one with which the member may have voted: the member does not
 /// vote until a leader has filled the log again.
-pub(crate) fn create(dir: &Path, beginning: &InitialLog) -> Result<(), Fault> {
-    let InitialLog { member, cluster, after } = *beginning;
+pub(crate) fn create(dir: &Path, initial_log: &InitialLog) -> Result<(), Fault> {
+    let InitialLog { member, cluster, after } = *initial_log;
     let (mut writer, _) = open_journal(dir, member, Duration::ZERO, LogLimits::MINIMAL)?;
     let mut batch = initial_records(member);
     if let Some(cluster) = cluster {

@@ -44,13 +44,13 @@ impl Log {
         sync_delay: Duration,
         bytes_max: u64,
     ) -> Result<Self, Fault> {
-        let (mut writer, found) = open_journal(dir, member, sync_delay, LogLimits::for_log(bytes_max))?;
+        let (mut writer, contents) = open_journal(dir, member, sync_delay, LogLimits::for_log(bytes_max))?;
         let sync_time = measure_sync(&mut writer, member)?;
         // After the measurement, which it would delay.
         writer.prepare_next_segment();
         let journal = writer.journal().clone();
         let in_use = journal.in_use();
-        let (store, jobs) = LogStore::new(found, Arc::new(journal));
+        let (store, jobs) = LogStore::new(contents, Arc::new(journal));
         let thread = writer::start(writer, jobs, store.cache())
             .map_err(|error| Fault::Other(format!("start the log thread: {error}")))?;
         Ok(Self { store, in_use, thread, sync_time })
@@ -89,7 +89,7 @@ pub(super) fn open_journal(
     dir: &Path,
     member: MemberId,
     sync_delay: Duration,
-    sizes: LogLimits,
+    limits: LogLimits,
 ) -> Result<(JournalWriter, LogContents), Fault> {
     let failed = |error| Fault::disk(format!("open the log in {}", dir.display()), error);
     // Before anything else, so that two processes do not create a log in the same directory.
@@ -100,10 +100,10 @@ pub(super) fn open_journal(
         }
         mark_journal(dir).map_err(failed)?;
     }
-    let mut writer = Journal::open(dir, lock, sync_delay, sizes)?;
+    let mut writer = Journal::open(dir, lock, sync_delay, limits)?;
     check_owner(&mut writer, dir, member)?;
-    let found = recovery::load(writer.journal(), sizes.memory)?;
-    Ok((writer, found))
+    let contents = recovery::load(writer.journal(), limits.memory)?;
+    Ok((writer, contents))
 }
 
 /// Names the format of the log. RocksDB has a file of the same name, so neither of the two takes a
@@ -122,8 +122,8 @@ pub(super) fn has_journal(dir: &Path) -> Result<bool, Fault> {
         Ok(text) if text == JOURNAL => Ok(true),
         Ok(text) if text.starts_with("MANIFEST-") => Err(format_error(dir, 1)),
         Ok(text) if is_word(&text) => {
-            let found = format_args!("{} names the log format `{}`", path.display(), text.trim_end());
-            Err(Fault::newer_build(found))
+            let finding = format_args!("{} names the log format `{}`", path.display(), text.trim_end());
+            Err(Fault::newer_build(finding))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) if error.kind() != io::ErrorKind::InvalidData => {
@@ -159,7 +159,7 @@ pub(super) fn format_error(dir: &Path, format: u64) -> Fault {
 
 /// Checks that the log has a known format and belongs to `member`, or marks a new log as its own.
 fn check_owner(writer: &mut JournalWriter, dir: &Path, member: MemberId) -> Result<(), Fault> {
-    let (place, journal) = (dir.display(), writer.journal());
+    let (directory, journal) = (dir.display(), writer.journal());
     match (
         recovery::metadata_number(journal, &keys::FORMAT_KEY)?,
         recovery::metadata_number(journal, &keys::MEMBER_KEY)?,
@@ -171,12 +171,12 @@ fn check_owner(writer: &mut JournalWriter, dir: &Path, member: MemberId) -> Resu
             writer.write(batch, true)
         }
         (Some(format), _) if format != keys::FORMAT => Err(format_error(dir, format)),
-        (Some(_), Some(found)) if found == member.get() => Ok(()),
-        (Some(_), Some(found)) => Err(Fault::Other(format!(
-            "the log in {place} is that of member {found}, and this is member {member}. With the log of \
+        (Some(_), Some(owner)) if owner == member.get() => Ok(()),
+        (Some(_), Some(owner)) => Err(Fault::Other(format!(
+            "the log in {directory} is that of member {owner}, and this is member {member}. With the log of \
              another member it could lose acknowledged writes: give it its own directory or its own id"
         ))),
-        _ => Err(Fault::Damaged(format!("the log in {place} does not name its member. {RECOVERY_HINT}"))),
+        _ => Err(Fault::Damaged(format!("the log in {directory} does not name its member. {RECOVERY_HINT}"))),
     }
 }
 

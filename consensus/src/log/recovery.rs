@@ -43,13 +43,14 @@ pub(super) struct LogContents {
 /// before the member votes, not when a follower needs the entry.
 pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fault> {
     let purged = decode_metadata::<state::Position>(log, &keys::PURGED_KEY)?.map(convert::decode_log_id);
-    let tail = check_sequence(purged, log.entries(next_index(purged)), memory)?;
+    let cache = check_sequence(purged, log.entries(next_index(purged)), memory)?;
     let committed =
         decode_metadata::<state::Position>(log, &keys::COMMITTED_KEY)?.map(convert::decode_log_id);
-    let new = log.metadata(&keys::RECOVERY_KEY)?;
-    let has_flag = |flag| new.as_deref().and_then(<[u8]>::first).is_some_and(|flags| flags & flag != 0);
+    let recovery_record = log.metadata(&keys::RECOVERY_KEY)?;
+    let has_flag =
+        |flag| recovery_record.as_deref().and_then(<[u8]>::first).is_some_and(|flags| flags & flag != 0);
     Ok(LogContents {
-        is_recovering: new.is_some(),
+        is_recovering: recovery_record.is_some(),
         may_have_lost_votes: has_flag(keys::MAY_HAVE_LOST_VOTES),
         may_promise: has_flag(keys::MAY_PROMISE),
         cluster: metadata_number(log, &keys::CLUSTER_KEY)?.and_then(ClusterId::new),
@@ -57,8 +58,8 @@ pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fa
         vote: decode_metadata::<state::Vote>(log, &keys::VOTE_KEY)?.map(convert::decode_vote),
         // Records reach the disk in one order, so this changes nothing. If it were otherwise,
         // openraft could not start.
-        committed: committed.min(tail.last()),
-        cache: tail,
+        committed: committed.min(cache.last()),
+        cache,
     })
 }
 
@@ -68,21 +69,21 @@ fn check_sequence(
     entries: impl Iterator<Item = Result<Entry, Fault>>,
     memory: usize,
 ) -> Result<EntryCache, Fault> {
-    let mut tail = EntryCache::new(purged, None, memory);
+    let mut cache = EntryCache::new(purged, None, memory);
     for (expected, entry) in (next_index(purged)..).zip(entries) {
         let entry = entry?;
         if entry.index() != expected {
             return Err(gap(expected, entry.index()));
         }
-        if Some(entry.log_id()) < tail.last() {
+        if Some(entry.log_id()) < cache.last() {
             return Err(Fault::Damaged(format!(
                 "log entry {expected} has an older term than the entry before it. {RECOVERY_HINT}"
             )));
         }
-        tail.append([entry], 0);
-        tail.saved(0);
+        cache.append([entry], 0);
+        cache.saved(0);
     }
-    Ok(tail)
+    Ok(cache)
 }
 
 /// Reads `range`. A missing entry is a fault. Stops once `bytes_max` is reached, but returns at

@@ -56,7 +56,7 @@ struct LogDiskContent {
 /// Whether the disk works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LogDiskHealth {
-    Sound,
+    Healthy,
     /// The next write fails.
     Failing,
     /// A write has failed, and all later ones fail too.
@@ -73,7 +73,7 @@ impl SimLogDisk {
     /// Creates an empty disk.
     pub(crate) fn new(ignores_sync: bool) -> Self {
         let image = LogImage::empty();
-        let (durable, cached, health) = (image.clone(), Vec::new(), LogDiskHealth::Sound);
+        let (durable, cached, health) = (image.clone(), Vec::new(), LogDiskHealth::Healthy);
         Self(Arc::new(Mutex::new(LogDiskContent {
             write_millis: 0..1,
             ignores_sync,
@@ -87,7 +87,7 @@ impl SimLogDisk {
     /// Makes the next write fail, unless one has failed already.
     pub(crate) fn fail_next_write(&self) {
         let mut disk = self.0.lock();
-        if disk.health == LogDiskHealth::Sound {
+        if disk.health == LogDiskHealth::Healthy {
             disk.health = LogDiskHealth::Failing;
         }
     }
@@ -99,7 +99,7 @@ impl SimLogDisk {
 
     /// Repairs the disk.
     pub(crate) fn repair(&self) {
-        self.0.lock().health = LogDiskHealth::Sound;
+        self.0.lock().health = LogDiskHealth::Healthy;
     }
 
     /// Flips one bit of the last entry, because an older one could soon be purged. Returns false if
@@ -218,7 +218,7 @@ impl SimLogDisk {
         &self,
         process: &Arc<SimProcess>,
     ) -> Result<(LogStore, BoxFuture<'static, ()>), Fault> {
-        let found = {
+        let contents = {
             let mut disk = self.0.lock();
             if process.bug == Some(Bug::EmptyDiskVotes) {
                 let LogDiskContent { current, durable, .. } = &mut *disk;
@@ -228,9 +228,9 @@ impl SimLogDisk {
             }
             recovery::load(&disk.current, MEMORY)?
         };
-        let (store, jobs) = LogStore::new(found, Arc::new(self.clone()));
-        let head = SimLogWriter { disk: self.clone(), process: process.clone(), is_cached: false };
-        let writer = LogWriter { disk: head, jobs, saved: store.cache() };
+        let (store, jobs) = LogStore::new(contents, Arc::new(self.clone()));
+        let disk_writer = SimLogWriter { disk: self.clone(), process: process.clone(), is_cached: false };
+        let writer = LogWriter { disk: disk_writer, jobs, progress: store.cache() };
         let (ended, end) = oneshot::channel::<()>();
         runtime::spawn(run(writer, self.clone(), process.rng.clone(), ended));
         let closing = store.clone();
@@ -291,26 +291,27 @@ impl Disk for SimLogWriter {
     fn write(&mut self, changes: LogBatch, sync: bool) -> Result<(), Fault> {
         let mut disk = self.disk.0.lock();
         let disk = &mut *disk;
-        let begun = std::mem::take(&mut self.is_cached);
-        if disk.health != LogDiskHealth::Sound {
+        let is_cached = std::mem::take(&mut self.is_cached);
+        if disk.health != LogDiskHealth::Healthy {
             disk.health = LogDiskHealth::Failed;
             if self.process.bug == Some(Bug::FailedWriteAcknowledged) {
-                disk.cached.pop_if(|_| begun);
+                disk.cached.pop_if(|_| is_cached);
                 return Ok(());
             }
             // Part of the write may be on disk nevertheless.
             return Err(Fault::disk("write the log", "the simulated disk is broken"));
         }
         disk.current.report_entries(self.process.member, &changes, &self.process.checker);
-        if !begun {
+        if !is_cached {
             disk.cached.push(changes.clone());
         }
         disk.current.apply(&changes);
         let is_vote = |change: &LogChange| matches!(change, LogChange::Put { key, .. } if *key == keys::VOTE_KEY.as_slice());
-        let late = self.process.bug == Some(Bug::VoteNotFlushed) && changes.changes().iter().all(is_vote);
-        let left = if disk.ignores_sync { 8 } else { 0 };
-        if sync && !late && disk.cached.len() > left {
-            let durable = disk.cached.len() - left;
+        let skips_sync =
+            self.process.bug == Some(Bug::VoteNotFlushed) && changes.changes().iter().all(is_vote);
+        let unsynced = if disk.ignores_sync { 8 } else { 0 };
+        if sync && !skips_sync && disk.cached.len() > unsynced {
+            let durable = disk.cached.len() - unsynced;
             for changes in disk.cached.drain(..durable) {
                 if self.process.bug == Some(Bug::TruncationNotFlushed) {
                     disk.durable.apply_without_truncations(&changes);
@@ -339,8 +340,8 @@ impl EntryReader for SimLogDisk {
 
 impl LogImage {
     fn empty() -> Self {
-        let small = BTreeMap::from([(keys::RECOVERY_KEY.as_slice(), Vec::new())]);
-        Self { metadata: small, entries: BTreeMap::new() }
+        let metadata = BTreeMap::from([(keys::RECOVERY_KEY.as_slice(), Vec::new())]);
+        Self { metadata, entries: BTreeMap::new() }
     }
 
     fn apply(&mut self, changes: &LogBatch) {
@@ -391,8 +392,8 @@ impl LogImage {
                 let on_disk =
                     || self.entries.get(&before).and_then(|record| record::decode(before, record).ok());
                 let purged = || self.purged().filter(|purged| purged.index() == before);
-                let here = written.get(&before).copied();
-                here.or_else(|| on_disk().map(|entry| entry.log_id())).or_else(purged)
+                let in_batch = written.get(&before).copied();
+                in_batch.or_else(|| on_disk().map(|entry| entry.log_id())).or_else(purged)
             });
             let before = before.map(|before: LogId| **before.committed_leader_id());
             checker.check_entry(member, term, *index, before, record);

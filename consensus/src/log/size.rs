@@ -50,8 +50,8 @@ impl LogSize {
     /// Removes all entries after `last`.
     pub(super) fn truncate(&mut self, last: Option<LogId>) {
         let end = last.map_or(0, |last| last.index() + 1);
-        while let Some(gone) = self.groups.pop_back_if(|stretch| stretch.first >= end) {
-            self.bytes -= gone.bytes;
+        while let Some(removed) = self.groups.pop_back_if(|group| group.first >= end) {
+            self.bytes -= removed.bytes;
         }
         if let (Some(newest), Some(last)) = (self.groups.back_mut(), last) {
             newest.last = newest.last.min(last);
@@ -60,8 +60,8 @@ impl LogSize {
 
     /// Removes all entries up to and including `upto`.
     pub(super) fn purge(&mut self, upto: LogId) {
-        while let Some(gone) = self.groups.pop_front_if(|stretch| stretch.last.index() <= upto.index()) {
-            self.bytes -= gone.bytes;
+        while let Some(removed) = self.groups.pop_front_if(|group| group.last.index() <= upto.index()) {
+            self.bytes -= removed.bytes;
         }
     }
 
@@ -72,12 +72,12 @@ impl LogSize {
             return None;
         }
         let mut left = self.bytes;
-        let mut goes = self.groups.iter().take_while(|stretch| {
-            let must_go = left > bytes_max / 2;
-            left -= stretch.bytes;
-            must_go
+        let mut purged = self.groups.iter().take_while(|group| {
+            let is_purged = left > bytes_max / 2;
+            left -= group.bytes;
+            is_purged
         });
-        goes.by_ref().last().map(|stretch| stretch.last)
+        purged.by_ref().last().map(|group| group.last)
     }
 }
 
@@ -98,43 +98,43 @@ mod tests {
     }
 
     fn log_size_of(entries: impl IntoIterator<Item = Entry>) -> LogSize {
-        let mut weight = LogSize::default();
+        let mut size = LogSize::default();
         for entry in entries {
-            weight.add(&entry);
+            size.add(&entry);
         }
-        weight
+        size
     }
 
     #[test]
     fn purge_leaves_half_of_the_limit() {
-        let weight = log_size_of((0..40).map(|index| large(1, index)));
-        assert_eq!(weight.groups.len(), 20);
-        assert_eq!(weight.purge_target(21 << 20), None);
+        let size = log_size_of((0..40).map(|index| large(1, index)));
+        assert_eq!(size.groups.len(), 20);
+        assert_eq!(size.purge_target(21 << 20), None);
         // Of 20 MiB and a little, 5 MiB may stay. The rest is 16 groups of two entries each.
-        assert_eq!(weight.purge_target(10 << 20), Some(id(1, 31)));
-        assert_eq!(weight.purge_target(0), Some(id(1, 39)));
+        assert_eq!(size.purge_target(10 << 20), Some(id(1, 31)));
+        assert_eq!(size.purge_target(0), Some(id(1, 39)));
     }
 
     #[test]
     fn removed_entries_are_not_counted() {
-        let mut weight = log_size_of((0..40).map(|index| large(1, index)));
-        weight.purge(id(1, 20));
-        assert_eq!((weight.groups.len(), weight.bytes >> 20), (10, 10));
-        weight.truncate(Some(id(1, 30)));
-        assert_eq!(weight.groups.len(), 6);
-        assert_eq!(weight.groups.back().map(|stretch| stretch.last), Some(id(1, 30)));
-        weight.add(&large(2, 31));
-        assert_eq!(weight.purge_target(0), Some(id(2, 31)));
-        weight.purge(id(2, 90));
-        assert_eq!((weight.bytes, weight.purge_target(0)), (0, None));
+        let mut size = log_size_of((0..40).map(|index| large(1, index)));
+        size.purge(id(1, 20));
+        assert_eq!((size.groups.len(), size.bytes >> 20), (10, 10));
+        size.truncate(Some(id(1, 30)));
+        assert_eq!(size.groups.len(), 6);
+        assert_eq!(size.groups.back().map(|group| group.last), Some(id(1, 30)));
+        size.add(&large(2, 31));
+        assert_eq!(size.purge_target(0), Some(id(2, 31)));
+        size.purge(id(2, 90));
+        assert_eq!((size.bytes, size.purge_target(0)), (0, None));
     }
 
     #[test]
     fn small_entries_are_grouped_by_count() {
         let blank = |index| RaftEntry::new(id(1, index), EntryPayload::Blank);
-        let weight = log_size_of((0..1_000).map(blank));
-        assert_eq!(weight.groups.len(), 16);
-        let upto = weight.purge_target(weight.bytes / 2);
+        let size = log_size_of((0..1_000).map(blank));
+        assert_eq!(size.groups.len(), 16);
+        let upto = size.purge_target(size.bytes / 2);
         assert_eq!(upto, Some(id(1, 767)));
     }
 }

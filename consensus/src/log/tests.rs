@@ -130,9 +130,9 @@ fn read_of_purged_entries_returns_nothing() {
         assert_eq!(read(4).await, [0; 0]);
         assert_eq!(read(0).await, [0; 0]);
     });
-    let behind = [None, Some(id(1, 3)), Some(id(1, 4)), Some(id(1, 9))]
+    let has_entries = [None, Some(id(1, 3)), Some(id(1, 4)), Some(id(1, 9))]
         .map(|entry| store.log_start().has_entries_after(entry));
-    assert_eq!(behind, [false, false, true, true]);
+    assert_eq!(has_entries, [false, false, true, true]);
     drop(store);
     log.close();
 }
@@ -191,8 +191,8 @@ fn obsolete_log_of_a_later_term_is_replaced_after_the_state() {
 #[test]
 fn recovery_flags_survive_restarts_until_recovery_finishes() {
     let dir = tempfile::tempdir().unwrap();
-    let known = |store: &LogStore| (store.is_recovering(), store.may_promise(), store.may_have_lost_votes());
-    for (may_have_lost_votes, then) in [(false, (true, true, false)), (true, (true, true, true))] {
+    let flags = |store: &LogStore| (store.is_recovering(), store.may_promise(), store.may_have_lost_votes());
+    for (may_have_lost_votes, expected) in [(false, (true, true, false)), (true, (true, true, true))] {
         let log = open(dir.path()).unwrap();
         let mut store = log.store();
         block_on(async {
@@ -202,7 +202,7 @@ fn recovery_flags_survive_restarts_until_recovery_finishes() {
         drop(store);
         log.close();
         let log = open(dir.path()).unwrap();
-        assert_eq!(known(&log.store()), then);
+        assert_eq!(flags(&log.store()), expected);
         log.close();
     }
     let log = open(dir.path()).unwrap();
@@ -211,7 +211,7 @@ fn recovery_flags_survive_restarts_until_recovery_finishes() {
     drop(store);
     log.close();
     let log = open(dir.path()).unwrap();
-    assert_eq!(known(&log.store()), (false, false, false));
+    assert_eq!(flags(&log.store()), (false, false, false));
     log.close();
 }
 
@@ -239,16 +239,17 @@ fn log_continues_after_a_purge_beyond_its_end() {
 fn entries_are_read_from_disk_up_to_the_limit() {
     let dir = tempfile::tempdir().unwrap();
     // Nothing stays in memory, so all reads go to the disk.
-    let (mut pen, found) = open_journal(dir.path(), MEMBER, Duration::ZERO, LogLimits::MINIMAL).unwrap();
-    let mut tail = found.cache;
+    let (mut writer, contents) =
+        open_journal(dir.path(), MEMBER, Duration::ZERO, LogLimits::MINIMAL).unwrap();
+    let mut cache = contents.cache;
     let mut batch = LogBatch::default();
     let entries: Vec<Entry> = (0..10).map(|index| entry(1, index)).collect();
     batch.put_entries(&entries);
-    pen.write(batch, true).unwrap();
-    let journal = pen.journal();
-    tail.append(entries.iter().cloned(), 1);
-    tail.saved(1);
-    let (on_disk, in_memory) = tail.read(2..7, usize::MAX);
+    writer.write(batch, true).unwrap();
+    let journal = writer.journal();
+    cache.append(entries.iter().cloned(), 1);
+    cache.saved(1);
+    let (on_disk, in_memory) = cache.read(2..7, usize::MAX);
     assert_eq!((on_disk.clone(), in_memory.len()), (2..7, 0));
     assert_eq!(journal.read(on_disk.clone(), usize::MAX).unwrap(), entries[2..7]);
     assert_eq!(journal.read(on_disk, 1).unwrap(), entries[2..3]);
@@ -279,11 +280,11 @@ fn log_of_format_1_is_refused() {
 
 /// Writes an entry without the checks of the log storage.
 fn write_unchecked(dir: &Path, index: u64, entry: &Entry) -> Result<(), Fault> {
-    let (mut pen, _) = open_journal(dir, MEMBER, Duration::ZERO, LogLimits::MINIMAL).unwrap();
+    let (mut writer, _) = open_journal(dir, MEMBER, Duration::ZERO, LogLimits::MINIMAL).unwrap();
     let (mut batch, mut record) = (LogBatch::default(), Vec::new());
     super::record::encode(entry, &mut record);
     batch.put_record(index, record);
-    pen.write(batch, true)
+    writer.write(batch, true)
 }
 
 #[test]
@@ -404,13 +405,13 @@ impl ControlledThread {
     fn new(fails_from: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let (jobs, receiver) = mpsc::channel(1_000);
-        let (reached, arrivals) = std::sync::mpsc::channel();
-        let (leave, granted) = std::sync::mpsc::channel();
+        let (reached_sender, reached) = std::sync::mpsc::channel();
+        let (permit, permission) = std::sync::mpsc::channel();
         let writes = Arc::new(Mutex::new(Vec::new()));
-        let disk = ControlledDisk { reached, permission: granted, writes: writes.clone(), fails_from };
+        let disk = ControlledDisk { reached: reached_sender, permission, writes: writes.clone(), fails_from };
         let saved_tickets = Arc::new(SavedTickets::default());
         let thread = writer::start(disk, receiver, saved_tickets.clone()).unwrap();
-        Self { _dir: dir, jobs, reached: arrivals, permit: leave, writes, saved: saved_tickets, thread }
+        Self { _dir: dir, jobs, reached, permit, writes, saved: saved_tickets, thread }
     }
 
     fn append(&self, index: u64) -> impl Future<Output = Result<(), std::io::Error>> + use<> {
@@ -434,37 +435,37 @@ impl ControlledThread {
 
 #[test]
 fn jobs_that_wait_for_a_sync_share_the_next_write() {
-    let bench = ControlledThread::new(usize::MAX);
-    let first = bench.append(0);
-    bench.reached.recv().unwrap();
-    let others: Vec<_> = (1..100).map(|index| bench.append(index)).collect();
-    let vote = bench.vote();
-    bench.permit.send(()).unwrap();
+    let log_thread = ControlledThread::new(usize::MAX);
+    let first = log_thread.append(0);
+    log_thread.reached.recv().unwrap();
+    let others: Vec<_> = (1..100).map(|index| log_thread.append(index)).collect();
+    let vote = log_thread.vote();
+    log_thread.permit.send(()).unwrap();
     block_on(first).unwrap();
-    bench.permit.send(()).unwrap();
+    log_thread.permit.send(()).unwrap();
     for other in others {
         block_on(other).unwrap();
     }
     vote.blocking_recv().unwrap().unwrap();
-    assert_eq!(*bench.writes.lock(), [true, true]);
-    assert_eq!(*bench.saved.0.lock(), [1, 100]);
-    drop(bench.jobs);
-    bench.thread.join().unwrap();
+    assert_eq!(*log_thread.writes.lock(), [true, true]);
+    assert_eq!(*log_thread.saved.0.lock(), [1, 100]);
+    drop(log_thread.jobs);
+    log_thread.thread.join().unwrap();
 }
 
 #[test]
 fn append_is_acknowledged_only_when_durable() {
-    let bench = ControlledThread::new(usize::MAX);
-    let done = bench.append(0);
+    let log_thread = ControlledThread::new(usize::MAX);
+    let done = log_thread.append(0);
     let early = async {
         let mut done = Box::pin(done);
         assert!(tokio::time::timeout(Duration::from_millis(20), &mut done).await.is_err());
-        bench.permit.send(()).unwrap();
+        log_thread.permit.send(()).unwrap();
         done.await.unwrap();
     };
     block_on(early);
-    drop(bench.jobs);
-    bench.thread.join().unwrap();
+    drop(log_thread.jobs);
+    log_thread.thread.join().unwrap();
 }
 
 #[test]
@@ -486,17 +487,17 @@ fn commit_index_is_written_with_the_next_append() {
 
 #[test]
 fn log_thread_stops_after_an_error() {
-    let bench = ControlledThread::new(1);
-    bench.permit.send(()).unwrap();
-    block_on(bench.append(0)).unwrap();
-    let failed = bench.append(1);
-    bench.permit.send(()).unwrap();
+    let log_thread = ControlledThread::new(1);
+    log_thread.permit.send(()).unwrap();
+    block_on(log_thread.append(0)).unwrap();
+    let failed = log_thread.append(1);
+    log_thread.permit.send(()).unwrap();
     let error = block_on(failed).unwrap_err().to_string();
     assert_eq!(error, "write the log: no space left on device");
-    bench.thread.join().unwrap();
-    assert_eq!(bench.writes.lock().len(), 2);
-    assert_eq!(*bench.saved.0.lock(), [1]);
-    assert!(bench.jobs.is_closed());
+    log_thread.thread.join().unwrap();
+    assert_eq!(log_thread.writes.lock().len(), 2);
+    assert_eq!(*log_thread.saved.0.lock(), [1]);
+    assert!(log_thread.jobs.is_closed());
 }
 
 #[test]
@@ -539,7 +540,7 @@ async fn cluster_id_is_found_in_entries_on_disk() {
         (0..9).map(|index| RaftEntry::new(id(1, index), EntryPayload::Blank)).collect();
     entries[5] = RaftEntry::new(id(1, 5), EntryPayload::Normal(Batch(batch)));
     let cache = EntryCache::new(None, Some(id(1, 8)), 100);
-    let found = LogContents {
+    let contents = LogContents {
         incarnations: IncarnationTable::new(),
         cache,
         vote: None,
@@ -549,7 +550,7 @@ async fn cluster_id_is_found_in_entries_on_disk() {
         may_promise: false,
         cluster: None,
     };
-    let (store, _jobs) = LogStore::new(found, Arc::new(EntriesOnDisk(entries)));
+    let (store, _jobs) = LogStore::new(contents, Arc::new(EntriesOnDisk(entries)));
     assert_eq!(store.known_cluster_id().claimed(), None);
     // Entries before this position are already applied, so they are not searched.
     store.find_cluster_id(Some(id(1, 6))).await.unwrap();

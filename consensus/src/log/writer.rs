@@ -74,18 +74,18 @@ pub(super) trait WriteProgress: Send + 'static {
 pub(super) fn start<D: Disk>(
     disk: D,
     jobs: mpsc::Receiver<LogJob>,
-    saved: impl WriteProgress,
+    progress: impl WriteProgress,
 ) -> io::Result<JoinHandle<()>> {
     // A queue of tokio has no receive with a time limit outside of a runtime.
     let timer = runtime::Builder::new_current_thread().enable_time().build()?;
-    let writer = LogWriter { disk, jobs, saved };
+    let writer = LogWriter { disk, jobs, progress };
     std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.run(&timer))
 }
 
 pub(super) struct LogWriter<D, S> {
     pub(super) disk: D,
     pub(super) jobs: mpsc::Receiver<LogJob>,
-    pub(super) saved: S,
+    pub(super) progress: S,
 }
 
 /// A caller that waits for a write.
@@ -98,7 +98,7 @@ enum Waiter {
 #[derive(Default)]
 pub(super) struct PendingWrite {
     pub(super) batch: LogBatch,
-    waiting: Vec<Waiter>,
+    waiters: Vec<Waiter>,
     jobs: usize,
     bytes: usize,
     entries: usize,
@@ -142,8 +142,9 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
     /// Waits for a job after a write. If none comes for a while, an empty write follows the last
     /// one, so that damage of the last one is detected.
     fn next_job(&mut self, timer: &Runtime) -> Result<Option<LogJob>, Fault> {
-        let soon = timer.block_on(async { timeout(limits::LOG_IDLE_FRAME_DELAY, self.jobs.recv()).await });
-        if let Ok(job) = soon {
+        let received =
+            timer.block_on(async { timeout(limits::LOG_IDLE_FRAME_DELAY, self.jobs.recv()).await });
+        if let Ok(job) = received {
             return Ok(job);
         }
         self.disk.write(LogBatch::default(), true)?;
@@ -172,18 +173,18 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
                 pending.batch.put_entries(&entries);
                 pending.entries += entries.len();
                 pending.bytes += entries.iter().map(record::size).sum::<usize>();
-                pending.waiting.push(Waiter::Entries(flushed));
+                pending.waiters.push(Waiter::Entries(flushed));
                 pending.sync = true;
             }
             LogJob::Vote { vote, saved } => {
                 pending.batch.put(&keys::VOTE_KEY, convert::encode_vote(&vote).encode_to_vec());
-                pending.waiting.push(Waiter::Record(saved));
+                pending.waiters.push(Waiter::Record(saved));
                 pending.sync = true;
             }
             // Needs no sync: every acknowledgement that depends on it is synced after it.
             LogJob::MayPromise { may_have_lost_votes } => {
-                let how = if may_have_lost_votes { keys::MAY_HAVE_LOST_VOTES } else { 0 };
-                pending.batch.put(&keys::RECOVERY_KEY, [how | keys::MAY_PROMISE]);
+                let flags = if may_have_lost_votes { keys::MAY_HAVE_LOST_VOTES } else { 0 };
+                pending.batch.put(&keys::RECOVERY_KEY, [flags | keys::MAY_PROMISE]);
             }
             // Needs no sync: if it is lost, the member only catches up again.
             LogJob::RecoveryFinished => pending.batch.delete(&keys::RECOVERY_KEY),
@@ -197,7 +198,7 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
                 let numbers = table.iter().flat_map(|(member, incarnation)| [member.get(), incarnation.0]);
                 let value: Vec<u8> = numbers.flat_map(u64::to_be_bytes).collect();
                 pending.batch.put(&keys::INCARNATIONS_KEY, value);
-                pending.waiting.push(Waiter::Record(saved));
+                pending.waiters.push(Waiter::Record(saved));
                 pending.sync = true;
             }
             LogJob::Truncate { from } => pending.batch.truncate(from),
@@ -218,22 +219,22 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
 
     /// Writes the jobs and notifies their callers.
     pub(super) fn write(&mut self, pending: PendingWrite) -> Result<(), Fault> {
-        let PendingWrite { batch, waiting, appended, sync, purged, entries, .. } = pending;
+        let PendingWrite { batch, waiters, appended, sync, purged, entries, .. } = pending;
         let started = Instant::now();
         if let Err(fault) = self.disk.write(batch, sync) {
-            for waiting in waiting {
-                waiting.notify(Err(io::Error::other(fault.to_string())));
+            for waiter in waiters {
+                waiter.notify(Err(io::Error::other(fault.to_string())));
             }
             return Err(fault);
         }
         if entries > 0 {
-            self.saved.synced(started.elapsed(), entries);
+            self.progress.synced(started.elapsed(), entries);
         }
         if let Some(ticket) = appended {
-            self.saved.saved(ticket);
+            self.progress.saved(ticket);
         }
-        for waiting in waiting {
-            waiting.notify(Ok(()));
+        for waiter in waiters {
+            waiter.notify(Ok(()));
         }
         if purged { self.disk.free() } else { Ok(()) }
     }

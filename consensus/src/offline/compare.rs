@@ -91,7 +91,7 @@ pub fn compare(all: &[MemberData]) -> Result<Comparison, Fault> {
     let (mut members, mut difference) = (Vec::new(), None);
     for (number, member) in opened.iter().enumerate() {
         let (mut machine, _) = state::read(&member.data.state)?.unwrap_or_default();
-        let mut standing = ComparedMember {
+        let mut compared = ComparedMember {
             name: member.data.name.clone(),
             member: match &member.log {
                 Some((log, _)) => log.member()?,
@@ -102,25 +102,25 @@ pub fn compare(all: &[MemberData]) -> Result<Comparison, Fault> {
             digest: machine.digest(),
             at_position: Err("not compared yet".to_owned()),
         };
-        standing.at_position = match advance(&mut machine, member, &opened, target)? {
-            Err(why) => Err(why),
+        compared.at_position = match advance(&mut machine, member, &opened, target)? {
+            Err(reason) => Err(reason),
             Ok((entries, by_another_log)) => {
-                let digest = if entries == 0 { standing.digest } else { machine.digest() };
+                let digest = if entries == 0 { compared.digest } else { machine.digest() };
                 Ok(StateAtPosition { entries, by_another_log, zxid: machine.last_zxid(), digest })
             }
         };
-        if let Ok(StateAtPosition { digest, .. }) = standing.at_position {
+        if let Ok(StateAtPosition { digest, .. }) = compared.at_position {
             match &reference {
                 None => reference = Some((number, machine, digest)),
-                Some((first, known, expected)) if *expected != digest && difference.is_none() => {
+                Some((first, reference_state, expected)) if *expected != digest && difference.is_none() => {
                     // Different digests imply a different record.
-                    difference =
-                        difference::first_difference(known, &machine).map(|found| (*first, number, found));
+                    difference = difference::first_difference(reference_state, &machine)
+                        .map(|found| (*first, number, found));
                 }
                 Some(_) => {}
             }
         }
-        members.push(standing);
+        members.push(compared);
     }
     Ok(Comparison { position: target.map(LogPosition::of), members, difference })
 }
@@ -137,14 +137,14 @@ fn open(data: &MemberData) -> Result<OpenedMember<'_>, Fault> {
         Some((log, _)) => log.member()?,
         None => None,
     };
-    let folders = DataDirs {
+    let dirs = DataDirs {
         member: member.unwrap_or(MemberId::new(0)),
         log: data.log.clone(),
         state: data.state.clone(),
     };
-    let held = folders.lock()?;
+    let locks = dirs.lock()?;
     let applied = state::progress(&data.state)?.and_then(|progress| progress.applied);
-    Ok(OpenedMember { data, log, applied, _locks: held })
+    Ok(OpenedMember { data, log, applied, _locks: locks })
 }
 
 fn check_same_ensemble(opened: &[OpenedMember<'_>]) -> Result<(), Fault> {
@@ -154,9 +154,9 @@ fn check_same_ensemble(opened: &[OpenedMember<'_>]) -> Result<(), Fault> {
         let Some(cluster) = log.cluster()? else { continue };
         match known {
             None => known = Some((cluster, &member.data.name)),
-            Some((other, whose)) if other != cluster => {
+            Some((other, other_name)) if other != cluster => {
                 return Err(Fault::Other(format!(
-                    "{whose} belongs to ensemble {other}, but {} to ensemble {cluster}",
+                    "{other_name} belongs to ensemble {other}, but {} to ensemble {cluster}",
                     member.data.name
                 )));
             }
@@ -197,16 +197,16 @@ fn advance(
 fn apply_entries(
     machine: &mut Machine,
     log: &OfflineLog,
-    behind: Option<LogId>,
+    after: Option<LogId>,
     target: LogId,
 ) -> Result<u64, Fault> {
     let mut entries = 0;
-    for found in log.entries_after(behind) {
-        let found = found?;
-        if found.log_id.index() > target.index() {
+    for log_entry in log.entries_after(after) {
+        let log_entry = log_entry?;
+        if log_entry.log_id.index() > target.index() {
             break;
         }
-        if let EntryPayload::Normal(Batch(batch)) = &found.payload {
+        if let EntryPayload::Normal(Batch(batch)) = &log_entry.payload {
             for command in entry::decode(batch)? {
                 machine.apply(&command);
             }

@@ -32,11 +32,11 @@ impl DataDirs {
     /// # Errors
     /// A [`Fault`] if the member runs.
     pub(super) fn lock(&self) -> Result<DataDirLocks, Fault> {
-        let mut held = Vec::new();
+        let mut files = Vec::new();
         for database in std::iter::once(self.log.clone()).chain(state::database_dirs(&self.state)) {
-            held.extend(self.lock_database(&database)?);
+            files.extend(self.lock_database(&database)?);
         }
-        Ok(DataDirLocks { _files: held })
+        Ok(DataDirLocks { _files: files })
     }
 
     /// Takes the lock that the member itself uses: that of the journal, or RocksDB's own.
@@ -70,13 +70,14 @@ impl DataDirs {
         }
     }
 
-    /// Replaces `folder` by `with` and returns the new path of the old directory, if there was one.
+    /// Replaces `folder` by `replacement` and returns the new path of the old directory, if there
+    /// was one.
     ///
     /// The two directories are exchanged atomically, because a member that starts without a log
-    /// would create an empty one. `with` first gets the final name of the old directory, so the old
-    /// data is never in a place that the next attempt deletes.
-    pub(super) fn replace(folder: &Path, with: &Path) -> Result<Option<PathBuf>, Fault> {
-        let aside = Self::put_aside(with, folder)?;
+    /// would create an empty one. `replacement` first gets the final name of the old directory, so
+    /// the old data is never in a place that the next attempt deletes.
+    pub(super) fn replace(folder: &Path, replacement: &Path) -> Result<Option<PathBuf>, Fault> {
+        let aside = Self::put_aside(replacement, folder)?;
         match renameat_with(CWD, &aside, CWD, folder, RenameFlags::EXCHANGE) {
             Ok(()) => {
                 sync_parent(folder)?;
@@ -102,9 +103,9 @@ impl DataDirs {
     fn put_aside(at: &Path, folder: &Path) -> Result<PathBuf, Fault> {
         let seconds = clock::wall() / 1_000;
         let aside = (0..)
-            .map(|again| match again {
+            .map(|attempt| match attempt {
                 0 => with_suffix(folder, &format!(".aside-{seconds}")),
-                again => with_suffix(folder, &format!(".aside-{seconds}-{again}")),
+                attempt => with_suffix(folder, &format!(".aside-{seconds}-{attempt}")),
             })
             .find(|aside| !aside.exists());
         let aside = aside.unwrap_or_else(|| with_suffix(folder, ".aside"));
@@ -119,9 +120,9 @@ pub(super) struct DataDirLocks {
     _files: Vec<File>,
 }
 
-fn with_suffix(folder: &Path, ending: &str) -> PathBuf {
+fn with_suffix(folder: &Path, suffix: &str) -> PathBuf {
     let mut name = folder.file_name().unwrap_or_default().to_owned();
-    name.push(ending);
+    name.push(suffix);
     folder.with_file_name(name)
 }
 

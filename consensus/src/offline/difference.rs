@@ -36,9 +36,9 @@ pub(super) fn first_difference(one: &Machine, other: &Machine) -> Option<Differe
         first = first.or(Some((left, right)));
     }
     let (left, right) = first?;
-    let about = left.as_ref().or(right.as_ref()).map(|record| name(&record.key())).unwrap_or_default();
+    let record_name = left.as_ref().or(right.as_ref()).map(|record| name(&record.key())).unwrap_or_default();
     let (one, other) = describe(left.as_ref(), right.as_ref());
-    Some(Difference { record: about, first: one, second: other, records })
+    Some(Difference { record: record_name, first: one, second: other, records })
 }
 
 /// Znodes first, because operators know them. The global record comes last, because it follows from
@@ -74,26 +74,27 @@ fn name(key: &RecordKey) -> String {
 
 fn describe(one: Option<&Record>, other: Option<&Record>) -> (String, String) {
     let (Some(one), Some(other)) = (one, other) else {
-        let there = |record: Option<&Record>| if record.is_some() { "exists" } else { "missing" }.to_owned();
-        return (there(one), there(other));
+        let presence =
+            |record: Option<&Record>| if record.is_some() { "exists" } else { "missing" }.to_owned();
+        return (presence(one), presence(other));
     };
-    let unlike: Vec<_> =
+    let differing: Vec<_> =
         fields(one).into_iter().zip(fields(other)).filter(|((_, one), (_, other))| one != other).collect();
     let join = |list: Vec<(&str, String)>| {
         list.into_iter().map(|(name, value)| format!("{name} {value}")).collect::<Vec<_>>().join(", ")
     };
-    let (ones, others) = unlike.into_iter().unzip();
+    let (ones, others) = differing.into_iter().unzip();
     (join(ones), join(others))
 }
 
 /// All fields of a record. Records of the same kind have the same fields in the same order.
 fn fields(record: &Record) -> Vec<(&'static str, String)> {
     match record {
-        Record::Globals(global) => vec![
-            ("zxid", global.last_zxid.to_string()),
-            ("time", global.now.to_string()),
-            ("no history up to", global.pruned_to.to_string()),
-            ("cluster id", format!("{:?}", global.cluster)),
+        Record::Globals(globals) => vec![
+            ("zxid", globals.last_zxid.to_string()),
+            ("time", globals.now.to_string()),
+            ("no history up to", globals.pruned_to.to_string()),
+            ("cluster id", format!("{:?}", globals.cluster)),
         ],
         Record::Session(session) => vec![
             ("timeout", session.timeout_ms.to_string()),
@@ -126,8 +127,8 @@ fn fields(record: &Record) -> Vec<(&'static str, String)> {
                 ("tombstones", format!("{:?}", watch.tombstones)),
             ]
         }
-        Record::Reconfiguration(asked) => {
-            vec![("session", asked.session.to_string()), ("lines", format!("{:?}", asked.lines))]
+        Record::Reconfiguration(request) => {
+            vec![("session", request.session.to_string()), ("lines", format!("{:?}", request.lines))]
         }
     }
 }
@@ -149,8 +150,8 @@ mod tests {
     fn state_with_session(timeout_ms: u32) -> Machine {
         let mut machine = Machine::new();
         let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
-        let act = Action::Open { connection, password: [1; 16], timeout_ms, address: Text::from("::1") };
-        machine.apply(&Command { time: 1, flags: EntryFlags::default(), action: act });
+        let action = Action::Open { connection, password: [1; 16], timeout_ms, address: Text::from("::1") };
+        machine.apply(&Command { time: 1, flags: EntryFlags::default(), action });
         machine
     }
 

@@ -62,9 +62,9 @@ pub(super) struct LoadedSurvivor {
 /// # Errors
 /// A [`Fault`] if the member runs, or its data is damaged.
 pub fn inspect_survivor(config: &Config) -> Result<Survivor, Fault> {
-    let folders = DataDirs::of(config);
-    let _held = folders.lock()?;
-    load(&folders).map(|loaded| loaded.survivor)
+    let dirs = DataDirs::of(config);
+    let _locks = dirs.lock()?;
+    load(&dirs).map(|loaded| loaded.survivor)
 }
 
 /// The state of the member after all entries of its log, committed or not, and the last of these.
@@ -72,9 +72,9 @@ pub fn inspect_survivor(config: &Config) -> Result<Survivor, Fault> {
 /// # Errors
 /// The same as those of [`inspect_survivor`].
 pub fn last_state(config: &Config) -> Result<(Machine, LogPosition), Fault> {
-    let folders = DataDirs::of(config);
-    let _held = folders.lock()?;
-    load(&folders).map(|loaded| (loaded.machine, loaded.survivor.last))
+    let dirs = DataDirs::of(config);
+    let _locks = dirs.lock()?;
+    load(&dirs).map(|loaded| (loaded.machine, loaded.survivor.last))
 }
 
 /// Creates an ensemble of this member alone, with the id `cluster`. It keeps all entries of the
@@ -83,13 +83,13 @@ pub fn last_state(config: &Config) -> Result<(Machine, LogPosition), Fault> {
 /// # Errors
 /// The same as those of [`inspect_survivor`].
 pub fn force_new_ensemble(config: &Config, cluster: ClusterId) -> Result<NewEnsemble, Fault> {
-    let folders = DataDirs::of(config);
-    let _held = folders.lock()?;
-    let LoadedSurvivor { survivor, mut machine, last, term } = load(&folders)?;
+    let dirs = DataDirs::of(config);
+    let _locks = dirs.lock()?;
+    let LoadedSurvivor { survivor, mut machine, last, term } = load(&dirs)?;
     machine.start_new_cluster(cluster, Zxid::ZERO);
     let zxid = machine.last_zxid();
-    let aside = replace_data(&folders, single_member(config)?, &machine, (last, term), cluster)?;
-    Ok(NewEnsemble { survivor, cluster, zxid, old_dirs: aside })
+    let old_dirs = replace_data(&dirs, single_member(config)?, &machine, (last, term), cluster)?;
+    Ok(NewEnsemble { survivor, cluster, zxid, old_dirs })
 }
 
 /// A membership with this member only.
@@ -104,7 +104,7 @@ pub(super) fn single_member(config: &Config) -> Result<Membership, Fault> {
 /// Replaces the data of a member by this state, with this membership. Reads the new state back
 /// before it replaces the old one. The log continues after `last`, in a later term than `term`.
 pub(super) fn replace_data(
-    folders: &DataDirs,
+    dirs: &DataDirs,
     membership: Membership,
     machine: &Machine,
     (last, term): (LogId, u64),
@@ -112,10 +112,10 @@ pub(super) fn replace_data(
 ) -> Result<Vec<PathBuf>, Fault> {
     let progress =
         AppliedPosition { applied: Some(last), membership: StoredMembership::new(Some(last), membership) };
-    for parent in [&folders.log, &folders.state].into_iter().filter_map(|folder| folder.parent()) {
+    for parent in [&dirs.log, &dirs.state].into_iter().filter_map(|dir| dir.parent()) {
         std::fs::create_dir_all(parent).map_err(|error| io_fault("create", parent, error))?;
     }
-    let (new_state, new_log) = (DataDirs::new_sibling(&folders.state)?, DataDirs::new_sibling(&folders.log)?);
+    let (new_state, new_log) = (DataDirs::new_sibling(&dirs.state)?, DataDirs::new_sibling(&dirs.log)?);
     state::create(&new_state, machine, &progress)?;
     let written = state::read(&new_state)?.map(|(written, _)| written.digest());
     if written != Some(machine.digest()) {
@@ -124,31 +124,31 @@ pub(super) fn replace_data(
             new_state.display()
         )));
     }
-    let vote = Some(Vote::new(term, folders.member.get()));
-    let beginning = InitialLog { member: folders.member, cluster: Some(cluster), after: Some((last, vote)) };
-    log::create(&new_log, &beginning)?;
+    let vote = Some(Vote::new(term, dirs.member.get()));
+    let initial_log = InitialLog { member: dirs.member, cluster: Some(cluster), after: Some((last, vote)) };
+    log::create(&new_log, &initial_log)?;
     // After a failure between these steps, log and state have different cluster ids. The member
     // refuses to start with them, and the command can be repeated.
-    let state = DataDirs::replace(&folders.state, &new_state)?;
-    let log = DataDirs::replace(&folders.log, &new_log)?;
+    let state = DataDirs::replace(&dirs.state, &new_state)?;
+    let log = DataDirs::replace(&dirs.log, &new_log)?;
     Ok(log.into_iter().chain(state).collect())
 }
 
 /// Loads the state and applies the rest of the log, if there is one.
-pub(super) fn load(folders: &DataDirs) -> Result<LoadedSurvivor, Fault> {
-    let (mut machine, mut progress) = state::read(&folders.state)?.unwrap_or_default();
-    let log = Log::exists_in(&folders.log).then(|| OfflineLog::open(&folders.log)).transpose()?;
+pub(super) fn load(dirs: &DataDirs) -> Result<LoadedSurvivor, Fault> {
+    let (mut machine, mut progress) = state::read(&dirs.state)?.unwrap_or_default();
+    let log = Log::exists_in(&dirs.log).then(|| OfflineLog::open(&dirs.log)).transpose()?;
     let (summary, cluster) = match &log {
-        Some(log) => (apply_log(folders, log, &mut machine, &mut progress)?, log.cluster()?),
+        Some(log) => (apply_log(dirs, log, &mut machine, &mut progress)?, log.cluster()?),
         None => (LogSummary::default(), None),
     };
     let last = summary.last.max(progress.applied);
     let Some(last) = last else {
-        return Err(Fault::Other(format!("member {} has no data of an ensemble", folders.member)));
+        return Err(Fault::Other(format!("member {} has no data of an ensemble", dirs.member)));
     };
     let stats = machine.stats();
     let survivor = Survivor {
-        member: folders.member,
+        member: dirs.member,
         cluster: cluster.or(machine.cluster()),
         voters: progress.membership.membership().voter_ids().map(MemberId::new).collect(),
         last: LogPosition::of(last),
@@ -165,16 +165,16 @@ pub(super) fn load(folders: &DataDirs) -> Result<LoadedSurvivor, Fault> {
 /// Applies the entries that follow the state, committed or not. Only the membership in `progress`
 /// changes.
 fn apply_log(
-    folders: &DataDirs,
+    dirs: &DataDirs,
     log: &OfflineLog,
     machine: &mut Machine,
     progress: &mut AppliedPosition,
 ) -> Result<LogSummary, Fault> {
     match log.member()? {
-        Some(found) if found == folders.member => {}
+        Some(found) if found == dirs.member => {}
         found => {
             let owner = found.map_or_else(|| "no member".to_owned(), |found| format!("member {found}"));
-            return Err(Fault::Other(format!("the log in {} is that of {owner}", folders.log.display())));
+            return Err(Fault::Other(format!("the log in {} is that of {owner}", dirs.log.display())));
         }
     }
     let summary = log.verify()?;
@@ -188,14 +188,14 @@ fn apply_log(
         // After a power loss the state can contain entries that replaced the end of the log. After
         // an earlier, unfinished run of this command, the log is still that of the old ensemble.
         Some(applied) => match log.log_id_at(applied.index())? {
-            Some(here) => here == applied,
+            Some(log_id) => log_id == applied,
             None => summary.purged == Some(applied),
         },
         None => true,
     };
-    for found in log.entries_after(progress.applied).take_while(|_| follows) {
-        let found = found?;
-        match &found.payload {
+    for log_entry in log.entries_after(progress.applied).take_while(|_| follows) {
+        let log_entry = log_entry?;
+        match &log_entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(Batch(batch)) => {
                 for command in entry::decode(batch)? {
@@ -203,7 +203,7 @@ fn apply_log(
                 }
             }
             EntryPayload::Membership(membership) => {
-                progress.membership = StoredMembership::new(Some(found.log_id), membership.clone());
+                progress.membership = StoredMembership::new(Some(log_entry.log_id), membership.clone());
             }
         }
     }

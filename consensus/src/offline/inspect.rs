@@ -126,7 +126,7 @@ pub fn inspect_state(root: &Path) -> Result<StateDescription, Fault> {
 
 fn describe_entry(entry: &Entry) -> Result<EntryDescription, Fault> {
     let mut time = None;
-    let acts = match &entry.payload {
+    let descriptions = match &entry.payload {
         EntryPayload::Blank => vec!["first entry of the term".to_owned()],
         EntryPayload::Membership(membership) => vec![format!("members: {}", describe_membership(membership))],
         EntryPayload::Normal(Batch(batch)) => {
@@ -135,11 +135,11 @@ fn describe_entry(entry: &Entry) -> Result<EntryDescription, Fault> {
             commands.iter().map(|command| describe_command(&command.action)).collect()
         }
     };
-    Ok(EntryDescription { position: LogPosition::of(entry.log_id()), time, commands: acts })
+    Ok(EntryDescription { position: LogPosition::of(entry.log_id()), time, commands: descriptions })
 }
 
-fn describe_command(act: &Action) -> String {
-    match act {
+fn describe_command(action: &Action) -> String {
+    match action {
         Action::Open { connection, timeout_ms, address, .. } => {
             format!(
                 "open a session with a timeout of {timeout_ms} ms for {address} on connection {connection}"
@@ -156,8 +156,8 @@ fn describe_command(act: &Action) -> String {
                 format!("session {session}, write {attachment}.{seq}: invalid {:?}", operation.op)
             }
         },
-        Action::UpdateWatches { session, changes: notes, .. } => {
-            format!("session {session}, {} watches added or removed", notes.len())
+        Action::UpdateWatches { session, changes, .. } => {
+            format!("session {session}, {} watches added or removed", changes.len())
         }
         Action::SetMemberList { lines } => format!("publish the members: {}", lines.join(" ")),
         Action::SetClusterId { cluster } => format!("set the cluster id {cluster}"),

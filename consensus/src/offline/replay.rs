@@ -26,16 +26,16 @@ pub fn replay_log(
         return Err(Fault::Other(format!("the log starts after {purged}, so the zxids cannot be computed")));
     }
     let mut machine = Machine::new();
-    for found in log.entries_after(None) {
-        let found = found?;
-        if Some(found.log_id()) > summary.committed {
+    for log_entry in log.entries_after(None) {
+        let log_entry = log_entry?;
+        if Some(log_entry.log_id()) > summary.committed {
             break;
         }
-        if let EntryPayload::Normal(Batch(batch)) = &found.payload {
-            let place = LogPosition::of(found.log_id());
+        if let EntryPayload::Normal(Batch(batch)) = &log_entry.payload {
+            let position = LogPosition::of(log_entry.log_id());
             for command in entry::decode(batch)? {
                 let applied = machine.apply(&command);
-                each(place, &command, &applied);
+                each(position, &command, &applied);
             }
             // The changes are not stored.
             let _changes = machine.take_changes();

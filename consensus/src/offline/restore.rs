@@ -96,14 +96,14 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
             options.zxids_above
         )));
     }
-    let folders = DataDirs::of(config);
-    let _held = folders.lock()?;
-    let is_there = folders.log.exists() || folders.state.exists();
-    if is_there && !options.replace {
+    let dirs = DataDirs::of(config);
+    let _locks = dirs.lock()?;
+    let has_data = dirs.log.exists() || dirs.state.exists();
+    if has_data && !options.replace {
         return Err(Fault::Other(format!(
             "member {} has data in {}: to rename it and continue, add --replace",
-            folders.member,
-            folders.state.parent().unwrap_or(&folders.state).display()
+            dirs.member,
+            dirs.state.parent().unwrap_or(&dirs.state).display()
         )));
     }
     let mut records = Vec::new();
@@ -113,14 +113,14 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
     let base = machine.next_epoch(options.zxids_above);
     // All members that restore the same backup with the same options get the same cluster id. So
     // they reject a member that was restored from another backup.
-    let name = backup.digest.wrapping_add(base.get()).max(1);
-    let cluster = ClusterId::new(name).ok_or_else(|| Fault::Other("invalid cluster id".to_owned()))?;
+    let id = backup.digest.wrapping_add(base.get()).max(1);
+    let cluster = ClusterId::new(id).ok_or_else(|| Fault::Other("invalid cluster id".to_owned()))?;
     machine.start_new_cluster(cluster, options.zxids_above);
-    if is_there {
-        check_zxids_increase(&folders, base, &machine)?;
+    if has_data {
+        check_zxids_increase(&dirs, base, &machine)?;
     }
     let last = LogId::new_term_index(1, backup.position.index);
-    let aside = replace_data(&folders, membership(config)?, &machine, (last, 1), cluster)?;
+    let old_dirs = replace_data(&dirs, membership(config)?, &machine, (last, 1), cluster)?;
     Ok(Restored {
         backup,
         cluster,
@@ -128,24 +128,24 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
         digest: machine.digest(),
         znodes: machine.stats().znodes,
         sessions,
-        old_dirs: aside,
+        old_dirs,
     })
 }
 
 /// Checks that the new zxids are higher than the old ones, or that the data is the result of an
 /// unfinished restore of the same backup.
-fn check_zxids_increase(folders: &DataDirs, base: Zxid, new: &Machine) -> Result<(), Fault> {
+fn check_zxids_increase(dirs: &DataDirs, base: Zxid, new: &Machine) -> Result<(), Fault> {
     // Damaged data may be replaced: it can be the reason for the restore.
-    let Ok(Some((old, _))) = state::read(&folders.state) else { return Ok(()) };
-    let is_new = old.cluster() == new.cluster() && old.last_zxid() == new.last_zxid();
+    let Ok(Some((old, _))) = state::read(&dirs.state) else { return Ok(()) };
+    let is_same_restore = old.cluster() == new.cluster() && old.last_zxid() == new.last_zxid();
     let old = old.last_zxid();
-    if is_new || old.get() >> 32 < base.get() >> 32 {
+    if is_same_restore || old.get() >> 32 < base.get() >> 32 {
         return Ok(());
     }
     Err(Fault::Other(format!(
         "the data of member {} stands at zxid {old}, and the new ensemble would begin at {base}: clients \
          that know the old one would be rejected. On all members add --zxids-above {old}",
-        folders.member
+        dirs.member
     )))
 }
 
@@ -164,8 +164,8 @@ fn read(path: &Path, mut each: impl FnMut(Record)) -> Result<BackupDescription, 
     let file = File::open(path).map_err(|error| Fault::disk(format!("open {}", path.display()), error))?;
     let mut file = PartReader { path, file: BufReader::with_capacity(1 << 20, file) };
     let mut magic = [0; MAGIC.len()];
-    let is_one = file.file.read_exact(&mut magic).is_ok() && magic == *MAGIC;
-    if !is_one {
+    let is_backup = file.file.read_exact(&mut magic).is_ok() && magic == *MAGIC;
+    if !is_backup {
         return Err(Fault::Other(format!("{} is not a Corral backup", path.display())));
     }
     let Part::Head(head) = file.next()? else { return Err(file.damaged("it has no header")) };

@@ -58,17 +58,17 @@ impl InvariantChecker {
     }
 
     /// Records an event.
-    pub(crate) fn record(&self, what: &'static str, numbers: &[u64]) {
+    pub(crate) fn record(&self, kind: &'static str, numbers: &[u64]) {
         let now = self.now();
         let mut inner = self.inner.lock();
-        *inner.counts.entry(what).or_default() += 1;
+        *inner.counts.entry(kind).or_default() += 1;
         inner.events += 1;
         assert!(
             inner.events < EVENTS_MAX,
             "the simulation makes no progress at {now} ms: {:?}",
             inner.counts
         );
-        let mut trace = mix_hash(inner.trace_hash, hash_bytes(what.as_bytes()));
+        let mut trace = mix_hash(inner.trace_hash, hash_bytes(kind.as_bytes()));
         trace = mix_hash(trace, now);
         for number in numbers {
             trace = mix_hash(trace, *number);
@@ -76,23 +76,23 @@ impl InvariantChecker {
         inner.trace_hash = trace;
         drop(inner);
         if self.verbose {
-            println!("{now:>7} {what} {numbers:?}");
+            println!("{now:>7} {kind} {numbers:?}");
         }
     }
 
     /// Records an injected fault.
-    pub(crate) fn record_fault(&self, what: &'static str, numbers: &[u64]) {
-        self.record(what, numbers);
-        self.inner.lock().faults.insert(what);
+    pub(crate) fn record_fault(&self, kind: &'static str, numbers: &[u64]) {
+        self.record(kind, numbers);
+        self.inner.lock().faults.insert(kind);
     }
 
     /// Reports a violated invariant. Only the first one is kept.
-    pub(crate) fn report_violation(&self, how: &str) {
+    pub(crate) fn report_violation(&self, violation: &str) {
         let now = self.now();
         if self.verbose {
-            println!("{now:>7} VIOLATION {how}");
+            println!("{now:>7} VIOLATION {violation}");
         }
-        self.inner.lock().violation.get_or_insert_with(|| format!("at {now} ms: {how}"));
+        self.inner.lock().violation.get_or_insert_with(|| format!("at {now} ms: {violation}"));
     }
 
     pub(crate) fn has_violation(&self) -> bool {
@@ -111,12 +111,12 @@ impl InvariantChecker {
     /// How often each fault and each other event occurred.
     pub(crate) fn counts(&self) -> (EventCounts, EventCounts) {
         let inner = self.inner.lock();
-        inner.counts.iter().partition(|(what, _)| inner.faults.contains(*what))
+        inner.counts.iter().partition(|(kind, _)| inner.faults.contains(*kind))
     }
 
     /// Whether an event of this kind has occurred.
-    pub(crate) fn has_recorded(&self, what: &str) -> bool {
-        self.inner.lock().counts.contains_key(what)
+    pub(crate) fn has_recorded(&self, kind: &str) -> bool {
+        self.inner.lock().counts.contains_key(kind)
     }
 
     /// The number of events.
@@ -217,8 +217,8 @@ pub(crate) fn hash_bytes(bytes: &[u8]) -> u64 {
 /// Formats counts on one line.
 pub(crate) fn format_counts(counts: &EventCounts) -> String {
     let mut line = String::new();
-    for (what, count) in counts {
-        let _ = write!(line, "{}{what} {count}", if line.is_empty() { "" } else { ", " });
+    for (kind, count) in counts {
+        let _ = write!(line, "{}{kind} {count}", if line.is_empty() { "" } else { ", " });
     }
     line
 }

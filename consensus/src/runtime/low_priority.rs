@@ -37,7 +37,7 @@ pub(crate) async fn run_low_priority<T: Send + 'static>(
 
 /// Drops a value on a low-priority thread. Shutdown does not wait for it, so the value must not own
 /// data on disk.
-pub(crate) fn drop_in_background(it: impl Send + 'static) {
+pub(crate) fn drop_in_background(value: impl Send + 'static) {
     #[cfg(any(test, simulation))]
     if super::sim_process::current().is_some() {
         return;
@@ -46,6 +46,6 @@ pub(crate) fn drop_in_background(it: impl Send + 'static) {
     let thread = std::thread::Builder::new().name("low-priority".to_owned());
     drop(thread.spawn(move || {
         lower_priority();
-        drop(it);
+        drop(value);
     }));
 }

@@ -23,9 +23,9 @@ pub(crate) fn current() -> Option<Arc<SimProcess>> {
     CURRENT.with_borrow(Clone::clone)
 }
 
-/// Calls `look` with the process whose task runs now.
-pub(crate) fn with_current<T>(look: impl FnOnce(Option<&Arc<SimProcess>>) -> T) -> T {
-    CURRENT.with_borrow(|process| look(process.as_ref()))
+/// Calls `read` with the process whose task runs now.
+pub(crate) fn with_current<T>(read: impl FnOnce(Option<&Arc<SimProcess>>) -> T) -> T {
+    CURRENT.with_borrow(|process| read(process.as_ref()))
 }
 
 /// One run of a simulated member, from its start to its crash or shutdown.
@@ -61,8 +61,8 @@ impl SimProcess {
             tasks: Vec::new(),
             prune_at: 64,
         };
-        let (rng, wakes) = (SimRng::new(seed), AtomicU64::new(0));
-        Arc::new(Self { member, checker, rng, bug, wakeups: wakes, inner: Mutex::new(inner) })
+        let (rng, wakeups) = (SimRng::new(seed), AtomicU64::new(0));
+        Arc::new(Self { member, checker, rng, bug, wakeups, inner: Mutex::new(inner) })
     }
 
     /// Starts a task that ends with this process.

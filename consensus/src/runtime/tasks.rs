@@ -38,10 +38,10 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let alarm = PanicLogger(name);
+        let panic_logger = PanicLogger(name);
         let watched = async move {
             task.await;
-            drop(alarm);
+            drop(panic_logger);
         };
         runtime::spawn(self.running.track_future(watched.instrument(info_span!("task", name))));
     }
@@ -89,9 +89,9 @@ mod tests {
 
         let tasks = Tasks::default();
         let dropped = Arc::new(AtomicBool::new(false));
-        let mark = DropFlag(dropped.clone());
+        let flag = DropFlag(dropped.clone());
         tasks.spawn("wait", async move {
-            let _mark = mark;
+            let _flag = flag;
             std::future::pending::<()>().await;
         });
         tokio::task::yield_now().await;

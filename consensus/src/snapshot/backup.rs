@@ -62,7 +62,7 @@ impl Backup {
     /// Reads the whole view to compute size and digest. Blocks on the disk. `stale` is recorded in
     /// the backup.
     pub(crate) fn read(view: Arc<dyn ReadView>, member: MemberId, stale: bool) -> Result<Self, Fault> {
-        let (mut digest, mut records, mut znodes, mut summary) = (Digest::default(), 0, 0, None);
+        let (mut digest, mut records, mut znodes, mut globals) = (Digest::default(), 0, 0, None);
         let (mut bytes, mut checksum) = (0, Checksum::default());
         for piece in pieces(&*view) {
             let piece = piece?;
@@ -70,7 +70,7 @@ impl Backup {
             bytes += length(&BackupPart { part: Some(Part::Piece(piece.clone())) });
             for record in records_of(piece)? {
                 match &record {
-                    Record::Globals(record) => summary = Some(*record),
+                    Record::Globals(record) => globals = Some(*record),
                     Record::Znode(_) => znodes += 1,
                     _ => {}
                 }
@@ -79,23 +79,23 @@ impl Backup {
             }
         }
         let progress = view.progress();
-        let (Some(at), Some(summary)) = (&progress.applied, summary) else {
+        let (Some(at), Some(globals)) = (&progress.applied, globals) else {
             return Err(Fault::Other("the state is empty; there is nothing to back up".to_owned()));
         };
         let head = BackupHead {
-            format: if summary.feature_level == FeatureLevel::FIRST { 1 } else { 2 },
+            format: if globals.feature_level == FeatureLevel::FIRST { 1 } else { 2 },
             at: Some(convert::encode_log_id(at)),
-            zxid: summary.last_zxid.get(),
-            cluster: summary.cluster.map_or(0, ClusterId::get),
+            zxid: globals.last_zxid.get(),
+            cluster: globals.cluster.map_or(0, ClusterId::get),
             member: member.get(),
             time_ms: clock::wall(),
             records,
             znodes,
             stale,
-            feature_level: summary.feature_level.number(),
+            feature_level: globals.feature_level.number(),
         };
-        let (of_pieces, crc) = checksum.get();
-        let tail = BackupTail { bytes: of_pieces, crc, digest: digest.get() };
+        let (piece_bytes, crc) = checksum.get();
+        let tail = BackupTail { bytes: piece_bytes, crc, digest: digest.get() };
         bytes += MAGIC.len() as u64
             + length(&BackupPart { part: Some(Part::Head(head)) })
             + length(&BackupPart { part: Some(Part::Tail(tail)) });
@@ -122,14 +122,14 @@ impl Backup {
     /// after an error.
     pub fn stream(self) -> mpsc::Receiver<Result<Bytes, Fault>> {
         let (sender, receiver) = mpsc::channel(SNAPSHOT_CHUNKS_AHEAD_MAX);
-        let failing = sender.clone();
+        let error_sender = sender.clone();
         let thread = std::thread::Builder::new().name("backup".to_owned());
         // The receiver may be dropped at any time; the thread then ends.
         if let Err(error) = thread.spawn(move || {
             lower_priority();
             self.write_to(&sender)
         }) {
-            failing.try_send(Err(Fault::Other(format!("start the backup thread: {error}")))).ok();
+            error_sender.try_send(Err(Fault::Other(format!("start the backup thread: {error}")))).ok();
         }
         receiver
     }

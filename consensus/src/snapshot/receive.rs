@@ -18,7 +18,7 @@ pub(crate) struct SnapshotReceiver {
 
 impl SnapshotReceiver {
     /// Prepares to receive a snapshot. Waits for the disk, as `push` and `finish` do, so call them
-    /// on a thread that may block (`runtime::aside`).
+    /// on a thread that may block (`runtime::run_low_priority`).
     pub(crate) fn new(store: &StateStore, meta: SnapshotMeta) -> Result<Self, Fault> {
         Ok(Self { meta, writer: store.receive_snapshot()?, checksum: Checksum::default() })
     }
@@ -37,10 +37,10 @@ impl SnapshotReceiver {
         if self.checksum.get() != (bytes, crc) {
             return Err(Fault::Other("the received snapshot is damaged or truncated".to_owned()));
         }
-        let arrived = self.writer.finish()?;
-        if arrived.progress().meta() != self.meta {
+        let snapshot = self.writer.finish()?;
+        if snapshot.progress().meta() != self.meta {
             return Err(Fault::Other("the received snapshot is not the one that was announced".to_owned()));
         }
-        Ok(SnapshotHandle::received(self.meta, arrived))
+        Ok(SnapshotHandle::received(self.meta, snapshot))
     }
 }

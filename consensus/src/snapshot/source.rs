@@ -28,22 +28,22 @@ enum Source {
 impl SnapshotHandle {
     /// Opens a snapshot of the current state.
     pub(crate) async fn open(store: &StateStore) -> Result<Self, Fault> {
-        let pinned = store.view().await?;
-        Ok(Self { meta: pinned.progress().meta(), source: Source::Own(pinned) })
+        let view = store.view().await?;
+        Ok(Self { meta: view.progress().meta(), source: Source::Own(view) })
     }
 
     /// Makes the state durable, so that the log may be purged up to it.
     pub(crate) async fn flush(&self) -> Result<(), Fault> {
         match &self.source {
-            Source::Own(pinned) => pinned.flush().await,
+            Source::Own(view) => view.flush().await,
             // A received snapshot became durable when it was complete.
             Source::Received(_) => Ok(()),
         }
     }
 
     /// Wraps a completely received snapshot.
-    pub(super) fn received(meta: SnapshotMeta, arrived: Box<dyn ReceivedSnapshot>) -> Self {
-        Self { meta, source: Source::Received(Arc::new(Mutex::new(Some(arrived)))) }
+    pub(super) fn received(meta: SnapshotMeta, snapshot: Box<dyn ReceivedSnapshot>) -> Self {
+        Self { meta, source: Source::Received(Arc::new(Mutex::new(Some(snapshot)))) }
     }
 
     /// Its position in the log.
@@ -54,15 +54,15 @@ impl SnapshotHandle {
     /// Reads it in chunks of about `limits::SNAPSHOT_CHUNK_BYTES`, as fast as they are taken. An
     /// error ends the stream.
     pub(crate) fn chunks(&self) -> mpsc::Receiver<Result<Bytes, Fault>> {
-        let (reader, pieces) = mpsc::channel(limits::SNAPSHOT_CHUNKS_AHEAD_MAX);
+        let (reader, chunks) = mpsc::channel(limits::SNAPSHOT_CHUNKS_AHEAD_MAX);
         match &self.source {
-            Source::Own(pinned) => pinned.send_to(reader),
+            Source::Own(view) => view.send_to(reader),
             Source::Received(_) => {
                 let fault = Fault::Other("a received snapshot can only be installed".to_owned());
                 reader.try_send(Err(fault)).ok();
             }
         }
-        pieces
+        chunks
     }
 
     /// Takes the received state. Returns `None` if this is a snapshot of the own state, or on a
@@ -70,7 +70,7 @@ impl SnapshotHandle {
     pub(crate) fn take_received_snapshot(&self) -> Option<Box<dyn ReceivedSnapshot>> {
         match &self.source {
             Source::Own(_) => None,
-            Source::Received(arrived) => arrived.lock().take(),
+            Source::Received(snapshot) => snapshot.lock().take(),
         }
     }
 }
@@ -90,9 +90,9 @@ pub(crate) struct Checksum {
 
 impl Checksum {
     /// Adds a chunk.
-    pub(crate) fn add(&mut self, piece: &[u8]) {
-        self.crc.update(piece);
-        self.bytes += piece.len() as u64;
+    pub(crate) fn add(&mut self, chunk: &[u8]) {
+        self.crc.update(chunk);
+        self.bytes += chunk.len() as u64;
     }
 
     /// The number of bytes so far, and their CRC-32.

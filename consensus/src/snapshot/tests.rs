@@ -19,35 +19,35 @@ async fn state_with_znodes(dir: &std::path::Path, znodes: u32) -> (StateStore, T
 
 async fn read_chunks(handle: &SnapshotHandle) -> Vec<Bytes> {
     let mut receiver = handle.chunks();
-    let mut pieces = Vec::new();
-    while let Some(piece) = receiver.recv().await {
-        pieces.push(piece.unwrap());
+    let mut chunks = Vec::new();
+    while let Some(chunk) = receiver.recv().await {
+        chunks.push(chunk.unwrap());
     }
-    pieces
+    chunks
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_contains_no_later_changes() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (store, mut source) = state_with_znodes(dir.path(), 200).await;
-    let pinned = (source.machine.digest(), source.progress.clone());
+    let expected = (source.machine.digest(), source.progress.clone());
     let handle = SnapshotHandle::open(&store).await.unwrap();
-    assert_eq!(*handle.meta(), pinned.1.meta());
+    assert_eq!(*handle.meta(), expected.1.meta());
     source.create(&store, "/later", &Bytes::new()).await;
     store.wait_until_written(source.progress.applied).await.unwrap();
-    assert_ne!(source.machine.digest(), pinned.0);
+    assert_ne!(source.machine.digest(), expected.0);
 
-    let pieces = read_chunks(&handle).await;
-    assert!(pieces.len() >= 3, "2 MB travel in {} pieces", pieces.len());
+    let chunks = read_chunks(&handle).await;
+    assert!(chunks.len() >= 3, "2 MB travel in {} pieces", chunks.len());
     let (target, _) = state_with_znodes(other.path(), 3).await;
     let install = {
         let (target, meta) = (target.clone(), handle.meta().clone());
         move || {
             let mut checksum = Checksum::default();
             let mut receiver = SnapshotReceiver::new(&target, meta).unwrap();
-            for piece in pieces {
-                checksum.add(&piece);
-                receiver.push(piece).unwrap();
+            for chunk in chunks {
+                checksum.add(&chunk);
+                receiver.push(chunk).unwrap();
             }
             let (bytes, crc) = checksum.get();
             let received = receiver.finish(bytes, crc).unwrap();
@@ -55,19 +55,19 @@ async fn snapshot_contains_no_later_changes() {
         }
     };
     let (machine, progress) = tokio::task::spawn_blocking(install).await.unwrap();
-    assert_eq!((machine.digest(), progress.clone()), pinned);
+    assert_eq!((machine.digest(), progress.clone()), expected);
     machine.assert_invariants();
     drop(handle);
     close(store).await;
 
     // The old state is deleted from disk. The next start loads the new one.
     target.wait_until_written(progress.applied).await.unwrap();
-    let mut going_on = TestState::new(machine, progress);
-    going_on.machine.take_changes();
+    let mut continued = TestState::new(machine, progress);
+    continued.machine.take_changes();
     close(target).await;
     assert!(!other.path().join("state-1").exists());
     let (target, machine, progress) = StateStore::open(other.path()).unwrap();
-    assert_eq!((machine.digest(), progress), pinned);
+    assert_eq!((machine.digest(), progress), expected);
     close(target).await;
 }
 
@@ -76,33 +76,33 @@ async fn truncated_or_damaged_snapshot_is_discarded() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (store, _) = state_with_znodes(dir.path(), 200).await;
     let handle = SnapshotHandle::open(&store).await.unwrap();
-    let all = read_chunks(&handle).await;
+    let chunks = read_chunks(&handle).await;
     let mut checksum = Checksum::default();
-    all.iter().for_each(|piece| checksum.add(piece));
+    chunks.iter().for_each(|chunk| checksum.add(chunk));
     let (bytes, crc) = checksum.get();
     let (target, machine, _) = StateStore::open(other.path()).unwrap();
     let before = machine.digest();
 
-    let (receive, meta) = (target.clone(), handle.meta().clone());
+    let (receiving_store, meta) = (target.clone(), handle.meta().clone());
     let refused = tokio::task::spawn_blocking(move || {
-        let mut receiver = SnapshotReceiver::new(&receive, meta.clone()).unwrap();
-        for piece in &all[1..] {
-            receiver.push(piece.clone()).unwrap();
+        let mut receiver = SnapshotReceiver::new(&receiving_store, meta.clone()).unwrap();
+        for chunk in &chunks[1..] {
+            receiver.push(chunk.clone()).unwrap();
         }
         let cut_short = receiver.finish(bytes, crc).unwrap_err().to_string();
 
-        let mut receiver = SnapshotReceiver::new(&receive, meta.clone()).unwrap();
-        for piece in &all {
-            let mut piece = piece.to_vec();
-            let last = piece.len() - 1;
-            piece[last] ^= 1;
-            receiver.push(piece.into()).unwrap();
+        let mut receiver = SnapshotReceiver::new(&receiving_store, meta.clone()).unwrap();
+        for chunk in &chunks {
+            let mut chunk = chunk.to_vec();
+            let last = chunk.len() - 1;
+            chunk[last] ^= 1;
+            receiver.push(chunk.into()).unwrap();
         }
         let damaged = receiver.finish(bytes, crc).unwrap_err().to_string();
 
-        let mut receiver = SnapshotReceiver::new(&receive, Default::default()).unwrap();
-        for piece in all {
-            receiver.push(piece).unwrap();
+        let mut receiver = SnapshotReceiver::new(&receiving_store, Default::default()).unwrap();
+        for chunk in chunks {
+            receiver.push(chunk).unwrap();
         }
         let another = receiver.finish(bytes, crc).unwrap_err().to_string();
         [cut_short, damaged, another]

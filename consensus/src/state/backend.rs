@@ -22,8 +22,8 @@ pub(crate) struct StateStore(Arc<dyn StateBackend>);
 impl StateStore {
     /// Wraps another store.
     #[cfg(any(test, simulation))]
-    pub(crate) fn with_backend(kept: Arc<dyn StateBackend>) -> Self {
-        Self(kept)
+    pub(crate) fn with_backend(backend: Arc<dyn StateBackend>) -> Self {
+        Self(backend)
     }
 
     /// Opens the state in `root` or creates an empty one, and reads all of it.
@@ -31,8 +31,8 @@ impl StateStore {
     /// # Errors
     /// A [`Fault`] if the state is damaged.
     pub(crate) fn open(root: &Path) -> Result<(Self, Machine, AppliedPosition), Fault> {
-        let (kept, machine, progress) = DiskStore::open(root)?;
-        Ok((Self(Arc::new(kept)), machine, progress))
+        let (backend, machine, progress) = DiskStore::open(root)?;
+        Ok((Self(Arc::new(backend)), machine, progress))
     }
 }
 

@@ -107,16 +107,16 @@ impl StateBatch {
             RecordKey::History(zxid) => Some((*zxid, record)),
             _ => None,
         });
-        let forgotten =
+        let pruned_to =
             transactions.clone().filter(|(_, record)| record.is_none()).map(|(zxid, _)| zxid).max();
-        if let Some(forgotten) = forgotten {
-            for Range { start, end } in keys::history_up_to(forgotten) {
+        if let Some(pruned_to) = pruned_to {
+            for Range { start, end } in keys::history_up_to(pruned_to) {
                 self.batch.delete_range(start, end);
             }
         }
-        let known = transactions.filter(|(zxid, _)| forgotten.is_none_or(|forgotten| *zxid > forgotten));
+        let kept = transactions.filter(|(zxid, _)| pruned_to.is_none_or(|pruned_to| *zxid > pruned_to));
         for (key, pack) in
-            history_pack::pack(known.filter_map(|(zxid, record)| Some((zxid, record.as_ref()?))))
+            history_pack::pack(kept.filter_map(|(zxid, record)| Some((zxid, record.as_ref()?))))
         {
             self.batch.put(key, pack);
         }
@@ -126,9 +126,9 @@ impl StateBatch {
 /// The last change of each key, in the order of the keys, because RocksDB finds the place of a
 /// record from the one before it. Without history, which is never overwritten.
 fn last_changes(changes: &[(RecordKey, Option<Record>)]) -> Vec<&(RecordKey, Option<Record>)> {
-    let mut known = HashSet::with_hasher(RandomState::default());
+    let mut seen = HashSet::with_hasher(RandomState::default());
     let changes = changes.iter().rev().filter(|(key, _)| !matches!(key, RecordKey::History(_)));
-    let mut last: Vec<_> = changes.filter(|(key, _)| known.insert(key)).collect();
+    let mut last: Vec<_> = changes.filter(|(key, _)| seen.insert(key)).collect();
     last.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     last
 }
@@ -183,8 +183,14 @@ impl Database {
         let snapshot = self.db().snapshot();
         let progress = read_position(&snapshot)?;
         // This counts all records; most of them are znodes.
-        let about = self.db().property_int_value(ESTIMATE_NUM_KEYS).ok().flatten().unwrap_or(0) as usize;
-        let machine = load(&snapshot, about, globals(&snapshot)?.pruned_to, &self.dir.display().to_string())?;
+        let estimated_records =
+            self.db().property_int_value(ESTIMATE_NUM_KEYS).ok().flatten().unwrap_or(0) as usize;
+        let machine = load(
+            &snapshot,
+            estimated_records,
+            globals(&snapshot)?.pruned_to,
+            &self.dir.display().to_string(),
+        )?;
         Ok((machine, progress))
     }
 
@@ -231,20 +237,20 @@ impl Database {
 
     /// Checks that this version reads the format.
     pub(super) fn check_format(&self) -> Result<(), Fault> {
-        let place = self.dir.display();
+        let directory = self.dir.display();
         let value = self.db().get(keys::FORMAT_KEY).map_err(|error| self.read_error(&error))?;
         let format = value.as_deref().and_then(|value| value.try_into().ok()).map(u64::from_be_bytes);
         match format {
             Some(format) if keys::FORMATS.contains(&format) => self.check_feature_level(),
             Some(format) => Err(Fault::Other(format!(
-                "the state in {place} has format {format}, but this version reads formats {} to {}. \
+                "the state in {directory} has format {format}, but this version reads formats {} to {}. \
                  Start the version that wrote it",
                 keys::FORMATS.start(),
                 keys::FORMATS.end()
             ))),
-            None => {
-                Err(Fault::Damaged(format!("the state in {place} does not name its format. {RECOVERY_HINT}")))
-            }
+            None => Err(Fault::Damaged(format!(
+                "the state in {directory} does not name its format. {RECOVERY_HINT}"
+            ))),
         }
     }
 
@@ -338,11 +344,11 @@ pub(super) fn options(create: bool) -> Options {
 }
 
 fn open_error(dir: &Path, error: &rocksdb::Error) -> Fault {
-    let place = dir.display();
+    let directory = dir.display();
     if error.kind() == rocksdb::ErrorKind::Corruption {
-        return rejected_data(&format!("the state in {place} cannot be opened"), error);
+        return rejected_data(&format!("the state in {directory} cannot be opened"), error);
     }
-    Fault::Other(format!("the state in {place} cannot be opened: {error}"))
+    Fault::Other(format!("the state in {directory} cannot be opened: {error}"))
 }
 
 /// A consistent view of a database.
@@ -359,9 +365,9 @@ impl DatabaseView<'_> {
     /// All records as they are sent to other members.
     pub(crate) fn records(&self) -> Result<impl Iterator<Item = Result<state::Record, Fault>>, Fault> {
         let GlobalsRecord { pruned_to, feature_level, .. } = globals(&self.snapshot)?;
-        let records = scan(&self.snapshot).flat_map(|portion| {
+        let records = scan(&self.snapshot).flat_map(|batch| {
             let (records, fault) =
-                portion.map_or_else(|fault| (None, Some(fault)), |it| (Some(it.records()), None));
+                batch.map_or_else(|fault| (None, Some(fault)), |it| (Some(it.records()), None));
             records.into_iter().flatten().map(Ok).chain(fault.map(Err))
         });
         Ok(records.flat_map(move |item| {
@@ -382,8 +388,8 @@ impl DatabaseView<'_> {
 }
 
 /// The records of the transactions in a pack, one by one.
-fn unpack_records(pack: Bytes, forgotten: Zxid) -> Vec<Result<state::Record, Fault>> {
-    match history_pack::unpack(pack, forgotten) {
+fn unpack_records(pack: Bytes, pruned_to: Zxid) -> Vec<Result<state::Record, Fault>> {
+    match history_pack::unpack(pack, pruned_to) {
         Ok(transactions) => {
             transactions.map(|(key, value)| Ok(snapshot_record(keys::encode(&key), value))).collect()
         }

@@ -118,16 +118,16 @@ impl MarkerDigests {
     /// Adds a marker. Returns `false` if another digest is being computed; this marker then gets an
     /// error.
     fn add_marker(&self, marker: NonZeroU64) -> bool {
-        let mut free = false;
+        let mut is_idle = false;
         self.results.send_modify(|digests| {
-            free = digests.iter().all(|(_, digest)| digest.is_some());
+            is_idle = digests.iter().all(|(_, digest)| digest.is_some());
             let busy = || Some(Err("another digest is being computed".to_owned()));
-            digests.push_back((marker, if free { None } else { busy() }));
+            digests.push_back((marker, if is_idle { None } else { busy() }));
             if digests.len() > DIGESTS_KEPT_MAX {
                 digests.pop_front();
             }
         });
-        free
+        is_idle
     }
 
     fn finish(&self, marker: NonZeroU64, result: DigestResult) {
@@ -185,8 +185,8 @@ mod tests {
     use super::*;
     use crate::state::tests::{TestState, close};
 
-    fn marker(name: u64) -> NonZeroU64 {
-        NonZeroU64::new(name).unwrap()
+    fn marker(id: u64) -> NonZeroU64 {
+        NonZeroU64::new(id).unwrap()
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -232,9 +232,9 @@ mod tests {
         let digests = MarkerDigests::new(7);
         digests.marker_applied(marker(99), 7, &store).await.unwrap();
         assert!(digests.results.borrow().is_empty());
-        for name in 1..=DIGESTS_KEPT_MAX as u64 + 3 {
-            digests.marker_applied(marker(name), 7 + name, &store).await.unwrap();
-            assert!(digests.wait_for(marker(name)).await.is_ok());
+        for id in 1..=DIGESTS_KEPT_MAX as u64 + 3 {
+            digests.marker_applied(marker(id), 7 + id, &store).await.unwrap();
+            assert!(digests.wait_for(marker(id)).await.is_ok());
         }
         assert_eq!(digests.results.borrow().len(), DIGESTS_KEPT_MAX);
         close(store).await;

@@ -94,9 +94,9 @@ impl DatabaseDirs {
         let database = Database::create(&self.next_path())?;
         let mut records = machine.records().map(|record| (record.key(), Some(record))).peekable();
         while records.peek().is_some() {
-            let some: Vec<_> = records.by_ref().take(PERSIST_RECORDS_PER_WRITE_MAX).collect();
+            let chunk: Vec<_> = records.by_ref().take(PERSIST_RECORDS_PER_WRITE_MAX).collect();
             let mut batch = StateBatch::default();
-            batch.add(&some);
+            batch.add(&chunk);
             database.write(batch, progress)?;
         }
         database.flush()?;

@@ -117,18 +117,18 @@ impl StateBackend for DiskStore {
     fn view(&self) -> BoxFuture<'_, Result<Arc<dyn ReadView>, Fault>> {
         let current = self.shared.current.read().clone();
         Box::pin(async move {
-            let pinned = DiskView::new(current.ok_or_else(stopped)?).await?;
-            Ok(Arc::new(pinned) as Arc<dyn ReadView>)
+            let view = DiskView::new(current.ok_or_else(stopped)?).await?;
+            Ok(Arc::new(view) as Arc<dyn ReadView>)
         })
     }
 
     fn view_after_queued(&self) -> BoxFuture<'_, Result<PendingView, Fault>> {
         Box::pin(async move {
-            let (pinned, promise) = oneshot::channel();
+            let (sender, receiver) = oneshot::channel();
             let mut buffer = self.shared.write_buffer.lock().await;
             self.shared.submit_buffer(&mut buffer).await?;
-            self.shared.send(StateJob::OpenView(pinned)).await?;
-            Ok(promise)
+            self.shared.send(StateJob::OpenView(sender)).await?;
+            Ok(receiver)
         })
     }
 
@@ -270,9 +270,9 @@ impl StateWriter {
                     self.replace(database, applied);
                     None
                 }
-                StateJob::OpenView(pinned) => {
+                StateJob::OpenView(sender) => {
                     // The caller may be gone.
-                    pinned.send(self.pin()).ok();
+                    sender.send(self.open_view()).ok();
                     None
                 }
                 StateJob::Stop => return self.flush(),
@@ -325,7 +325,7 @@ impl StateWriter {
         }
     }
 
-    fn pin(&self) -> Result<Arc<dyn ReadView>, Fault> {
+    fn open_view(&self) -> Result<Arc<dyn ReadView>, Fault> {
         let current = self.current.read().clone().ok_or_else(stopped)?;
         Ok(Arc::new(DiskView::new_blocking(current)?))
     }

@@ -58,13 +58,13 @@ pub(super) fn decode(zxid: Zxid, history: state::History) -> Result<HistoryRecor
 fn decode_change(change: state::PastChange, lists: &[ArcSlice<Acl>]) -> Result<HistoryChange, String> {
     let kinds = [ChangeKind::Created, ChangeKind::Deleted, ChangeKind::DataChanged];
     let kind = kinds.into_iter().find(|kind| kind.event().to_wire().unsigned_abs() == change.kind);
-    let at = |place: u32| {
-        let list = usize::try_from(place).ok().and_then(|place| lists.get(place.checked_sub(1)?));
-        list.cloned().ok_or_else(|| format!("no ACL list with number {place}"))
+    let list_at = |number: u32| {
+        let list = usize::try_from(number).ok().and_then(|number| lists.get(number.checked_sub(1)?));
+        list.cloned().ok_or_else(|| format!("no ACL list with number {number}"))
     };
     let acls = match (change.acls, change.own, change.parent) {
         (None, 0, 0) => None,
-        (None, own, parent) => Some(ChangeAcls { own: at(own)?, parent: at(parent)? }),
+        (None, own, parent) => Some(ChangeAcls { own: list_at(own)?, parent: list_at(parent)? }),
         (Some(acls), ..) => {
             let [own, parent] =
                 [acls.own, acls.parent].map(|list| list.into_iter().map(decode_acl).collect());
@@ -93,15 +93,15 @@ struct AclLists {
 impl AclLists {
     /// The number of a list, starting at 1.
     fn number_of(&mut self, list: &ArcSlice<Acl>) -> u32 {
-        let known = match self.by_address.entry(list.as_ptr()) {
-            Entry::Occupied(known) => return *known.get(),
-            Entry::Vacant(unknown) => unknown,
+        let vacant = match self.by_address.entry(list.as_ptr()) {
+            Entry::Occupied(occupied) => return *occupied.get(),
+            Entry::Vacant(vacant) => vacant,
         };
-        let place = *self.by_content.entry(list.clone()).or_insert_with(|| {
+        let number = *self.by_content.entry(list.clone()).or_insert_with(|| {
             self.all.push(state::AclList { lines: list.iter().map(encode_acl).collect() });
             u32::try_from(self.all.len()).unwrap_or(u32::MAX)
         });
-        *known.insert(place)
+        *vacant.insert(number)
     }
 }
 
@@ -112,9 +112,9 @@ mod tests {
 
     use super::*;
 
-    fn lines(count: usize) -> ArcSlice<Acl> {
-        let line = |n| Acl { permissions: Permissions::READ, id: Id::new("digest", format!("user{n}:x")) };
-        (0..count).map(line).collect()
+    fn acl(count: usize) -> ArcSlice<Acl> {
+        let entry = |n| Acl { permissions: Permissions::READ, id: Id::new("digest", format!("user{n}:x")) };
+        (0..count).map(entry).collect()
     }
 
     fn change_with_acls(own: ArcSlice<Acl>, parent: ArcSlice<Acl>) -> HistoryChange {
@@ -128,11 +128,11 @@ mod tests {
 
     #[test]
     fn long_acl_is_encoded_once() {
-        let (long, short) = (lines(10_000), lines(1));
+        let (long, short) = (acl(10_000), acl(1));
         let changes = (0..30_000).map(|_| change_with_acls(long.clone(), short.clone())).chain([
-            change_with_acls(lines(1), lines(10_000)),
-            HistoryChange { acls: None, ..change_with_acls(lines(0), lines(0)) },
-            change_with_acls(lines(0), lines(0)),
+            change_with_acls(acl(1), acl(10_000)),
+            HistoryChange { acls: None, ..change_with_acls(acl(0), acl(0)) },
+            change_with_acls(acl(0), acl(0)),
         ]);
         let history = HistoryRecord { zxid: Zxid::new(5), changes: changes.collect() };
         let message = encode(&history);
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn short_acls_are_encoded_with_their_changes() {
-        let changes = [change_with_acls(lines(2), lines(1)), change_with_acls(lines(2), lines(0))];
+        let changes = [change_with_acls(acl(2), acl(1)), change_with_acls(acl(2), acl(0))];
         let history = HistoryRecord { zxid: Zxid::new(5), changes: changes.into_iter().collect() };
         let message = encode(&history);
         assert!(message.lists.is_empty() && message.changes.iter().all(|change| change.acls.is_some()));

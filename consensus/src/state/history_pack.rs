@@ -33,20 +33,20 @@ pub(super) fn pack<'a>(transactions: impl Iterator<Item = (Zxid, &'a Record)>) -
     packs
 }
 
-/// Unpacks the transactions newer than `forgotten`, each as an encoded record.
+/// Unpacks the transactions newer than `pruned_to`, each as an encoded record.
 ///
 /// # Errors
 /// A [`Fault`] if the record cannot be decoded.
 pub(super) fn unpack(
     pack: Bytes,
-    forgotten: Zxid,
+    pruned_to: Zxid,
 ) -> Result<impl Iterator<Item = (RecordKey, Bytes)> + use<>, Fault> {
     let past = state::Past::decode(pack).map_err(|error| {
         Fault::newer_build(format_args!("the history in the state cannot be decoded ({error})"))
     })?;
     let transactions = past.transactions.into_iter().map(|past| (Zxid::new(past.zxid), past.history));
     Ok(transactions
-        .filter(move |(zxid, _)| *zxid > forgotten)
+        .filter(move |(zxid, _)| *zxid > pruned_to)
         .map(|(zxid, history)| (RecordKey::History(zxid), history)))
 }
 
@@ -73,15 +73,15 @@ mod tests {
             keys::packed_history(Zxid::new(1_000)),
             "the key contains the last transaction"
         );
-        let known = packs.into_iter().flat_map(|(_, pack)| unpack(pack.into(), Zxid::new(7)).unwrap());
-        let known: Vec<_> =
-            known.map(|(key, history)| (record::decode(key.clone(), history).unwrap(), key)).collect();
+        let unpacked = packs.into_iter().flat_map(|(_, pack)| unpack(pack.into(), Zxid::new(7)).unwrap());
+        let unpacked: Vec<_> =
+            unpacked.map(|(key, history)| (record::decode(key.clone(), history).unwrap(), key)).collect();
         let expected: Vec<_> = transactions
             .into_iter()
             .skip(7)
             .map(|(zxid, record)| (record, RecordKey::History(zxid)))
             .collect();
-        assert_eq!(known, expected);
+        assert_eq!(unpacked, expected);
     }
 
     #[test]

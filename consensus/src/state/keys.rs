@@ -31,7 +31,7 @@ pub(super) const FORMAT_KEY: [u8; 1] = [1];
 /// `tag` → `state.Progress`
 pub(super) const PROGRESS_KEY: [u8; 1] = [2];
 
-/// `tag` → `state.Globals`
+/// `tag` → `state.World`
 const GLOBAL: u8 = 16;
 
 /// `tag session:i64be` → `state.Session`

@@ -24,7 +24,8 @@ const QUEUED_BATCHES_MAX: usize = 4;
 const DECODERS: usize = 2;
 
 /// Builds the state machine from all records of `snapshot`. `records` is their approximate number,
-/// `forgotten` the newest transaction without history, and `place` names the database in errors.
+/// `pruned_to` the newest transaction without history, and `directory` names the database in
+/// errors.
 ///
 /// # Errors
 /// [`Fault::Damaged`] if the records cannot be read or are incomplete, and another [`Fault`] if a
@@ -32,17 +33,17 @@ const DECODERS: usize = 2;
 pub(super) fn load(
     snapshot: &SnapshotWithThreadMode<'_, DB>,
     records: usize,
-    forgotten: Zxid,
-    place: &str,
+    pruned_to: Zxid,
+    directory: &str,
 ) -> Result<Machine, Fault> {
     thread::scope(|scope| {
         let (mut inputs, mut outputs, mut threads) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..DECODERS {
-            let (input, coming) = sync_channel(QUEUED_BATCHES_MAX);
-            let (parsed, output) = sync_channel(QUEUED_BATCHES_MAX);
+            let (input, batches) = sync_channel(QUEUED_BATCHES_MAX);
+            let (decoded, output) = sync_channel(QUEUED_BATCHES_MAX);
             inputs.push(input);
             outputs.push(output);
-            threads.push(scope.spawn(move || decode_all(&coming, forgotten, &parsed)));
+            threads.push(scope.spawn(move || decode_all(&batches, pruned_to, &decoded)));
         }
         threads.push(scope.spawn(move || read_all(snapshot, &inputs)));
         let restored = Machine::restore_sorted(records, merge_in_turn(outputs));
@@ -51,7 +52,7 @@ pub(super) fn load(
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         }
         restored.map_err(|error| {
-            Fault::Damaged(format!("the state in {place} is invalid: {error}. {RECOVERY_HINT}"))
+            Fault::Damaged(format!("the state in {directory} is invalid: {error}. {RECOVERY_HINT}"))
         })
     })
 }
@@ -59,10 +60,10 @@ pub(super) fn load(
 /// Reads all records, until the decoders stop.
 fn read_all(
     snapshot: &SnapshotWithThreadMode<'_, DB>,
-    parsers: &[SyncSender<RecordBatch>],
+    decoders: &[SyncSender<RecordBatch>],
 ) -> Result<(), Fault> {
-    for (batch, parser) in scan(snapshot).zip(parsers.iter().cycle()) {
-        if parser.send(batch?).is_err() {
+    for (batch, decoder) in scan(snapshot).zip(decoders.iter().cycle()) {
+        if decoder.send(batch?).is_err() {
             break;
         }
     }
@@ -71,23 +72,23 @@ fn read_all(
 
 /// Decodes all batches, until the input ends or the builder stops.
 fn decode_all(
-    coming: &Receiver<RecordBatch>,
-    forgotten: Zxid,
-    parsed: &SyncSender<Vec<Record>>,
+    batches: &Receiver<RecordBatch>,
+    pruned_to: Zxid,
+    decoded: &SyncSender<Vec<Record>>,
 ) -> Result<(), Fault> {
-    for batch in coming {
+    for batch in batches {
         let batch = batch.records();
         let mut records = Vec::with_capacity(batch.len());
         for (key, value) in batch {
             if keys::is_packed_history(&key) {
-                for (key, value) in history_pack::unpack(value, forgotten)? {
+                for (key, value) in history_pack::unpack(value, pruned_to)? {
                     records.push(decode_value(&key, value)?);
                 }
             } else {
                 records.extend(decode_record(&key, value)?);
             }
         }
-        if parsed.send(records).is_err() {
+        if decoded.send(records).is_err() {
             break;
         }
     }
@@ -105,9 +106,9 @@ pub(super) struct StateBuilder {
 impl StateBuilder {
     /// Starts the thread.
     pub(super) fn begin() -> Result<Self, Fault> {
-        let (records, coming) = sync_channel(QUEUED_BATCHES_MAX);
+        let (records, batches) = sync_channel(QUEUED_BATCHES_MAX);
         let thread = thread::Builder::new().name("build".to_owned());
-        match thread.spawn(move || Machine::restore_sorted(0, coming)) {
+        match thread.spawn(move || Machine::restore_sorted(0, batches)) {
             Ok(thread) => Ok(Self { records, thread, fault: None }),
             Err(error) => Err(Fault::Other(format!("start the thread that builds the state: {error}"))),
         }
@@ -117,16 +118,16 @@ impl StateBuilder {
     /// `finish`, after the checksum of the snapshot, because the records may have been damaged on
     /// their way.
     pub(super) fn add(&mut self, records: Vec<state::Record>) {
-        let mut parsed = Vec::with_capacity(records.len());
+        let mut decoded = Vec::with_capacity(records.len());
         for state::Record { key, value } in records {
             match decode_record(&key, value) {
-                Ok(record) => parsed.extend(record),
+                Ok(record) => decoded.extend(record),
                 Err(fault) => {
                     self.fault.get_or_insert(fault);
                 }
             }
         }
-        self.records.send(parsed).ok();
+        self.records.send(decoded).ok();
     }
 
     /// Returns the state machine after the last record.

@@ -42,7 +42,7 @@ pub(crate) fn create(root: &Path, machine: &Machine, progress: &AppliedPosition)
     DatabaseDirs::create(root)?.create_from(machine, progress).map(drop)
 }
 
-/// A state that is written in portions. It is deleted on drop, unless it is finished.
+/// A state that is written in batches. It is deleted on drop, unless it is finished.
 pub(crate) struct StateDraft {
     dirs: DatabaseDirs,
     database: Database,
@@ -58,9 +58,9 @@ impl StateDraft {
 
     /// Writes and removes records.
     pub(crate) fn write(&self, changes: &[(RecordKey, Option<Record>)]) -> Result<(), Fault> {
-        changes.chunks(PERSIST_RECORDS_PER_WRITE_MAX).try_for_each(|some| {
+        changes.chunks(PERSIST_RECORDS_PER_WRITE_MAX).try_for_each(|chunk| {
             let mut batch = StateBatch::default();
-            batch.add(some);
+            batch.add(chunk);
             self.database.write(batch, &self.progress)
         })
     }

@@ -41,13 +41,13 @@ type OpeningView = (thread_mpsc::Sender<ChunkSender>, oneshot::Receiver<Result<A
 
 fn start(database: &Arc<Database>) -> Result<OpeningView, Fault> {
     let (requests, receiver) = thread_mpsc::channel();
-    let (pinned, answer) = oneshot::channel();
+    let (sender, answer) = oneshot::channel();
     // A RocksDB snapshot borrows the database, so it lives on the stack of a thread. The cost of a
     // thread is small compared to that of sending a snapshot.
     let held = database.clone();
     std::thread::Builder::new()
         .name("snapshot".to_owned())
-        .spawn(move || serve_view(&held, pinned, &receiver))
+        .spawn(move || serve_view(&held, sender, &receiver))
         .map_err(|error| Fault::Other(format!("start a snapshot thread: {error}")))?;
     Ok((requests, answer))
 }
@@ -76,21 +76,21 @@ impl ReadView for DiskView {
 /// Holds the view until no more readers can arrive.
 fn serve_view(
     database: &Database,
-    pinned: oneshot::Sender<Result<AppliedPosition, Fault>>,
+    sender: oneshot::Sender<Result<AppliedPosition, Fault>>,
     requests: &thread_mpsc::Receiver<ChunkSender>,
 ) {
-    let pin = database.view();
-    if pinned.send(pin.progress()).is_err() {
+    let view = database.view();
+    if sender.send(view.progress()).is_err() {
         return;
     }
     // Lower the priority only now, because the state writer may have waited for the view.
     lower_priority();
     while let Ok(reader) = requests.recv() {
-        let pass = |piece| reader.blocking_send(piece).map_err(|_| ReaderClosed);
+        let send = |piece| reader.blocking_send(piece).map_err(|_| ReaderClosed);
         // A closed reader is not an error, and all other errors were sent to the reader.
-        match pin.records() {
-            Ok(records) => send_chunks(records, pass).ok(),
-            Err(fault) => pass(Err(fault)).ok(),
+        match view.records() {
+            Ok(records) => send_chunks(records, send).ok(),
+            Err(fault) => send(Err(fault)).ok(),
         };
     }
 }

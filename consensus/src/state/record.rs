@@ -27,14 +27,14 @@ static OPEN_ACL: LazyLock<ArcSlice<Acl>> = LazyLock::new(|| [Acl::open()].into()
 /// Encodes the value of a record.
 pub(super) fn encode(record: &Record) -> Vec<u8> {
     match record {
-        Record::Globals(global) => {
-            let forgotten = global.pruned_to.get();
-            let cluster = global.cluster.map_or(0, ClusterId::get);
-            let feature_level = global.feature_level.number();
+        Record::Globals(globals) => {
+            let pruned_to = globals.pruned_to.get();
+            let cluster = globals.cluster.map_or(0, ClusterId::get);
+            let feature_level = globals.feature_level.number();
             state::World {
-                last_zxid: global.last_zxid.get(),
-                now: global.now,
-                forgotten,
+                last_zxid: globals.last_zxid.get(),
+                now: globals.now,
+                forgotten: pruned_to,
                 cluster,
                 feature_level,
             }
@@ -77,8 +77,8 @@ pub(super) fn encode(record: &Record) -> Vec<u8> {
         Record::History(history) => history_codec::encode(history).encode_to_vec(),
         Record::Watch(record) => {
             let watches = record.watches.iter().map(encode_watch).collect();
-            let removed = record.tombstones.iter().map(encode_removed).collect();
-            state::Watch { watches, removed }.encode_to_vec()
+            let tombstones = record.tombstones.iter().map(encode_tombstone).collect();
+            state::Watch { watches, removed: tombstones }.encode_to_vec()
         }
         Record::Reconfiguration(record) => state::Reconfiguration {
             session: record.session.to_wire(),
@@ -97,19 +97,13 @@ pub(super) fn encode(record: &Record) -> Vec<u8> {
 pub(super) fn decode(key: RecordKey, bytes: Bytes) -> Result<Record, String> {
     Ok(match key {
         RecordKey::Globals => {
-            let global = state::World::decode(bytes).map_err(|error| error.to_string())?;
-            let forgotten = Zxid::new(global.forgotten);
-            let cluster = ClusterId::new(global.cluster);
-            let last_zxid = Zxid::new(global.last_zxid);
-            let feature_level = FeatureLevel::from_number(global.feature_level)
-                .ok_or_else(|| format!("feature level {} needs a newer version", global.feature_level))?;
-            Record::Globals(GlobalsRecord {
-                last_zxid,
-                now: global.now,
-                pruned_to: forgotten,
-                cluster,
-                feature_level,
-            })
+            let globals = state::World::decode(bytes).map_err(|error| error.to_string())?;
+            let pruned_to = Zxid::new(globals.forgotten);
+            let cluster = ClusterId::new(globals.cluster);
+            let last_zxid = Zxid::new(globals.last_zxid);
+            let feature_level = FeatureLevel::from_number(globals.feature_level)
+                .ok_or_else(|| format!("feature level {} needs a newer version", globals.feature_level))?;
+            Record::Globals(GlobalsRecord { last_zxid, now: globals.now, pruned_to, cluster, feature_level })
         }
         RecordKey::Session(id) => {
             let session = state::Session::decode(bytes).map_err(|error| error.to_string())?;
@@ -163,8 +157,8 @@ pub(super) fn decode(key: RecordKey, bytes: Bytes) -> Result<Record, String> {
         RecordKey::Watch(session, path) => {
             let record = state::Watch::decode(bytes).map_err(|error| error.to_string())?;
             let watches = record.watches.iter().map(decode_watch).collect::<Result<_, _>>()?;
-            let removed = record.removed.iter().map(decode_removed).collect::<Result<_, _>>()?;
-            Record::Watch(WatchRecord { session, path, watches, tombstones: removed })
+            let tombstones = record.removed.iter().map(decode_tombstone).collect::<Result<_, _>>()?;
+            Record::Watch(WatchRecord { session, path, watches, tombstones })
         }
         RecordKey::Reconfiguration => {
             let record = state::Reconfiguration::decode(bytes).map_err(|error| error.to_string())?;
@@ -182,14 +176,14 @@ fn encode_watch(watch: &ArmedWatch) -> state::ArmedWatch {
     state::ArmedWatch {
         kind: watch.kind as u32,
         armed: watch.set_at.get(),
-        spent: watch.fired.map_or(0, |spent| spent.zxid.get()),
-        event: watch.fired.map_or(0, |spent| spent.kind.to_wire().unsigned_abs()),
+        spent: watch.fired.map_or(0, |fired| fired.zxid.get()),
+        event: watch.fired.map_or(0, |fired| fired.kind.to_wire().unsigned_abs()),
     }
 }
 
 fn decode_watch(watch: &state::ArmedWatch) -> Result<ArmedWatch, String> {
     let kind = watch_kind(watch.kind)?;
-    let spent = match (watch.spent, watch.event) {
+    let fired = match (watch.spent, watch.event) {
         (0, _) => None,
         (zxid, event) => {
             let kinds =
@@ -199,18 +193,18 @@ fn decode_watch(watch: &state::ArmedWatch) -> Result<ArmedWatch, String> {
             Some(FiredEvent { zxid: Zxid::new(zxid), kind })
         }
     };
-    Ok(ArmedWatch { kind, set_at: Zxid::new(watch.armed), fired: spent })
+    Ok(ArmedWatch { kind, set_at: Zxid::new(watch.armed), fired })
 }
 
-fn encode_removed(removed: &WatchTombstone) -> state::RemovedWatch {
+fn encode_tombstone(tombstone: &WatchTombstone) -> state::RemovedWatch {
     state::RemovedWatch {
-        kind: removed.kind as u32,
-        attachment: removed.by.attachment.get(),
-        number: removed.by.number,
+        kind: tombstone.kind as u32,
+        attachment: tombstone.by.attachment.get(),
+        number: tombstone.by.number,
     }
 }
 
-fn decode_removed(removed: &state::RemovedWatch) -> Result<WatchTombstone, String> {
+fn decode_tombstone(removed: &state::RemovedWatch) -> Result<WatchTombstone, String> {
     let by = ReportId { attachment: Attachment::new(removed.attachment), number: removed.number };
     Ok(WatchTombstone { kind: watch_kind(removed.kind)?, by })
 }
@@ -250,7 +244,7 @@ mod tests {
         let read_only = Acl { permissions: Permissions::READ, id: Id::new("digest", "a:b") };
         let path = znode.path.clone();
         let acls = Some(Box::new(ChangeAcls { own: [read_only.clone()].into(), parent: [].into() }));
-        let spent = Some(FiredEvent { zxid: Zxid::new(9), kind: EventKind::ChildrenChanged });
+        let fired = Some(FiredEvent { zxid: Zxid::new(9), kind: EventKind::ChildrenChanged });
         for record in [
             Record::Globals(GlobalsRecord {
                 last_zxid: Zxid::new(9),
@@ -263,7 +257,7 @@ mod tests {
                 session: SessionId::from_wire(11),
                 path: path.clone(),
                 watches: WatchKind::ALL
-                    .map(|kind| ArmedWatch { kind, set_at: Zxid::new(8), fired: spent })
+                    .map(|kind| ArmedWatch { kind, set_at: Zxid::new(8), fired })
                     .into_iter()
                     .collect(),
                 tombstones: Vec::new(),

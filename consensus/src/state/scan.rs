@@ -38,24 +38,24 @@ pub(super) fn scan(
     options.fill_cache(false);
     let mut iterator = snapshot.raw_iterator_opt(options);
     iterator.seek_to_first();
-    let mut left = Some(iterator);
+    let mut remaining = Some(iterator);
     std::iter::from_fn(move || {
-        let iterator = left.as_mut()?;
-        let mut portion = RecordBatch { bytes: Vec::with_capacity(BATCH_BYTES), ends: Vec::new() };
+        let iterator = remaining.as_mut()?;
+        let mut batch = RecordBatch { bytes: Vec::with_capacity(BATCH_BYTES), ends: Vec::new() };
         while let Some((key, value)) = iterator.item() {
-            if !portion.ends.is_empty() && portion.bytes.len() + key.len() + value.len() > BATCH_BYTES {
-                return Some(Ok(portion));
+            if !batch.ends.is_empty() && batch.bytes.len() + key.len() + value.len() > BATCH_BYTES {
+                return Some(Ok(batch));
             }
-            portion.bytes.extend_from_slice(key);
-            let key_end = portion.bytes.len();
-            portion.bytes.extend_from_slice(value);
-            portion.ends.push((key_end, portion.bytes.len()));
+            batch.bytes.extend_from_slice(key);
+            let key_end = batch.bytes.len();
+            batch.bytes.extend_from_slice(value);
+            batch.ends.push((key_end, batch.bytes.len()));
             iterator.next();
         }
-        let ended = iterator.status();
-        left = None;
-        match ended {
-            Ok(()) => (!portion.ends.is_empty()).then_some(Ok(portion)),
+        let status = iterator.status();
+        remaining = None;
+        match status {
+            Ok(()) => (!batch.ends.is_empty()).then_some(Ok(batch)),
             Err(error) => Some(Err(read_error(&error))),
         }
     })

@@ -73,8 +73,8 @@ impl SstFiles {
     }
 
     fn close_file(&mut self) -> Result<(), Fault> {
-        let ended = self.open.take().map_or(Ok(()), |mut open| open.writer.finish());
-        ended.map_err(|error| self.failed(error))
+        let result = self.open.take().map_or(Ok(()), |mut open| open.writer.finish());
+        result.map_err(|error| self.failed(error))
     }
 
     fn failed(&self, error: Error) -> Fault {

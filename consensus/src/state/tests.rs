@@ -17,7 +17,7 @@ use super::{AppliedPosition, StateStore, decode_record, keys};
 use crate::Fault;
 use crate::raft::types::{LogId, Membership, StoredMembership};
 
-/// A state machine that applies entries as `applier` does.
+/// A state machine that applies entries as `Applier` does.
 pub(crate) struct TestState {
     pub(crate) machine: Machine,
     pub(crate) progress: AppliedPosition,
@@ -30,8 +30,8 @@ impl TestState {
         Self { machine, progress, session: None, writes: 0 }
     }
 
-    fn apply(&mut self, act: Action) -> Applied {
-        self.machine.apply(&Command { time: 1, flags: EntryFlags::default(), action: act })
+    fn apply(&mut self, action: Action) -> Applied {
+        self.machine.apply(&Command { time: 1, flags: EntryFlags::default(), action })
     }
 
     /// Applies one entry that creates a znode, and adds its changes to the store.
@@ -163,8 +163,8 @@ async fn crash_leaves_the_state_at_one_log_position() {
 async fn deleted_history_is_deleted_from_disk() {
     let dir = tempfile::tempdir().unwrap();
     let (store, mut state) = open(dir.path());
-    let bounds = HistoryLimits { changes: 25, ..HistoryLimits::default() };
-    state.machine.set_history_limits(bounds);
+    let limits = HistoryLimits { changes: 25, ..HistoryLimits::default() };
+    state.machine.set_history_limits(limits);
     for number in 0..200 {
         state.create(&store, &format!("/n{number}"), &Bytes::new()).await;
         if number % 10 == 0 {
@@ -175,7 +175,7 @@ async fn deleted_history_is_deleted_from_disk() {
     // Older builds know only unpacked history.
     let sent = snapshot_records(&store).await;
     let transactions = sent.iter().filter(|record| matches!(record, Record::History(_)));
-    assert_eq!(transactions.count(), bounds.changes);
+    assert_eq!(transactions.count(), limits.changes);
     assert_eq!(Machine::restore(sent).unwrap().digest(), state.machine.digest());
     close(store).await;
 
@@ -187,9 +187,9 @@ async fn deleted_history_is_deleted_from_disk() {
 
 /// The records that another member would receive.
 async fn snapshot_records(store: &StateStore) -> Vec<Record> {
-    let pinned = store.view().await.unwrap();
+    let view = store.view().await.unwrap();
     let (reader, mut pieces) = mpsc::channel(1);
-    pinned.send_to(reader);
+    view.send_to(reader);
     let mut records = Vec::new();
     while let Some(piece) = pieces.recv().await {
         for state::Record { key, value } in state::Piece::decode(piece.unwrap()).unwrap().records {

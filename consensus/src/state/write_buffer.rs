@@ -45,8 +45,8 @@ impl WriteBuffer {
 
     /// Takes the changes; `None` if nothing was added.
     pub(super) fn take(&mut self) -> Option<(Changes, AppliedPosition)> {
-        let Self { changes, pending: waits, .. } = std::mem::take(self);
-        waits.map(|(progress, _)| (changes, progress))
+        let Self { changes, pending, .. } = std::mem::take(self);
+        pending.map(|(progress, _)| (changes, progress))
     }
 }
 
@@ -76,27 +76,27 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn changes_are_due_after_the_maximum_delay() {
-        let mut behind = WriteBuffer::default();
-        assert!(!behind.is_due() && behind.take().is_none());
-        behind.add(changes(1), at(1));
+        let mut buffer = WriteBuffer::default();
+        assert!(!buffer.is_due() && buffer.take().is_none());
+        buffer.add(changes(1), at(1));
         tokio::time::advance(PERSIST_DELAY_MAX / 2).await;
-        behind.add(changes(2), at(2));
-        assert!(!behind.is_due());
+        buffer.add(changes(2), at(2));
+        assert!(!buffer.is_due());
         tokio::time::advance(PERSIST_DELAY_MAX / 2).await;
-        assert!(behind.is_due(), "the first change has reached the maximum delay");
-        assert_eq!(behind.take(), Some((changes(3), at(2))));
-        assert!(!behind.is_due() && behind.take().is_none());
+        assert!(buffer.is_due(), "the first change has reached the maximum delay");
+        assert_eq!(buffer.take(), Some((changes(3), at(2))));
+        assert!(!buffer.is_due() && buffer.take().is_none());
         // An entry without changes advances the position too.
-        behind.add(Vec::new(), at(3));
-        assert_eq!(behind.take(), Some((Vec::new(), at(3))));
+        buffer.add(Vec::new(), at(3));
+        assert_eq!(buffer.take(), Some((Vec::new(), at(3))));
     }
 
     #[tokio::test(start_paused = true)]
     async fn many_changes_are_due_at_once() {
-        let mut behind = WriteBuffer::default();
-        behind.add(changes(PERSIST_RECORDS_PER_WRITE_MAX - 1), at(1));
-        assert!(!behind.is_due());
-        behind.add(changes(1), at(2));
-        assert!(behind.is_due());
+        let mut buffer = WriteBuffer::default();
+        buffer.add(changes(PERSIST_RECORDS_PER_WRITE_MAX - 1), at(1));
+        assert!(!buffer.is_due());
+        buffer.add(changes(1), at(2));
+        assert!(buffer.is_due());
     }
 }

@@ -72,13 +72,13 @@ pub(super) enum DecodedChange<'a> {
 pub(super) fn encode<'a>(
     salt: u32,
     number: u64,
-    small: impl IntoIterator<Item = (&'a Vec<u8>, &'a Vec<u8>)>,
+    metadata: impl IntoIterator<Item = (&'a Vec<u8>, &'a Vec<u8>)>,
     changes: &LogBatch,
     out: &mut Vec<u8>,
 ) -> Range<usize> {
     out.clear();
     out.resize(HEADER, 0);
-    for (key, value) in small {
+    for (key, value) in metadata {
         put(key, value, out);
     }
     for change in changes.changes() {
@@ -163,13 +163,13 @@ pub(super) fn changes(bytes: &[u8]) -> impl Iterator<Item = Option<DecodedChange
     })
 }
 
-fn change<'a>(rest: &mut &'a [u8], all: usize) -> Option<DecodedChange<'a>> {
+fn change<'a>(rest: &mut &'a [u8], total_length: usize) -> Option<DecodedChange<'a>> {
     Some(match rest.try_get_u8().ok()? {
         PUT => DecodedChange::Put { key: read_bytes(rest)?, value: read_bytes(rest)? },
         DELETE => DecodedChange::Delete { key: read_bytes(rest)? },
         ENTRY => {
             let index = rest.try_get_u64_le().ok()?;
-            let at = all - rest.len();
+            let at = total_length - rest.len();
             read_bytes(rest)?;
             DecodedChange::Entry { index, at }
         }

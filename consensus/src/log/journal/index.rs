@@ -43,9 +43,9 @@ impl JournalIndex {
 
     /// The position of an entry, if it is there.
     pub(super) fn position(&self, index: u64) -> Option<(Arc<Segment>, usize)> {
-        let place = self.positions.get(usize::try_from(index.checked_sub(self.first)?).ok()?)?;
-        let segment = self.segments.get((place.segment - self.deleted_segments) as usize)?;
-        Some((segment.clone(), place.at as usize))
+        let position = self.positions.get(usize::try_from(index.checked_sub(self.first)?).ok()?)?;
+        let segment = self.segments.get((position.segment - self.deleted_segments) as usize)?;
+        Some((segment.clone(), position.at as usize))
     }
 
     /// The segment that is being written.
@@ -98,7 +98,7 @@ impl JournalIndex {
     /// Removes and returns the first segment, if it has no entry that is still needed and is not
     /// the one being written.
     pub(super) fn remove_unused_segment(&mut self) -> Option<Arc<Segment>> {
-        let needed = self.positions.front().map_or(u32::MAX, |place| place.segment);
+        let needed = self.positions.front().map_or(u32::MAX, |position| position.segment);
         if self.segments.len() < 2 || needed <= self.deleted_segments {
             return None;
         }

@@ -57,15 +57,15 @@ impl Journal {
         dir: &Path,
         lock: JournalLock,
         sync_delay: Duration,
-        sizes: LogLimits,
+        limits: LogLimits,
     ) -> Result<JournalWriter, Fault> {
         let failed = |error| Fault::disk(format!("open the log in {}", dir.display()), error);
         let open_dir = JournalDir::open(dir).map_err(failed)?;
         open_dir.delete_spares().map_err(failed)?;
         let (journal_index, end) = reader::read_all(dir, true)?;
-        let shared =
+        let state =
             JournalState { index: Mutex::new(journal_index), lock: Some(lock), in_use: Arc::default() };
-        JournalWriter::new(Self(Arc::new(shared)), open_dir, end, sync_delay, sizes.segment).map_err(failed)
+        JournalWriter::new(Self(Arc::new(state)), open_dir, end, sync_delay, limits.segment).map_err(failed)
     }
 
     /// Opens the journal in `dir` for reading. Another process may write it at the same time.
@@ -75,9 +75,9 @@ impl Journal {
             attempts -= 1;
             match reader::read_all(dir, false) {
                 Ok((journal_index, _)) => {
-                    let shared =
+                    let state =
                         JournalState { index: Mutex::new(journal_index), lock: None, in_use: Arc::default() };
-                    return Ok(Self(Arc::new(shared)));
+                    return Ok(Self(Arc::new(state)));
                 }
                 // Concurrent writes and deletions of its member look like damage. Real damage
                 // stays.
@@ -105,12 +105,12 @@ impl LogReader for Journal {
 
     fn entries(&self, from: u64) -> Box<dyn Iterator<Item = Result<Entry, Fault>> + '_> {
         let mut next = from.max(self.0.index.lock().first());
-        let mut window = ReadBuffer::default();
+        let mut buffer = ReadBuffer::default();
         Box::new(std::iter::from_fn(move || {
             let (segment, at) = self.0.index.lock().position(next)?;
             let index = next;
             next += 1;
-            let entry = match window.record(&segment, at) {
+            let entry = match buffer.record(&segment, at) {
                 Ok(record) => record::decode(index, record),
                 Err(error) => Err(Fault::Damaged(format!(
                     "log entry {index} cannot be read ({error}). {RECOVERY_HINT}"
@@ -138,8 +138,8 @@ fn deleted_during_read(index: u64) -> Fault {
 /// Creates `dir` if necessary, makes the names in it durable, and locks it against other writers.
 /// RocksDB locks the same file, so this also excludes builds that kept the log in a RocksDB.
 pub(super) fn lock(dir: &Path) -> Result<JournalLock, Fault> {
-    let place = dir.display();
-    let failed = |error: io::Error| Fault::disk(format!("open the log in {place}"), error);
+    let directory = dir.display();
+    let failed = |error: io::Error| Fault::disk(format!("open the log in {directory}"), error);
     fs::create_dir_all(dir).map_err(failed)?;
     // A file that was renamed shortly before a kill may contain acknowledged entries, and its name
     // may not be durable yet.
@@ -149,7 +149,7 @@ pub(super) fn lock(dir: &Path) -> Result<JournalLock, Fault> {
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(JournalLock(file)),
         Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => {
-            Err(Fault::Other(format!("the log in {place} cannot be opened: another member has it open")))
+            Err(Fault::Other(format!("the log in {directory} cannot be opened: another member has it open")))
         }
         Err(error) => Err(failed(error.into())),
     }

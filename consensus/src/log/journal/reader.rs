@@ -26,22 +26,22 @@ pub(super) struct JournalEnd {
 }
 
 /// Reads all frames in `dir`. An incomplete frame at the end is ignored, because it was never
-/// acknowledged. Anything else that is missing or invalid is damage. If `writes` is set, the result
-/// is durable on return, so that new frames can follow.
-pub(super) fn read_all(dir: &Path, writes: bool) -> Result<(JournalIndex, JournalEnd), Fault> {
-    let unread = |error: io::Error| Fault::disk(format!("read the log in {}", dir.display()), error);
+/// acknowledged. Anything else that is missing or invalid is damage. If `writable` is set, the
+/// result is durable on return, so that new frames can follow.
+pub(super) fn read_all(dir: &Path, writable: bool) -> Result<(JournalIndex, JournalEnd), Fault> {
+    let read_error = |error: io::Error| Fault::disk(format!("read the log in {}", dir.display()), error);
     let (mut journal_index, mut end) =
         (JournalIndex::default(), JournalEnd { next: 1, ..JournalEnd::default() });
-    let found = Segment::list(dir).map_err(unread)?;
-    if let Some((first, _)) = found.first() {
+    let segments = Segment::list(dir).map_err(read_error)?;
+    if let Some((first, _)) = segments.first() {
         end.next = *first;
     }
-    let segments = found.len();
-    for (place, (number, path)) in found.into_iter().enumerate() {
+    let segment_count = segments.len();
+    for (position, (number, path)) in segments.into_iter().enumerate() {
         let damaged = |what: &str| {
             Fault::Damaged(format!("the log is damaged: {what} in {}. {RECOVERY_HINT}", path.display()))
         };
-        let (segment, bytes) = Segment::open(&path, writes).map_err(unread)?;
+        let (segment, bytes) = Segment::open(&path, writable).map_err(read_error)?;
         let segment = segment.ok_or_else(|| damaged("invalid header"))?;
         if number != end.next {
             return Err(damaged("missing frames before those"));
@@ -67,13 +67,13 @@ pub(super) fn read_all(dir: &Path, writes: bool) -> Result<(JournalIndex, Journa
             return Err(damaged("invalid first frame"));
         }
         // After a failed sync, the last frame may be in the page cache only. Write it again.
-        if writes
-            && place + 1 == segments
+        if writable
+            && position + 1 == segment_count
             && let Some(last) = last
         {
             let frame = &bytes[last..end.at.min(bytes.len())];
-            segment.file.write_all_at(frame, last as u64).map_err(unread)?;
-            segment.file.sync_data().map_err(unread)?;
+            segment.file.write_all_at(frame, last as u64).map_err(read_error)?;
+            segment.file.sync_data().map_err(read_error)?;
         }
     }
     Ok((journal_index, end))
@@ -96,10 +96,10 @@ impl ReadBuffer {
     }
 
     fn bytes(&mut self, segment: &Arc<Segment>, at: usize, length: usize) -> io::Result<&[u8]> {
-        let is_here = self.segment.as_ref().is_some_and(|of| Arc::ptr_eq(of, segment))
+        let is_buffered = self.segment.as_ref().is_some_and(|buffered| Arc::ptr_eq(buffered, segment))
             && at >= self.start
             && (at - self.start).checked_add(length).is_some_and(|end| end <= self.bytes.len());
-        if !is_here {
+        if !is_buffered {
             let left =
                 usize::try_from(segment.file.metadata()?.len()).unwrap_or(usize::MAX).saturating_sub(at);
             if length > left {

@@ -33,21 +33,22 @@ pub(super) struct Segment {
 impl Segment {
     /// The segments in `dir`, in order: the number of the first frame of each, and its path.
     pub(super) fn list(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
-        let mut found = Vec::new();
+        let mut segments = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
             let name = entry.file_name();
             let number = name.to_str().and_then(|name| name.strip_prefix(SEGMENT));
-            found.extend(number.and_then(|it| u64::from_str_radix(it, 16).ok()).map(|it| (it, entry.path())));
+            segments
+                .extend(number.and_then(|it| u64::from_str_radix(it, 16).ok()).map(|it| (it, entry.path())));
         }
-        found.sort_unstable();
-        Ok(found)
+        segments.sort_unstable();
+        Ok(segments)
     }
 
     /// Opens a segment and reads all of it. Returns `None` instead of the segment if its header
     /// is invalid.
-    pub(super) fn open(path: &Path, writes: bool) -> io::Result<(Option<Self>, Vec<u8>)> {
-        let mut file = File::options().read(true).write(writes).open(path)?;
+    pub(super) fn open(path: &Path, writable: bool) -> io::Result<(Option<Self>, Vec<u8>)> {
+        let mut file = File::options().read(true).write(writable).open(path)?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         let salt = bytes.first_chunk::<HEADER_SIZE>().and_then(read_salt);
@@ -56,8 +57,8 @@ impl Segment {
 
     /// Tells whether the file has been recycled, because the member has deleted the segment.
     pub(super) fn is_recycled(&self) -> bool {
-        let mut front = [0; HEADER_SIZE];
-        self.file.read_exact_at(&mut front, 0).is_ok() && read_salt(&front) != Some(self.salt)
+        let mut bytes = [0; HEADER_SIZE];
+        self.file.read_exact_at(&mut bytes, 0).is_ok() && read_salt(&bytes) != Some(self.salt)
     }
 
     /// Removes the segment from the journal. The file becomes a spare that must be prepared again.
@@ -160,15 +161,15 @@ impl JournalDir {
 }
 
 fn header(salt: u32) -> [u8; HEADER_SIZE] {
-    let mut front = [0; HEADER_SIZE];
-    front[..8].copy_from_slice(MAGIC);
-    front[8..12].copy_from_slice(&salt.to_le_bytes());
-    let check = crc32fast::hash(&front[..12]);
-    front[12..].copy_from_slice(&check.to_le_bytes());
-    front
+    let mut bytes = [0; HEADER_SIZE];
+    bytes[..8].copy_from_slice(MAGIC);
+    bytes[8..12].copy_from_slice(&salt.to_le_bytes());
+    let check = crc32fast::hash(&bytes[..12]);
+    bytes[12..].copy_from_slice(&check.to_le_bytes());
+    bytes
 }
 
-fn read_salt(found: &[u8; HEADER_SIZE]) -> Option<u32> {
-    let salt = found[8..].first_chunk().map(|salt| u32::from_le_bytes(*salt))?;
-    (*found == header(salt)).then_some(salt)
+fn read_salt(bytes: &[u8; HEADER_SIZE]) -> Option<u32> {
+    let salt = bytes[8..].first_chunk().map(|salt| u32::from_le_bytes(*salt))?;
+    (*bytes == header(salt)).then_some(salt)
 }

@@ -47,35 +47,35 @@ impl SegmentPool {
     /// `capacity` bytes.
     pub(super) fn recycle(&self, segment: &Segment, capacity: usize) -> io::Result<()> {
         let path = segment.retire(&self.dir)?;
-        let (dir, again) = (self.dir.clone(), path.clone());
+        let (dir, spare_path) = (self.dir.clone(), path.clone());
         let is_small = segment.file.metadata()?.len() < capacity as u64;
-        let prepare = move || SpareFile::prepare(&dir, &again);
+        let prepare = move || SpareFile::prepare(&dir, &spare_path);
         if !is_small && self.run_in_background(LOG_SPARE_SEGMENTS_MAX, prepare) {
             return Ok(());
         }
         std::fs::remove_file(path)
     }
 
-    /// Runs `work` in the background, unless `enough` files are ready or in progress. Returns
+    /// Runs `work` in the background, unless `files_max` files are ready or in progress. Returns
     /// whether it runs.
     fn run_in_background(
         &self,
-        enough: usize,
+        files_max: usize,
         work: impl FnOnce() -> io::Result<SpareFile> + Send + 'static,
     ) -> bool {
         {
-            let mut waiting = self.state.lock();
-            if waiting.ready.len() + waiting.in_progress >= enough {
+            let mut state = self.state.lock();
+            if state.ready.len() + state.in_progress >= files_max {
                 return false;
             }
-            waiting.in_progress += 1;
+            state.in_progress += 1;
         }
-        let waiting = self.state.clone();
-        let done = move |made: io::Result<SpareFile>| {
-            let mut waiting = waiting.lock();
-            waiting.in_progress -= 1;
-            match made {
-                Ok(spare) => waiting.ready.push(spare),
+        let state = self.state.clone();
+        let done = move |result: io::Result<SpareFile>| {
+            let mut state = state.lock();
+            state.in_progress -= 1;
+            match result {
+                Ok(spare) => state.ready.push(spare),
                 // The journal creates its segments without it, and stops the member if that fails
                 // too.
                 Err(error) => {

@@ -111,20 +111,24 @@ fn missing_or_empty_segment_is_detected() {
     let mut writer = open(dir.path()).unwrap();
     (0..60).for_each(|index| append(&mut writer, &[entry(index, 50_000)]));
     drop(writer);
-    let found = files(dir.path());
-    assert!(found.len() > 3, "{found:?}");
-    for (place, path) in found.iter().enumerate() {
+    let segments = files(dir.path());
+    assert!(segments.len() > 3, "{segments:?}");
+    for (position, path) in segments.iter().enumerate() {
         let bytes = fs::read(path).unwrap();
         fs::remove_file(path).unwrap();
         // Only the purge point shows that the first segment is missing, and nothing shows it for
         // the last.
-        let is_seen = place > 0 && place < found.len() - 1;
-        assert_eq!(open(dir.path()).is_err(), is_seen, "segment {place} of {}", found.len());
-        for leftover in files(dir.path()).iter().filter(|path| !found.contains(path)) {
+        let is_detected = position > 0 && position < segments.len() - 1;
+        assert_eq!(open(dir.path()).is_err(), is_detected, "segment {position} of {}", segments.len());
+        for leftover in files(dir.path()).iter().filter(|path| !segments.contains(path)) {
             fs::remove_file(leftover).unwrap();
         }
         fs::write(path, vec![0; bytes.len()]).unwrap();
-        assert!(matches!(open(dir.path()), Err(Fault::Damaged(_))), "segment {place} of {}", found.len());
+        assert!(
+            matches!(open(dir.path()), Err(Fault::Damaged(_))),
+            "segment {position} of {}",
+            segments.len()
+        );
         fs::write(path, bytes).unwrap();
     }
     assert_eq!(entries(open(dir.path()).unwrap().journal()).len(), 60);
@@ -186,7 +190,7 @@ fn journal_matches_a_model_across_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let mut random = SmallRng::seed_from_u64(3);
     let (mut model, mut writer) = (Model::default(), open(dir.path()).unwrap());
-    let (mut reused, mut most) = (0, 0);
+    let (mut reused, mut files_max) = (0, 0);
     for round in 0..1_500_u64 {
         let mut batch = LogBatch::default();
         match random.random_range(0..40) {
@@ -227,10 +231,10 @@ fn journal_matches_a_model_across_restarts() {
             model.vote,
             "round {round}"
         );
-        most = most.max(fs::read_dir(dir.path()).unwrap().count());
+        files_max = files_max.max(fs::read_dir(dir.path()).unwrap().count());
         reused += usize::from(files(dir.path()).len() < 3);
     }
     // Without deletion there would be some hundred segments.
-    assert!(most < 20, "{most} files");
+    assert!(files_max < 20, "{files_max} files");
     assert!(reused > 0);
 }

@@ -63,8 +63,8 @@ impl JournalWriter {
         let journal_index = self.journal.0.index.lock();
         // The first frame of a segment repeats the metadata records, because earlier segments can
         // be deleted.
-        let small = (self.end.at == HEADER_SIZE).then(|| journal_index.metadata()).into_iter().flatten();
-        frame::encode(self.segment.salt, self.end.next, small, changes, &mut self.frame)
+        let metadata = (self.end.at == HEADER_SIZE).then(|| journal_index.metadata()).into_iter().flatten();
+        frame::encode(self.segment.salt, self.end.next, metadata, changes, &mut self.frame)
     }
 
     /// Prepares the file of the next segment in the background. So the log can go on for a while

@@ -90,7 +90,7 @@ impl Debug for LogStart {
 
 impl LogStore {
     /// Creates the storage from what was read from disk, and the queue of jobs for the disk.
-    pub(super) fn new(found: LogContents, disk: Arc<dyn EntryReader>) -> (Self, mpsc::Receiver<LogJob>) {
+    pub(super) fn new(contents: LogContents, disk: Arc<dyn EntryReader>) -> (Self, mpsc::Receiver<LogJob>) {
         let LogContents {
             cache,
             vote,
@@ -100,7 +100,7 @@ impl LogStore {
             may_promise,
             cluster,
             incarnations,
-        } = found;
+        } = contents;
         let known_cluster_id = KnownClusterId::new(cluster);
         known_cluster_id.search(cache.entries());
         let (jobs, receiver) = mpsc::channel(limits::LOG_JOBS_PER_SYNC_MAX);
@@ -172,8 +172,8 @@ impl LogStore {
 
     /// Tells whether this is a new log that replaces one with which this member may have voted.
     pub(crate) fn may_have_lost_votes(&self) -> bool {
-        let known = self.metadata.lock();
-        known.is_recovering && known.may_have_lost_votes
+        let metadata = self.metadata.lock();
+        metadata.is_recovering && metadata.may_have_lost_votes
     }
 
     /// The start of the log, for holders that may outlive it.
@@ -198,19 +198,19 @@ impl LogStore {
     /// it.
     pub(crate) async fn restart_after_state(&self, applied: LogId) -> Result<(), io::Error> {
         let (from, last) = {
-            let tail = self.cache.entries.lock();
-            (tail.start(), tail.last())
+            let cache = self.cache.entries.lock();
+            (cache.start(), cache.last())
         };
         let Some(last) = last.filter(|_| applied.index() >= from) else { return Ok(()) };
-        let is_sound = if last.index() < applied.index() {
+        let is_consistent = if last.index() < applied.index() {
             // openraft treats a log that ends before `applied` as purged up to there, unless the
             // log ends in a later term.
             last < applied
         } else {
-            let here = self.read(applied.index()..applied.index() + 1, usize::MAX).await?;
-            here.first().is_some_and(|entry| entry.log_id == applied)
+            let entries = self.read(applied.index()..applied.index() + 1, usize::MAX).await?;
+            entries.first().is_some_and(|entry| entry.log_id == applied)
         };
-        if is_sound {
+        if is_consistent {
             return Ok(());
         }
         tracing::warn!(
@@ -218,9 +218,9 @@ impl LogStore {
             "the log ends with entries that were never committed; restarting it after the state"
         );
         {
-            let mut tail = self.cache.entries.lock();
-            tail.truncate(None);
-            tail.purge(applied);
+            let mut cache = self.cache.entries.lock();
+            cache.truncate(None);
+            cache.purge(applied);
         }
         self.send_job(LogJob::Truncate { from: applied.index() }).await?;
         self.send_job(LogJob::Purge { upto: applied }).await
@@ -286,9 +286,9 @@ impl LogStore {
     /// Numbers an append. Also returns the commit index: all entries up to it are already in the
     /// queue.
     fn next_ticket(&self) -> (Ticket, Option<LogId>) {
-        let mut known = self.metadata.lock();
-        known.last_ticket += 1;
-        (known.last_ticket, known.committed)
+        let mut metadata = self.metadata.lock();
+        metadata.last_ticket += 1;
+        (metadata.last_ticket, metadata.committed)
     }
 
     fn stop_job(&self) -> LogJob {

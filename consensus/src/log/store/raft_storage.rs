@@ -49,8 +49,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let tail = self.cache.entries.lock();
-        Ok(LogState { last_purged_log_id: tail.purged(), last_log_id: tail.last() })
+        let cache = self.cache.entries.lock();
+        Ok(LogState { last_purged_log_id: cache.purged(), last_log_id: cache.last() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -100,9 +100,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         let from = {
-            let mut tail = self.cache.entries.lock();
-            let from = tail.start();
-            tail.purge(upto);
+            let mut cache = self.cache.entries.lock();
+            let from = cache.start();
+            cache.purge(upto);
             from
         };
         if from > upto.index() {

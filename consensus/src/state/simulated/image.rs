@@ -1,4 +1,4 @@
-//! The records of a simulated state, and their checksums.
+//! Holds the records of a simulated state, and their checksums.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

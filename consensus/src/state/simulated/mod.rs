@@ -44,7 +44,7 @@ struct StateDiskContent {
 /// Whether the disk works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StateDiskHealth {
-    Sound,
+    Healthy,
     /// The next write fails, and all later ones fail too.
     Failing,
     Failed,
@@ -61,7 +61,7 @@ impl SimStateDisk {
             write_millis: 0..1,
             read_millis: 0,
             installations: 0,
-            health: StateDiskHealth::Sound,
+            health: StateDiskHealth::Healthy,
             durable: StateImage::initial(),
             written: Vec::new(),
         })))
@@ -70,7 +70,7 @@ impl SimStateDisk {
     /// Makes the next write fail, unless one has failed already.
     pub(crate) fn fail_next_write(&self) {
         let mut disk = self.0.lock();
-        if disk.health == StateDiskHealth::Sound {
+        if disk.health == StateDiskHealth::Healthy {
             disk.health = StateDiskHealth::Failing;
         }
     }
@@ -82,7 +82,7 @@ impl SimStateDisk {
 
     /// Repairs the disk.
     pub(crate) fn repair(&self) {
-        self.0.lock().health = StateDiskHealth::Sound;
+        self.0.lock().health = StateDiskHealth::Healthy;
     }
 
     /// Sets the milliseconds that it takes to read the whole state for a snapshot.
@@ -100,9 +100,9 @@ impl SimStateDisk {
         let mut disk = self.0.lock();
         let written = std::mem::take(&mut disk.written);
         let kept = usize::try_from(rng.in_range(0..written.len() as u64 + 1)).unwrap_or(0);
-        let lacks =
+        let lost =
             if bug == Some(Bug::StateOutOfOrder) { rng.in_range(0..kept.max(1) as u64) } else { u64::MAX };
-        for (_, changes) in (0..).zip(written.into_iter().take(kept)).filter(|(number, _)| *number != lacks) {
+        for (_, changes) in (0..).zip(written.into_iter().take(kept)).filter(|(number, _)| *number != lost) {
             disk.durable.apply(&changes);
         }
     }
@@ -149,7 +149,7 @@ impl SimStateDisk {
 
     fn check_health(&self) -> Result<(), Fault> {
         let mut disk = self.0.lock();
-        if disk.health == StateDiskHealth::Sound {
+        if disk.health == StateDiskHealth::Healthy {
             return Ok(());
         }
         disk.health = StateDiskHealth::Failed;

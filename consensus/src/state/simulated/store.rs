@@ -52,9 +52,9 @@ impl SimStateStore {
         rng: SimRng,
         listener: ChecksumListener,
     ) -> Self {
-        let (jobs, waiting) = mpsc::channel(limits::PERSIST_BATCHES_MAX);
+        let (jobs, receiver) = mpsc::channel(limits::PERSIST_BATCHES_MAX);
         let (sender, written) = watch_channel::channel(Some(progress.applied));
-        runtime::spawn(run(disk.clone(), rng.clone(), waiting, sender.clone()));
+        runtime::spawn(run(disk.clone(), rng.clone(), receiver, sender.clone()));
         let checksums = Checksums::of(image);
         // The other members had the same state at this position.
         progress.applied.into_iter().for_each(|applied| listener(applied, checksums.sum, false));
@@ -128,9 +128,9 @@ impl StateBackend for SimStateStore {
             sleep_unless_zero(self.rng.millis(VIEW_DELAY_MILLIS)).await;
             let mut image = self.disk.current();
             if is_injected(Bug::SnapshotPositionAhead) {
-                let now = image.0.get(keys::PROGRESS_KEY.as_slice()).cloned();
+                let progress = image.0.get(keys::PROGRESS_KEY.as_slice()).cloned();
                 image = self.disk.0.lock().durable.clone();
-                now.map(|now| image.0.insert(keys::PROGRESS_KEY.into(), now));
+                progress.map(|progress| image.0.insert(keys::PROGRESS_KEY.into(), progress));
             }
             if is_injected(Bug::SnapshotWithoutWatches) {
                 image.0.retain(|key, _| !matches!(keys::decode(key), Some(RecordKey::Watch(..))));
@@ -144,10 +144,10 @@ impl StateBackend for SimStateStore {
 
     fn view_after_queued(&self) -> BoxFuture<'_, Result<PendingView, Fault>> {
         Box::pin(async move {
-            let (pinned, promise) = oneshot::channel();
+            let (sender, receiver) = oneshot::channel();
             // Simulated logs contain no digest markers, so the exact position does not matter.
-            pinned.send(self.view().await).ok();
-            Ok(promise)
+            sender.send(self.view().await).ok();
+            Ok(receiver)
         })
     }
 
