@@ -123,9 +123,26 @@ fn read_current(root: &Path) -> Result<Option<String>, Fault> {
             path.display(),
             super::record::RECOVERY_HINT
         ))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => check_no_data(root).map(|()| None),
         Err(error) => Err(failed("read", &path, error)),
     }
+}
+
+/// Fails if a database has applied entries. A first start that crashed before it wrote `CURRENT`
+/// leaves none, so the file was lost, and the database may be the only copy of its data.
+fn check_no_data(root: &Path) -> Result<(), Fault> {
+    let position = |dir: &Path| Database::open_to_read(dir)?.view().progress();
+    let has_data = |dir: &PathBuf| position(dir).is_ok_and(|position| position.applied.is_some());
+    let entries = fs::read_dir(root).into_iter().flatten().flatten();
+    let databases = entries.filter(|entry| entry.file_name().to_str().and_then(parse_number).is_some());
+    let Some(dir) = databases.map(|entry| entry.path()).find(has_data) else { return Ok(()) };
+    Err(Fault::Damaged(format!(
+        "{} is missing, but {} holds data. Restore that file: it contains the name of the directory, \
+         without a line break. {}",
+        root.join(CURRENT).display(),
+        dir.display(),
+        super::record::RECOVERY_HINT
+    )))
 }
 
 /// Makes the file names in `dir` durable.

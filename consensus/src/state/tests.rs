@@ -218,6 +218,25 @@ async fn unfinished_state_is_deleted_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn state_without_its_current_file_is_kept_unless_it_is_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let current = dir.path().join("CURRENT");
+    close(open(dir.path()).0).await;
+    fs::remove_file(&current).unwrap();
+    let (store, mut state) = open(dir.path());
+    state.create(&store, "/kept", &Bytes::new()).await;
+    close(store).await;
+
+    fs::remove_file(&current).unwrap();
+    let refusal = StateStore::open(dir.path()).err().unwrap().to_string();
+    assert!(refusal.contains("CURRENT is missing") && refusal.contains("state-2 holds data"), "{refusal}");
+    fs::write(current, "state-2").unwrap();
+    let (store, found) = open(dir.path());
+    assert_eq!(found.machine.digest(), state.machine.digest());
+    close(store).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn damaged_state_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (store, mut state) = open(dir.path());
