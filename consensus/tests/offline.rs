@@ -67,6 +67,22 @@ async fn member_with_damaged_log_is_recovered_from_the_others() {
     ensemble.stop_all().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_a_current_file_is_recovered_from_the_others() {
+    let (mut ensemble, _) = ensemble_with_znodes(3).await;
+    for file in ["log/CURRENT", "state/CURRENT"] {
+        let (before, damaged) = (ensemble.wait_until_equal().await, ensemble.follower().await);
+        ensemble.stop(damaged).await;
+        fs::remove_file(ensemble.directory(damaged).join(file)).unwrap();
+        let error = ensemble.try_start(damaged).await.unwrap_err().to_string();
+        assert!(error.contains("run `corral recover`"), "{file}: {error}");
+        offline::recover(&ensemble.config(damaged), false).unwrap();
+        ensemble.start(damaged).await;
+        assert_eq!(ensemble.wait_until_equal().await, before, "{file}");
+    }
+    ensemble.stop_all().await;
+}
+
 /// Appends a frame with a correct checksum and a change of an unknown kind to the log in `dir`.
 fn append_unknown_change(dir: &Path) {
     let files = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());

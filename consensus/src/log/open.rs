@@ -180,7 +180,7 @@ fn check_owner(writer: &mut JournalWriter, dir: &Path, member: MemberId) -> Resu
     }
 }
 
-fn unmarked_log(dir: &Path) -> Fault {
+pub(super) fn unmarked_log(dir: &Path) -> Fault {
     Fault::Damaged(format!(
         "the log in {} names neither its format nor its member. {RECOVERY_HINT}",
         dir.display()
