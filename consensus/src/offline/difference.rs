@@ -95,6 +95,7 @@ fn fields(record: &Record) -> Vec<(&'static str, String)> {
             ("time", globals.now.to_string()),
             ("no history up to", globals.pruned_to.to_string()),
             ("cluster id", format!("{:?}", globals.cluster)),
+            ("feature level", globals.feature_level.to_string()),
         ],
         Record::Session(session) => vec![
             ("timeout", session.timeout_ms.to_string()),
@@ -127,9 +128,12 @@ fn fields(record: &Record) -> Vec<(&'static str, String)> {
                 ("tombstones", format!("{:?}", watch.tombstones)),
             ]
         }
-        Record::Reconfiguration(request) => {
-            vec![("session", request.session.to_string()), ("lines", format!("{:?}", request.lines))]
-        }
+        Record::Reconfiguration(request) => vec![
+            ("session", request.session.to_string()),
+            ("attachment", request.attachment.to_string()),
+            ("sequence number", request.seq.get().to_string()),
+            ("lines", format!("{:?}", request.lines)),
+        ],
     }
 }
 
@@ -142,7 +146,7 @@ fn data(data: Option<&[u8]>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use machine::{Action, Command, ConnectionId, EntryFlags};
+    use machine::{Action, Command, ConnectionId, EntryFlags, FeatureLevel};
     use proto::{MemberId, Text};
 
     use super::*;
@@ -167,5 +171,17 @@ mod tests {
         assert_eq!((&*found.first, &*found.second), ("missing", "exists"));
         // The session, and the global record with its zxid.
         assert_eq!(found.records, 2);
+    }
+
+    #[test]
+    fn different_feature_levels_are_named() {
+        let (mut raised, to) = (Machine::new(), FeatureLevel::FIRST.next().unwrap());
+        raised.apply(&Command {
+            time: 0,
+            flags: EntryFlags::default(),
+            action: Action::RaiseFeatureLevel { to },
+        });
+        let found = first_difference(&Machine::new(), &raised).unwrap();
+        assert_eq!((&*found.first, &*found.second), ("feature level 0", "feature level 1"));
     }
 }
