@@ -140,6 +140,37 @@ fn reconfig_to_unreachable_majority_is_rejected() {
     assert_eq!(client.call(&Op::create("/after/that", b"", PERSISTENT)).err, 0);
 }
 
+#[test]
+fn reconfig_that_the_leader_rejects_leaves_the_files_in_charge() {
+    if ServerKind::under_test().is_apache() {
+        return; // ZooKeeper rewrites its files when `reconfig` is enabled.
+    }
+    let mut ensemble = start_first(3, 4);
+    ensemble.wait_until_recovered();
+    let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    assert_eq!(client.call(&Op::auth("digest", b"super:secret")).err, 0);
+    harness::wait::until("the member list was published", || (!config(&mut client).is_empty()).then_some(()));
+    // No member listens on these ports.
+    let absent = "server.5=127.0.0.1:1:2;3,server.6=127.0.0.1:4:5;6,server.7=127.0.0.1:7:8;9";
+    assert_eq!(client.call(&join(absent).to_op()).err, NO_QUORUM);
+    assert_eq!(client.call(&join("server.3=[[a]:2888:3888;2181").to_op()).err, BAD_ARGUMENTS);
+
+    let added = format!("{}\n", server_line(&ensemble, 4, "participant"));
+    ensemble.start_member(4);
+    for id in 1..=3 {
+        ensemble.stop(id);
+        let file = ensemble.directory(id).join("zoo.cfg");
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &added).unwrap();
+        ensemble.start_member(id);
+        assert!(ensemble.wait_until_serving_or_exited(id), "{}", ensemble.log(id));
+    }
+    ensemble.wait_until_serving();
+    let (mut client, _) = Connection::open(ensemble.address(4), TIMEOUT_MS);
+    harness::wait::until("member 4 was published", || {
+        config(&mut client).contains("server.4=").then_some(())
+    });
+}
+
 /// Writes that every session must complete before and after each change.
 const WRITES_PER_PHASE: u64 = 60;
 

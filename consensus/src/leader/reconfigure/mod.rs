@@ -175,12 +175,17 @@ impl Reconfigurer {
     async fn execute(&self, term: u64, request: &Reconfiguration) -> Result<(), ReconfigError> {
         let wanted = parse_server_lines(&request.lines);
         info!(members = ?request.lines, "starting reconfiguration");
-        let refusal = match self.change_members(term, &wanted).await {
-            Ok(()) => None,
+        let before = self.membership();
+        // Apply accepts hosts with brackets whose stored form cannot be parsed again. Their members
+        // would be removed.
+        let is_valid = wanted.len() == request.lines.len();
+        let changed = if is_valid { self.change_members(term, &wanted).await } else { Ok(()) };
+        let refusal = match changed {
+            Ok(()) => (!is_valid).then_some(Code::BadArguments),
             Err(ReconfigError::NotLeader) => return Err(ReconfigError::NotLeader),
             Err(ReconfigError::NoQuorum) => {
                 warn!("reconfiguration rejected: no majority of the new voters is in sync");
-                self.restore_members(term).await?;
+                self.restore_members(term, &before).await?;
                 Some(Code::NewConfigNoQuorum)
             }
         };
@@ -374,13 +379,18 @@ impl Reconfigurer {
         self.change_membership(term, &ChangeMembers::RemoveNodes(removed)).await
     }
 
-    /// Restores the published members and their addresses.
-    async fn restore_members(&self, term: u64) -> Result<(), ReconfigError> {
+    /// Restores the published members and their addresses. Plain addresses from `before` return as
+    /// they were, so that the configuration files still apply.
+    async fn restore_members(&self, term: u64, before: &Membership) -> Result<(), ReconfigError> {
         if !self.log_has_server_lines() {
             return Ok(()); // Nothing has changed yet, and the configuration files still apply.
         }
         let members = parse_server_lines(&self.replica.read(Machine::member_list));
-        let nodes = members.iter().map(|(id, line)| (*id, addresses::to_node(line))).collect();
+        let nodes = if has_server_lines(before) {
+            members.iter().map(|(id, line)| (*id, addresses::to_node(line))).collect()
+        } else {
+            before.nodes().map(|(id, node)| (*id, node.clone())).collect()
+        };
         self.change_membership(term, &ChangeMembers::SetNodes(nodes)).await?;
         self.remove_others(term, &members).await
     }
@@ -413,7 +423,7 @@ impl Reconfigurer {
     /// Whether the log contains the server lines of the members. It does after the first
     /// reconfiguration. Until then it has only their addresses.
     fn log_has_server_lines(&self) -> bool {
-        self.membership().nodes().any(|(_, node)| addresses::parse_node(&node.addr).is_some())
+        has_server_lines(&self.membership())
     }
 
     fn membership(&self) -> Membership {
@@ -424,6 +434,10 @@ impl Reconfigurer {
     fn metrics(&self) -> RaftMetrics<TypeConfig> {
         self.raft.metrics().borrow_watched().clone()
     }
+}
+
+fn has_server_lines(membership: &Membership) -> bool {
+    membership.nodes().any(|(_, node)| addresses::parse_node(&node.addr).is_some())
 }
 
 fn parse_server_lines(lines: &[Text]) -> BTreeMap<u64, ServerLine> {
