@@ -86,7 +86,8 @@ impl MemoryLimit {
         }
     }
 
-    /// Logs on every member that the leader rejects writes for lack of disk space.
+    /// Logs that the leader rejects writes although this member has enough memory. The entry does
+    /// not say whether the disks or the leader's own limit are the cause.
     fn log_low_disks(&self, flags: EntryFlags) {
         let is_full = flags.contains(EntryFlags::MEMORY_FULL);
         let has_low_disks = is_full && *self.logged_level.lock() == LoggedLevel::Normal;
@@ -95,9 +96,12 @@ impl MemoryLimit {
         }
         self.has_low_disks.store(has_low_disks, Ordering::Relaxed);
         if has_low_disks {
-            warn!("the leader rejects writes that add data: too few voters have disk space");
+            warn!(
+                "the leader rejects writes that add data: too few voters have disk space, or the \
+                 leader has a lower memory limit than this member"
+            );
         } else {
-            info!("the leader no longer rejects writes for lack of disk space");
+            info!("the leader no longer rejects writes for lack of disk space or by a lower limit");
         }
     }
 }
