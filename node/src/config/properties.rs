@@ -76,8 +76,10 @@ pub(super) fn parse_java_flags(flags: &str, variable: &'static str) -> Vec<Prope
 /// Replaces passwords and password digests by `***`, and comments that may contain one.
 pub(super) fn redact_passwords(text: &str) -> String {
     let (mut redacted, mut is_secret, mut is_continued) = (String::new(), false, false);
+    // For the parser, a carriage return alone ends a line too.
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     for line in text.split_inclusive('\n') {
-        let content = line.trim_end_matches(['\n', '\r']);
+        let content = line.trim_end_matches('\n');
         let is_comment = !is_continued && content.trim_start().starts_with(['#', '!']);
         if !is_continued {
             let key =
@@ -152,7 +154,9 @@ mod tests {
                     zookeeper.DigestAuthenticationProvider.superDigest=super:\\\n  rest\nssl.keyStore.passwordPath=/file";
         let redacted = "a=1\nssl.keyStore.password=***\n#***\nb=2,\\\n  password=3\n\
                     zookeeper.DigestAuthenticationProvider.superDigest=***\nssl.keyStore.passwordPath=/file";
-        assert_eq!(redact_passwords(text), redacted);
+        for line_end in ["\n", "\r\n", "\r"] {
+            assert_eq!(redact_passwords(&text.replace('\n', line_end)), redacted, "{line_end:?}");
+        }
     }
 
     #[test]
