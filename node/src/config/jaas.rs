@@ -141,11 +141,11 @@ impl Tokenizer<'_> {
             self.advance(blanks);
             if self.rest.starts_with("//") {
                 self.advance(self.rest.find('\n').unwrap_or(self.rest.len()));
-            } else if self.rest.starts_with("/*") {
-                let Some(end) = self.rest.find("*/") else {
+            } else if let Some(comment) = self.rest.strip_prefix("/*") {
+                let Some(length) = comment.find("*/") else {
                     return Err(self.error("unterminated comment"));
                 };
-                self.advance(end + 2);
+                self.advance("/*".len() + length + "*/".len());
             } else if blanks == 0 {
                 return Ok(());
             }
@@ -238,6 +238,7 @@ mod tests {
                 "jaas.conf:2: expected double quotes: Java does not accept single ones",
             ),
             ("/* no end", "jaas.conf:1: unterminated comment"),
+            ("/*/ no end", "jaas.conf:1: unterminated comment"),
             ("Server", "jaas.conf:1: expected `{`"),
             ("Server {", "jaas.conf:1: expected the class of a login module or `}`"),
             ("{", "jaas.conf:1: expected the name of a section"),
