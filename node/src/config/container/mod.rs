@@ -57,20 +57,21 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
     Ok(loaded)
 }
 
-/// The `zoo.cfg` of a package. `None` if a variable, a file or data shows that the configuration of
-/// a container is meant.
+/// The `zoo.cfg` of a package. `None` if a variable or a mounted file shows that the configuration
+/// of a container is meant. Data in a container's folder counts only without Corral's package,
+/// whose file may name the same folder.
 pub fn installed_file(host: &dyn HostEnvironment) -> Option<&'static Path> {
     let exists = |file: &&Path| !host.read(file).is_err_and(|error| error.kind() == ErrorKind::NotFound);
     let variables = ContainerVariables::of(host);
     // This looks up every variable that has an effect.
     zoo_cfg(&variables, host).ok()?;
     variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR", "ZOOCFG"]);
-    let (myid, _) = myid(host);
-    let mut files = OTHER_FILES.map(Path::new).into_iter().chain([Path::new("/conf/zoo.cfg"), &myid]);
+    let mut files = OTHER_FILES.map(Path::new).into_iter().chain([Path::new("/conf/zoo.cfg")]);
     if variables.has_effect() || files.any(|file| exists(&file)) {
         return None;
     }
-    INSTALLED_FILES.map(Path::new).into_iter().find(exists)
+    let found = INSTALLED_FILES.map(Path::new).into_iter().find(exists)?;
+    (found.starts_with("/etc/corral") || !exists(&myid(host).0.as_path())).then_some(found)
 }
 
 /// The path of `myid` in a container, and its content if the file does not exist yet.

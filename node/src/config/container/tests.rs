@@ -160,3 +160,15 @@ fn installed_file_counts_only_without_the_configuration_of_a_container() {
         assert_eq!(found((name, "1")), None, "{name}");
     }
 }
+
+#[test]
+fn file_of_the_package_counts_also_with_data_in_a_folder_of_the_images() {
+    let mount = ("/proc/self/mountinfo", "1 1 8:1 / /var/lib/zookeeper rw");
+    for myid in ["/data/myid", "/var/lib/zookeeper/data/myid"] {
+        for file in &INSTALLED_FILES[..2] {
+            let host = [(*file, ""), (myid, "2"), mount];
+            let host = FakeHost(if myid == "/data/myid" { &host[..2] } else { &host });
+            assert_eq!(installed_file(&host), Some(Path::new(file)), "{myid}");
+        }
+    }
+}
