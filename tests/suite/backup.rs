@@ -321,6 +321,11 @@ fn backup_needs_all_permissions_on_the_root() {
         assert!(output_text(&refused).contains(expected), "{expected}: {}", output_text(&refused));
         assert!(!file.exists());
     }
+    // A draft that another program has left must not pass on its mode.
+    let draft = file.with_added_extension("part");
+    fs::write(&draft, "")
+        .and_then(|()| fs::set_permissions(&draft, fs::Permissions::from_mode(0o644)))
+        .unwrap();
     let taken = cluster.backup(1, &file, &["--auth", SUPER]);
     assert!(taken.status.success(), "{}", output_text(&taken));
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);

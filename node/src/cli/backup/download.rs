@@ -49,10 +49,12 @@ async fn download(options: &BackupOptions, draft: &Path) -> anyhow::Result<()> {
         let why = answer["error"].as_str().unwrap_or("no error message");
         anyhow::bail!("{address} answered {status}: {why}");
     }
+    // An existing file would keep its mode, and a backup contains session passwords. The creation
+    // reports a file that could not be removed.
+    let _ = fs::remove_file(draft);
     let mut file = OpenOptions::new()
         .write(true)
-        .create(true)
-        .truncate(true)
+        .create_new(true)
         .mode(0o600)
         .open(draft)
         .with_context(|| format!("cannot write {}", draft.display()))?;
