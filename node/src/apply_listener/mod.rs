@@ -140,6 +140,7 @@ impl consensus::ApplyListener for ApplyListener {
             }
             Measurement::MembersCompared { differ } => {
                 self.watches.metrics().members_differ.set(i64::from(differ));
+                counts.digest_mismatches_count.inc_by(u64::from(differ));
             }
             Measurement::SnapshotInstalled(took) => {
                 counts.snap_count.inc();

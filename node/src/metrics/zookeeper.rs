@@ -53,7 +53,7 @@ counters! {
     connection_revalidate_count,
     /// Followers that were synchronized by a diff: always 0, Raft has no such step
     diff_count,
-    /// Digest mismatches between members: always 0, none are compared
+    /// Comparisons in which this member, as the leader, found different digests
     digest_mismatches_count,
     /// Clients that expected another ensemble name
     ensemble_auth_fail,
