@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use clap::builder::RangedU64ValueParser;
 use clap::{Parser, ValueEnum};
 use harness::ensemble::four_letter;
 use harness::load_check::check_load;
@@ -42,7 +43,7 @@ struct Arguments {
     #[arg(long, value_enum, default_value_t = Fault::Kill)]
     fault: Fault,
     /// Number of faults.
-    #[arg(long, default_value_t = 20)]
+    #[arg(long, default_value_t = 20, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
     times: usize,
     /// Number of znodes that exist before the first fault.
     #[arg(long, default_value_t = 0)]

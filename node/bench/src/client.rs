@@ -114,6 +114,11 @@ impl Client {
         &self.stream
     }
 
+    /// Returns the number of this client among all threads.
+    pub(crate) fn number(&self) -> u32 {
+        self.number
+    }
+
     /// Returns the number of requests in flight.
     pub(crate) fn in_flight_count(&self) -> usize {
         self.in_flight.len()

@@ -260,7 +260,7 @@ impl<'a> Driver<'a> {
             return;
         }
         slot.reconnects += 1;
-        let number = u32::try_from(index).unwrap_or_default() + slot.reconnects;
+        let number = slot.client.number() + slot.reconnects;
         let opened = slot.client.reconnect(server(self.servers, number)).and_then(|()| {
             let data = EventData::new_u64(index as u64);
             Ok(epoll::add(&self.epoll, slot.client.stream(), data, EventFlags::IN)?)

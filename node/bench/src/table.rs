@@ -49,10 +49,10 @@ pub(crate) fn rows(measurements: &Measurements, connections: u32, seconds: Durat
     };
     // Replies after the end belong to requests sent before it. They count for latency, not for
     // throughput.
-    let full = usize::try_from(seconds.as_millis() / SLICE.as_millis()).unwrap_or(usize::MAX);
-    let in_time: u64 = measurements.slices().iter().take(full).sum();
+    let full = u32::try_from(seconds.as_millis() / SLICE.as_millis()).unwrap_or(u32::MAX).max(1);
+    let in_time: u64 = measurements.slices().iter().take(full as usize).sum();
     let all = measurements.all();
-    let share = in_time as f64 / all.len().max(1) as f64 / seconds.as_secs_f64();
+    let share = in_time as f64 / all.len().max(1) as f64 / (SLICE * full).as_secs_f64();
     let mut rows: Vec<Row> =
         measurements.latencies().map(|(kind, it)| row_of(kind.name(), it, it.len() as f64 * share)).collect();
     // A sum of all watch events and of the last event of each change has no meaning.
@@ -121,5 +121,16 @@ mod tests {
         assert!((rows[2].rate - 101.0).abs() < 0.01, "{}", rows[2].rate);
         assert!((summary[0].2 - 50_000.0).abs() < 100.0, "{}", summary[0].2);
         insta::assert_snapshot!(table(&rows));
+    }
+
+    #[test]
+    fn rate_does_not_depend_on_whole_slices() {
+        let start = Instant::now();
+        let mut measurements = Measurements::new(start);
+        for millis in 0..250 {
+            measurements.record_reply(SampleKind::Get, start, start + Duration::from_millis(millis), 0);
+        }
+        let rate = rows(&measurements, 1, Duration::from_millis(250))[0].rate;
+        assert!((rate - 1_000.0).abs() < 0.01, "{rate}");
     }
 }

@@ -41,7 +41,7 @@ fn header(environment: &Environment) -> String {
     let mut out = String::new();
     let mut line = |text: String| out.extend([&text, "\n"]);
     if environment.peer_tls {
-        line("The members use TLS between each other.\n".into());
+        line("The members use TLS between each other, except in the loads `join` and `slow`.\n".into());
     }
     if environment.small {
         line("**A small run, as in the test suite: its figures mean nothing.**\n".into());
