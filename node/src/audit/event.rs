@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use machine::{Action, Change, Millis, Operation, Outcome};
 use proto::request::{Create, Write};
-use proto::{Acl, Reply, SessionId, Text};
+use proto::{Acl, Id, Reply, SessionId, Text};
 
 /// The names of the create flags 0 to 6.
 const ZNODE_TYPES: [&str; 7] = [
@@ -19,6 +19,9 @@ const ZNODE_TYPES: [&str; 7] = [
 
 /// Characters of a field. The rest is cut off, so that long names cannot flood the log.
 const FIELD_CHARS_MAX: usize = 4_096;
+
+/// Characters of all `digest` users of a client. It may claim any, and each line repeats them.
+const CLAIMED_CHARS_MAX: usize = 128;
 
 /// A client, or the member itself.
 pub(super) struct Actor {
@@ -48,6 +51,17 @@ impl From<bool> for AuditResult {
     fn from(is_success: bool) -> Self {
         if is_success { Self::Success } else { Self::Failure }
     }
+}
+
+/// The names of a client. Proven ones come first, so that claimed ones cannot push them out.
+pub(super) fn user_field(identities: &[Id]) -> String {
+    let visible = identities.iter().filter(|id| id.scheme != "super");
+    let (claimed, proven): (Vec<_>, Vec<_>) = visible.partition(|id| id.scheme == "digest");
+    let mut field = proven.iter().map(|id| &*id.id).collect::<Vec<_>>().join(",");
+    let mut claimed = claimed.iter().flat_map(|id| [','].into_iter().chain(id.id.chars()));
+    field.extend(claimed.by_ref().take(CLAIMED_CHARS_MAX));
+    field.extend(claimed.next().map(|_| '…'));
+    field
 }
 
 /// The events of a client's request. A successful multi has one for each of its operations.
@@ -159,6 +173,15 @@ fn timestamp(time: Millis) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn claimed_user_cannot_hide_a_proven_one_or_inflate_the_line() {
+        let (address, alice) = (Id::new("ip", "10.0.0.7"), Id::new("sasl", "alice"));
+        let field =
+            |claimed: String| user_field(&[address.clone(), Id::new("digest", claimed), alice.clone()]);
+        assert_eq!(field("bob".to_owned()), "10.0.0.7,alice,bob");
+        assert_eq!(field("x".repeat(5_000)), format!("10.0.0.7,alice,{}…", "x".repeat(127)));
+    }
 
     #[test]
     fn text_of_a_client_stays_in_its_field() {

@@ -109,12 +109,10 @@ impl AuditLog {
         let authenticated =
             if let Action::Write { identities, .. } = &command.action { &identities[..] } else { &[] };
         let identities = auth::who_am_i(&session.address, &self.auth, authenticated);
-        let names: Vec<&str> =
-            identities.iter().filter(|id| id.scheme != "super").map(|id| &*id.id).collect();
         // The first identity is the address.
         Some(Actor {
             session: Some(session.id),
-            user: names.join(","),
+            user: event::user_field(&identities),
             ip: identities.first().map(|ip| ip.id.clone()),
         })
     }
@@ -130,11 +128,13 @@ impl AuditLog {
 
     fn record<'a>(&self, time: Millis, actor: &Actor, events: impl IntoIterator<Item = AuditEvent<'a>>) {
         let mut pending = self.pending.lock();
+        // Once for all events, so that a large multi cannot hide its last operation.
+        let has_capacity = pending.len() < AUDIT_BUFFER_BYTES_MAX;
         for event in events {
-            if pending.len() < AUDIT_BUFFER_BYTES_MAX {
+            if has_capacity {
                 event.write_line(&mut pending, time, actor);
             } else {
-                self.report_loss(1, "the disk is too slow");
+                self.report_loss(1, "lines arrive faster than the disk takes them");
             }
         }
     }

@@ -59,8 +59,8 @@ pub const PEER_HANDSHAKES_MAX: usize = 128;
 /// Duration of a handshake between members. At the limit: the connection is closed.
 pub const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bytes of audit lines that wait for the disk. At the limit: further lines are dropped. Counted in
-/// `corral_audit_lines_lost`.
+/// Bytes of audit lines that wait for the disk. At the limit: the lines of further transactions are
+/// dropped. Counted in `corral_audit_lines_lost`.
 pub const AUDIT_BUFFER_BYTES_MAX: usize = 64 << 20;
 
 // --- client connections: requests ----------------------------------------------------------------
