@@ -6,10 +6,11 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::NoServerSessionStorage;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig};
+use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::TlsAcceptor;
 
 use super::expiry::Expiry;
-use super::verifier::Verifier;
+use super::verifier::{Verifier, is_valid_at};
 use super::{Connector, key_store};
 use crate::config::{ClientAuth, TlsConfig};
 
@@ -19,6 +20,8 @@ pub(super) struct TlsContext {
     /// `None` if the port asks for no certificates, and so has no use for a trust store.
     pub(super) connector: Option<Connector>,
     pub(super) expiry: Expiry,
+    /// The certificate that belongs to the private key.
+    certificate: CertificateDer<'static>,
 }
 
 impl TlsContext {
@@ -37,6 +40,7 @@ impl TlsContext {
 
         let lists = key_store::revocation_lists(&config.revocation_lists)?;
         let (chain, key) = key_store::key_and_certificates(&config.key_store)?;
+        let certificate = chain.first().context("the key store has no certificate")?.clone();
         let expiry = Expiry::of(&chain, &lists);
         let trust_store = config.trust_store.as_ref().filter(|_| config.client_auth != ClientAuth::None);
         let verifier =
@@ -54,7 +58,12 @@ impl TlsContext {
         server.send_tls13_tickets = 0;
         let connector =
             verifier.map(|verifier| Connector::new(client, verifier, Some((chain, key)))).transpose()?;
-        Ok(Self { acceptor: TlsAcceptor::from(Arc::new(server)), connector, expiry })
+        Ok(Self { acceptor: TlsAcceptor::from(Arc::new(server)), connector, expiry, certificate })
+    }
+
+    /// Whether the member's own certificate is valid now, by its dates.
+    pub(super) fn is_valid(&self) -> bool {
+        is_valid_at(&self.certificate, UnixTime::now())
     }
 }
 

@@ -25,6 +25,8 @@ pub(crate) struct ReloadingTls {
     port: &'static str,
     config: TlsConfig,
     context: Mutex<TlsContext>,
+    /// Newer files whose certificate is outside its dates. They wait while the present one is not.
+    waiting: Mutex<Option<TlsContext>>,
     /// The hash of the files before they were last read, with or without success.
     last_read: Mutex<[u8; 32]>,
 }
@@ -38,7 +40,8 @@ impl ReloadingTls {
         let last_read = Mutex::new(hash_of_files(config));
         let context =
             TlsContext::load(config).with_context(|| format!("cannot configure TLS for the {port} port"))?;
-        Ok(Arc::new(Self { port, config: config.clone(), context: Mutex::new(context), last_read }))
+        let (context, waiting) = (Mutex::new(context), Mutex::default());
+        Ok(Arc::new(Self { port, config: config.clone(), context, waiting, last_read }))
     }
 
     /// The acceptor for the next connection.
@@ -74,23 +77,22 @@ impl ReloadingTls {
 
     fn reload_if_changed(&self) {
         let hash = hash_of_files(&self.config);
-        if std::mem::replace(&mut *self.last_read.lock(), hash) == hash {
-            return;
+        let has_changed = std::mem::replace(&mut *self.last_read.lock(), hash) != hash;
+        let mut waiting = self.waiting.lock();
+        if has_changed {
+            let loaded = TlsContext::load(&self.config);
+            *waiting = loaded.inspect_err(|error| self.report_unusable(&format!("{error:#}"))).ok();
         }
-        match TlsContext::load(&self.config) {
-            Ok(context) => {
-                *self.context.lock() = context;
-                tracing::info!(port = self.port, "certificates reloaded");
-            }
-            Err(error) => {
-                let reason = format!("{error:#}");
-                tracing::warn!(
-                    port = self.port,
-                    reason,
-                    "changed certificates are unusable: the previous ones stay"
-                );
-            }
+        if let Some(context) = waiting.take_if(|next| next.is_valid() || !self.context.lock().is_valid()) {
+            *self.context.lock() = context;
+            tracing::info!(port = self.port, "certificates reloaded");
+        } else if has_changed && waiting.is_some() {
+            self.report_unusable("the certificate has expired, or is not valid yet");
         }
+    }
+
+    fn report_unusable(&self, reason: &str) {
+        tracing::warn!(port = self.port, reason, "changed certificates are unusable: the previous ones stay");
     }
 }
 

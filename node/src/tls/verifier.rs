@@ -3,7 +3,10 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use der::Decode;
-use rustls::CertificateError::{Expired, ExpiredContext, NotValidForName, NotValidForNameContext, Revoked};
+use rustls::CertificateError::{
+    Expired, ExpiredContext, NotValidForName, NotValidForNameContext, NotValidYet, NotValidYetContext,
+    Revoked,
+};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring;
@@ -67,6 +70,7 @@ impl Verifier {
             Revoked => Err(Revoked.into()),
             // Without the current time, so that the log recognizes repetitions.
             ExpiredContext { .. } => Err(Expired.into()),
+            NotValidYetContext { .. } => Err(NotValidYet.into()),
             _ if self.trusted.contains(certificate) && is_valid_at(certificate, now) => Ok(()),
             error => Err(error.into()),
         }
@@ -156,7 +160,7 @@ impl ServerCertVerifier for Verifier {
 }
 
 /// Whether a certificate is valid at this time, by its own dates.
-fn is_valid_at(certificate: &[u8], now: UnixTime) -> bool {
+pub(super) fn is_valid_at(certificate: &[u8], now: UnixTime) -> bool {
     Certificate::from_der(certificate).is_ok_and(|certificate| {
         let validity = certificate.tbs_certificate().validity();
         let [from, to] =

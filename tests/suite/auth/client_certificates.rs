@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-use harness::certificates::Certificates;
+use harness::certificates::{Certificates, PASSWORD};
 use harness::connection::ConnectRequest;
 use harness::containers::run_successfully;
 use harness::{Connection, Ensemble, Op, wait};
@@ -59,6 +59,11 @@ fn renewal_keeps_connections_and_survives_unusable_files() {
     ensemble.wait_for_line(1, &["the previous ones stay", "does not match", "client"]);
     assert!(is_accepted(&ensemble, &certificates, &alice));
 
+    certificates.issue_for("expired", "/CN=server", "IP:127.0.0.1", -1);
+    publish(&certificates, "expired.crt", "expired.key");
+    ensemble.wait_for_line(1, &["the previous ones stay", "has expired", "client"]);
+    assert!(is_accepted(&ensemble, &certificates, &alice));
+
     publish(&certificates, "next.crt", "next.key");
     for port in ["client", "peer"] {
         ensemble.wait_for_line(1, &["expires within 30 days", port]);
@@ -78,7 +83,10 @@ fn renewal_keeps_connections_and_survives_unusable_files() {
 fn revocation_takes_effect_without_a_restart() {
     let certificates = Certificates::new();
     let [alice, bob] = ["alice", "bob"].map(|name| certificates.issue(name, &format!("/CN={name}")));
-    let lines = format!("ssl.crl=true\ncorral.crlFiles={}", certificates.revoke(&[]).display());
+    // An older list of the same authority must not hide the newer one.
+    let (list, older) = (certificates.revoke(&[]), certificates.file("older.crl"));
+    fs::copy(&list, &older).unwrap();
+    let lines = format!("ssl.crl=true\ncorral.crlFiles={},{}", older.display(), list.display());
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates).with_config_line(&lines));
     assert!(is_accepted(&ensemble, &certificates, &bob));
 
@@ -86,6 +94,18 @@ fn revocation_takes_effect_without_a_restart() {
     ensemble.wait_for_line(1, &["certificates reloaded"]);
     assert_eq!([alice, bob].map(|client| is_accepted(&ensemble, &certificates, &client)), [true, false]);
     ensemble.wait_for_line(1, &["Revoked"]);
+}
+
+#[test]
+fn issuer_of_a_key_in_a_trust_store_of_keytool_is_not_trusted() {
+    let certificates = Certificates::new();
+    let [alice, bob] = ["alice", "bob"].map(|name| certificates.issue(name, &format!("/CN={name}")));
+    let store = certificates.create_pkcs12("server");
+    let import = format!("-importcert -noprompt -file alice.crt -keystore server.p12 -storepass {PASSWORD}");
+    run_successfully(Command::new("keytool").args(import.split(' ')).current_dir(certificates.file("")));
+    let lines = format!("ssl.trustStore.location={}\nssl.trustStore.password={PASSWORD}", store.display());
+    let ensemble = Ensemble::start(&unified_port_options(1, &certificates).with_config_line(&lines));
+    assert_eq!([alice, bob].map(|client| is_accepted(&ensemble, &certificates, &client)), [true, false]);
 }
 
 #[test]

@@ -6,9 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use der::Decode as _;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use x509_cert::crl::CertificateList;
 
 use crate::config::{HostEnvironment as _, KeyStoreConfig, LocalHost};
 use jks::JavaKeyStore;
@@ -23,16 +25,22 @@ enum KeyStoreFormat {
     Jks,
 }
 
-/// All certificates of a store.
+/// The trusted certificates of a store.
 ///
 /// # Errors
 /// The file is unreadable or contains no certificate.
 pub(super) fn certificates(store: &KeyStoreConfig) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     decode(store, |format, bytes, password| match format {
         KeyStoreFormat::Pem => pem_certificates(bytes),
-        KeyStoreFormat::Pkcs12 => at_least_one(
-            Pkcs12Archive::from_pkcs12(bytes, password)?.certs.iter().map(|bag| bag.cert.as_der()),
-        ),
+        KeyStoreFormat::Pkcs12 => {
+            let mut bags = Pkcs12Archive::from_pkcs12(bytes, password)?.certs;
+            // As in Java, the issuers of a key are not trusted. `openssl` marks nothing as trusted,
+            // so all certificates of its archives count.
+            if bags.iter().any(|bag| bag.trusted) {
+                bags.retain(|bag| bag.trusted || bag.local_key_id.is_some());
+            }
+            at_least_one(bags.iter().map(|bag| bag.cert.as_der()))
+        }
         KeyStoreFormat::Jks => at_least_one(JavaKeyStore::parse(bytes, password)?.trusted),
     })
 }
@@ -64,7 +72,8 @@ pub(super) fn key_and_certificates(store: &KeyStoreConfig) -> anyhow::Result<Cha
     })
 }
 
-/// The lists in these files, each of which is PEM or DER.
+/// The lists in these files, each of which is PEM or DER. The newest come first, because rustls
+/// reads only the first list of an issuer.
 ///
 /// # Errors
 /// A file is unreadable.
@@ -80,6 +89,10 @@ pub(super) fn revocation_lists(
         // An empty file then fails as DER, and does not turn the check off.
         all.extend(if lists.is_empty() { vec![bytes.into()] } else { lists });
     }
+    all.sort_by_cached_key(|list| {
+        <CertificateList>::from_der(list).ok().map(|list| list.tbs_cert_list.this_update.to_unix_duration())
+    });
+    all.reverse();
     Ok(all)
 }
 
