@@ -1,9 +1,10 @@
 //! Loads the state of a stopped server from its newest usable snapshot and the later logs.
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail};
 use proto::Zxid;
 
 use crate::{Mirror, log, snapshot};
@@ -52,17 +53,20 @@ pub fn load<R: Read>(
     let start = newest.or_else(|| is_young.then(|| (Mirror::initial(), Zxid::ZERO)));
     let loaded = start.with_context(|| format!("{} has no usable snapshot", data_dir.display())).and_then(
         |(mut mirror, traces)| {
-            replay(&mut mirror, &logs, open, &mut notes)?;
-            let (needed, last) =
-                (snapshots.last().map_or(traces, |(zxid, _)| traces.max(*zxid)), mirror.last_zxid());
-            // A snapshot at the start of an epoch has the zxid of no transaction.
-            let is_reached = last >= needed || needed.get() as u32 == 0 && last >= traces;
-            ensure!(
-                is_reached,
-                "the logs in {} end at {last}, but a snapshot reaches {needed}",
-                log_dir.display()
-            );
-            Ok(mirror)
+            // A new epoch may follow any transaction, so only these reveal a gap before it. A
+            // snapshot at the start of an epoch has the zxid of no transaction.
+            let known = snapshots.iter().map(|(zxid, _)| *zxid).chain([traces]);
+            let mut unseen =
+                known.filter(|zxid| *zxid > mirror.last_zxid() && zxid.get() as u32 != 0).collect();
+            replay(&mut mirror, &logs, open, &mut unseen, &mut notes)?;
+            let (folder, last) = (log_dir.display(), mirror.last_zxid());
+            match unseen.last() {
+                None => Ok(mirror),
+                Some(needed) if *needed > last => {
+                    bail!("the logs in {folder} end at {last}, but a snapshot reaches {needed}")
+                }
+                Some(needed) => bail!("the logs in {folder} lack {needed}, which a snapshot has reached"),
+            }
         },
     );
     let mirror = loaded.map_err(|error| notes.iter().cloned().fold(error, anyhow::Error::context))?;
@@ -72,10 +76,12 @@ pub fn load<R: Read>(
     Ok(ServerData { mirror, current_epoch, accepted_epoch, lacks_log, notes })
 }
 
+/// Applies the logs, and removes their zxids from `unseen`.
 fn replay<R: Read>(
     mirror: &mut Mirror,
     logs: &[(Zxid, PathBuf)],
     open: impl Fn(&Path) -> Result<R>,
+    unseen: &mut BTreeSet<Zxid>,
     notes: &mut Vec<String>,
 ) -> Result<()> {
     // The name of a log has its first zxid.
@@ -84,7 +90,10 @@ fn replay<R: Read>(
         let replayed = open(file).and_then(|mut source| {
             let mut bytes = Vec::new();
             source.read_to_end(&mut bytes)?;
-            log::read(&bytes, |txn| mirror.apply(&txn))
+            log::read(&bytes, |txn| {
+                unseen.remove(&txn.zxid);
+                mirror.apply(&txn)
+            })
         });
         if let Some(position) = replayed.with_context(|| file.display().to_string())? {
             notes.push(format!(

@@ -72,6 +72,31 @@ fn missing_data_is_refused_with_its_place() {
 }
 
 #[test]
+fn log_that_is_missing_before_a_new_epoch_is_noticed() {
+    // The header and the first record of a log: checksum, length, transaction and end mark.
+    let mut log = fs::read(sample("log.16")).unwrap();
+    let end = 28 + u32::from_be_bytes(log[24..28].try_into().unwrap()) as usize;
+    log.truncate(end + 1);
+    // The zxid follows the session and the client's counter.
+    log[40..48].copy_from_slice(&0x1_0000_0001_u64.to_be_bytes());
+    let checksum = u64::from(adler2::adler32_slice(&log[28..end]));
+    log[16..24].copy_from_slice(&checksum.to_be_bytes());
+
+    let dir = tempfile::tempdir().unwrap();
+    let folder = dir.path().join(FOLDER);
+    fs::create_dir(&folder).unwrap();
+    fs::write(folder.join("log.100000001"), log).unwrap();
+    fs::write(folder.join("snapshot.13"), "damaged").unwrap();
+    let add_and_load = |name| {
+        fs::copy(sample(name), folder.join(name)).unwrap();
+        folder::load(dir.path(), dir.path(), |_, file| file).map_err(|error| format!("{error:#}"))
+    };
+    let error = add_and_load("snapshot.11").unwrap_err();
+    assert!(error.contains("lack 0x13, which a snapshot has reached"), "{error}");
+    assert_eq!(add_and_load("log.12").unwrap().mirror.last_zxid(), Zxid::new(0x1_0000_0001));
+}
+
+#[test]
 fn damaged_snapshot_never_gives_another_state() {
     let records = |file: &[u8]| {
         snapshot::read(file, Zxid::ZERO).ok().map(|(mut mirror, _)| mirror.take_changes(usize::MAX))
