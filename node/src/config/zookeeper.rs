@@ -72,6 +72,11 @@ impl ZooKeeperConfig {
         self.properties.get(key).map(|property| property.value.as_str())
     }
 
+    /// All keys with their values.
+    pub fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.properties.iter().map(|(key, property)| (key.as_str(), property.value.as_str()))
+    }
+
     /// Whether a switch is `true`.
     pub fn is_on(&self, key: &str) -> bool {
         self.text(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))

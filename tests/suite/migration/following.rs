@@ -194,3 +194,24 @@ fn observer_id_that_is_in_use_is_refused() {
     edit(&both.old_file(), |text| text.replace("server.3=", "server.1001="));
     assert_prints(&["migrate", "--from", &old, &new], 2, "has a server 1001");
 }
+
+#[test]
+fn ensemble_in_which_a_minority_commits_is_not_followed() {
+    let options = zookeeper(ServerKind::Apache39).with_config_line("group.1=1:2:3\nweight.1=3");
+    let mut both = Ensembles::start_with(&options);
+    let (old, new) = (both.old_file().display().to_string(), file_of(&both.new, 1, "zoo.cfg"));
+    assert_prints(&["migrate", "--from", &old, &new], 2, "`weight.1`, so its quorum is no plain majority");
+
+    // Each server needs a log, and server 1 alone is a quorum.
+    for id in both.old.ids() {
+        Connection::open(both.old.address(id), TIMEOUT_MS);
+        let folder = file_of(&both.old, id, "data/version-2");
+        let is_log = |file: fs::DirEntry| file.file_name().to_string_lossy().starts_with("log.");
+        let has_log = || fs::read_dir(&folder).unwrap().flatten().any(is_log);
+        harness::wait::until("the server had a log", || has_log().then_some(()));
+    }
+    both.old.stop_all();
+    let [one, two, three] = [1, 2, 3].map(|id| file_of(&both.old, id, "zoo.cfg"));
+    assert_prints(&["import", "--from", &two, "--from", &three, &new], 1, "`weight.1`, the files of all");
+    assert_prints(&["import", "--from", &one, "--from", &two, "--from", &three, &new], 0, "imported");
+}

@@ -37,6 +37,23 @@ fn switch_without_proof_is_refused_and_a_later_one_loses_nothing() {
 }
 
 #[test]
+fn switch_warns_about_changes_after_the_copy() {
+    let mut both = Ensembles::start("skipACL=yes");
+    both.start_following(1);
+    both.wait_for_status(1, "following");
+    let warning = "warning     the ACL of /zookeeper/config is not copied";
+    let warns = || {
+        let (code, output) = both.migrate(1, "--switch");
+        assert_eq!(both.migrate(1, "--cancel").0, 0);
+        (code == 0).then(|| output.contains(warning))
+    };
+    assert!(!wait::until("the member was ready", warns));
+
+    perform(both.old.address(1), &[Op::set_acl("/zookeeper/config", 17, "ip", "127.0.0.1")]);
+    wait::until("the switch warned about the ACL", || warns()?.then_some(()));
+}
+
+#[test]
 fn members_may_die_directly_before_and_after_the_takeover() {
     for dead in [&[3][..], &[2, 3]] {
         let mut both = Ensembles::start("");

@@ -11,7 +11,7 @@ use machine::Machine;
 use node::config::{LocalHost, ZooKeeperConfig};
 use zookeeper_data::folder::{self, FOLDER, ServerData};
 
-use super::review::{check_digest, describe, feature_level, review};
+use super::review::{check_digest, describe, feature_level, review, special_quorum_key};
 use crate::cli::load_config::load_config;
 use crate::cli::output::print;
 use crate::cli::own_address::own_config;
@@ -108,12 +108,25 @@ fn newest_server(options: &ImportOptions, old: &ZooKeeperConfig) -> Result<Serve
         }
         ids.extend(fs::read_to_string(data_dir.join("myid")).unwrap_or_default().trim().parse::<u64>());
         accepted_epoch = accepted_epoch.max(data.accepted_epoch);
+        let contradicts = |other: &ServerData| other.mirror.contradicts(&data.mirror);
+        ensure!(
+            options.ignore_digest || !newest.as_ref().is_some_and(contradicts),
+            "{} has another tree at {} than an earlier --from: one of them lacks a log. \
+             --ignore-digest takes the later --from",
+            source.display(),
+            data.mirror.last_zxid()
+        );
         newest =
             newest.into_iter().chain([data]).max_by_key(|data| (data.current_epoch, data.mirror.last_zxid()));
     }
     let voters: BTreeSet<u64> =
         old.servers.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
-    if voters.len() > 1 && 2 * voters.intersection(&ids).count() <= voters.len() {
+    if let Some(key) = special_quorum_key(old.entries()).filter(|_| !voters.is_subset(&ids)) {
+        accept_risk(
+            options,
+            &format!("with `{key}`, the files of all of {voters:?} are needed; repeat --from"),
+        )?;
+    } else if voters.len() > 1 && 2 * voters.intersection(&ids).count() <= voters.len() {
         accept_risk(
             options,
             &format!("by their `myid`, the servers {ids:?} are no majority of {voters:?}; repeat --from"),

@@ -12,9 +12,7 @@ use crate::cli::output::print;
 /// # Errors
 /// The state cannot be converted.
 pub(super) fn review(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config) -> Result<()> {
-    let has_old_ttl_znodes = old.is_on("emulate353TTLNodes");
-    let of_state =
-        mirror.review(Requirements { has_old_ttl_znodes, frame_bytes: new.clients.frame_bytes })?;
+    let of_state = mirror.review(requirements(old, new))?;
     let of_settings = [
         (old.is_on("localSessionsEnabled"), "local sessions are in no log, and will end"),
         (
@@ -35,6 +33,23 @@ pub(super) fn review(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config) -> Re
         print(format_args!("warning     {warning}"));
     }
     Ok(())
+}
+
+/// The settings of both ensembles that decide whether a state can be taken over.
+pub(super) fn requirements(old: &ZooKeeperConfig, new: &Config) -> Requirements {
+    Requirements { has_old_ttl_znodes: old.is_on("emulate353TTLNodes"), frame_bytes: new.clients.frame_bytes }
+}
+
+/// The key that lets other servers than a majority of the voters commit, if there is one.
+pub(super) fn special_quorum_key<'a>(
+    mut entries: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Option<&'a str> {
+    let mut groups = 0;
+    let (key, _) = entries.find(|(key, value)| {
+        groups += usize::from(key.starts_with("group."));
+        groups > 1 || *key == "oraclePath" || key.starts_with("weight.") && value.trim() != "1"
+    })?;
+    Some(key)
 }
 
 /// Fails if the tree is known to differ from ZooKeeper's.
@@ -62,4 +77,23 @@ pub(super) fn describe(mirror: &Mirror) -> String {
 /// The level at which the new ensemble begins.
 pub(super) fn feature_level(new: &Config) -> FeatureLevel {
     FeatureLevel::from_number(new.consensus.feature_levels.allowed).unwrap_or(FeatureLevel::NEWEST)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_group_of_equal_weights_is_a_majority() {
+        for (lines, expected) in [
+            ("tickTime=2000", None),
+            ("group.1=1:2:3 weight.1=1", None),
+            ("group.1=1:2:3 weight.1=3", Some("weight.1")),
+            ("group.1=1:2 group.2=3", Some("group.2")),
+            ("oraclePath=/oracle", Some("oraclePath")),
+        ] {
+            let entries = lines.split(' ').filter_map(|line| line.split_once('='));
+            assert_eq!(special_quorum_key(entries), expected, "{lines}");
+        }
+    }
 }

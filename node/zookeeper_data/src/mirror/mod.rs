@@ -74,6 +74,11 @@ impl Mirror {
         self.verification
     }
 
+    /// Whether both have different trees after the same transaction.
+    pub fn contradicts(&self, other: &Self) -> bool {
+        self.last_zxid == other.last_zxid && self.digest != other.digest
+    }
+
     /// The numbers of znodes and of sessions.
     pub fn counts(&self) -> (usize, usize) {
         (self.znodes.len(), self.sessions.len())

@@ -18,6 +18,8 @@ const TAKEN_OVER: &str = "taken-over";
 
 /// Begins the status line of a process that is ready for the switch.
 pub(super) const READY: &str = "ready";
+/// Begins it from the end of the leader's connection until the takeover or the refusal.
+pub(super) const DECIDING: &str = "deciding";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const ANSWER_WAIT: Duration = Duration::from_secs(15);
@@ -92,7 +94,7 @@ impl Control {
             let (is_refused, status) = (is_wanted && !self.wants_switch(), self.status()?);
             ensure!(!self.has_taken_over(), "this member has taken over already");
             ensure!(!is_refused, "{status}");
-            if status.starts_with(READY) == is_wanted {
+            if status.starts_with(READY) == is_wanted && !status.starts_with(DECIDING) {
                 return Ok(status);
             }
             std::thread::sleep(POLL_INTERVAL);

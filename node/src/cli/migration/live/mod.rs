@@ -11,16 +11,13 @@ mod status;
 mod supervisor;
 mod switch;
 
-use std::io::ErrorKind;
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
-use node::config::{Config, ListenAddress, LocalHost, ZooKeeperConfig};
+use node::config::{LocalHost, ZooKeeperConfig};
 use node::server::Server;
 
 use crate::cli::load_config::load_config;
@@ -80,7 +77,8 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<()> {
         Server::check_files(&new)?;
         let _lock = control.lock()?;
         supervisor::run_until_takeover(old, &new, &control, options.ignore_digest)?;
-        wait_for_client_port(&new);
+    } else {
+        print("taken over  earlier: serving that data. To follow again, move `log` and `state` away");
     }
     // In the same process, so that its service manager sees no change.
     let error = Command::new(std::env::args_os().next().unwrap_or_default())
@@ -88,18 +86,4 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<()> {
         .args(&options.zoo_cfg)
         .exec();
     Err(error).context("the data is complete, but `corral serve` did not start: run it")
-}
-
-/// The member may take over the port of a ZooKeeper server that has not ended yet.
-fn wait_for_client_port(new: &Config) {
-    let listen = new.client_listen.as_ref().or_else(|| new.tls.as_ref()?.listen.as_ref());
-    let Some(ListenAddress { host, port }) = listen else { return };
-    let is_used =
-        || TcpListener::bind((host.as_str(), *port)).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
-    if is_used() {
-        print(format_args!("waiting     port {port} is in use: stop ZooKeeper on this host"));
-    }
-    while is_used() {
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }

@@ -2,13 +2,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use consensus::PeerStream;
 use node::config::{ConfigError, LocalHost, Secret, ServerLine, ZooKeeperConfig};
 use node::tls::Connector;
 use proto::MemberId;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+use crate::cli::migration::review::special_quorum_key;
 
 /// An observer's id is this plus that of its member. ZooKeeper's own ids end at 255.
 const OBSERVER_ID_BASE: u64 = 1_000;
@@ -39,8 +41,15 @@ impl OldEnsemble {
     /// keeps its addresses from there: the leader may know itself as `0.0.0.0`.
     ///
     /// # Errors
-    /// A server has the observer's id, so the leader would count the observer in its place.
+    /// A server has the observer's id, so the leader would count the observer in its place. Or
+    /// a minority may commit, so the end of a majority would prove nothing.
     pub(super) fn voters(&self, lines: &str) -> Result<Servers> {
+        let reported = lines.lines().filter_map(|line| line.split_once('='));
+        if let Some(key) = special_quorum_key(self.config.entries()).or(special_quorum_key(reported)) {
+            bail!(ConfigError::general(format!(
+                "ZooKeeper has `{key}`, so its quorum is no plain majority: stop it, and use `corral import`"
+            )));
+        }
         let mut servers = Servers::new();
         for (id, text) in lines.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')) {
             let (id, reported) = (id.parse()?, ServerLine::parse(text).map_err(anyhow::Error::msg)?);

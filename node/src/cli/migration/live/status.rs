@@ -2,8 +2,9 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::control::{Control, READY};
+use super::control::{Control, DECIDING, READY};
 use super::follower::Progress;
+use super::switch::SwitchAdvice;
 use crate::cli::migration::review::describe;
 use crate::cli::output::print;
 
@@ -26,18 +27,19 @@ impl<'a> StatusLine<'a> {
         Self { control, phase: "", published_at: Instant::now(), printed_at: Instant::now() }
     }
 
-    /// Reports the progress if it is due. `followers` are the servers to stop for the switch.
+    /// Reports the progress if it is due. `advice` exists while the member is ready to switch.
     pub(super) fn update(
         &mut self,
         progress: &Progress,
         is_copying: bool,
-        followers: Option<Vec<u64>>,
+        advice: Option<SwitchAdvice<'_>>,
     ) -> io::Result<()> {
         let connection = progress.connection.as_ref().filter(|connection| connection.is_open());
         let phase = match connection {
+            None if advice.is_some() => DECIDING,
             None if progress.mirror.is_none() && progress.epoch > 0 => "copying",
             None => "searching",
-            Some(_) if followers.is_some() => READY,
+            Some(_) if advice.is_some() => READY,
             Some(_) if is_copying => "copying",
             Some(_) => "following",
         };
@@ -53,10 +55,14 @@ impl<'a> StatusLine<'a> {
             }
             None => details.extend(progress.voters.values().map(|voter| voter.address().host_and_port())),
         }
-        let advice = followers.filter(|_| phase == READY).map(|ids| {
-            format!(". When all members are ready, stop the servers {ids:?}, then the leader. To go back: --cancel")
-        });
-        self.publish(phase, &(details.join(", ") + &advice.unwrap_or_default()))
+        let mut text = details.join(", ");
+        if let Some(SwitchAdvice { followers, warnings }) = advice.filter(|_| phase == READY) {
+            text += &format!(
+                ". When all members are ready, stop the servers {followers:?}, then the leader. To go back: --cancel"
+            );
+            text.extend(warnings.iter().map(|warning| format!("\nwarning     {warning}")));
+        }
+        self.publish(phase, &text)
     }
 
     /// Reports why the member does not switch.

@@ -1,11 +1,13 @@
 //! Writes the mirror to disk while it changes, until the switch is proved.
+use std::io::ErrorKind;
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use consensus::offline::NewMember;
-use node::config::{Config, ZooKeeperConfig};
+use node::config::{Config, ListenAddress, ZooKeeperConfig};
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -15,7 +17,7 @@ use super::follower::{Follower, Progress};
 use super::old_ensemble::OldEnsemble;
 use super::status::{STATUS_INTERVAL, StatusLine};
 use super::switch::SwitchProof;
-use crate::cli::migration::review::{describe, feature_level};
+use crate::cli::migration::review::{describe, feature_level, requirements};
 use crate::cli::output::print;
 
 /// Pause between two steps, and between two barriers before the switch.
@@ -24,7 +26,7 @@ const STEP: Duration = Duration::from_millis(5);
 /// Records that are converted while the follower waits for the lock.
 const RECORDS_PER_STEP: usize = 8_192;
 
-/// Follows ZooKeeper, and returns when the member has its final data.
+/// Follows ZooKeeper, and returns when the member has its final data and a free client port.
 pub(super) fn run_until_takeover(
     old: ZooKeeperConfig,
     new: &Config,
@@ -50,7 +52,8 @@ pub(super) fn run_until_takeover(
         old.observer_id
     ));
 
-    let mut proof = SwitchProof::new(runtime.handle().clone(), old.config.client_port(), ignores_digest);
+    let (client_port, requirements) = (old.config.client_port(), requirements(&old.config, new));
+    let mut proof = SwitchProof::new(runtime.handle().clone(), client_port, requirements, ignores_digest);
     let mut status = StatusLine::new(control);
     loop {
         ensure!(!stopped.is_finished(), "stopped before the switch: ZooKeeper still has the data");
@@ -72,9 +75,10 @@ pub(super) fn run_until_takeover(
         match proof.advance(is_wanted, &progress, is_copying) {
             Ok(true) => {
                 member.write(&changes)?;
-                return take_over(&mut progress, member, new, control);
+                take_over(&mut progress, member, new, control)?;
+                return wait_for_client_port(new, || stopped.is_finished());
             }
-            Ok(false) => status.update(&progress, is_copying, proof.followers())?,
+            Ok(false) => status.update(&progress, is_copying, proof.advice())?,
             Err(reason) => {
                 status.refuse(&reason)?;
                 control.withdraw_switch()?;
@@ -96,5 +100,24 @@ fn take_over(progress: &mut Progress, member: NewMember, new: &Config, control: 
     member.finish(globals.cluster)?;
     print(format_args!("taken over  {}", describe(mirror)));
     print("            Never start ZooKeeper with its old data again. To go back, use `corral export`");
+    Ok(())
+}
+
+/// The member may take over the port of a ZooKeeper server that has not ended yet.
+fn wait_for_client_port(new: &Config, is_stopped: impl Fn() -> bool) -> Result<()> {
+    let listen = new.client_listen.as_ref().or_else(|| new.tls.as_ref()?.listen.as_ref());
+    let Some(ListenAddress { host, port }) = listen else { return Ok(()) };
+    let is_used =
+        || TcpListener::bind((host.as_str(), *port)).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+    if is_used() {
+        print(format_args!("waiting     port {port} is in use: stop ZooKeeper on this host"));
+    }
+    while !is_stopped() && is_used() {
+        thread::sleep(STEP);
+    }
+    ensure!(
+        !is_stopped(),
+        "stopped after the switch: this member has the data, and serves at its next start"
+    );
     Ok(())
 }

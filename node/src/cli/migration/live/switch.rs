@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use tokio::runtime::Handle;
+use zookeeper_data::convert::Requirements;
 
 use super::follower::{LeaderConnection, Progress};
 use super::old_ensemble::Servers;
@@ -21,6 +22,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(20);
 pub(super) struct SwitchProof {
     runtime: Handle,
     client_port: Option<u16>,
+    requirements: Requirements,
     ignores_digest: bool,
     attempt: Option<Attempt>,
 }
@@ -29,19 +31,34 @@ pub(super) struct SwitchProof {
 struct Attempt {
     connection_opened_at: Instant,
     voters: Servers,
+    /// Findings in the tree, which may have changed for days since the review of its copy.
+    warnings: Vec<String>,
     quorum: QuorumWatch,
     /// When the end of the connection was noticed.
     closed_at: Option<Instant>,
 }
 
+/// What the operator must know before ZooKeeper is stopped.
+pub(super) struct SwitchAdvice<'a> {
+    /// The servers to stop first.
+    pub(super) followers: Vec<u64>,
+    pub(super) warnings: &'a [String],
+}
+
 impl SwitchProof {
-    pub(super) fn new(runtime: Handle, client_port: Option<u16>, ignores_digest: bool) -> Self {
-        Self { runtime, client_port, ignores_digest, attempt: None }
+    pub(super) fn new(
+        runtime: Handle,
+        client_port: Option<u16>,
+        requirements: Requirements,
+        ignores_digest: bool,
+    ) -> Self {
+        Self { runtime, client_port, requirements, ignores_digest, attempt: None }
     }
 
-    /// The servers to stop first; `None` unless this member is ready.
-    pub(super) fn followers(&self) -> Option<Vec<u64>> {
-        self.attempt.as_ref().map(|attempt| attempt.quorum.followers())
+    /// `None` unless this member is ready.
+    pub(super) fn advice(&self) -> Option<SwitchAdvice<'_>> {
+        let Attempt { quorum, warnings, .. } = self.attempt.as_ref()?;
+        Some(SwitchAdvice { followers: quorum.followers(), warnings })
     }
 
     /// Returns whether the proof is complete.
@@ -63,6 +80,7 @@ impl SwitchProof {
             None => Attempt {
                 connection_opened_at: connection.opened_at,
                 voters: voters.clone(),
+                warnings: mirror.review(self.requirements)?,
                 quorum: self.runtime.block_on(QuorumWatch::start(
                     voters,
                     connection.leader,
