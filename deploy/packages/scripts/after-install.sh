@@ -9,7 +9,12 @@ getent passwd corral >/dev/null ||
 # replace the configuration of a running member.
 if [ ! -d /var/lib/corral ]; then
     install -d -o corral -g corral -m 750 /var/lib/corral
-    if [ -f /etc/zookeeper/conf/zoo.cfg ]; then
+    old=/etc/zookeeper/conf/zoo.cfg
+    # ZooKeeper's sample file, which Debian installs, would lose all data at the next boot.
+    if grep -Eqs '^[[:space:]]*dataDir[[:space:]=:]+/tmp/' $old &&
+        ! grep -Eq '^[[:space:]]*(server\.|dynamicConfigFile)' $old; then
+        echo "Corral reads /etc/corral/zoo.cfg, because $old keeps a single server's data in /tmp."
+    elif [ -f $old ]; then
         ln -sfn /etc/zookeeper/conf /etc/corral/zookeeper
         echo "Corral reads /etc/zookeeper/conf/zoo.cfg. For its own file, delete the link /etc/corral/zookeeper."
         # That user owns the folders and key stores that the file names.

@@ -108,6 +108,21 @@ fn package_adopts_the_configuration_and_the_user_of_zookeeper() {
 
 #[test]
 #[ignore = "run `make check-install`"]
+fn package_does_not_adopt_the_sample_file_with_its_data_in_tmp() {
+    let network = Network::create();
+    let host = boot(&network, "zoo1");
+    let printed = host.shell(
+        "mkdir -p /etc/zookeeper/conf
+         printf 'dataDir=/tmp/zookeeper\nclientPort=2181\n' >/etc/zookeeper/conf/zoo.cfg
+         dpkg --install /packages/corral_*-1_*.deb; systemctl start corral",
+    );
+    assert!(printed.contains("Corral reads /etc/corral/zoo.cfg"), "{printed}");
+    host.wait_for(&IN_SYNC);
+    host.shell("test -d /var/lib/corral/state; test ! -e /tmp/zookeeper");
+}
+
+#[test]
+#[ignore = "run `make check-install`"]
 fn archive_installs_a_server_that_needs_no_library() {
     let network = Network::create();
     let host = boot(&network, "zoo1");
