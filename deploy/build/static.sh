@@ -9,6 +9,14 @@ if ! printf '%s\n' 2.34 "$glibc" | sort --version-sort --check=quiet; then
     exit 1
 fi
 
+for archive in libc.a libstdc++.a; do
+    # The compiler prints the bare name of a file that it does not find.
+    if [ "$("${CXX:-c++}" -print-file-name=$archive)" = $archive ]; then
+        echo "a static binary needs $archive: dnf install glibc-static libstdc++-static, or apt-get install g++" >&2
+        exit 1
+    fi
+done
+
 target=${CARGO_TARGET_DIR:-$PWD/target}
 mkdir -p "$target/static"
 # RocksDB asks for the shared C++ library. The linker takes the archive if it finds that first.
