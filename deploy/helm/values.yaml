@@ -3,8 +3,10 @@ image: corral:latest
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The number of voters. Read docs/kubernetes.md before you change it in a running ensemble.
+# The number of members. Read docs/kubernetes.md before you change it in a running ensemble.
 replicas: 3
+# The last members of this number have no vote.
+observers: 0
 
 # Further lines of zoo.cfg. They take precedence over those of the chart.
 config: ""

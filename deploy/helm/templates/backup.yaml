@@ -18,6 +18,8 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
+      # A job whose pod cannot start would block all later ones. A download may take 30 minutes.
+      activeDeadlineSeconds: 2400
       template:
         metadata:
           labels: {{- include "corral.labels" . | nindent 12 }}

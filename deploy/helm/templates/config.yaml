@@ -16,7 +16,8 @@ data:
     admin.serverAddress=0.0.0.0
     {{- end }}
     {{- range until (int .Values.replicas) }}
-    server.{{ add1 . }}={{ include "corral.name" $ }}-{{ . }}.{{ include "corral.domain" $ }}:2888:3888
+    {{- $role := ge . (sub $.Values.replicas $.Values.observers) | ternary ":observer" "" }}
+    server.{{ add1 . }}={{ include "corral.name" $ }}-{{ . }}.{{ include "corral.domain" $ }}:2888:3888{{ $role }}
     {{- end }}
     {{- .Values.config | nindent 4 }}
   {{- with .Values.migrateFrom }}

@@ -36,6 +36,11 @@ fn values_render_to_valid_resources() {
     assert!(zoo_cfg.ends_with(&format!("server.5=zk-corral-4.{SERVICE}:2888:3888\na=b: #c\n")), "{zoo_cfg}");
     assert!(chart["CronJob"].is_null() && !zoo_cfg.contains("admin."));
 
+    let chart = render("replicas=5,observers=2");
+    let lines = chart["ConfigMap"]["data"]["zoo.cfg"].as_str().unwrap().lines();
+    let observers = lines.filter_map(|line| line.strip_suffix(":observer")?.split('=').next());
+    assert_eq!(observers.collect::<Vec<_>>(), ["server.4", "server.5"]);
+
     let chart = render("migrateFrom=dataDir=/old");
     let member = &chart["StatefulSet"]["spec"]["template"]["spec"]["containers"][0];
     assert_eq!(chart["ConfigMap"]["data"]["old.cfg"], "dataDir=/old");

@@ -95,6 +95,36 @@ fn five_members_become_three() {
     change_members(&[1, 2, 3, 4, 5], &[1, 2, 3], &[2, 3]);
 }
 
+/// The steps of `docs/kubernetes.md`, where removed pods end before the others restart.
+#[test]
+fn five_members_become_three_by_way_of_observers() {
+    let (all, kept) = ([1, 2, 3, 4, 5], [1, 2, 3]);
+    let mut ensemble = start_some(5, &all);
+    for id in all.into_iter().rev() {
+        let file = ensemble.directory(id).join("zoo.cfg");
+        let with_role = |line: &str| {
+            let is_observer = line.starts_with("server.4=") || line.starts_with("server.5=");
+            format!("{line}{}\n", if is_observer { ":observer" } else { "" })
+        };
+        let text: String = fs::read_to_string(&file).unwrap().lines().map(with_role).collect();
+        fs::write(file, text).unwrap();
+        restart_with(&mut ensemble, id, &all);
+    }
+    wait::until("the observers were published", || {
+        let reply = open(&ensemble, 1).call(&Op::get_data("/zookeeper/config", false));
+        (String::from_utf8_lossy(&reply.data().0?).matches(":observer").count() == 2).then_some(())
+    });
+    [4, 5].into_iter().for_each(|id| ensemble.kill(id));
+    for id in kept.into_iter().rev() {
+        ensemble.stop(id);
+        ensemble.wait_until_serving();
+        create(&ensemble, id % 3 + 1, &format!("/without-{id}"));
+        start_with(&mut ensemble, id, &kept);
+        ensemble.wait_until_serving();
+    }
+    wait_for_members(&mut ensemble, &kept);
+}
+
 #[test]
 fn host_is_replaced_under_a_new_id() {
     change_members(&[1, 2, 3], &[1, 2, 4], &[2, 4]);
