@@ -3,9 +3,6 @@
 # checkout and pulls nothing. The environment variables are those of ZooKeeper's official image.
 x-member: &member
   image: corral:latest
-  build:
-    context: .
-    dockerfile: deploy/docker/Dockerfile
   restart: unless-stopped
   stop_grace_period: 10s
   healthcheck:
@@ -27,6 +24,10 @@ x-environment: &environment
 services:
   corral1:
     <<: *member
+    # Only one service builds, because parallel builds of one tag can fail.
+    build:
+      context: .
+      dockerfile: deploy/docker/Dockerfile
     hostname: corral1
     ports: ["${CORRAL_PORT_1:-2181}:2181"]
     volumes: ["data1:/data", "log1:/datalog"]
@@ -36,6 +37,7 @@ services:
 
   corral2:
     <<: *member
+    pull_policy: never
     hostname: corral2
     ports: ["${CORRAL_PORT_2:-2182}:2181"]
     volumes: ["data2:/data", "log2:/datalog"]
@@ -45,6 +47,7 @@ services:
 
   corral3:
     <<: *member
+    pull_policy: never
     hostname: corral3
     ports: ["${CORRAL_PORT_3:-2183}:2181"]
     volumes: ["data3:/data", "log3:/datalog"]
