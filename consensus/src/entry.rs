@@ -20,7 +20,7 @@ use crate::Fault;
 /// A request of one of this member's clients to the log. It becomes a `machine::Action`. The body
 /// of a write holds the client's own bytes, which are carried unchanged and parsed at apply.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "the fields are those of `machine::Act`")]
+#[expect(missing_docs, reason = "the fields are those of `machine::Action`")]
 pub enum Proposal {
     Open {
         connection: ConnectionId,

@@ -35,7 +35,7 @@ pub use stat::Stat;
 
 /// Records of the replicated state, on disk and in snapshots.
 #[cfg(feature = "peer")]
-#[expect(missing_docs, reason = "documented in image.proto")]
+#[expect(missing_docs, reason = "documented in state.proto")]
 pub mod state {
     include!(concat!(env!("OUT_DIR"), "/corral.state.rs"));
 }

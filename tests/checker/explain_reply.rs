@@ -65,7 +65,10 @@ impl Replayer<'_> {
                 return false;
             }
             let (savepoint, zxids) = (self.tree.savepoint(), self.unknown_zxids.clone());
-            let before = candidate.action.map(|(session, _)| (session, self.pending[session].clone()));
+            let before = candidate.action.map(|(session, _)| {
+                let had_ended = self.ended.contains_key(&self.history.sessions[session].id);
+                (session, self.pending[session].clone(), had_ended)
+            });
             let was_possible = match (&candidate.container, candidate.action) {
                 (Some(path), _) => self.delete_container(path, until),
                 (None, Some((session, index))) => {
@@ -84,9 +87,11 @@ impl Replayer<'_> {
             }
             self.tree.roll_back(savepoint);
             self.unknown_zxids = zxids;
-            if let Some((session, pending)) = before {
+            if let Some((session, pending, had_ended)) = before {
                 self.pending[session] = pending;
-                self.ended.retain(|ended, _| *ended != self.history.sessions[session].id);
+                if !had_ended {
+                    self.ended.remove(&self.history.sessions[session].id);
+                }
             }
         }
         false

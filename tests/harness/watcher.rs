@@ -140,7 +140,7 @@ impl WatcherTask {
             return Ok("the session has expired".into());
         }
         self.connect_request = ConnectRequest::resume(&response, self.connect_request.last_zxid);
-        let result = self.receive_events(&mut connection, &response, session != 0);
+        let result = self.receive_events(&mut connection, &response);
         self.connections += 1;
         match result {
             Err(error) if error.kind() == ErrorKind::InvalidData => Ok(error.to_string()),
@@ -148,15 +148,11 @@ impl WatcherTask {
         }
     }
 
-    fn receive_events(
-        &mut self,
-        connection: &mut Connection,
-        response: &ConnectResponse,
-        is_reconnect: bool,
-    ) -> io::Result<()> {
+    fn receive_events(&mut self, connection: &mut Connection, response: &ConnectResponse) -> io::Result<()> {
         let paths: Vec<&str> = self.paths.iter().map(String::as_str).collect();
         let mut unanswered = 0;
-        if !is_reconnect {
+        // The first connection may have broken before its watches were set.
+        if !self.shared.has_set_watches.load(Ordering::SeqCst) {
             for path in &paths {
                 connection.send(&Op::add_watch(path, RECURSIVE))?;
                 unanswered += 1;

@@ -256,7 +256,7 @@ fn two_of_three_members_serve_and_one_does_not() {
 }
 
 #[test]
-fn minority_disconnects_its_clients_while_its_old_leader_answers_at() {
+fn minority_disconnects_its_clients_although_its_old_leader_answers() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(5).with_relays());
     let minority = [ensemble.wait_for_leader(), ensemble.follower()];
     let others: Vec<usize> = ensemble.ids().filter(|id| !minority.contains(id)).collect();

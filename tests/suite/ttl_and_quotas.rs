@@ -67,8 +67,9 @@ fn expired_znodes_are_deleted_also_after_a_leader_change() {
     must_succeed(&mut client, &Op::create_container("/used"));
     must_succeed(&mut client, &Op::create("/used/child", b"", PERSISTENT));
     must_succeed(&mut client, &Op::create_container("/unused"));
-    must_succeed(&mut client, &Op::create_ttl("/parent", b"", 1));
-    must_succeed(&mut client, &Op::create("/parent/child", b"", EPHEMERAL));
+    // In one transaction, or the parent could expire before it has its child.
+    let family = [Op::create_ttl("/parent", b"", 1), Op::create("/parent/child", b"", EPHEMERAL)];
+    must_succeed(&mut client, &Op::multi(&family));
     must_succeed(&mut client, &Op::create_ttl("/long", b"", 3_600_000));
     must_succeed(&mut client, &Op::create("/plain", b"", PERSISTENT));
     // These are deleted: an expired one, and a container that loses its last child.

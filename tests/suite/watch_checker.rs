@@ -14,8 +14,9 @@ use harness::watch_checker::round::{FAULTS, RoundResult, RoundSettings, run};
 use harness::{Ensemble, EnsembleOptions, ServerKind};
 
 fn settings(seconds: u64) -> RoundSettings {
+    let seed = std::env::var("CORRAL_SEED").ok().and_then(|seed| seed.parse().ok());
     RoundSettings {
-        seed: fastrand::u64(..),
+        seed: seed.unwrap_or_else(|| fastrand::u64(..)),
         watchers: 24,
         writers: 4,
         pause: Duration::from_millis(10),

@@ -208,8 +208,8 @@ mod tests {
         let mut numbers = Numbers::default();
         for number in 0..1_000_000 {
             numbers.insert(number);
-            if number == 14_400 {
-                // It has just begun to move the elements of its first growth in steps.
+            if number == 28_700 {
+                assert!(!numbers.table.old.is_empty(), "the first growth in steps must have begun");
                 numbers.check(0..=number);
             }
         }

@@ -62,8 +62,6 @@ async fn snapshot_contains_no_later_changes() {
 
     // The old state is deleted from disk. The next start loads the new one.
     target.wait_until_written(progress.applied).await.unwrap();
-    let mut continued = TestState::new(machine, progress);
-    continued.machine.take_changes();
     close(target).await;
     assert!(!other.path().join("state-1").exists());
     let (target, machine, progress) = StateStore::open(other.path()).unwrap();

@@ -199,7 +199,7 @@ pub(super) fn repeated_deletion(exchange: &mut Exchange) -> Option<Repair> {
                 events.theirs.clone().any(|other| other != at && theirs[other].field("path") == path);
             let lists = [&events.lists.data, &events.lists.child, &events.lists.exist];
             let is_in_two = lists.iter().filter(|list| list.contains(&path)).count() > 1;
-            if is_again && is_in_two {
+            if theirs[at].is_event(2) && is_again && is_in_two {
                 theirs.remove(at);
                 return Some(Repair::Nothing);
             }

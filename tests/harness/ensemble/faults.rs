@@ -11,8 +11,10 @@ impl Ensemble {
     /// If the ensemble has no fault injection, or the fault cannot be written.
     #[track_caller]
     pub fn set_disk_fault(&self, id: usize, fault: Option<(disk_faults::DiskFault, &str)>) {
-        assert!(!self.preload.is_empty(), "this ensemble was started without disk fault injection");
-        let written = disk_faults::set_fault(&self.members[id - 1].directory.join("zoo.cfg"), fault);
+        let zoo_cfg = self.members[id - 1].directory.join("zoo.cfg");
+        let has_injection = disk_faults::script_path(&zoo_cfg).exists();
+        assert!(has_injection, "this ensemble was started without disk fault injection");
+        let written = disk_faults::set_fault(&zoo_cfg, fault);
         written.unwrap_or_else(|error| panic!("set the disk fault of member {id}: {error}"));
     }
 

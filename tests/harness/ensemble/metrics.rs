@@ -1,7 +1,7 @@
 //! Reads metrics of the members.
 
 use super::Ensemble;
-use crate::{ServerKind, wait};
+use crate::wait;
 
 /// Answer of a member that does not serve clients.
 const NOT_SERVING: &str = "not currently serving requests";
@@ -34,7 +34,7 @@ impl Ensemble {
     /// If a member does not finish in time.
     #[track_caller]
     pub fn wait_until_recovered(&self) {
-        if ServerKind::under_test().is_apache() {
+        if self.server.is_apache() {
             return;
         }
         for id in self.ids() {

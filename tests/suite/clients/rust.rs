@@ -109,10 +109,12 @@ async fn rust_client_keeps_session_ephemerals_and_lock_through_leader_crashes() 
     for _ in 0..2 {
         let leader = ensemble.wait_for_leader();
         ensemble.kill(leader);
-        let (_, stat) = loop {
-            // This also shows that writes continue. No other client uses this path.
-            if retry(async || client.set_data("/mine", b"x", None).await).await.is_ok() {
-                break retry(async || client.get_data("/mine").await).await.unwrap();
+        // This also shows that writes continue. No other client uses this path.
+        let deadline = std::time::Instant::now() + wait::TIMEOUT;
+        let stat = loop {
+            match retry(async || client.set_data("/mine", b"x", None).await).await {
+                Ok(stat) => break stat,
+                Err(error) => assert!(std::time::Instant::now() < deadline, "{error}"),
             }
         };
         assert_eq!(zk::SessionId(stat.ephemeral_owner), session);

@@ -123,7 +123,7 @@ fn unread_child_lists_use_bounded_memory() {
     for batch in 0..20 {
         let creates: Vec<Op> =
             (0..1_000).map(|n| Op::create(&format!("/p/{batch}-{n}"), b"", PERSISTENT)).collect();
-        assert_eq!(attacker.call(&Op::multi(&creates)).err, 0);
+        check_multi_succeeded(&attacker.call(&Op::multi(&creates)));
     }
     // Requests 8,000 replies, each with 20,000 children.
     let mut floods = Vec::new();
@@ -171,6 +171,7 @@ fn credentials_of_a_connection_are_limited() {
         }
     }
     assert!(accepted >= 100, "a connection must accept 100 identities, but accepted {accepted}");
+    assert!(is_apache() || accepted <= proto::limits::IDENTITIES_MAX, "accepted {accepted} identities");
     target.check_with_memory("thousands of credentials");
 }
 

@@ -395,6 +395,7 @@ fn multi_of_100_000_operations_is_atomic() {
     let creates: Vec<Op> =
         (0..OPERATIONS).map(|number| Op::create(&format!("/x/{number}"), b"", PERSISTENT)).collect();
     assert_eq!(attacker.call(&Op::multi(&creates)).err, 0);
+    assert_eq!(attacker.call(&Op::exists("/x", false)).stat().num_children, 100_000);
     let deletes: Vec<Op> = (0..OPERATIONS).map(|number| Op::delete(&format!("/x/{number}"))).collect();
     assert_eq!(attacker.call(&Op::multi(&deletes)).multi_errors().len(), OPERATIONS);
     assert_eq!(attacker.call(&Op::exists("/x", false)).stat().num_children, 0);

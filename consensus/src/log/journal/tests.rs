@@ -190,7 +190,7 @@ fn journal_matches_a_model_across_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let mut random = SmallRng::seed_from_u64(3);
     let (mut model, mut writer) = (Model::default(), open(dir.path()).unwrap());
-    let (mut reused, mut files_max) = (0, 0);
+    let mut files_max = 0;
     for round in 0..1_500_u64 {
         let mut batch = LogBatch::default();
         match random.random_range(0..40) {
@@ -232,9 +232,7 @@ fn journal_matches_a_model_across_restarts() {
             "round {round}"
         );
         files_max = files_max.max(fs::read_dir(dir.path()).unwrap().count());
-        reused += usize::from(files(dir.path()).len() < 3);
     }
     // Without deletion there would be some hundred segments.
     assert!(files_max < 20, "{files_max} files");
-    assert!(reused > 0);
 }

@@ -115,6 +115,8 @@ fn injected_bugs_are_found() {
         (Bug::ReadIndexNotAwaited, 400),
     ];
     let wanted = std::env::var("CORRAL_BUG").ok();
+    let is_listed = |name: &String| bugs.iter().any(|(bug, _)| *name == format!("{bug:?}"));
+    assert!(wanted.as_ref().is_none_or(is_listed), "CORRAL_BUG must name one of {bugs:?}");
     let (next, missed) = (AtomicU64::new(0), Mutex::new(Vec::new()));
     let look_for = |bug: Bug, within: u64| {
         let within = env_number("CORRAL_SEEDS").unwrap_or(within);
