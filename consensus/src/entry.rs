@@ -118,13 +118,14 @@ pub(crate) fn cluster_id_in(batch: &Bytes) -> Option<ClusterId> {
     })
 }
 
-/// Encodes the outcome of the reconfiguration that a session has requested.
-pub(crate) fn encode_reconfig_result(request: &Reconfiguration, error: Option<Code>) -> Bytes {
+/// Encodes the outcome of the reconfiguration that a session has requested. A rejection has one
+/// error code, because released builds stop at any other.
+pub(crate) fn encode_reconfig_result(request: &Reconfiguration, is_rejected: bool) -> Bytes {
     encode_transaction(transaction::Act::Reconfigured(log::Reconfigured {
         session: request.session.to_wire(),
         attachment: request.attachment.get(),
         seq: request.seq.get(),
-        refusal: error.map_or(0, |code| code as i32),
+        refusal: if is_rejected { Code::NewConfigNoQuorum as i32 } else { 0 },
     }))
 }
 
@@ -449,7 +450,7 @@ mod tests {
         let (session, attachment, seq) = (SessionId::from_wire(-5), Attachment::new(2), Seq::new(3));
         let request = Reconfiguration { session, attachment, seq, lines: Vec::new() };
         for error in [None, Some(Code::NewConfigNoQuorum)] {
-            let batch = encode_batch(1, FLAGS, vec![encode_reconfig_result(&request, error)]);
+            let batch = encode_batch(1, FLAGS, vec![encode_reconfig_result(&request, error.is_some())]);
             let action = Action::FinishReconfig { session, attachment, seq, error };
             assert_eq!(decode(&batch).unwrap(), [Command { time: 1, flags: FLAGS, action }]);
         }

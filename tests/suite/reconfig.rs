@@ -113,6 +113,14 @@ fn invalid_reconfig_is_rejected_without_effect() {
 const SUPER: &str = "digest:super:secret";
 const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
+/// Opens a session that may reconfigure, and waits until the member list is published.
+fn open_as_super_user(ensemble: &Ensemble, id: usize) -> Connection {
+    let (mut client, _) = Connection::open(ensemble.address(id), TIMEOUT_MS);
+    assert_eq!(client.call(&Op::auth("digest", b"super:secret")).err, 0);
+    harness::wait::until("the member list was published", || (!config(&mut client).is_empty()).then_some(()));
+    client
+}
+
 #[test]
 fn reconfig_to_unreachable_majority_is_rejected() {
     if ServerKind::under_test().is_apache() {
@@ -120,9 +128,7 @@ fn reconfig_to_unreachable_majority_is_rejected() {
     }
     let ensemble = start_first(3, 3);
     let leader = ensemble.wait_for_leader();
-    let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::auth("digest", b"super:secret")).err, 0);
-    harness::wait::until("the member list was published", || (!config(&mut client).is_empty()).then_some(()));
+    let mut client = open_as_super_user(&ensemble, leader);
     let before = config(&mut client);
     // No member listens on the ports 1 to 3.
     let moved = |id: usize| {
@@ -141,19 +147,36 @@ fn reconfig_to_unreachable_majority_is_rejected() {
 }
 
 #[test]
+fn voter_that_a_quorum_needs_does_not_move_while_another_is_down() {
+    if ServerKind::under_test().is_apache() {
+        return; // ZooKeeper lets an empty member vote.
+    }
+    let mut ensemble = start_first(3, 3);
+    ensemble.wait_until_recovered();
+    ensemble.kill(ensemble.follower());
+    ensemble.wait_until_serving();
+    let (leader, moved) = (ensemble.wait_for_leader(), ensemble.follower());
+    let has_noticed = || ensemble.metric(leader, "synced_followers") == 1;
+    harness::wait::until("the leader missed the killed member", || has_noticed().then_some(()));
+    let mut client = open_as_super_user(&ensemble, leader);
+    // The member answers under this name too, as a new host would.
+    let line = server_line(&ensemble, moved, "participant").replacen("127.0.0.1", "localhost", 1);
+    assert_eq!(client.call(&join(&line).to_op()).err, NO_QUORUM);
+}
+
+#[test]
 fn reconfig_that_the_leader_rejects_leaves_the_files_in_charge() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper rewrites its files when `reconfig` is enabled.
     }
     let mut ensemble = start_first(3, 4);
-    ensemble.wait_until_recovered();
-    let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
-    assert_eq!(client.call(&Op::auth("digest", b"super:secret")).err, 0);
-    harness::wait::until("the member list was published", || (!config(&mut client).is_empty()).then_some(()));
+    let has_vote = |id| ensemble.metric_if_serving(id, "corral_log_new") == Some(0);
+    harness::wait::until("the members could vote", || (1..=3).all(has_vote).then_some(()));
+    let mut client = open_as_super_user(&ensemble, 1);
     // No member listens on these ports.
     let absent = "server.5=127.0.0.1:1:2;3,server.6=127.0.0.1:4:5;6,server.7=127.0.0.1:7:8;9";
     assert_eq!(client.call(&join(absent).to_op()).err, NO_QUORUM);
-    assert_eq!(client.call(&join("server.3=[[a]:2888:3888;2181").to_op()).err, BAD_ARGUMENTS);
+    assert_eq!(client.call(&join("server.3=[[a]:2888:3888;2181").to_op()).err, NO_QUORUM);
 
     let added = format!("{}\n", server_line(&ensemble, 4, "participant"));
     ensemble.start_member(4);

@@ -29,6 +29,10 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 /// How often it checks whether the level can be raised.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Age up to which an ensemble raises its level at once. A later raise follows an upgrade, and must
+/// leave the time to go back.
+const NEW_ENSEMBLE_AGE_MAX: Duration = Duration::from_secs(5 * 60);
+
 /// How often a request checks whether the level was raised.
 const REQUEST_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -64,9 +68,9 @@ impl Drop for WaitingRequest<'_> {
 }
 
 impl FeatureLevelRaise {
-    /// Waits until the level is to be raised, and returns the new one. A new ensemble need not
-    /// wait, because it has no data that an older build could use.
-    pub(super) async fn wait_until_due(&self, is_new_ensemble: bool) -> FeatureLevel {
+    /// Waits until the level is to be raised, and returns the new one. An ensemble that this
+    /// leader has just founded need not wait, because it has no data that an older build could use.
+    pub(super) async fn wait_until_due(&self, founded_at: Option<Instant>) -> FeatureLevel {
         let mut supported_since = None;
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -76,6 +80,7 @@ impl FeatureLevelRaise {
                 supported_since = None;
                 continue;
             }
+            let is_new_ensemble = founded_at.is_some_and(|at| at.elapsed() < NEW_ENSEMBLE_AGE_MAX);
             let since = *supported_since.get_or_insert_with(|| {
                 if !is_new_ensemble && !is_requested {
                     info!(level = %next, after = ?self.raise_after, "all members support the next feature level: it is raised later, or by `corral level raise`");

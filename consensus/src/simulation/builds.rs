@@ -57,10 +57,12 @@ impl BuildSchedule {
         };
     }
 
-    /// Lets the leader raise the feature level at once.
+    /// Lets members that start from now on raise the feature level after this time of support, or
+    /// with `None` never.
     #[cfg(test)]
-    pub(super) fn allow_raise(&self) {
-        self.0.lock().may_raise = true;
+    pub(super) fn set_raise_after(&self, time: Option<Duration>) {
+        let mut mix = self.0.lock();
+        (mix.may_raise, mix.raise_after) = (time.is_some(), time.unwrap_or_default());
     }
 
     /// Chooses the build of a member that starts. After a raise, older builds are not used any

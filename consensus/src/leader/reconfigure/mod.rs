@@ -6,20 +6,21 @@
 //! does nothing if it is already done.
 
 mod from_files;
+mod new_quorum;
 mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all, try_join};
+use futures_util::future::{BoxFuture, try_join};
 use machine::{Machine, Reconfiguration};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers, Precondition, RaftMetrics};
-use proto::limits::{LEADER_TRANSFER_TIMEOUT, MEMBER_REMOVAL_TIMEOUT, RECONFIG_SYNC_TIMEOUT};
+use proto::limits::{LEADER_TRANSFER_TIMEOUT, MEMBER_REMOVAL_TIMEOUT};
 use proto::server_line::ServerLine;
-use proto::{ClusterId, Code, MemberId, Text};
+use proto::{ClusterId, MemberId, Text};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
@@ -35,7 +36,7 @@ use crate::membership::addresses;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
 use crate::membership::server_list::ServerList;
-use crate::raft::progress::{is_in_sync, is_responding};
+use crate::raft::progress::is_in_sync;
 use crate::raft::types::{LogId, Membership, TypeConfig};
 use crate::replica::Replica;
 #[cfg(any(test, simulation))]
@@ -124,7 +125,7 @@ impl Reconfigurer {
                         return;
                     }
                 }
-                to = self.feature_level.wait_until_due(is_new_ensemble) => {
+                to = self.feature_level.wait_until_due(is_new_ensemble.then_some(leads_since)) => {
                     if let Err(error) = self.feature_level.raise(term, to).await {
                         warn!(%error, level = %to, "feature level not raised");
                         return;
@@ -176,23 +177,26 @@ impl Reconfigurer {
         let wanted = parse_server_lines(&request.lines);
         info!(members = ?request.lines, "starting reconfiguration");
         let before = self.membership();
-        // Apply accepts hosts with brackets whose stored form cannot be parsed again. Their members
-        // would be removed.
-        let is_valid = wanted.len() == request.lines.len();
-        let changed = if is_valid { self.change_members(term, &wanted).await } else { Ok(()) };
-        let refusal = match changed {
-            Ok(()) => (!is_valid).then_some(Code::BadArguments),
+        let changed = if wanted.len() == request.lines.len() {
+            self.change_members(term, &wanted).await
+        } else {
+            // Apply accepts hosts with brackets whose stored form cannot be parsed again.
+            warn!("a server line has an invalid host, so its member cannot be reached");
+            Err(ReconfigError::NoQuorum)
+        };
+        let is_rejected = match changed {
+            Ok(()) => false,
             Err(ReconfigError::NotLeader) => return Err(ReconfigError::NotLeader),
             Err(ReconfigError::NoQuorum) => {
                 warn!("reconfiguration rejected: no majority of the new voters is in sync");
                 self.restore_members(term, &before).await?;
-                Some(Code::NewConfigNoQuorum)
+                true
             }
         };
         let is_done = || self.replica.read(|machine| machine.pending_reconfiguration() != Some(request));
-        let result = entry::encode_reconfig_result(request, refusal);
+        let result = entry::encode_reconfig_result(request, is_rejected);
         self.sequencer.propose_until(result, is_done).await.map_err(|_| ReconfigError::NotLeader)?;
-        if refusal.is_some() {
+        if is_rejected {
             return Ok(());
         }
         info!("reconfiguration committed");
@@ -265,60 +269,6 @@ impl Reconfigurer {
             }
         }
         self.change_membership(term, &ChangeMembers::ReplaceAllVoters(voters)).await
-    }
-
-    /// Whether a majority of the current voters can be reached at their new addresses. After the
-    /// change the old addresses are no longer used, and without a quorum it cannot be reverted. A
-    /// member that is just restarting is waited for.
-    async fn majority_answers_at(&self, membership: &Membership, wanted: &BTreeMap<u64, ServerLine>) -> bool {
-        let new_address = |id: u64| {
-            let address =
-                wanted.get(&id).map(ServerLine::address).filter(|address| !address.is_wildcard())?;
-            let (member, address) = (MemberId::new(id), address.host_and_port());
-            (member != self.own_id && self.addresses.address(member)? != address).then_some((member, address))
-        };
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let moving: Vec<_> = voters.iter().filter_map(|id| new_address(*id)).collect();
-        if moving.is_empty() {
-            return true;
-        }
-        let stays = |id: &&u64| !moving.iter().any(|(member, _)| member.get() == **id);
-        let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
-        loop {
-            let reachable = moving.iter().map(|(member, address)| (self.probe)(*member, address.clone()));
-            let reachable = join_all(reachable).await.into_iter().filter(|reachable| *reachable).count();
-            let metrics = self.metrics();
-            let responds = |id: &&u64| is_responding(&metrics, **id, self.silence_max(**id));
-            if 2 * (reachable + voters.iter().filter(stays).filter(responds).count()) > voters.len() {
-                return true;
-            }
-            if Instant::now() >= deadline {
-                return false;
-            }
-            sleep(10 * CHECK_INTERVAL).await;
-        }
-    }
-
-    /// Waits until all new voters are in sync. After `RECONFIG_SYNC_TIMEOUT` a majority of all
-    /// voters suffices.
-    async fn wait_until_in_sync(
-        &self,
-        voters: &BTreeSet<u64>,
-        is_voter: impl Fn(u64) -> bool,
-    ) -> Result<(), ReconfigError> {
-        let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
-        loop {
-            let metrics = self.metrics();
-            let in_sync = |id: &&u64| is_in_sync(&metrics, **id, self.silence_max(**id));
-            let has_majority = 2 * voters.iter().filter(in_sync).count() > voters.len();
-            if has_majority && voters.iter().filter(|id| !is_voter(**id)).all(|id| in_sync(&id)) {
-                return Ok(());
-            }
-            if Instant::now() >= deadline {
-                return if has_majority { Ok(()) } else { Err(ReconfigError::NoQuorum) };
-            }
-            sleep(CHECK_INTERVAL).await;
-        }
     }
 
     fn silence_max(&self, member: u64) -> Duration {

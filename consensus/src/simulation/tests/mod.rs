@@ -3,6 +3,7 @@
 mod disk_loss;
 mod distance;
 mod election;
+mod feature_level;
 mod idle;
 mod log_truncation;
 mod power_loss;

@@ -29,7 +29,7 @@ const SPARE: u64 = 4;
 /// Starts the configured members, and waits until the newest feature level is durable on them.
 async fn start_at_newest_level(cluster: &Arc<SimCluster>) -> Vec<u64> {
     let members: Vec<u64> = cluster.members().into_keys().collect();
-    cluster.builds.allow_raise();
+    cluster.builds.set_raise_after(Some(Duration::ZERO));
     start(cluster, members.clone());
     all_serve(cluster, &members).await;
     let is_raised = |member: &u64| {

@@ -1,0 +1,78 @@
+//! Checks that the ensemble keeps a quorum after a requested reconfiguration.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use proto::MemberId;
+use proto::limits::RECONFIG_SYNC_TIMEOUT;
+use proto::server_line::ServerLine;
+use tokio::time::{Instant, sleep};
+
+use super::{CHECK_INTERVAL, ReconfigError, Reconfigurer};
+use crate::raft::progress::{is_in_sync, is_responding};
+use crate::raft::types::Membership;
+
+impl Reconfigurer {
+    /// Whether a majority of the current voters can be reached at their new addresses. After the
+    /// change the old addresses are no longer used, and without a quorum it cannot be reverted. A
+    /// member that is just restarting is waited for.
+    pub(super) async fn majority_answers_at(
+        &self,
+        membership: &Membership,
+        wanted: &BTreeMap<u64, ServerLine>,
+    ) -> bool {
+        let new_address = |id: u64| {
+            let address =
+                wanted.get(&id).map(ServerLine::address).filter(|address| !address.is_wildcard())?;
+            let (member, address) = (MemberId::new(id), address.host_and_port());
+            (member != self.own_id && self.addresses.address(member)? != address).then_some((member, address))
+        };
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let moving: Vec<_> = voters.iter().filter_map(|id| new_address(*id)).collect();
+        if moving.is_empty() {
+            return true;
+        }
+        let stays = |id: &&u64| !moving.iter().any(|(member, _)| member.get() == **id);
+        let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
+        loop {
+            let metrics = self.metrics();
+            let responds = |id: &&u64| is_responding(&metrics, **id, self.silence_max(**id));
+            let mut answering = voters.iter().filter(stays).filter(responds).count();
+            // A new address may lead to an empty host, which counts for no quorum before it has
+            // reached all other voters.
+            if answering + moving.len() == voters.len() {
+                let probes = moving.iter().map(|(member, address)| (self.probe)(*member, address.clone()));
+                answering += join_all(probes).await.into_iter().filter(|answers| *answers).count();
+            }
+            if 2 * answering > voters.len() {
+                return true;
+            }
+            if Instant::now() >= deadline {
+                return false;
+            }
+            sleep(10 * CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Waits until all new voters are in sync. After `RECONFIG_SYNC_TIMEOUT` a majority of all
+    /// voters suffices.
+    pub(super) async fn wait_until_in_sync(
+        &self,
+        voters: &BTreeSet<u64>,
+        is_voter: impl Fn(u64) -> bool,
+    ) -> Result<(), ReconfigError> {
+        let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
+        loop {
+            let metrics = self.metrics();
+            let in_sync = |id: &&u64| is_in_sync(&metrics, **id, self.silence_max(**id));
+            let has_majority = 2 * voters.iter().filter(in_sync).count() > voters.len();
+            if has_majority && voters.iter().filter(|id| !is_voter(**id)).all(|id| in_sync(&id)) {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                return if has_majority { Ok(()) } else { Err(ReconfigError::NoQuorum) };
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
