@@ -4,6 +4,8 @@ if [ "$1" = --config ]; then
     export ZOOCFGDIR=$2
     shift 2
 fi
+# Scripts such as java.env are read from there, wherever the file is.
+export ZOOCFGDIR=${ZOOCFGDIR:-${ZOO_CONF_DIR:-/conf}}
 # The official image generates its default file from the variables. Corral reads them directly.
 if [ -n "$2" ] && [ "$2" != "${ZOO_CONF_DIR:-/conf}/zoo.cfg" ]; then
     case $2 in

@@ -1,6 +1,6 @@
 //! Collects the `-Dname=value` flags that ZooKeeper's start scripts would pass to Java.
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, SettingLocation};
 use super::host::HostEnvironment;
@@ -11,6 +11,11 @@ use super::{keys, read_error};
 
 /// Scripts beside `zoo.cfg`, in the order in which they are read. The first one is Debian's.
 const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
+
+/// The script that Debian's service reads after those in ZooKeeper's folder, and that folder with
+/// the link that Corral's package makes to it.
+const DEBIAN_SCRIPT: &str = "/etc/default/zookeeper";
+const DEBIAN_FOLDERS: [&str; 2] = ["/etc/zookeeper/conf", "/etc/corral/zookeeper"];
 
 /// Variables with flags: Java's own, Debian's, Kafka's and ZooKeeper's. A later one takes
 /// precedence.
@@ -27,15 +32,15 @@ pub(super) struct JavaFlags {
 }
 
 impl JavaFlags {
-    /// Reads the environment, and the scripts beside `zoo_cfg`.
+    /// Reads the environment, and the scripts beside `zoo_cfg` and in `ZOOCFGDIR`.
     ///
     /// # Errors
     /// A script is unreadable, or sets a key in a way that only a shell can follow.
     pub(super) fn read(zoo_cfg: &Path, host: &dyn HostEnvironment) -> Result<Self, ConfigError> {
         let folder = zoo_cfg.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
         let (mut flags, mut variables) = (Self::default(), host.variables());
-        variables.entry("ZOOCFGDIR".to_owned()).or_insert_with(|| folder.display().to_string());
-        for file in SCRIPTS.map(|name| folder.join(name)) {
+        let named = variables.entry("ZOOCFGDIR".to_owned()).or_insert_with(|| folder.display().to_string());
+        for file in scripts(folder, Path::new(named)) {
             let script = match host.read(&file) {
                 Ok(script) => script,
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => {
@@ -95,4 +100,12 @@ impl JavaFlags {
         }
         Ok(())
     }
+}
+
+/// The scripts for a `zoo.cfg` in `folder`, in the order in which they are read.
+fn scripts(folder: &Path, zoocfgdir: &Path) -> Vec<PathBuf> {
+    let other = Some(zoocfgdir).filter(|other| *other != folder && *other != Path::new(""));
+    let in_folders = [folder].into_iter().chain(other).flat_map(|dir| SCRIPTS.map(|name| dir.join(name)));
+    let is_debian = DEBIAN_FOLDERS.map(Path::new).contains(&folder);
+    in_folders.chain(is_debian.then(|| DEBIAN_SCRIPT.into())).collect()
 }

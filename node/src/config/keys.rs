@@ -342,6 +342,11 @@ pub(super) fn is_protection(key: &str) -> bool {
     PROTECTIONS.contains(&key)
 }
 
+/// Whether this key protects the peer port. ZooKeeper refuses a value that is no switch.
+pub(super) fn protects_peers(key: &str) -> bool {
+    key == "sslQuorum" || key.starts_with("quorum.auth.")
+}
+
 /// Whether an invalid value of this key ends the start.
 pub(super) fn is_strict(key: &str) -> bool {
     key.starts_with("corral.") || STRICT.contains(&key)
@@ -354,7 +359,12 @@ pub(super) fn opens_access(key: &str) -> bool {
 
 /// Whether the value of this key, with or without prefix, changes what the server does.
 pub(super) fn has_effect(key: &str) -> bool {
-    !matches!(look_up(unprefixed(key)), None | Some(Ignored(_)))
+    !matches!(look_up(unprefixed(key)), None | Some(Ignored(_))) && !resembles_server_line(key)
+}
+
+/// Whether this is a system property such as `zookeeper.server.principal`, which names no member.
+pub(super) fn resembles_server_line(key: &str) -> bool {
+    unprefixed(key).strip_prefix("server.").is_some_and(|id| id.parse::<u64>().is_err())
 }
 
 /// The key without the prefix of ZooKeeper's system properties.

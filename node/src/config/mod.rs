@@ -84,9 +84,11 @@ fn load_text(
     let (prefixed, lines): (Vec<_>, Vec<_>) =
         properties::parse(text, file)?.into_iter().partition(has_prefix);
     let mut settings = Settings::from_properties(lines)?;
-    let prefixed = prefixed.into_iter().filter(|line| accept_misplaced(line, &mut notes));
+    let prefixed = prefixed.into_iter().filter(|line| !keys::resembles_server_line(&line.key));
+    let prefixed = prefixed.filter(|line| accept_misplaced(line, &mut notes));
     settings.add_defaults(Settings::from_properties(prefixed)?);
     let known_flags = flags.properties.iter().filter(|flag| match flag.key.as_str() {
+        key if keys::resembles_server_line(key) => false,
         key if keys::opens_access(key) => accept_misplaced(flag, &mut notes),
         key => has_prefix(flag) || keys::look_up(key).is_some(),
     });

@@ -69,7 +69,10 @@ impl Settings {
                     ));
                 }
                 Some(KeySupport::TrueRejected(reason)) => {
-                    if ["true", "yes"].iter().any(|on| property.value.to_ascii_lowercase().starts_with(on)) {
+                    let value = property.value.to_ascii_lowercase();
+                    let is_unclear =
+                        keys::protects_peers(&key) && !value.is_empty() && switch(&value).is_none();
+                    if is_unclear || switch(&value) == Some(true) {
                         return Err(ConfigError::at(
                             &property.location,
                             format!("`{}=true` is not supported: {reason}", property.key),
@@ -180,18 +183,19 @@ impl Settings {
     /// `true` turns no protection off.
     ///
     /// # Errors
-    /// A [strict](keys::is_strict) key has another value.
+    /// A [strict](keys::is_strict) key, or one that protects the peer port, has another value.
     pub(super) fn flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
         match self.text(key).map(str::to_ascii_lowercase).as_deref() {
             None => Ok(None),
             Some("true" | "yes") => Ok(Some(true)),
             Some("false" | "no") => Ok(Some(false)),
-            Some(_) if keys::is_strict(key) => Err(self.invalid(key, "must be `true` or `false`")),
+            Some(text) if keys::is_strict(key) || keys::protects_peers(key) && switch(text).is_none() => {
+                Err(self.invalid(key, "must be `true` or `false`"))
+            }
             Some(text) => {
                 // ZooKeeper compares `admin.enableServer` with `false`, and all other keys with
                 // `true`.
-                let is_meant =
-                    keys::is_protection(key) && (text.starts_with("true") || text.starts_with("yes"));
+                let is_meant = keys::is_protection(key) && switch(text) == Some(true);
                 let is_on = key == "admin.enableServer" || is_meant;
                 self.warn(key, &format!("`{text}` is neither `true` nor `false`: it counts as `{is_on}`"));
                 Ok(Some(is_on))
@@ -212,6 +216,12 @@ impl Settings {
         let value = self.text(key).unwrap_or_default();
         ConfigError::at(self.location(key), format!("`{key}={value}`: the value {requirement}"))
     }
+}
+
+/// The switch with which a text in lower case begins.
+fn switch(text: &str) -> Option<bool> {
+    let words = [("true", true), ("yes", true), ("false", false), ("no", false)];
+    words.into_iter().find_map(|(word, is_on)| text.starts_with(word).then_some(is_on))
 }
 
 /// Parses a decimal number, or a hexadecimal one such as `0x9fffff`, as Java does.

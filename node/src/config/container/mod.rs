@@ -42,10 +42,13 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
     let folder = variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR"]).unwrap_or("/conf");
     let named = variables.get("ZOOCFG");
     let own_file = Path::new(folder).join(named.unwrap_or("zoo.cfg"));
+    // The official image generates a missing file only in its own folder.
+    let generated_in = ["/conf", variables.get("ZOO_CONF_DIR").unwrap_or("/conf")].map(Path::new);
+    let is_optional = named.is_none() && generated_in.contains(&Path::new(folder));
     for file in [own_file.as_path()].into_iter().chain(OTHER_FILES.map(Path::new)) {
         match host.read(file) {
             Ok(text) => return load_text(&text, file, JavaFlags::read(file, host)?, host),
-            Err(error) if error.kind() == ErrorKind::NotFound && named.is_none() => {}
+            Err(error) if error.kind() == ErrorKind::NotFound && is_optional => {}
             // This file is intended. Falling back to the environment could start a standalone
             // server where a member of an ensemble was configured.
             Err(error) => return Err(read_error(file, &error)),
@@ -53,6 +56,11 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
     }
     let (text, flags) = (zoo_cfg(&variables, host)?, JavaFlags::read(&own_file, host)?);
     let mut loaded = load_text(&text, Path::new("zoo.cfg from the environment"), flags, host)?;
+    if let Some(name) = variables.unread_servers().filter(|_| loaded.config.standalone) {
+        return Err(ConfigError::general(format!(
+            "{name} is not supported, and this member would serve alone: name the members in ZOO_SERVERS"
+        )));
+    }
     loaded.notes.extend(variables.unread()?);
     Ok(loaded)
 }
@@ -129,12 +137,16 @@ fn directories<'a>(variables: &'a ContainerVariables, host: &dyn HostEnvironment
         })
     };
     let configured = variables.get("ZOO_DATA_DIR");
-    let is_decided = configured.is_some()
-        || ["/data/state", "/data/version-2"].iter().any(|dir| host.has_directory(Path::new(dir)));
-    let [data_dir, log_dir] = match OTHER_DIRS.into_iter().find(|[data, _]| !is_decided && is_on_volume(data))
-    {
-        Some([data, log]) => [data, if is_on_volume(log) { log } else { data }],
-        None => [configured.unwrap_or("/data"), "/datalog"],
+    let exists = |dir: &str| host.has_directory(Path::new(dir));
+    // Data stays where an earlier start has put it.
+    let is_eligible = |data: &str| match configured {
+        Some(configured) => Path::new(configured) == Path::new(data) && !exists("/datalog/log"),
+        None => !exists("/data/state") && !exists("/data/version-2"),
     };
+    let [data_dir, log_dir] =
+        match OTHER_DIRS.into_iter().find(|[data, _]| is_eligible(data) && is_on_volume(data)) {
+            Some([data, log]) => [data, if is_on_volume(log) { log } else { data }],
+            None => [configured.unwrap_or("/data"), "/datalog"],
+        };
     [data_dir, variables.get("ZOO_DATA_LOG_DIR").unwrap_or(log_dir)]
 }

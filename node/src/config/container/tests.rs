@@ -81,6 +81,9 @@ fn variables_that_could_split_the_ensemble_or_open_access_are_refused() {
         (("ZOOKEEPER_SSL_OCSP", "true"), "`ssl.ocsp=true` is not supported"),
         (("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas"), "cannot read /jaas"),
         (("ZOOCFG", "mine.cfg"), "/conf/mine.cfg: cannot read"),
+        (("ZOOCFGDIR", "/etc/zk"), "/etc/zk/zoo.cfg: cannot read"),
+        (("ZOOKEEPER_SERVER_2", "zoo2"), "ZOOKEEPER_SERVER_2 is not supported"),
+        (("ZK_SERVERS", "zoo1,zoo2"), "ZK_SERVERS is not supported"),
     ] {
         check(&[variable], &[expected]);
     }
@@ -121,6 +124,9 @@ fn data_is_kept_on_the_volume_of_any_image() {
         let mounts = ("/proc/self/mountinfo", mounts.as_str());
         check(&[mounts], &[&format!("state directory: {data:?}\nlog directory: {log:?}")]);
         check(&[mounts, ("/data/state/CURRENT", "")], &["state directory: \"/data\""]);
+        let named = ("ZOO_DATA_DIR", data);
+        check(&[mounts, named], &[&format!("log directory: {log:?}")]);
+        check(&[mounts, named, ("/datalog/log/CURRENT", "")], &["log directory: \"/datalog\""]);
     }
 }
 
@@ -132,6 +138,7 @@ fn mounted_file_takes_precedence_over_the_variables() {
     check(&[tick, (OTHER_FILES[0], text)], &["tick: 700ms"]);
     check(&[tick, ("ZOOCFGDIR", "/etc"), ("ZOOCFG", "a.cfg"), ("/etc/a.cfg", text)], &["tick: 700ms"]);
     check(&[("/conf/java.env", "JVMFLAGS=-Djute.maxbuffer=77")], &["frame_bytes: 77"]);
+    check(&[tick, ("ZOOCFGDIR", "/conf/")], &["tick: 1s"]);
 }
 
 #[test]

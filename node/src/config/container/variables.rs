@@ -49,6 +49,16 @@ impl ContainerVariables {
         self.read.borrow().iter().any(|name| name != AUTOCREATE_DISABLE && self.values.contains_key(name))
     }
 
+    /// A variable without effect that names other servers, as `ZOOKEEPER_SERVER_2` of some images.
+    pub(super) fn unread_servers(&self) -> Option<&str> {
+        let names_servers = |name: &str| {
+            let number = name.rsplit_once("_SERVER_").map(|(_, number)| number.parse::<u64>());
+            name.ends_with("_SERVERS") || number.is_some_and(|number| number.is_ok())
+        };
+        let mut names = PREFIXES.iter().flat_map(|prefix| self.with_prefix(prefix)).map(|(name, _)| name);
+        names.find(|name| names_servers(name) && !self.read.borrow().contains(*name))
+    }
+
     /// A note for each variable without effect.
     ///
     /// # Errors

@@ -58,6 +58,23 @@ fn misplaced_prefix_never_opens_access() {
 }
 
 #[test]
+fn flags_that_resemble_server_lines_are_ignored() {
+    let flags = ("JVMFLAGS", "-Dzookeeper.server.principal=zk/host -Dserver.port=8080");
+    check_with(&format!("{STANDALONE}zookeeper.server.realm=A"), &[flags], "standalone: true");
+}
+
+#[test]
+fn flags_are_read_from_the_other_scripts_of_zookeeper() {
+    let script = "JAVA_OPTS=-Djute.maxbuffer=77";
+    check_with(STANDALONE, &[("ZOOCFGDIR", "/conf"), ("/conf/java.env", script)], "frame_bytes: 77");
+    for (file, is_read) in [("/etc/zookeeper/conf/zoo.cfg", true), ("/etc/corral/zoo.cfg", false)] {
+        let host = [(file, STANDALONE), ("/etc/default/zookeeper", script)];
+        let text = describe(load(Path::new(file), &FakeHost(&host)));
+        assert_eq!(text.contains("frame_bytes: 77"), is_read, "{text}");
+    }
+}
+
+#[test]
 fn flags_are_read_from_the_scripts_beside_the_file() {
     for script in [
         ("./java.env", "export SERVER_JVMFLAGS=\"-Xmx512m -Djute.maxbuffer=77 $SERVER_JVMFLAGS\""),

@@ -16,6 +16,8 @@ fn keys_of_zookeeper_select_the_protection() {
         ("portUnification=true", "tls_stage: Accept"),
         ("portUnification=true\nsslQuorum=true", "tls_stage: Send"),
         ("sslQuorum=true # for the review", "tls_stage: Require"),
+        ("sslQuorum=\"true\"", "must be `true` or `false`"),
+        ("quorum.auth.enableSasl=on", "is not supported"),
         ("sslQuorum=true", "checks_callees: true, checks_callers: true"),
         ("sslQuorum=true\nssl.quorum.hostnameVerification=false", "names are not checked"),
         ("sslQuorum=true\ncorral.crlFiles=/a, /b", r#"revocation_lists: ["/a", "/b"]"#),
