@@ -27,14 +27,15 @@ pub(super) async fn restrict(
         request.uri().path().strip_prefix(&admin.commands_url).and_then(|rest| rest.strip_prefix('/'));
     let command = command.unwrap_or_default();
     // The other commands reveal data, and by default need no login.
-    if !caller.is_local && !admin.serves_other_hosts && command != "ruok" {
-        return (
+    let checked = if caller.is_local || admin.serves_other_hosts || command == "ruok" {
+        check(&context, &caller, &request, command)
+    } else {
+        Err((
             StatusCode::FORBIDDEN,
-            "other hosts may only use `ruok`, unless `admin.serverAddress` is set\n",
-        )
-            .into_response();
-    }
-    if let Err((status, reason)) = check(&context, &caller, &request, command) {
+            "only `ruok` is answered beyond localhost, unless `admin.serverAddress` is set",
+        ))
+    };
+    if let Err((status, reason)) = checked {
         return (status, [(header::CONTENT_TYPE, "application/json")], commands::failure(command, reason))
             .into_response();
     }
