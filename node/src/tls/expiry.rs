@@ -1,4 +1,5 @@
 //! Warns before a certificate expires, and after a revocation list has become outdated.
+use std::collections::HashSet;
 use std::time::SystemTime;
 
 use der::Decode as _;
@@ -21,7 +22,10 @@ pub(super) struct Expiry {
 impl Expiry {
     pub(super) fn of(chain: &[CertificateDer<'_>], lists: &[CertificateRevocationListDer<'_>]) -> Self {
         let chain = chain.iter().flat_map(|certificate| Certificate::from_der(certificate));
+        // Only the first list of an issuer applies.
+        let mut issuers = HashSet::new();
         let lists = lists.iter().flat_map(|list| <CertificateList>::from_der(list));
+        let lists = lists.filter(|list| issuers.insert(list.tbs_cert_list.issuer.to_string()));
         Self {
             chain_end: chain.map(|one| one.tbs_certificate().validity().not_after.to_system_time()).min(),
             lists_end: lists.filter_map(|list| Some(list.tbs_cert_list.next_update?.to_system_time())).min(),

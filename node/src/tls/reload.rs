@@ -87,7 +87,9 @@ impl ReloadingTls {
             *self.context.lock() = context;
             tracing::info!(port = self.port, "certificates reloaded");
         } else if has_changed && waiting.is_some() {
-            self.report_unusable("the certificate has expired, or is not valid yet");
+            self.report_unusable(
+                "the certificate has expired or is not valid yet; trust store and revocation lists wait too",
+            );
         }
     }
 

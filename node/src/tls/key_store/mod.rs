@@ -35,7 +35,7 @@ pub(super) fn certificates(store: &KeyStoreConfig) -> anyhow::Result<Vec<Certifi
         KeyStoreFormat::Pkcs12 => {
             let mut bags = Pkcs12Archive::from_pkcs12(bytes, password)?.certs;
             // As in Java, the issuers of a key are not trusted. `openssl` marks nothing as trusted,
-            // so all certificates of its archives count.
+            // so all certificates count in an archive without such marks.
             if bags.iter().any(|bag| bag.trusted) {
                 bags.retain(|bag| bag.trusted || bag.local_key_id.is_some());
             }
