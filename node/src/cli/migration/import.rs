@@ -112,7 +112,7 @@ fn newest_server(options: &ImportOptions, old: &ZooKeeperConfig) -> Result<Serve
         ensure!(
             options.ignore_digest || !newest.as_ref().is_some_and(contradicts),
             "{} has another tree at {} than an earlier --from: one of them lacks a log. \
-             --ignore-digest takes the later --from",
+             --ignore-digest accepts this",
             source.display(),
             data.mirror.last_zxid()
         );
@@ -121,7 +121,7 @@ fn newest_server(options: &ImportOptions, old: &ZooKeeperConfig) -> Result<Serve
     }
     let voters: BTreeSet<u64> =
         old.servers.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
-    if let Some(key) = special_quorum_key(old.entries()).filter(|_| !voters.is_subset(&ids)) {
+    if let Some(key) = special_quorum_key(old.entries(), &voters).filter(|_| !voters.is_subset(&ids)) {
         accept_risk(
             options,
             &format!("with `{key}`, the files of all of {voters:?} are needed; repeat --from"),

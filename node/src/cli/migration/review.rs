@@ -1,4 +1,6 @@
 //! Checks and describes ZooKeeper's state before a member takes it over.
+use std::collections::{BTreeMap, BTreeSet};
+
 use anyhow::{Result, bail};
 use machine::FeatureLevel;
 use node::config::{Config, RolloutStage, ZooKeeperConfig};
@@ -42,14 +44,18 @@ pub(super) fn requirements(old: &ZooKeeperConfig, new: &Config) -> Requirements 
 
 /// The key that lets other servers than a majority of the voters commit, if there is one.
 pub(super) fn special_quorum_key<'a>(
-    mut entries: impl Iterator<Item = (&'a str, &'a str)>,
-) -> Option<&'a str> {
-    let mut groups = 0;
-    let (key, _) = entries.find(|(key, value)| {
-        groups += usize::from(key.starts_with("group."));
-        groups > 1 || *key == "oraclePath" || key.starts_with("weight.") && value.trim() != "1"
-    })?;
-    Some(key)
+    entries: impl Iterator<Item = (&'a str, &'a str)>,
+    voters: &BTreeSet<u64>,
+) -> Option<String> {
+    let entries: BTreeMap<_, _> = entries.collect();
+    let second_group = entries.keys().filter(|key| key.starts_with("group.")).nth(1);
+    if let Some(key) = second_group.or(entries.keys().find(|key| **key == "oraclePath")) {
+        return Some((*key).to_owned());
+    }
+    let weight = |key: &str| entries.get(key).map_or("1", |weight| weight.trim());
+    let keys: Vec<String> = voters.iter().map(|id| format!("weight.{id}")).collect();
+    let are_equal = keys.windows(2).all(|pair| weight(&pair[0]) == weight(&pair[1]));
+    keys.iter().find(|key| !are_equal && weight(key) != "1").cloned()
 }
 
 /// Fails if the tree is known to differ from ZooKeeper's.
@@ -88,12 +94,13 @@ mod tests {
         for (lines, expected) in [
             ("tickTime=2000", None),
             ("group.1=1:2:3 weight.1=1", None),
+            ("group.1=1:2:3 weight.1=2 weight.2=2 weight.3=2 weight.4=0", None),
             ("group.1=1:2:3 weight.1=3", Some("weight.1")),
             ("group.1=1:2 group.2=3", Some("group.2")),
             ("oraclePath=/oracle", Some("oraclePath")),
         ] {
             let entries = lines.split(' ').filter_map(|line| line.split_once('='));
-            assert_eq!(special_quorum_key(entries), expected, "{lines}");
+            assert_eq!(special_quorum_key(entries, &[1, 2, 3].into()).as_deref(), expected, "{lines}");
         }
     }
 }

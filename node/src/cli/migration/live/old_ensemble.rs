@@ -44,12 +44,6 @@ impl OldEnsemble {
     /// A server has the observer's id, so the leader would count the observer in its place. Or
     /// a minority may commit, so the end of a majority would prove nothing.
     pub(super) fn voters(&self, lines: &str) -> Result<Servers> {
-        let reported = lines.lines().filter_map(|line| line.split_once('='));
-        if let Some(key) = special_quorum_key(self.config.entries()).or(special_quorum_key(reported)) {
-            bail!(ConfigError::general(format!(
-                "ZooKeeper has `{key}`, so its quorum is no plain majority: stop it, and use `corral import`"
-            )));
-        }
         let mut servers = Servers::new();
         for (id, text) in lines.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')) {
             let (id, reported) = (id.parse()?, ServerLine::parse(text).map_err(anyhow::Error::msg)?);
@@ -70,6 +64,15 @@ impl OldEnsemble {
             servers.len() > 1,
             ConfigError::general("ZooKeeper has only one voter: stop it, and use `corral import`")
         );
+        let voters = servers.keys().copied().collect();
+        let reported = lines.lines().filter_map(|line| line.split_once('='));
+        if let Some(key) =
+            special_quorum_key(self.config.entries(), &voters).or(special_quorum_key(reported, &voters))
+        {
+            bail!(ConfigError::general(format!(
+                "ZooKeeper has `{key}`, so its quorum is no plain majority: stop it, and use `corral import`"
+            )));
+        }
         Ok(servers)
     }
 

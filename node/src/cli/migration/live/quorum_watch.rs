@@ -77,15 +77,18 @@ impl QuorumWatch {
     /// The time since which no majority runs; `None` while one may.
     ///
     /// # Errors
-    /// A follower has restarted, left its leader, or does not answer.
+    /// A follower has restarted or left its leader, or too few answer.
     pub(super) fn lost_at(&self) -> Result<Option<Instant>> {
-        let mut times = Vec::new();
+        let (mut times, mut watched) = (Vec::new(), self.followers.len());
         for (id, state) in &self.followers {
             match *state.lock() {
                 FollowerState::Running => {}
                 FollowerState::Stopped(at) => times.push(at),
                 FollowerState::Disturbed => anyhow::bail!("server {id} has restarted or left its leader"),
-                FollowerState::Silent => anyhow::bail!("server {id} does not answer"),
+                FollowerState::Silent => {
+                    watched -= 1;
+                    ensure!(watched >= self.needed, "server {id} does not answer");
+                }
             }
         }
         times.sort_unstable();
