@@ -5,7 +5,7 @@ imagePullSecrets: []
 
 # The number of members. Read docs/kubernetes.md before you change it in a running ensemble.
 replicas: 3
-# The last members of this number have no vote.
+# This many members have no vote: those with the highest numbers.
 observers: 0
 
 # Further lines of zoo.cfg. They take precedence over those of the chart.

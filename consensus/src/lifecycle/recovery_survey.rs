@@ -116,7 +116,8 @@ impl RecoverySurvey {
         if assessment.all_logs_lost && !std::mem::replace(&mut answers.loss_is_logged, true) {
             error!(
                 "all voters have lost their logs, and not all were stopped cleanly: acknowledged writes may be \
-                 missing. Restore the logs, or run `corral recover --force-new-ensemble` on one member"
+                 missing. Stop all, restore the logs and delete each `state/LOG_ID`, or run `corral recover \
+                 --force-new-ensemble` on one member"
             );
         }
         // If a peer has not answered, it may still win an election with a vote that this member

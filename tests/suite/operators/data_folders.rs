@@ -105,6 +105,25 @@ fn ensemble_continues_without_its_logs_only_after_a_clean_stop() {
 }
 
 #[test]
+fn logs_that_all_voters_had_lost_can_be_restored() {
+    let mut ensemble = Ensemble::start_three();
+    ensemble.wait_until_recovered();
+    create(&ensemble, 1, "/only-in-the-logs");
+    ensemble.ids().for_each(|id| ensemble.kill(id));
+    let folders: Vec<_> = ensemble.ids().map(|id| ensemble.directory(id)).collect();
+    folders.iter().for_each(|dir| fs::rename(dir.join("data/log"), dir.join("unmounted")).unwrap());
+    ensemble.ids().for_each(|id| ensemble.start_member(id));
+    ensemble.ids().for_each(|id| wait_for_log(&ensemble, id, "delete each `state/LOG_ID`"));
+    ensemble.stop_all();
+    for (id, dir) in (1..).zip(folders) {
+        remove_log(&ensemble, id);
+        fs::rename(dir.join("unmounted"), dir.join("data/log")).unwrap();
+        fs::remove_file(dir.join("data/state/LOG_ID")).unwrap();
+    }
+    start_and_find(&mut ensemble, "/only-in-the-logs");
+}
+
+#[test]
 fn unwritable_folder_is_reported_with_the_command_that_helps() {
     let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
     let data = ensemble.directory(1).join("data");
