@@ -38,7 +38,7 @@ struct Attempt {
     closed_at: Option<Instant>,
 }
 
-/// What the operator must know before ZooKeeper is stopped.
+/// The facts that the operator needs before ZooKeeper is stopped.
 pub(super) struct SwitchAdvice<'a> {
     /// The servers to stop first.
     pub(super) followers: Vec<u64>,
