@@ -3,6 +3,7 @@
 # checkout and pulls nothing. The environment variables are those of ZooKeeper's official image.
 x-member: &member
   image: corral:latest
+  pull_policy: never
   restart: unless-stopped
   stop_grace_period: 10s
   healthcheck:
@@ -37,7 +38,6 @@ services:
 
   corral2:
     <<: *member
-    pull_policy: never
     hostname: corral2
     ports: ["${CORRAL_PORT_2:-2182}:2181"]
     volumes: ["data2:/data", "log2:/datalog"]
@@ -47,7 +47,6 @@ services:
 
   corral3:
     <<: *member
-    pull_policy: never
     hostname: corral3
     ports: ["${CORRAL_PORT_3:-2183}:2181"]
     volumes: ["data3:/data", "log3:/datalog"]
