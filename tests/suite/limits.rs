@@ -335,7 +335,7 @@ fn connections_without_a_connect_request_are_closed() {
         std::io::Read::read_to_end(stream, &mut received).unwrap();
         assert_eq!(received, b"");
     }
-    assert_eq!(ensemble.metric(1, "sessionless_connections_expired"), 2);
+    ensemble.wait_for_metric(1, "sessionless_connections_expired", 2);
 }
 
 #[test]

@@ -16,6 +16,18 @@ impl Ensemble {
         parse_metric(&self.mntr(id), name)
     }
 
+    /// Waits until a metric has the value `expected`. A member may count an event after its client
+    /// has seen it, so a test cannot read such a metric only once.
+    ///
+    /// # Panics
+    /// If the metric does not get this value in time.
+    #[track_caller]
+    pub fn wait_for_metric(&self, id: usize, name: &str, expected: i64) {
+        let value =
+            wait::within(wait::TIMEOUT, || Some(self.metric(id, name)).filter(|&now| now == expected));
+        assert_eq!(value.unwrap_or_else(|| self.metric(id, name)), expected, "{name} of member {id}");
+    }
+
     /// Like [`Self::metric`], but returns `None` if the member does not serve clients.
     ///
     /// # Panics
