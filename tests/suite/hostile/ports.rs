@@ -93,7 +93,7 @@ fn invalid_input_on_the_peer_port_is_harmless() {
     target.check_with_memory("invalid input on the peer port");
     drop(connections);
     target.check_with_memory("disconnects from the peer port");
-    assert!(target.ensemble.leader().is_some());
+    target.ensemble.wait_for_leader();
 }
 
 #[test]

@@ -101,10 +101,10 @@ impl TraceRunner {
         let ensemble = self.ensemble()?;
         if needs_snapshot {
             // Raft keeps the entries that it is sending to a member until it notices that the
-            // member is gone.
-            let leader = ensemble.wait_for_leader();
+            // member is gone. The leader may change meanwhile.
             wait::until("the log that home needs was compacted", || {
-                (ensemble.metric(leader, "corral_log_purged") > compacted_to).then_some(())
+                let purged = ensemble.metric_if_serving(ensemble.leader()?, "corral_log_purged")?;
+                (purged > compacted_to).then_some(())
             });
         }
         for member in members {
