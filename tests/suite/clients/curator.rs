@@ -46,13 +46,11 @@ fn caches_converge_after_member_failures() {
     }
 
     let expected = changes.finish();
-    let events = wait::within(wait::TIMEOUT, || {
-        let events = caches.events();
-        (events.last().map(|(_, event)| event) == expected.last() && events.len() >= expected.len())
-            .then_some(events)
+    let (received, repeats) = wait::within(wait::TIMEOUT, || {
+        let (received, repeats) = remove_repeats(caches.events());
+        (received.len() >= expected.len()).then_some((received, repeats))
     })
-    .unwrap_or_else(|| caches.events());
-    let (received, repeats) = remove_repeats(events);
+    .unwrap_or_else(|| remove_repeats(caches.events()));
     let matching = received.iter().zip(&expected).take_while(|(event, change)| event == change).count();
     assert!(
         received == expected,
