@@ -61,7 +61,12 @@ fn either_side_may_die_during_the_copy_and_after_it() {
 
         both.start_following(1);
         let observer = forward_until(&listener, target, last.as_bytes());
-        assert!(both.migrate(1, "--switch").1.contains("not copied yet"));
+        // The member shows its reason for only a second, so a stalled command may miss it.
+        harness::wait::until("the switch was refused during the copy", || {
+            let (code, output) = both.migrate(1, "--switch");
+            assert_ne!(code, 0, "{output}");
+            output.contains("not copied yet").then_some(())
+        });
         drop(listener);
         both.old.kill(leader);
         observer.shutdown(Shutdown::Both).unwrap();

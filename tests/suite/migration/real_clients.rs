@@ -115,8 +115,9 @@ fn check_switches(server: ServerKind) {
     let (java, mut pauses) = (&clients[0], Vec::new());
     for round in 1..=std::env::var("CORRAL_SWITCHES").map_or(2, |count| count.parse().unwrap()) {
         both.follow_with_all();
-        let (_, short) = Connection::open(both.old.address(1), 10_000);
         let before = java.next_times();
+        // This session sends no pings, so it must not wait for the Java sessions to reconnect.
+        let (_, short) = Connection::open(both.old.address(1), 10_000);
         let attempts = both.switch();
         both.new.wait_until_serving();
         let (_, resumed) = Connection::connect(both.new.address(1), &ConnectRequest::resume(&short, 0));

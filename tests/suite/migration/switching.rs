@@ -62,8 +62,11 @@ fn members_may_die_directly_before_and_after_the_takeover() {
         both.request_switch();
         dead.iter().for_each(|id| both.new.kill(*id));
         both.switch();
-        both.new.kill(1);
-        both.start_following(1);
+        // A stalled member may refuse while another takes over. It cannot follow ZooKeeper again.
+        let has_marker = |id: &usize| both.new.directory(*id).join("data/migration/taken-over").exists();
+        let taken_over = both.new.ids().find(has_marker).unwrap();
+        both.new.kill(taken_over);
+        both.start_following(taken_over);
         start_stopped(&mut both.new);
         load.wait_for_progress(30);
         check_load(&both.new.addresses(), &load.pause());
@@ -90,6 +93,8 @@ fn sessions_of_all_server_ids_continue_expire_or_stay_closed() {
     let short = [500, 1_000, 3_000].map(|timeout_ms| {
         let (mut client, session) = Connection::open(both.old.address(3), timeout_ms);
         client.send(&Op::create(&format!("/short-{timeout_ms}"), b"", EPHEMERAL)).unwrap();
+        // The znode must exist before the switch, unless its session has expired already.
+        let _reply_or_disconnect = client.receive();
         (client, session)
     });
 
