@@ -70,7 +70,8 @@ fn difference_is_found_and_shrunk() {
         assert!(seed < 20, "the difference between members with and without TTL znodes was not found");
         let steps = steps(seed, 300, &[Area::Kinds]);
         let Err(difference) = pair.run(&steps, None) else { continue };
-        let shrunken = shorten(&mut pair, &steps, &difference, SHRINK_TIME_MAX);
+        // The result is only short enough if the time limit does not end the search.
+        let shrunken = shorten(&mut pair, &steps, &difference, wait::TIMEOUT);
         let text = shrunken.to_string();
         assert!(shrunken.steps.len() <= 2, "{text}");
         assert!(text.contains("err=-6"), "{text}");
