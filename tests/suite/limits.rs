@@ -19,7 +19,8 @@ use proto::jute::write::Writer;
 use proto::limits::CONCURRENT_WRITES_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-const TIMEOUT_MS: i32 = 30_000;
+/// The longest session timeout, because some clients are idle during hundreds of log syncs.
+const TIMEOUT_MS: i32 = 60_000;
 
 const THROTTLED: i32 = -127;
 const NO_NODE: i32 = -101;
@@ -117,9 +118,11 @@ fn clients_leave_file_descriptors_to_the_log_and_the_state() {
     }
     assert!(clients.iter_mut().all(|client| client.call(&Op::ping()).err == 0));
     clients.truncate(100);
-    let mntr = wait::until("a four-letter word was accepted", || ensemble.four_letter(1, "mntr").ok());
+    // Writes do not wait for the flush and the purge.
+    let mntr = wait::until("the state was flushed and the log was purged", || {
+        ensemble.four_letter(1, "mntr").ok().filter(|mntr| parse_metric(mntr, "corral_log_purged") > 0)
+    });
     assert!(parse_metric(&mntr, "connection_rejected") >= 1_488);
-    assert!(parse_metric(&mntr, "corral_log_purged") > 0, "the state was flushed");
 }
 
 #[test]
@@ -273,13 +276,19 @@ fn total_size_of_large_requests_is_limited() {
     assert_eq!(ensemble.metric(1, "large_requests_rejected"), 1);
 
     let (mut one, mut other) = (open(&ensemble), open(&ensemble));
-    send_at_once(&mut one, &[create("/large-1", 2_000), create("/large-2", 2_000)]);
-    wait::until("two large requests were in flight", || {
-        (ensemble.metric(1, "outstanding_requests") >= 2).then_some(())
+    let large = || Op::set_data("/", &[7; 2_000], -1);
+    let are_two_in_flight = || (ensemble.metric(1, "outstanding_requests") >= 2).then_some(());
+    // The first two are in flight for only one sync. A stalled test misses that and tries again.
+    let end = wait::until("a third large request was rejected", || {
+        send_at_once(&mut one, &[large(), large()]);
+        let third = wait::within(Duration::from_secs(5), are_two_in_flight).map(|()| {
+            send_at_once(&mut other, &[large()]);
+            other.receive()
+        });
+        assert_eq!([one.expect_reply().err, one.expect_reply().err], [0, 0]);
+        third?.err()
     });
-    send_at_once(&mut other, &[create("/large-3", 2_000)]);
-    other.expect_disconnect();
-    assert_eq!([one.expect_reply().err, one.expect_reply().err], [0, 0]);
+    assert_ne!(end.kind(), ErrorKind::TimedOut, "the client was not disconnected");
     assert_eq!(ensemble.metric(1, "large_requests_rejected"), 2);
     // Answered and rejected requests release their share of the limit.
     for number in 4..10 {

@@ -35,6 +35,10 @@ fn isolate(ensemble: &mut Ensemble, id: usize) {
         ensemble.kill(other);
     }
     wait_for_isro(ensemble, id, "ro");
+    if !ServerKind::under_test().is_apache() {
+        // The member answers `ro` shortly before it opens read-only sessions.
+        ensemble.wait_for_line(id, &["entering read-only mode"]);
+    }
 }
 
 #[track_caller]

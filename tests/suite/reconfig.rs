@@ -313,7 +313,9 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     let text = run_member_command(&ensemble, 2, &["add", &observer_line]);
     assert!(text.contains(&observer_line), "{text}");
     ensemble.wait_until_serving();
-    assert!(ensemble.four_letter(4, "srvr").unwrap().contains("Mode: observer"));
+    harness::wait::until("the added member was an observer", || {
+        ensemble.four_letter(4, "srvr").ok().filter(|answer| answer.contains("Mode: observer")).map(drop)
+    });
     assert_eq!(client.expect_event(), (3, "/zookeeper/config".to_owned()));
     run_member_command(&ensemble, 4, &["promote", "4"]);
     load.wait_for_progress(WRITES_PER_PHASE);

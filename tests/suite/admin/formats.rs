@@ -11,10 +11,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
-use harness::{Connection, EnsembleOptions, Op, ServerKind};
+use harness::{Connection, EnsembleOptions, Op, ServerKind, wait};
 use serde_json::Value;
 
-use super::{AdminEnsemble, TIMEOUT_MS, http};
+use super::{AdminEnsemble, http};
 
 const WORDS: [&str; 17] = [
     "ruok", "isro", "srvr", "stat", "conf", "envi", "cons", "dirs", "dump", "wchs", "wchc", "wchp", "hash",
@@ -158,13 +158,18 @@ fn output_forms_match_zookeeper() {
 
 /// Opens sessions that have ephemerals and watches, so that the answers are not empty.
 fn clients(cluster: &AdminEnsemble, id: usize) -> [Connection; 2] {
-    let open = || Connection::open(cluster.ensemble.address(id), TIMEOUT_MS).0;
-    let (mut one, mut two) = (open(), open());
+    let ((mut one, first), (mut two, second)) = (cluster.client(id), cluster.client(id));
     let _may_exist = one.call(&Op::create("/made", b"", PERSISTENT));
     assert_eq!(one.call(&Op::create(&format!("/held-{id}"), b"", EPHEMERAL)).err, 0);
     assert_eq!(one.call(&Op::sync("/made")).err, 0);
     assert_eq!(one.call(&Op::get_data("/made", true)).err, 0);
     assert_eq!(two.call(&Op::exists("/missing", true)).err, -101);
+    // Corral lists a watch once it is replicated, and the reply does not wait for that.
+    wait::until("the watches were listed", || {
+        let listing = cluster.four_letter(id, "wchc");
+        let is_listed = |session: i64| listing.contains(&format!("{session:#x}\n"));
+        (is_listed(first.session) && is_listed(second.session)).then_some(())
+    });
     [one, two]
 }
 
