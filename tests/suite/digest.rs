@@ -12,6 +12,9 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_bina
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 30_000;
 
+/// Exit code of `corral digest` when it could not compare all members.
+const INCOMPLETE: i32 = 3;
+
 /// Runs `corral` with these arguments.
 fn run<A: AsRef<std::ffi::OsStr>>(arguments: impl IntoIterator<Item = A>) -> Output {
     Command::new(corral_binary().unwrap()).args(arguments).output().unwrap()
@@ -76,7 +79,10 @@ fn running_members_are_compared_at_one_log_position_under_load() {
         // Any member can run the comparison. The client skips a server that it cannot reach.
         let first_unreachable = format!("127.0.0.1:1,{}", admin[1]);
         for server in [&admin[0], &admin[2], &first_unreachable] {
-            let output = run(["digest", "--server", server]);
+            // The load may cause an election, during which no marker can be appended.
+            let compare = || run(["digest", "--server", server]);
+            let complete = || Some(compare()).filter(|output| output.status.code() != Some(INCOMPLETE));
+            let output = wait::within(wait::TIMEOUT, complete).unwrap_or_else(compare);
             let text = output_text(&output);
             assert_eq!(output.status.code(), Some(0), "{text}");
             assert!(
@@ -90,10 +96,11 @@ fn running_members_are_compared_at_one_log_position_under_load() {
         }
     });
     // A member that does not answer is reported as not compared, not as identical.
+    ensemble.wait_until_recovered();
     ensemble.kill(3);
     ensemble.wait_until_serving();
     let output = run(["digest", "--server", &admin[0]]);
-    assert_eq!(output.status.code(), Some(3), "{}", output_text(&output));
+    assert_eq!(output.status.code(), Some(INCOMPLETE), "{}", output_text(&output));
     assert!(output_text(&output).contains("member 3: not compared: "), "{}", output_text(&output));
 }
 
@@ -121,7 +128,7 @@ fn killed_members_are_compared_after_replaying_their_logs() {
         assert_eq!(client.call(&Op::create(&format!("/n-{number}"), b"x", PERSISTENT)).err, 0);
     }
     let running = compare_dirs(&data_dirs(&ensemble));
-    assert_eq!(running.status.code(), Some(3), "{}", output_text(&running));
+    assert_eq!(running.status.code(), Some(INCOMPLETE), "{}", output_text(&running));
     assert!(output_text(&running).contains("runs: "), "{}", output_text(&running));
     for id in ensemble.ids() {
         ensemble.kill(id);

@@ -113,11 +113,18 @@ fn with_session<T>(ensemble: &Ensemble, member: usize, run: impl FnOnce(&mut Con
     result
 }
 
+/// Returns a metric once the member serves. A member under load may lose its leader for a moment.
+#[track_caller]
+fn metric(ensemble: &Ensemble, id: usize, name: &str) -> i64 {
+    wait::until(&format!("member {id} served clients"), || ensemble.metric_if_serving(id, name))
+}
+
 /// Returns the size of the state once all members report the same.
 #[track_caller]
 fn state_bytes(ensemble: &Ensemble) -> i64 {
     wait::until("all members reported the same state size", || {
-        let all: BTreeSet<i64> = ensemble.ids().map(|id| ensemble.metric(id, "corral_world_bytes")).collect();
+        let all: BTreeSet<i64> =
+            ensemble.ids().map(|id| metric(ensemble, id, "corral_world_bytes")).collect();
         all.first().copied().filter(|_| all.len() == 1)
     })
 }
@@ -193,8 +200,8 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     let bytes_max = MEMORY_MAX + (WRITERS * 2 * ZNODE_BYTES) as i64;
     assert!((MEMORY_MAX + 1..bytes_max).contains(&bytes), "the state takes {bytes} bytes");
     for id in ensemble.ids() {
-        assert_eq!(ensemble.metric(id, "corral_world_bytes_max"), MEMORY_MAX);
-        let rejected = ensemble.metric(id, "corral_writes_refused_full");
+        assert_eq!(metric(&ensemble, id, "corral_world_bytes_max"), MEMORY_MAX);
+        let rejected = metric(&ensemble, id, "corral_writes_refused_full");
         assert!(rejected >= 3 * WRITERS as i64, "member {id} counts {rejected} rejected writes");
         let log = ensemble.log(id);
         assert!(
@@ -207,6 +214,7 @@ fn member_at_memory_limit_rejects_only_growing_writes_also_after_failover() {
     }
     check(&ensemble, &writers);
 
+    ensemble.wait_until_recovered();
     let (stop, rejected) = (AtomicBool::new(false), AtomicU64::new(0));
     let leader = ensemble.wait_for_leader();
     std::thread::scope(|scope| {
@@ -293,6 +301,7 @@ fn memory_limit_of_the_leader_applies_to_all_members() {
     }
     let mut ensemble =
         Ensemble::start(&EnsembleOptions::members(3).with_admin().with_config_line("corral.memoryMaxMiB=0"));
+    ensemble.wait_until_recovered();
     let leader = ensemble.wait_for_leader();
     for id in ensemble.ids().filter(|id| *id != leader) {
         ensemble.stop(id);
@@ -311,7 +320,7 @@ fn memory_limit_of_the_leader_applies_to_all_members() {
 
     ensemble.kill(leader);
     let other = wait::until("another member led", || ensemble.leader());
-    assert_eq!(ensemble.metric(other, "corral_world_bytes_max"), 1 << 20);
+    assert_eq!(metric(&ensemble, other, "corral_world_bytes_max"), 1 << 20);
     writer.fill();
     ensemble.start_member(leader);
     ensemble.wait_until_serving();

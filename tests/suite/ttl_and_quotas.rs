@@ -12,15 +12,17 @@ const DELETED: i32 = 2;
 
 const TIMEOUT_MS: i32 = 20_000;
 
-/// Starts three members that check for expired znodes twice a second.
+/// Starts three members that check for expired znodes twice a second, and waits until all can vote.
 fn start_ensemble() -> Ensemble {
-    Ensemble::start(
+    let ensemble = Ensemble::start(
         &EnsembleOptions::members(3)
             .with_config_line("enforceQuota=true")
             .with_config_line("extendedTypesEnabled=true")
             .with_config_line("znode.container.checkIntervalMs=500")
             .with_jvm_flag("-Dznode.container.checkIntervalMs=500"),
-    )
+    );
+    ensemble.wait_until_recovered();
+    ensemble
 }
 
 #[track_caller]
@@ -97,6 +99,7 @@ fn expired_znodes_are_deleted_also_after_a_leader_change() {
     // The next leader deletes expired znodes too.
     ensemble.kill(leader);
     assert_ne!(ensemble.wait_for_leader(), leader);
+    ensemble.wait_until_serving();
     let mut client = open(&ensemble, survivor);
     assert_eq!(client.call(&Op::delete("/parent")).err, NOT_EMPTY);
     must_succeed(&mut client, &Op::delete("/used/child"));

@@ -54,8 +54,9 @@ fn sasl_acls_apply_on_every_member() {
 
     // A session that moves to another member must authenticate again.
     let seen = bob.call(&Op::exists("/mine", false)).zxid;
+    ensemble.wait_until_recovered();
     ensemble.kill(1);
-    ensemble.wait_for_leader();
+    ensemble.wait_until_serving();
     let (mut bob, _) = Connection::connect(ensemble.address(2), &ConnectRequest::resume(&response, seen));
     assert_eq!(bob.call(&Op::set_data("/mine", b"", -1)).err, NO_AUTH);
     authenticate(&mut bob, "bob", "bobsecret");

@@ -92,8 +92,9 @@ fn certificate_identity_applies_on_every_member() {
 
     // The session moves to another member, and the certificate gives the same rights.
     let seen = first.call(&Op::exists("/mine", false)).zxid;
+    ensemble.wait_until_recovered();
     ensemble.kill(1);
-    ensemble.wait_for_leader();
+    ensemble.wait_until_serving();
     let (mut moved, again) =
         Connection::connect(tunnels[1].address, &ConnectRequest::resume(&response, seen));
     assert_eq!(again.session, response.session);
