@@ -10,15 +10,22 @@ use harness::tree::TreeSnapshot;
 use harness::{Ensemble, EnsembleOptions, corral_binary};
 use serde_json::Value;
 
-/// Runs a workload briefly and returns its results.
+/// Runs a workload briefly and returns its results. Repeats it for longer if rows are missing,
+/// because one slow sync or an election can outlast the brief run.
 #[track_caller]
-fn run_bench(ensemble: &Ensemble, arguments: &[&str]) -> Value {
+fn run_bench(ensemble: &Ensemble, arguments: &[&str], has_all_rows: impl Fn(&Value) -> bool) -> Value {
+    let brief = run_bench_for(ensemble, arguments, "0.5");
+    if has_all_rows(&brief) { brief } else { run_bench_for(ensemble, arguments, "5") }
+}
+
+#[track_caller]
+fn run_bench_for(ensemble: &Ensemble, arguments: &[&str], seconds: &str) -> Value {
     let folder = tempfile::tempdir().unwrap();
     let (json, plots) = (folder.path().join("results.json"), folder.path().join("plots"));
     let output = Command::new(corral_binary().unwrap())
         .arg("bench")
         .args(arguments)
-        .args(["--servers", &ensemble.connect_string(), "--seconds", "0.5", "--warmup", "0.1"])
+        .args(["--servers", &ensemble.connect_string(), "--seconds", seconds, "--warmup", "0.1"])
         .args(["--connections", "6", "--depth", "2", "--znodes", "250"])
         .args(["--json".as_ref(), json.as_os_str(), "--plots".as_ref(), plots.as_os_str()])
         .output()
@@ -57,7 +64,9 @@ fn every_workload_reports_its_request_kinds() {
         (&["mixed", "--rate", "500"], &["get", "set", "all"]),
         (&["read", "--mix", "exists=1,watch=1,sync=1"], &["exists", "watch", "sync", "all"]),
     ] {
-        let results = run_bench(&ensemble, arguments);
+        let results = run_bench(&ensemble, arguments, |results| {
+            reply_counts(results).iter().map(|(kind, _)| kind.as_str()).eq(kinds.iter().copied())
+        });
         let counts = reply_counts(&results);
         let found: Vec<&str> = counts.iter().map(|(kind, _)| kind.as_str()).collect();
         assert_eq!(found, kinds, "{arguments:?}: {results}");
@@ -65,9 +74,12 @@ fn every_workload_reports_its_request_kinds() {
         assert!(counts.iter().all(|(_, count)| (*count == 0) == is_idle), "{arguments:?}: {counts:?}");
         assert_eq!((&results["refused"], &results["broken_connections"]), (&Value::Array(vec![]), &0.into()));
     }
-    let ladder = run_bench(&ensemble, &["ladder"]);
-    let steps = ladder["rows"].as_array().unwrap().iter().filter(|row| row["kind"] == "all");
-    assert_eq!(steps.map(|row| row["connections"].as_u64().unwrap()).collect::<Vec<_>>(), [1, 2, 4, 6]);
+    let steps = |ladder: &Value| -> Vec<u64> {
+        let totals = ladder["rows"].as_array().unwrap().iter().filter(|row| row["kind"] == "all");
+        totals.map(|row| row["connections"].as_u64().unwrap()).collect()
+    };
+    let ladder = run_bench(&ensemble, &["ladder"], |ladder| steps(ladder).len() == 4);
+    assert_eq!(steps(&ladder), [1, 2, 4, 6]);
 
     let after = TreeSnapshot::read(ensemble.address(1), "/").unwrap();
     assert_eq!(

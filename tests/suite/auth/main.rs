@@ -21,7 +21,8 @@ use std::io::Write;
 use harness::{Connection, Ensemble, EnsembleOptions, scratch_directory};
 use tempfile::NamedTempFile;
 
-const TIMEOUT_MS: i32 = 10_000;
+/// Long, because clients send no pings while others write or wait.
+const TIMEOUT_MS: i32 = 60_000;
 
 const NO_AUTH: i32 = -102;
 const INVALID_ACL: i32 = -114;

@@ -86,7 +86,8 @@ fn missed_events_are_sent_only_after_authentication() {
     }
     let (options, _jaas) = options_with_users(2);
     let ensemble = Ensemble::start(&options.with_config_line("sessionRequireClientSASLAuth=true"));
-    let (mut watcher, response) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    // A twentieth of this timeout is the time that the client has to authenticate.
+    let (mut watcher, response) = Connection::open(ensemble.address(1), 10_000);
     authenticate(&mut watcher, "bob", "bobsecret");
     let seen = watcher.call(&Op::create("/a", b"", PERSISTENT)).zxid;
     assert_eq!(watcher.call(&Op::get_data("/a", true)).err, 0);
