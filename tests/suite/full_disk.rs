@@ -146,7 +146,8 @@ fn full_disks_stop_no_member() {
     // Now something else takes the rest.
     disks.iter().for_each(|disk| disk.fill(&ensemble, 0));
     for id in ensemble.ids() {
-        assert_eq!(ensemble.metric(id, "corral_disk_low"), 1, "member {id}");
+        // Two low disks are enough to reject writes. The third member may measure its disk later.
+        ensemble.wait_for_metric(id, "corral_disk_low", 1);
         assert!(ensemble.metric(id, "corral_disk_free_bytes") < RESERVE_BYTES as i64, "member {id}");
         // New sessions, reads and deletes do not need the space that is missing.
         let (mut client, _) = Connection::open(ensemble.address(id), TIMEOUT_MS);
