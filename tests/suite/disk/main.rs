@@ -27,6 +27,7 @@ fn create_znodes(ensemble: &Ensemble, member: usize, numbers: std::ops::Range<us
         let created = client.call(&Op::create(&format!("/filled-{number}"), &znode_data(number), PERSISTENT));
         assert_eq!(created.err, 0, "create {number}");
     }
+    close_session(client);
 }
 
 /// Starts an ensemble of Corral, whichever server is under test, and creates this many znodes
@@ -52,6 +53,13 @@ fn check_znodes(ensemble: &Ensemble, member: usize, numbers: std::ops::Range<usi
             "/filled-{number} on member {member}"
         );
     }
+    close_session(client);
+}
+
+/// Closes a session. If it expired while the members stop, only some would apply the expiry.
+#[track_caller]
+fn close_session(mut client: Connection) {
+    assert_eq!(client.call(&Op::close_session()).err, 0);
 }
 
 /// Runs `corral` with these arguments.
@@ -251,8 +259,9 @@ fn check_disk_failure(fault: DiskFault, part_of_path: &str, expected: &str) {
         .with_disk_faults()
         .with_config_line("corral.snapshotEvery=20")
         .with_config_line("corral.logKeep=20");
-    let (mut ensemble, leader) = start_with_znodes(options, 30);
-    let failing = ensemble.follower();
+    let (mut ensemble, _) = start_with_znodes(options, 30);
+    // The leader may have changed during these writes.
+    let (leader, failing) = (ensemble.wait_for_leader(), ensemble.follower());
     ensemble.set_disk_fault(failing, Some((fault, part_of_path)));
     create_znodes(&ensemble, leader, 30..130);
     let status = ensemble.wait_for_exit(failing);
