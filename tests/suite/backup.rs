@@ -274,8 +274,8 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
         output_text(&current)
     );
 
+    // Member 3 may lead. A connected client outlasts the election, but a new one may be refused.
     cluster.ensemble.isolate(3);
-    let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     create(&mut client, "/acknowledged", PERSISTENT);
     let refused = cluster.backup(3, &file, &[]);
     assert_eq!(refused.status.code(), Some(1), "{}", output_text(&refused));

@@ -8,12 +8,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use harness::connection::ConnectRequest;
+use harness::connection::{ConnectRequest, Reply};
 use harness::load::WriteRecord;
 use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
 use harness::watcher::{ReceivedEvent, WatchResend, Watcher};
-use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind, wait};
+use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, Packet, ServerKind, wait};
 
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -186,18 +186,19 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
     // The slow member gets in sync and stays so.
     let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     assert_eq!(client.call(&Op::create("/after", b"", PERSISTENT)).err, 0);
-    let mut client = wait::until("the slow member was in sync", || {
+    let reads: Vec<Op> =
+        (0..WRITERS).map(|writer| Op::get_data(&format!("/large-{writer}"), false)).collect();
+    let replies = wait::until("the slow member was in sync", || {
         let mut client = try_open(ensemble.address(slow))?;
-        (client.call(&Op::get_data("/after", false)).err == 0).then_some(client)
+        try_call(&mut client, &Op::get_data("/after", false)).filter(|reply| reply.err == 0)?;
+        reads.iter().map(|read| try_call(&mut client, read)).collect::<Option<Vec<Reply>>>()
     });
     assert_eq!(ensemble.wait_for_leader(), leader, "the leader changed");
     let snapshots = ensemble.log(slow).matches(SNAPSHOT_INSTALLED).count();
     eprintln!("the slow member received {snapshots} snapshots");
     let (mut other, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
-    for writer in 0..WRITERS {
-        let read = Op::get_data(&format!("/large-{writer}"), false);
-        let [slow, other] = [&mut client, &mut other].map(|client| client.call(&read).data());
-        assert!(slow == other, "the slow member has other data of writer {writer}");
+    for (writer, (read, reply)) in reads.iter().zip(replies).enumerate() {
+        assert!(reply.data() == other.call(read).data(), "the slow member has other data of writer {writer}");
     }
 }
 
@@ -206,6 +207,13 @@ fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
 fn try_open(member: SocketAddr) -> Option<Connection> {
     let connected = Connection::try_connect(member, &ConnectRequest::new(TIMEOUT_MS), wait::TIMEOUT);
     connected.ok().map(|(client, _)| client)
+}
+
+/// Sends a request to the slow member. Returns `None` if the member disconnects instead.
+fn try_call(client: &mut Connection, op: &Op) -> Option<Reply> {
+    client.send(op).ok()?;
+    let Packet::Reply(reply) = client.receive().ok()? else { return None };
+    Some(reply)
 }
 
 /// Writes random data until `stop` is set.

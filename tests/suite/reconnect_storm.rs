@@ -13,7 +13,8 @@ use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
 use harness::watcher::WatchResend;
 use harness::{
-    Connection, Ensemble, EnsembleOptions, IdleSessions, Load, Op, ServerKind, Watcher, idle_sessions, wait,
+    Connection, Ensemble, EnsembleOptions, IdleSessions, Load, Op, ServerKind, Session, Watcher,
+    idle_sessions, wait,
 };
 
 /// Parent of the ephemerals.
@@ -46,12 +47,13 @@ fn session_options(timeout_ms: i32) -> idle_sessions::IdleSessionOptions {
     }
 }
 
-/// Returns how many ephemerals a member has, after a sync.
+/// Returns how many ephemerals a member has, after a sync. The session reconnects, because the load
+/// of these tests may leave the member without a leader for longer than a new client can wait.
 fn count_ephemerals(member: SocketAddr) -> usize {
-    let (mut connection, _) = Connection::open(member, TIMEOUT_MS);
-    assert_eq!(connection.call(&Op::sync(PARENT)).err, 0);
-    let count = connection.call(&Op::get_children(PARENT, false)).children().len();
-    assert_eq!(connection.call(&Op::close_session()).err, 0);
+    let mut session = Session::open(&[member], TIMEOUT_MS).unwrap();
+    assert_eq!(session.call_until_answered(&Op::sync(PARENT)).unwrap().err, 0);
+    let count = session.call_until_answered(&Op::get_children(PARENT, false)).unwrap().children().len();
+    let _closed = session.call(&Op::close_session());
     count
 }
 

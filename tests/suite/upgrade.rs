@@ -113,7 +113,10 @@ fn rolling_upgrade_and_return_lose_no_write_before_the_level_is_raised() {
     load.wait_for_progress(WRITES_PER_STEP);
     assert_eq!(ensemble.compare_digests(), Ok(()));
     for id in ensemble.ids() {
-        assert_eq!(ensemble.metric(id, "corral_feature_level"), 1, "member {id}");
+        // A member under load may be without a leader for a moment, and then reports no metrics.
+        let applied =
+            wait::until("the member served", || ensemble.metric_if_serving(id, "corral_feature_level"));
+        assert_eq!(applied, 1, "member {id}");
     }
 
     // The old version refuses the data, and the others refuse the old version.

@@ -44,12 +44,17 @@ fn restart_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
     assert!(ensemble.wait_until_serving_or_exited(id), "{}", ensemble.log(id));
 }
 
-fn published(ensemble: &Ensemble, id: usize) -> Option<Vec<usize>> {
+/// Reads `/zookeeper/config`. Returns `None` if the member does not serve, as during an election.
+fn read_config(ensemble: &Ensemble, id: usize) -> Option<String> {
     let request = ConnectRequest::new(5_000);
     let (mut client, _) = Connection::try_connect(ensemble.address(id), &request, wait::TIMEOUT).ok()?;
     client.send(&Op::get_data("/zookeeper/config", false)).ok()?;
     let harness::Packet::Reply(reply) = client.receive().ok()? else { return None };
-    let text = String::from_utf8(reply.data().0?.to_vec()).unwrap();
+    Some(String::from_utf8(reply.data().0?.to_vec()).unwrap())
+}
+
+fn published(ensemble: &Ensemble, id: usize) -> Option<Vec<usize>> {
+    let text = read_config(ensemble, id)?;
     Some(
         text.lines()
             .filter_map(|line| line.strip_prefix("server.")?.split('=').next()?.parse().ok())
@@ -111,8 +116,7 @@ fn five_members_become_three_by_way_of_observers() {
         restart_with(&mut ensemble, id, &all);
     }
     wait::until("the observers were published", || {
-        let reply = open(&ensemble, 1).call(&Op::get_data("/zookeeper/config", false));
-        (String::from_utf8_lossy(&reply.data().0?).matches(":observer").count() == 2).then_some(())
+        (read_config(&ensemble, 1)?.matches(":observer").count() == 2).then_some(())
     });
     [4, 5].into_iter().for_each(|id| ensemble.kill(id));
     for id in kept.into_iter().rev() {
