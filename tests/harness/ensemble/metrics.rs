@@ -24,7 +24,7 @@ impl Ensemble {
     #[track_caller]
     pub fn wait_for_metric(&self, id: usize, name: &str, expected: i64) {
         let value =
-            wait::within(wait::TIMEOUT, || Some(self.metric(id, name)).filter(|&now| now == expected));
+            wait::within(wait::TIMEOUT, || self.metric_if_serving(id, name).filter(|&now| now == expected));
         assert_eq!(value.unwrap_or_else(|| self.metric(id, name)), expected, "{name} of member {id}");
     }
 
