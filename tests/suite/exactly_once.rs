@@ -353,3 +353,19 @@ fn session_is_closed_when_its_client_does_not_wait_for_the_reply() {
         wait::within(Duration::from_secs(20), is_gone).expect("the ephemeral was not deleted");
     }
 }
+
+#[test]
+fn session_is_closed_when_its_client_disconnects_while_a_read_waits_for_a_write() {
+    let options = EnsembleOptions::members(1).with_config_line(TIMEOUT_MAX);
+    let ensemble = Ensemble::start(&options.with_config_line("corral.syncDelayMs=200"));
+    let (mut other, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    assert_eq!(client.call(&Op::create("/gone", b"", EPHEMERAL)).err, 0);
+    let ops = [Op::set_data("/gone", b"", -1), Op::get_data("/gone", false), Op::close_session()];
+    let requests: Vec<u8> = (2..).zip(&ops).flat_map(|(xid, op)| encode_request(xid, op)).collect();
+    client.write(&requests).unwrap();
+    // No reply is unread, so the member sees the end of the stream and no error.
+    drop(client);
+    let is_gone = || (other.call(&Op::exists("/gone", false)).err != 0).then_some(());
+    wait::within(Duration::from_secs(20), is_gone).expect("the ephemeral was not deleted");
+}

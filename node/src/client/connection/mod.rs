@@ -122,7 +122,7 @@ impl<'a> Connection<'a> {
             Ok(never) => match never {},
             Err(end) => end,
         };
-        if matches!(end, ConnectionEnd::Socket(_)) {
+        if matches!(end, ConnectionEnd::Socket(_) | ConnectionEnd::ClientDisconnected) {
             // A failed write ends the loop before it has read the client's last requests.
             inbox.reserve(SOCKET_READ_BYTES_MAX);
             while self.queue_requests(inbox).is_ok()
