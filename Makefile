@@ -10,7 +10,10 @@ export CORRAL_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/corral
 # Release builds are optimized with a profile from deploy/build/profile.sh. It also fits functions
 # that have changed a little, so the compiler does not warn about them.
 PROFILED = '-Cprofile-use=$(CURDIR)/deploy/build/corral.profdata', '-Cllvm-args=-no-pgo-warn-mismatch'
-OPTIMIZED = --config "target.x86_64-unknown-linux-gnu.rustflags=[$(PROFILED), '-Cdebuginfo=$(DEBUGINFO)']"
+# The linker inlines across crates as usual at calls that the profile shows to be frequent, and only
+# functions of up to 10 instructions elsewhere. This shortens the build.
+INLINED = '-Cllvm-args=-import-instr-limit=10', '-Cllvm-args=-import-hot-multiplier=100'
+OPTIMIZED = --config "target.x86_64-unknown-linux-gnu.rustflags=[$(PROFILED), $(INLINED), '-Cdebuginfo=$(DEBUGINFO)']"
 RELEASE = cargo $(OPTIMIZED)
 # Line numbers cost build time, so only packages have them by default. This is a compiler flag,
 # because a change of Cargo's profile would rename the functions that the compiler profile lists.
@@ -81,7 +84,8 @@ deny:
 	@command -v cargo-deny >/dev/null || cargo install --locked --quiet --debug cargo-deny
 	@cargo deny --log-level error check bans licenses sources
 
-bless: ## rewrite the golden traces and the table of configuration keys; review the diff
+bless: ## rewrite the code for the .proto files, the golden traces and the table of keys; review the diff
+	@UPDATE_GOLDENFILES=1 cargo test --locked -p proto --test generated
 	@UPDATE_GOLDENFILES=1 cargo test --locked -p machine --test trace
 	@UPDATE_GOLDENFILES=1 cargo test --locked -p tests --test watches
 	@UPDATE_GOLDENFILES=1 cargo test --locked -p corral --lib documentation_lists_every_key

@@ -37,14 +37,14 @@ pub use stat::Stat;
 #[cfg(feature = "peer")]
 #[expect(missing_docs, reason = "documented in state.proto")]
 pub mod state {
-    include!(concat!(env!("OUT_DIR"), "/corral.state.rs"));
+    include!("../generated/corral.state.rs");
 }
 
 /// Contents of a log entry.
 #[cfg(feature = "peer")]
 #[expect(missing_docs, reason = "documented in log.proto")]
 pub mod log {
-    include!(concat!(env!("OUT_DIR"), "/corral.log.rs"));
+    include!("../generated/corral.log.rs");
 }
 
 /// Messages between members.
@@ -57,5 +57,5 @@ pub mod log {
     reason = "generated from peer.proto"
 )]
 pub mod peer {
-    include!(concat!(env!("OUT_DIR"), "/corral.peer.rs"));
+    include!("../generated/corral.peer.rs");
 }

@@ -19,7 +19,7 @@ pub(crate) fn rust_files(folder: &Path) -> Vec<PathBuf> {
     files(folder, &|path| path.extension().is_some_and(|extension| extension == "rs"))
 }
 
-/// All files below a folder, without build results and the files of git and editors.
+/// All files below a folder, without generated files and those of git and editors.
 pub(crate) fn files(folder: &Path, wanted: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_path_buf()];
@@ -27,7 +27,8 @@ pub(crate) fn files(folder: &Path, wanted: &dyn Fn(&Path) -> bool) -> Vec<PathBu
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
             let path = entry.path();
             let name = entry.file_name().to_string_lossy().into_owned();
-            let built = ["target", "context", "corral-data", "__pycache__"].contains(&name.as_str());
+            let built =
+                ["target", "context", "corral-data", "generated", "__pycache__"].contains(&name.as_str());
             let hidden = name.starts_with('.') && ![".ci", ".cargo"].contains(&name.as_str());
             if built || hidden {
                 continue;
