@@ -2,8 +2,9 @@
 
 use std::error::Error;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::path::Path;
-use std::{env, fs, process};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{env, fs, process, thread};
 
 /// Source files that are compiled as one, which RocksDB supports. Most of the work is in their
 /// common headers. More files would need more than 2 GB of memory for each core.
@@ -84,14 +85,39 @@ pub(crate) fn build(out_dir: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 fn compile(out_dir: &Path) -> Result<(), Box<dyn Error>> {
-    let mut build = compiler();
+    let mut files = Vec::new();
     for (number, unit) in units()?.iter().enumerate() {
         let file = out_dir.join(format!("unit-{number}.cc"));
         fs::write(&file, unit)?;
-        build.file(file);
+        files.push(file);
     }
-    build.file("build_version.cc").include(env::var("DEP_LZ4_INCLUDE")?);
-    Ok(build.try_compile("rocksdb")?)
+    files.push("build_version.cc".into());
+    let mut build = compiler();
+    build.include(env::var("DEP_LZ4_INCLUDE")?);
+    let objects = compile_in_parallel(&build, &files, env::var("NUM_JOBS")?.parse()?)?;
+    Ok(build.objects(objects).try_compile("rocksdb")?)
+}
+
+/// Compiles up to `jobs` files at a time, and returns the sorted paths of their objects.
+///
+/// `cc` would wait for Cargo's job slots, which other crates take first. RocksDB would then finish
+/// last, with idle cores, and the largest crates cannot start before it.
+fn compile_in_parallel(build: &cc::Build, files: &[PathBuf], jobs: usize) -> Result<Vec<PathBuf>, cc::Error> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let mut objects = Vec::new();
+        while let Some(file) = files.get(next.fetch_add(1, Ordering::Relaxed)) {
+            objects.extend(build.clone().file(file).try_compile_intermediates()?);
+        }
+        Ok(objects)
+    };
+    let objects: Result<Vec<_>, cc::Error> = thread::scope(|scope| {
+        let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().map(|worker| worker.join().expect("cc returns its errors")).collect()
+    });
+    let mut objects = objects?.concat();
+    objects.sort();
+    Ok(objects)
 }
 
 /// The texts of the files that include the sources.
@@ -110,7 +136,8 @@ fn compiler() -> cc::Build {
     // Level 1 is enough, because no request waits for RocksDB: it stores the state afterwards.
     build.cpp(true).std("c++20").opt_level(1).debug(false).force_frame_pointer(false);
     build.inherit_rustflags(false).cargo_metadata(false).warnings(false);
-    build.flags(["-w", "-fvisibility=hidden", "-include", "cstdint"]);
+    // RocksDB's own release builds have no run-time type information either.
+    build.flags(["-w", "-fno-rtti", "-fvisibility=hidden", "-include", "cstdint"]);
     build.includes(["rocksdb", "rocksdb/include"]);
     if env::var("CARGO_CFG_TARGET_ARCH").is_ok_and(|arch| arch == "x86_64") {
         // Checksums are several times slower without SSE4.2.
