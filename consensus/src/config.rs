@@ -37,6 +37,8 @@ pub struct Config {
     /// Granularity of session deadlines. In each tick a member sends its session heartbeats to the
     /// leader eight times, and the leader looks twice for sessions to expire.
     pub tick: Duration,
+    /// How long this member may lack committed entries and still serve: `syncLimit` ticks.
+    pub sync_limit: Duration,
     /// How much of the log is kept.
     pub retention: LogRetention,
     /// Delay after each sync of the log, to simulate a slower disk in benchmarks. Otherwise zero.
@@ -285,6 +287,7 @@ mod tests {
             log_dir: PathBuf::new(),
             timeouts: ElectionTimeouts::default(),
             tick: Duration::from_secs(2),
+            sync_limit: Duration::from_secs(10),
             retention: LogRetention::default(),
             sync_delay: Duration::ZERO,
             entry_flags: EntryFlags::default(),

@@ -7,8 +7,8 @@ use std::num::NonZeroU64;
 
 use bytes::{Bytes, BytesMut};
 use machine::{
-    Action, Command, ConnectionId, EntryFlags, FeatureLevel, Millis, Operation, Reconfiguration, WatchChange,
-    WatchKind,
+    Action, CLOCK_SET_BACK_MIN, Command, ConnectionId, EntryFlags, FeatureLevel, Millis, Operation,
+    Reconfiguration, WatchChange, WatchKind,
 };
 use prost::Message;
 use proto::jute::request::read_write;
@@ -98,6 +98,19 @@ pub(crate) fn encode(proposal: Proposal) -> Bytes {
 pub(crate) fn encode_expiry(session: SessionId, attachment: Attachment) -> Bytes {
     let (session, attachment) = (session.to_wire(), attachment.get());
     encode_transaction(transaction::Act::Expire(log::Expire { session, attachment }))
+}
+
+/// Encodes an entry that sets the replicated clock to more than an hour before `wall`. Its
+/// transaction is the expiry of a session that cannot exist, because only transactions move the
+/// clock.
+pub(crate) fn encode_clock_reset(wall: Millis) -> Bytes {
+    let no_effect = encode_expiry(SessionId::NONE, Attachment::new(0));
+    encode_batch(wall - CLOCK_SET_BACK_MIN, EntryFlags::default(), vec![no_effect])
+}
+
+/// Whether this is the command of [`encode_clock_reset`], whose timestamp is not a real time.
+pub(crate) fn is_clock_reset(command: &Command) -> bool {
+    matches!(command.action, Action::ExpireSession { session: SessionId::NONE, .. })
 }
 
 /// Encodes the member list for `/zookeeper/config`.

@@ -9,12 +9,12 @@ use std::io;
 pub enum Fault {
     /// A disk operation failed. It is not retried, because the data on disk is undefined after a
     /// failed sync.
-    #[error("{doing}: {source}")]
+    #[error("{doing}: {cause}")]
     Disk {
         /// The operation that failed.
         doing: String,
-        /// The cause.
-        source: Box<dyn Error + Send + Sync>,
+        /// The cause. It is part of the text, and therefore not the `source` of this error.
+        cause: Box<dyn Error + Send + Sync>,
     },
     /// The data on disk is damaged. The text tells the operator what to do.
     #[error("{0}")]
@@ -26,8 +26,8 @@ pub enum Fault {
 
 impl Fault {
     /// Creates a disk fault. `doing` describes the operation.
-    pub(crate) fn disk(doing: impl Into<String>, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self::Disk { doing: doing.into(), source: source.into() }
+    pub(crate) fn disk(doing: impl Into<String>, cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self::Disk { doing: doing.into(), cause: cause.into() }
     }
 
     /// Creates the fault for data that has a correct checksum and an unknown content. Some build

@@ -140,6 +140,12 @@ impl Consensus {
         self.member.session_touches.touch(session);
     }
 
+    /// For how long no leader has confirmed the heartbeats of this member's sessions. The leader
+    /// may count all of this time against them.
+    pub fn touches_unconfirmed_for(&self) -> Duration {
+        self.member.session_touches.unconfirmed_for()
+    }
+
     /// Time left until each session expires if its client stays silent, in no particular order.
     /// `None` if this member does not lead.
     pub fn session_deadlines(&self) -> Option<Vec<(Duration, SessionId)>> {
@@ -153,7 +159,7 @@ impl Consensus {
 
     /// The shortest recent round trip to each other member that has answered.
     pub fn round_trips(&self) -> BTreeMap<MemberId, Duration> {
-        self.member.round_trips.all()
+        self.member.election.timeouts.round_trips().all()
     }
 
     /// Watches this member's view of the ensemble.

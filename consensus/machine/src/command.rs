@@ -12,7 +12,7 @@ use crate::level::FeatureLevel;
 pub type Millis = i64;
 
 /// Smallest backward step of the leader's clock that the replicated clock follows.
-const CLOCK_SET_BACK_MIN: Millis = 60 * 60 * 1_000;
+pub const CLOCK_SET_BACK_MIN: Millis = 60 * 60 * 1_000;
 
 /// Returns the replicated clock after a command that carries `leader_time`. It does not run
 /// backwards when a new leader's clock is slightly behind. A clock that is hours ahead was wrong,

@@ -31,8 +31,8 @@ pub use acl::{ANY_SASL_USER, AclCheckCache, is_readable, permits};
 pub use apply::Machine;
 pub use catch_up::{CatchUp, DeliveredEvents};
 pub use command::{
-    Action, Command, ConnectionId, Identities, Millis, Operation, PASSWORD_BYTES, WatchChange, WatchKind,
-    advance_clock,
+    Action, CLOCK_SET_BACK_MIN, Command, ConnectionId, Identities, Millis, Operation, PASSWORD_BYTES,
+    WatchChange, WatchKind, advance_clock,
 };
 pub use config_znode::Reconfiguration;
 pub use digest::Digest;
@@ -49,6 +49,11 @@ pub use znode::ZnodeKind;
 
 /// Reads, catch-up and statistics.
 impl Machine {
+    /// The replicated clock, which gives znodes their times.
+    pub fn clock(&self) -> Millis {
+        self.globals.now
+    }
+
     /// The zxid of the last transaction that took one.
     pub fn last_zxid(&self) -> Zxid {
         self.globals.last_zxid

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::num::NonZeroU64;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt};
@@ -35,7 +35,11 @@ pub(crate) struct Applier {
     digests: MarkerDigests,
     /// The newest feature level that this build supports.
     newest_level: FeatureLevel,
+    failure: ApplyFailure,
 }
+
+/// Why the state machine has stopped. openraft may report only that its worker is gone.
+pub(crate) type ApplyFailure = Arc<OnceLock<String>>;
 
 impl Applier {
     /// Continues after `progress`, the log position of both the replica and the state on disk.
@@ -47,12 +51,70 @@ impl Applier {
         newest_level: FeatureLevel,
     ) -> Self {
         let durable = DurablePosition::new(progress.applied);
-        Self { replica, store, progress, durable, digests, newest_level }
+        Self { replica, store, progress, durable, digests, newest_level, failure: Arc::default() }
+    }
+
+    /// Receives the error with which an apply or the installation of a snapshot fails.
+    pub(crate) fn failure(&self) -> ApplyFailure {
+        self.failure.clone()
+    }
+
+    fn record_failure(&self, error: &io::Error) {
+        self.failure.get_or_init(|| error.to_string());
     }
 
     /// The log position up to which the state on disk is durable.
     pub(crate) fn durable(&self) -> &DurablePosition {
         &self.durable
+    }
+
+    async fn apply_entries(
+        &mut self,
+        mut entries: impl Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin,
+    ) -> io::Result<()> {
+        let mut decoded = DecodedEntries::default();
+        while let Some(item) = entries.next().await {
+            let (entry, responder) = item?;
+            decoded.add(&self.progress, entry, responder)?;
+            if let Some(Action::RaiseFeatureLevel { to }) = decoded.commands.last().map(|last| &last.action)
+                && *to > self.newest_level
+            {
+                return Err(entry::too_new(to.number()).into());
+            }
+            if decoded.digest_marker.is_some()
+                || decoded.commands.len() >= limits::APPLY_TRANSACTIONS_PER_LOCK_MAX
+            {
+                self.apply_decoded(&mut decoded).await?;
+            }
+        }
+        // The leader lets its streams send the commit index before it answers a lone write.
+        // Otherwise the client's next read at another member would often miss that write.
+        if decoded.responders.len() == 1 && decoded.commands.len() == 1 {
+            tokio::task::yield_now().await;
+        }
+        Ok(self.apply_decoded(&mut decoded).await?)
+    }
+
+    async fn replace_state(&mut self, data: SnapshotHandle) -> io::Result<()> {
+        let started = Instant::now();
+        let received = match data.take_received_snapshot() {
+            Some(received) => received,
+            None => copy_own_snapshot(&self.store, &data).await?,
+        };
+        let (machine, progress) = run_low_priority(move || received.install()).await?;
+        self.store.wait_until_written(progress.applied).await?;
+        self.durable.advance(progress.applied);
+        self.progress = progress;
+        tracing::info!(last_zxid = %machine.last_zxid(), "the state was replaced by a snapshot");
+        // Listeners and the drop of the old state may take long.
+        let replica = self.replica.clone();
+        blocking(move || {
+            replica.replace(machine);
+            Ok(())
+        })
+        .await?;
+        self.replica.measured(Measurement::SnapshotInstalled(started.elapsed()));
+        Ok(())
     }
 
     /// Applies the decoded entries, answers openraft and queues the changes for the store.
@@ -72,7 +134,7 @@ impl Applier {
                 }
             });
         }
-        if let Some(last) = commands.last() {
+        if let Some(last) = commands.last().filter(|last| !entry::is_clock_reset(last)) {
             let delay = u64::try_from(clock::wall() - last.time).unwrap_or(0);
             self.replica.measured(Measurement::Propagated(Duration::from_millis(delay)));
         }
@@ -140,31 +202,11 @@ impl RaftStateMachine<TypeConfig> for Applier {
         Ok((self.progress.applied, self.progress.membership.clone()))
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
+    async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut decoded = DecodedEntries::default();
-        while let Some(item) = entries.next().await {
-            let (entry, responder) = item?;
-            decoded.add(&self.progress, entry, responder)?;
-            if let Some(Action::RaiseFeatureLevel { to }) = decoded.commands.last().map(|last| &last.action)
-                && *to > self.newest_level
-            {
-                return Err(entry::too_new(to.number()).into());
-            }
-            if decoded.digest_marker.is_some()
-                || decoded.commands.len() >= limits::APPLY_TRANSACTIONS_PER_LOCK_MAX
-            {
-                self.apply_decoded(&mut decoded).await?;
-            }
-        }
-        // The leader lets its streams send the commit index before it answers a lone write.
-        // Otherwise the client's next read at another member would often miss that write.
-        if decoded.responders.len() == 1 && decoded.commands.len() == 1 {
-            tokio::task::yield_now().await;
-        }
-        Ok(self.apply_decoded(&mut decoded).await?)
+        self.apply_entries(entries).await.inspect_err(|error| self.record_failure(error))
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
@@ -183,25 +225,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
         _meta: &SnapshotMeta,
         data: SnapshotHandle,
     ) -> Result<(), io::Error> {
-        let started = Instant::now();
-        let received = match data.take_received_snapshot() {
-            Some(received) => received,
-            None => copy_own_snapshot(&self.store, &data).await?,
-        };
-        let (machine, progress) = run_low_priority(move || received.install()).await?;
-        self.store.wait_until_written(progress.applied).await?;
-        self.durable.advance(progress.applied);
-        self.progress = progress;
-        tracing::info!(last_zxid = %machine.last_zxid(), "the state was replaced by a snapshot");
-        // Listeners and the drop of the old state may take long.
-        let replica = self.replica.clone();
-        blocking(move || {
-            replica.replace(machine);
-            Ok(())
-        })
-        .await?;
-        self.replica.measured(Measurement::SnapshotInstalled(started.elapsed()));
-        Ok(())
+        self.replace_state(data).await.inspect_err(|error| self.record_failure(error))
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {

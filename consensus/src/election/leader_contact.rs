@@ -6,8 +6,9 @@
 //! reports no leader, even if it receives heartbeats: name resolution and firewalls may work in one
 //! direction only.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,6 +17,9 @@ use tokio::time::Instant;
 /// Number of consecutive failed calls after which the leader counts as unreachable. A single one
 /// may fail because a process was paused.
 const FAILED_CALLS_MIN: u32 = 2;
+
+/// Number of terms whose last heartbeat is remembered: the current one, and the one that it ended.
+const TERMS_REMEMBERED: usize = 2;
 
 /// The leader's contact with its quorum and with this member. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +34,10 @@ struct ContactState {
     /// Whether this member's leader reported that in its last heartbeat.
     leader_has_no_quorum: AtomicBool,
     failed_calls: Mutex<FailedCalls>,
+    /// When the last heartbeat arrived in each of the newest terms.
+    heartbeats: Mutex<BTreeMap<u64, Instant>>,
+    /// The newest term whose leader has begun to transfer its leadership.
+    transferred_term: AtomicU64,
 }
 
 /// Consecutive unanswered calls to the leader of one term.
@@ -56,9 +64,29 @@ impl LeaderContact {
         self.0.reports_no_quorum.load(Ordering::Relaxed)
     }
 
-    /// Records what the leader reported in a heartbeat.
-    pub(crate) fn set_leader_has_no_quorum(&self, no_quorum: bool) {
+    /// Records a heartbeat of the leader of `term`, and what the leader reported in it.
+    pub(super) fn record_heartbeat(&self, term: u64, received_at: Instant, no_quorum: bool) {
         self.0.leader_has_no_quorum.store(no_quorum, Ordering::Relaxed);
+        let mut heartbeats = self.0.heartbeats.lock();
+        heartbeats.insert(term, received_at);
+        if heartbeats.len() > TERMS_REMEMBERED {
+            heartbeats.pop_first();
+        }
+    }
+
+    /// When the last heartbeat of the leader of `term` arrived.
+    pub(crate) fn last_heartbeat(&self, term: u64) -> Option<Instant> {
+        self.0.heartbeats.lock().get(&term).copied()
+    }
+
+    /// Records that the leader of `term`, which may be this member, transfers its leadership.
+    pub(crate) fn record_transfer(&self, term: u64) {
+        self.0.transferred_term.fetch_max(term, Ordering::Relaxed);
+    }
+
+    /// Whether the leader of `term` has begun to transfer its leadership.
+    pub(crate) fn is_transferred(&self, term: u64) -> bool {
+        self.0.transferred_term.load(Ordering::Relaxed) == term
     }
 
     /// Whether the leader reported in its last heartbeat that it has no quorum.

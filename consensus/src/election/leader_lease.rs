@@ -56,7 +56,9 @@ impl LeaderLease {
         may_send
     }
 
-    /// How Raft confirms a read index: a quorum must answer a call that was sent after the request.
+    /// Makes openraft send heartbeats and wait for its quorum. The result shows that the quorum is
+    /// likely there; only [`Election::confirm_leadership`](super::Election::confirm_leadership)
+    /// proves it.
     pub(crate) fn read_index(&self) -> LinearizerOption {
         // During a pause the reads of one follower's clients must not keep that follower.
         let sends_heartbeat = !self.heartbeats_paused.load(Ordering::Relaxed);

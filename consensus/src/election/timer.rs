@@ -9,8 +9,6 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
-use openraft::errors::Fatal;
-use openraft::raft::TransferLeaderRequest;
 use parking_lot::Mutex;
 use proto::MemberId;
 use rand::RngExt;
@@ -23,14 +21,11 @@ use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::election::eligibility::Eligibility;
 use crate::election::leader_lease::LeaderLease;
 use crate::election::leadership::Leadership;
-use crate::raft::types::{TypeConfig, Vote};
+use crate::election::openraft_overrides::start_pre_vote;
 use crate::runtime::{Runtime, watch_channel};
 
 /// How often to check whether a member that may not stand for election may do so again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The receiver of a leadership transfer that only ends the leader's lease. No member has this id.
-const NO_SUCCESSOR: u64 = u64::MAX;
 
 /// Decides when this member stands for election. Clones share the time of the last heartbeat.
 #[derive(Clone, Debug)]
@@ -179,15 +174,4 @@ fn is_only_voter(raft: &Raft) -> bool {
     let metrics = metrics.borrow_watched();
     let mut voters = metrics.membership_config.membership().voter_ids();
     voters.next() == Some(metrics.id) && voters.next().is_none()
-}
-
-/// Asks the other voters for a pre-vote. `vote` is this member's current one. Fails if Raft has
-/// stopped.
-async fn start_pre_vote(raft: &Raft, vote: Vote) -> Result<(), Fatal<TypeConfig>> {
-    if vote.committed {
-        // openraft refuses to start while its own lease for the leader lasts, which fits the most
-        // distant one.
-        let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, NO_SUCCESSOR, None)).await?;
-    }
-    raft.trigger().elect(true).await
 }

@@ -39,11 +39,6 @@ impl VoteTimeout {
         Self { timeouts, other_times: Arc::default() }
     }
 
-    /// The election timeouts of this member.
-    pub(crate) fn timeouts(&self) -> &AdaptiveTimeouts {
-        &self.timeouts
-    }
-
     /// The time that an election needs with this member's own disk, as it reports it to others.
     pub(crate) fn own_time(&self) -> Duration {
         self.timeouts.near().election_min

@@ -12,6 +12,8 @@ use crate::Unavailable;
 use crate::apply::Raft;
 use crate::election::leadership::Leadership;
 use crate::peer::Peers;
+#[cfg(any(test, simulation))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 
@@ -70,78 +72,67 @@ struct ReadIndexTask {
 
 impl ReadIndexTask {
     async fn run(mut self, mut requests: mpsc::Receiver<Waiter>) {
-        let mut waiters = Vec::new();
-        while requests.recv_many(&mut waiters, READ_INDEX_QUEUE_MAX).await > 0 {
+        let mut waiters: Vec<Waiter> = Vec::new();
+        loop {
+            if waiters.is_empty() && requests.recv_many(&mut waiters, READ_INDEX_QUEUE_MAX).await == 0 {
+                return;
+            }
+            // Requests that have arrived during a failed attempt share the next question.
+            while waiters.len() < READ_INDEX_QUEUE_MAX
+                && let Ok(waiter) = requests.try_recv()
+            {
+                waiters.push(waiter);
+            }
             // The latest deadline counts. Requests with an earlier one time out by themselves.
             let Some(deadline) = waiters.iter().map(|waiter| waiter.deadline).max() else { continue };
-            let answer = timeout_at(deadline, self.wait_until_applied()).await.unwrap_or(Err(Unavailable));
-            for waiter in waiters.drain(..) {
-                let _ = waiter.reply.send(answer);
+            match timeout_at(deadline, self.attempt()).await.unwrap_or(Some(Err(Unavailable))) {
+                Some(answer) => waiters.drain(..).for_each(|waiter| _ = waiter.reply.send(answer)),
+                None => waiters.retain(|waiter| !waiter.reply.is_closed()),
             }
         }
     }
 
-    /// Returns when everything committed at the time of the call is applied here. Fails if Raft has
-    /// stopped.
-    async fn wait_until_applied(&mut self) -> Result<(), Unavailable> {
-        loop {
-            let leadership = *self.leadership.borrow();
-            match self.read_index().await {
-                #[cfg(any(test, simulation))]
-                Ok(_)
-                    if crate::runtime::injected_bugs::is_injected(
-                        crate::runtime::injected_bugs::Bug::ReadIndexNotAwaited,
-                    ) =>
-                {
-                    return Ok(());
-                }
-                Ok(index) => {
-                    let (mut leadership_change, wait) = (self.leadership.clone(), self.raft.wait(None));
-                    tokio::select! {
-                        biased;
-                        applied = wait.applied_index_at_least(Some(index), "read index") => {
-                            if applied.is_ok() {
-                                return Ok(());
-                            }
-                        }
-                        // The leader may have failed before it could commit the entry at this
-                        // index, and the next leader may not reach the index for a long time. So
-                        // the question is asked again.
-                        _ = leadership_change.wait_for(|now| *now != leadership) => {}
-                    }
-                }
-                Err(reason) => debug!(reason, "no read index from the leader"),
+    /// Asks the leader once, and waits until its read index is applied here. Fails if Raft has
+    /// stopped. Returns `None` when it is time to ask again.
+    async fn attempt(&mut self) -> Option<Result<(), Unavailable>> {
+        let known = *self.leadership.borrow_and_update();
+        let mut leadership = self.leadership.clone();
+        let caught_up = async {
+            let result = self.catch_up_with(known).await;
+            if let Err(reason) = &result {
+                debug!(reason, "no read index from the leader");
+                tokio::time::sleep(RETRY_PAUSE).await;
             }
-            let known = *self.leadership.borrow_and_update();
-            tokio::select! {
-                biased;
-                changed = self.leadership.wait_for(|now| *now != known) => {
-                    // Raft has stopped. Without this return the loop would spin.
-                    changed.map_err(|_| Unavailable)?;
-                }
-                () = tokio::time::sleep(RETRY_PAUSE) => {}
-            }
+            result.ok()
+        };
+        tokio::select! {
+            biased;
+            caught_up = caught_up => caught_up.map(Ok),
+            // The leader may have failed before it could commit the entry at its read index, and
+            // the next leader may not reach that index for a long time.
+            changed = leadership.wait_for(|now| *now != known) => changed.is_err().then_some(Err(Unavailable)),
         }
+    }
+
+    async fn catch_up_with(&self, leadership: Leadership) -> Result<(), String> {
+        let index = self.read_index(leadership).await?;
+        #[cfg(any(test, simulation))]
+        if is_injected(Bug::ReadIndexNotAwaited) {
+            return Ok(());
+        }
+        let applied = self.raft.wait(None).applied_index_at_least(Some(index), "read index").await;
+        applied.map(drop).map_err(|error| error.to_string())
     }
 
     /// Returns the commit index, after the leader has confirmed its leadership with a quorum.
-    async fn read_index(&self) -> Result<u64, String> {
-        let leadership = *self.leadership.borrow();
+    async fn read_index(&self, leadership: Leadership) -> Result<u64, String> {
         let leader = leadership.leader.ok_or("no leader is known")?;
         if leadership.is_self {
-            let linearizer = self.raft.get_read_linearizer(self.peers.leader_lease().read_index()).await;
-            return linearizer
-                .map(|linearizer| linearizer.read_log_id().index())
-                .map_err(|error| error.to_string());
+            let confirmed = self.peers.election().confirm_leadership(&self.raft).await;
+            return confirmed.map_err(|unconfirmed| unconfirmed.to_string());
         }
         let mut peer = self.peers.ensemble_client(leader).ok_or("the leader has no usable address")?;
-        let mut leadership_change = self.leadership.clone();
-        tokio::select! {
-            biased;
-            _ = leadership_change.wait_for(|now| *now != leadership) => Err("the leader changed".to_owned()),
-            reply = peer.read_index(ReadIndexRequest {}) => {
-                reply.map(|reply| reply.into_inner().index).map_err(|status| status.to_string())
-            }
-        }
+        let reply = peer.read_index(ReadIndexRequest {}).await;
+        reply.map(|reply| reply.into_inner().index).map_err(|status| status.to_string())
     }
 }

@@ -31,6 +31,8 @@ const IDLE_PERIODS_MAX: u32 = 8;
 #[derive(Debug)]
 pub(crate) struct SessionTouches {
     shards: Box<[Mutex<HashMap<SessionId, Instant>>]>,
+    /// When the oldest report was sent that no leader has confirmed.
+    unconfirmed_since: Mutex<Option<Instant>>,
 }
 
 impl SessionTouches {
@@ -50,7 +52,12 @@ impl SessionTouches {
     }
 
     fn new() -> Self {
-        Self { shards: (0..SHARDS).map(|_| Mutex::default()).collect() }
+        Self { shards: (0..SHARDS).map(|_| Mutex::default()).collect(), unconfirmed_since: Mutex::new(None) }
+    }
+
+    /// For how long this member has tried in vain to report to a leader.
+    pub(crate) fn unconfirmed_for(&self) -> Duration {
+        self.unconfirmed_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Records a heartbeat of the session's client.
@@ -126,7 +133,11 @@ impl TouchSender {
     /// Returns whether the leader has received the heartbeats. If not, they are kept for the next
     /// attempt.
     async fn send_or_keep(&self, touches: TouchedSessions) -> bool {
-        let Err((unsent, reason)) = self.send(touches).await else { return true };
+        self.touches.unconfirmed_since.lock().get_or_insert_with(Instant::now);
+        let Err((unsent, reason)) = self.send(touches).await else {
+            *self.touches.unconfirmed_since.lock() = None;
+            return true;
+        };
         debug!(reason, sessions = unsent.len(), "session heartbeats not sent; trying again");
         // They go to the leader of the next attempt, which may be another one.
         self.touches.restore(unsent);
@@ -145,7 +156,7 @@ impl TouchSender {
             };
         }
         let record_call =
-            |has_answered| self.peers.leader_contact().record_call(leadership.term, has_answered);
+            |has_answered| self.peers.election().leader_contact.record_call(leadership.term, has_answered);
         let Some(mut peer) = self.peers.ensemble_client(leader) else {
             record_call(false);
             return Err((touches, "the leader has no usable address".to_owned()));
@@ -157,7 +168,14 @@ impl TouchSender {
             low_disk: self.disk_space.is_low(),
         };
         let wait = self.expiry.touch_timeout(leader);
-        let answer = tokio::time::timeout(wait, peer.touch(message)).await;
+        let mut leadership_change = self.leadership.clone();
+        let answer = tokio::select! {
+            biased;
+            answer = tokio::time::timeout(wait, peer.touch(message)) => answer,
+            _ = leadership_change.wait_for(|now| *now != leadership) => {
+                return Err((touches, "the leader changed".to_owned()));
+            }
+        };
         record_call(match &answer {
             Ok(Ok(_)) => true,
             // The member can be reached, but it does not lead yet or any more.

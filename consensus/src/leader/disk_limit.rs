@@ -18,9 +18,8 @@ use tracing::{info, warn};
 
 use crate::apply::Raft;
 use crate::disk_space::DiskSpace;
-use crate::election::adaptive_timeouts::AdaptiveTimeouts;
+use crate::election::Election;
 use crate::election::leadership::Leadership;
-use crate::election::recovering_peers::RecoveringPeers;
 use crate::leader::transfer::transfer_leadership_to;
 use crate::runtime::watch_channel;
 
@@ -114,8 +113,7 @@ pub(crate) struct DiskLimitTask {
     pub(crate) limit: Arc<DiskLimit>,
     pub(crate) raft: Raft,
     pub(crate) leadership: watch_channel::Receiver<Leadership>,
-    pub(crate) recovering_peers: RecoveringPeers,
-    pub(crate) timeouts: AdaptiveTimeouts,
+    pub(crate) election: Election,
 }
 
 impl DiskLimitTask {
@@ -155,8 +153,7 @@ impl DiskLimitTask {
             }
             if verdict == Verdict::LeaderLow {
                 let has_space = |id| self.limit.has_reported_space(id);
-                let silence_max = self.timeouts.quorum_silence_max();
-                transfer_leadership_to(&self.raft, &self.recovering_peers, silence_max, has_space).await;
+                transfer_leadership_to(&self.raft, &self.election, has_space).await;
             }
             last = verdict;
         }

@@ -7,6 +7,7 @@ mod digest_marker;
 pub(crate) mod disk_limit;
 mod expiry_queue;
 mod feature_level;
+pub(crate) mod log_clock;
 pub(crate) mod memory_limit;
 mod reaper;
 mod reconfig_requested;

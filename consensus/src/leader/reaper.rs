@@ -17,7 +17,7 @@ use crate::election::leadership::Leadership;
 use crate::entry;
 use crate::leader::Sequencer;
 use crate::replica::Replica;
-use crate::runtime::clock::LogClock;
+use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 
@@ -53,10 +53,9 @@ impl Reaper {
     /// Checks all candidates once each interval. The first check is one interval after this member
     /// became leader, as in ZooKeeper.
     async fn check_repeatedly(&self) {
-        let mut clock = LogClock::default();
         loop {
             sleep(self.config.check_interval).await;
-            let proposed = self.propose_deletions(&mut clock).await;
+            let proposed = self.propose_deletions().await;
             if proposed > 0 {
                 info!(znodes = proposed, "proposed to delete empty containers and expired TTL znodes");
             }
@@ -65,10 +64,10 @@ impl Reaper {
 
     /// Checks all candidates once and proposes deletions at the configured rate. Returns their
     /// number.
-    async fn propose_deletions(&self, clock: &mut LogClock) -> usize {
+    async fn propose_deletions(&self) -> usize {
         let (mut after, mut proposed) = (None, 0);
         loop {
-            let now = clock.stamp();
+            let now = clock::wall();
             let never_used_ms = self.config.never_used_ms;
             let (expired, last) =
                 self.replica.read(|machine| next_expired(machine, after.as_ref(), now, never_used_ms));

@@ -28,10 +28,11 @@ use crate::election::leader_lease::LeaderLease;
 use crate::election::leadership::Leadership;
 use crate::entry;
 use crate::leader::disk_limit::DiskLimit;
+use crate::leader::log_clock::LogClock;
 use crate::leader::memory_limit::MemoryLimit;
 use crate::raft::types::Batch;
 use crate::replica::{ApplyListener, Measurement};
-use crate::runtime::clock::LogClock;
+use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 
@@ -109,13 +110,11 @@ impl Sequencer {
     ) -> Self {
         let (queue, receiver) = mpsc::channel(SEQUENCER_QUEUE_MAX);
         let (epoch_sender, epoch) = watch_channel::channel(None);
-        let clock = LogClock::default();
         let task = SequencerTask {
             log,
             leadership,
             epoch_sender,
             queue: receiver,
-            clock,
             flags,
             memory_limit,
             disk_limit,
@@ -218,7 +217,6 @@ struct SequencerTask<L> {
     leadership: watch_channel::Receiver<Leadership>,
     epoch_sender: watch_channel::Sender<Option<u64>>,
     queue: mpsc::Receiver<QueuedTransaction>,
-    clock: LogClock,
     flags: EntryFlags,
     memory_limit: Arc<MemoryLimit>,
     disk_limit: Arc<DiskLimit>,
@@ -268,7 +266,7 @@ impl<L: RaftLog> SequencerTask<L> {
                 let count = transactions.len();
                 let is_full = self.memory_limit.is_full() || self.disk_limit.is_full();
                 let flags = self.flags | EntryFlags::MEMORY_FULL.when(is_full);
-                let batch = entry::encode_batch(self.clock.stamp(), flags, transactions);
+                let batch = entry::encode_batch(clock::wall(), flags, transactions);
                 let applied = self.log.append(term, batch).await;
                 transactions_in_flight += count;
                 in_flight.push(async move { applied.await.map(|()| count) });
@@ -341,10 +339,11 @@ impl PendingTransactions {
     }
 }
 
-/// A Raft instance that reports measurements of its entries to a listener.
+/// A Raft instance that corrects the replicated clock, and reports measurements of its entries.
 pub(crate) struct MeteredRaft {
     pub(crate) raft: Raft,
     pub(crate) leader_lease: LeaderLease,
+    pub(crate) clock: Arc<LogClock>,
     pub(crate) listener: Arc<dyn ApplyListener>,
 }
 
@@ -357,6 +356,10 @@ impl RaftLog for MeteredRaft {
     }
 
     async fn append(&self, term: u64, batch: Bytes) -> BoxFuture<'static, Result<(), AppendError>> {
+        if let Some(correction) = self.clock.correction(clock::wall()) {
+            // If Raft rejects the correction, it rejects the batch too.
+            drop(append(&self.raft, term, correction).await);
+        }
         self.listener.measured(Measurement::Proposed(batch.len()));
         let (started_at, listener) = (Instant::now(), self.listener.clone());
         let applied = append(&self.raft, term, batch).await;

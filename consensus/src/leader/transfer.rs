@@ -5,35 +5,28 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, LinearizerOption, RaftMetrics, ServerState};
-use proto::MemberId;
 use proto::limits::LEADER_TRANSFER_TIMEOUT;
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::apply::Raft;
-use crate::election::recovering_peers::RecoveringPeers;
+use crate::election::{Election, openraft_overrides};
 use crate::raft::types::{LogId, TypeConfig};
+#[cfg(any(test, simulation))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
 
 /// Transfers leadership to the voter with the most complete log, if this member leads and a voter
-/// answered within `silence_max`. Returns when another member leads, or after
-/// `LEADER_TRANSFER_TIMEOUT`. The others then hold an election.
+/// has answered recently. Returns when another member leads, or after `LEADER_TRANSFER_TIMEOUT`.
+/// An election follows then.
 ///
 /// Once the transfer has started, this member proposes nothing more in its term, whether or not it
 /// succeeds. New proposals stay pending and are sent to the next leader.
-pub(crate) async fn transfer_leadership(
-    raft: &Raft,
-    recovering_peers: &RecoveringPeers,
-    silence_max: Duration,
-) {
-    transfer_leadership_to(raft, recovering_peers, silence_max, |_| true).await;
+pub(crate) async fn transfer_leadership(raft: &Raft, election: &Election) {
+    transfer_leadership_to(raft, election, |_| true).await;
 }
 
 /// Like [`transfer_leadership`], but only to voters accepted by `may_lead`.
-pub(super) async fn transfer_leadership_to(
-    raft: &Raft,
-    recovering_peers: &RecoveringPeers,
-    silence_max: Duration,
-    may_lead: impl Fn(u64) -> bool,
-) {
+pub(super) async fn transfer_leadership_to(raft: &Raft, election: &Election, may_lead: impl Fn(u64) -> bool) {
+    let silence_max = election.timeouts.quorum_silence_max();
     // Without a quorum no member can take over. When all members stop, the last ones must not wait.
     let confirm = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(silence_max);
     if !(is_leader(raft) && raft.get_read_linearizer(confirm).await.is_ok()) {
@@ -43,10 +36,11 @@ pub(super) async fn transfer_leadership_to(
     let metrics = raft.metrics().borrow_watched().clone();
     // A member that still recovers its vote refuses leadership. It may have recovered since its
     // last request, so it remains the second choice.
-    let is_preferred = |id| may_lead(id) && !recovering_peers.contains(id);
+    let is_preferred = |id| may_lead(id) && !election.recovering_peers.contains(id);
     let successor = successor(&metrics, silence_max, is_preferred)
         .or_else(|| successor(&metrics, silence_max, &may_lead));
     let Some(successor) = successor else { return };
+    election.leader_contact.record_transfer(metrics.current_term);
     // An error means that Raft has stopped and no longer leads.
     if raft.trigger().transfer_leader(successor).await.is_err() {
         return;
@@ -54,14 +48,18 @@ pub(super) async fn transfer_leadership_to(
     let own = metrics.id;
     let other_leads =
         |metrics: &RaftMetrics<TypeConfig>| metrics.current_leader.is_some_and(|leader| leader != own);
-    let (wait, successor) = (raft.wait(Some(LEADER_TRANSFER_TIMEOUT)), MemberId::new(successor));
-    match wait.metrics(other_leads, "leadership transferred").await {
-        Ok(metrics) => {
-            let leader = metrics.current_leader.map_or(successor, MemberId::new);
-            info!(%leader, term = metrics.current_term, "transferred leadership");
+    // The status reports the new leader.
+    if raft.wait(Some(LEADER_TRANSFER_TIMEOUT)).metrics(other_leads, "leadership transferred").await.is_err()
+    {
+        warn!(successor, "leadership transfer timed out; an election follows");
+        #[cfg(any(test, simulation))]
+        if is_injected(Bug::TransferNeverEnds) {
+            return;
         }
-        Err(error) => {
-            warn!(%successor, %error, "leadership transfer timed out; the other members will hold an election");
+        // openraft never gives a transfer up. If no other voter may stand, the ensemble would stay
+        // with a leader that sends nothing. In the next term this member may stand again.
+        if is_leader(raft) {
+            let _ = openraft_overrides::close_terms(raft, metrics.current_term + 1).await;
         }
     }
 }

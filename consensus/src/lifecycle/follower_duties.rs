@@ -42,7 +42,9 @@ impl FollowerDuties {
             let read_index = confirm_read_index.clone();
             async move { read_index.wait().await.is_ok() }
         };
-        tasks.spawn("recover the vote", node.voter_recovery.clone().run(raft.clone(), confirm_caught_up));
+        let voter_recovery = node.election.voter_recovery.clone();
+        tasks
+            .spawn("recover the vote", voter_recovery.run(raft.clone(), node.log.clone(), confirm_caught_up));
         let (session_touches, touch_sender) =
             SessionTouches::start(tasks, leadership.clone(), peers.clone(), expiry, node.disk_space.clone());
         Self { read_index, session_touches, touch_sender }

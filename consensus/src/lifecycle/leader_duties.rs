@@ -8,6 +8,7 @@ use proto::ClusterId;
 use crate::disk_space::DiskSpace;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::leader::disk_limit::{DiskLimit, DiskLimitTask};
+use crate::leader::log_clock::LogClock;
 use crate::leader::memory_limit::MemoryLimit;
 use crate::leader::{
     FeatureLevelRaise, MeteredRaft, Reaper, ReconfigRequested, Reconfigurer, Sequencer, SessionTracker,
@@ -26,6 +27,7 @@ pub(super) struct LeaderDuties {
     expiry: Arc<SessionTracker>,
     reconfig_requested: Arc<ReconfigRequested>,
     memory_limit: Arc<MemoryLimit>,
+    clock: Arc<LogClock>,
     /// Receives the reports of the members about their disks.
     pub(super) disk_limit: Arc<DiskLimit>,
 }
@@ -42,13 +44,14 @@ impl LeaderDuties {
             expiry: Arc::new(SessionTracker::new(config.tick, timeouts)),
             reconfig_requested: Arc::default(),
             memory_limit: Arc::new(MemoryLimit::new(config.state_bytes_max, machine)),
+            clock: Arc::new(LogClock::new(machine)),
             disk_limit: Arc::new(DiskLimit::new(disk_space, config.tick)),
         }
     }
 
     /// The duties that must be called after each apply.
-    pub(super) fn hooks(&self) -> [Arc<dyn ApplyHook>; 3] {
-        [self.expiry.clone(), self.reconfig_requested.clone(), self.memory_limit.clone()]
+    pub(super) fn hooks(&self) -> [Arc<dyn ApplyHook>; 4] {
+        [self.expiry.clone(), self.reconfig_requested.clone(), self.memory_limit.clone(), self.clock.clone()]
     }
 
     /// Starts the tasks. Returns the queue for proposals, the deadlines of the sessions, and what
@@ -60,10 +63,10 @@ impl LeaderDuties {
         node: &RaftNode,
         listener: Arc<dyn ApplyListener>,
     ) -> (Sequencer, Arc<SessionTracker>, FeatureLevelRaise) {
-        let Self { expiry, reconfig_requested, memory_limit, disk_limit } = self;
+        let Self { expiry, reconfig_requested, memory_limit, clock, disk_limit } = self;
         let RaftNode { raft, replica, leadership, .. } = node;
-        let leader_lease = node.peers.leader_lease().clone();
-        let metered = MeteredRaft { raft: raft.clone(), leader_lease: leader_lease.clone(), listener };
+        let leader_lease = node.election.leader_lease.clone();
+        let metered = MeteredRaft { raft: raft.clone(), leader_lease, clock, listener };
         let sequencer = Sequencer::start(
             tasks,
             metered,
@@ -76,8 +79,7 @@ impl LeaderDuties {
             limit: disk_limit,
             raft: raft.clone(),
             leadership: leadership.clone(),
-            recovering_peers: node.recovering_peers.clone(),
-            timeouts: node.peers.timeouts().clone(),
+            election: node.election.clone(),
         };
         tasks.spawn("judge the disk space", judge_disks.run());
         expiry.start(tasks, leadership.clone(), replica.clone(), sequencer.clone(), raft.clone());
@@ -105,9 +107,7 @@ impl LeaderDuties {
             requested: reconfig_requested,
             addresses: node.addresses.clone(),
             probe: Box::new(move |member, address| Box::pin(probe.clone().answers_at(member, address))),
-            timeouts: node.peers.timeouts().clone(),
-            leader_lease,
-            recovering_peers: node.recovering_peers.clone(),
+            election: node.election.clone(),
             new_cluster_id: ClusterId::new(config.boot),
             feature_level: feature_level.clone(),
         };

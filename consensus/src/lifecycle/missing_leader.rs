@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use tokio::time::sleep;
-use tracing::warn;
+use tracing::{field, warn};
 
 use crate::Status;
 use crate::membership::addresses::PeerAddresses;
@@ -65,7 +65,8 @@ impl MissingLeaderReport {
             let round_trip = self.peers.timeouts().round_trips().get(member);
             match (self.peers.failure(member), round_trip) {
                 (Some(failure), _) => warn!(
-                    peer = %member, address, failure, ?round_trip, round_trip_max = ?PEER_REPLY_TIMEOUT,
+                    peer = %member, address, failure, round_trip = round_trip.map(field::debug),
+                    round_trip_max = ?PEER_REPLY_TIMEOUT,
                     "no leader: the last call to this peer failed"
                 ),
                 (None, Some(round_trip)) => {

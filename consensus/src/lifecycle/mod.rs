@@ -23,11 +23,10 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use tracing::warn;
 
-#[cfg(any(test, simulation))]
 use crate::apply::Raft;
 use crate::disk_space::DiskSpace;
+use crate::election::Election;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
-use crate::election::round_trips::RoundTrips;
 use crate::forward::PendingProposals;
 use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::SessionTouches;
@@ -48,12 +47,13 @@ use crate::lifecycle::shutdown::Engine;
 use crate::lifecycle::sync_check::SyncCheck;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::peer::{self, PeerServiceParts, TcpTransport, Transport};
+use crate::raft::types::LogId;
 use crate::replica::{ApplyHook, Replica};
 use crate::runtime::dedicated::DedicatedRuntime;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 use crate::state::StateStore;
-use crate::status::{CatchUp, StatusReporter};
+use crate::status::StatusReporter;
 use crate::{ApplyListener, Config, Fault, Measurement, Status, runtime};
 
 /// A running member. Clients use its public parts until the last reference is dropped; `engine`
@@ -70,7 +70,7 @@ pub(crate) struct Member {
     pub(crate) store: StateStore,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) status: watch_channel::Receiver<Status>,
-    pub(crate) round_trips: RoundTrips,
+    pub(crate) election: Election,
     engine: Mutex<Option<Engine>>,
 }
 
@@ -105,19 +105,14 @@ impl Member {
     }
 
     /// The Raft handle of a running member.
-    #[cfg(any(test, simulation))]
     pub(crate) fn raft(&self) -> Option<Raft> {
         self.engine.lock().as_ref().map(|engine| engine.raft.clone())
     }
 
     /// Transfers leadership to another member, if this one leads and another is ready.
     pub(crate) async fn transfer_leadership(&self) {
-        let running =
-            self.engine.lock().as_ref().map(|engine| {
-                (engine.raft.clone(), engine.recovering_peers.clone(), engine.timeouts.clone())
-            });
-        if let Some((raft, recovering_peers, timeouts)) = running {
-            leader::transfer_leadership(&raft, &recovering_peers, timeouts.quorum_silence_max()).await;
+        if let Some(raft) = self.raft() {
+            leader::transfer_leadership(&raft, &self.election).await;
         }
     }
 
@@ -154,7 +149,7 @@ async fn build(
 ) -> Result<Member, Fault> {
     resources.reconcile().await?;
     let (network, close) = (resources.network.clone(), resources.close.clone());
-    let catch_up = CatchUp::new(resources.log.last());
+    let last_at_open = resources.log.last();
     let tasks = Tasks::default();
     let pending = Arc::new(PendingProposals::default());
     let timeouts = AdaptiveTimeouts::new(config.timeouts, resources.sync_time);
@@ -169,16 +164,8 @@ async fn build(
     ];
     hooks.extend(leader_duties.hooks());
 
-    let node = RaftNode::start(
-        &config,
-        timeouts.clone(),
-        &tasks,
-        resources,
-        feature_levels,
-        hooks,
-        listener.clone(),
-    )
-    .await?;
+    let node = RaftNode::start(&config, timeouts, &tasks, resources, feature_levels, hooks, listener.clone())
+        .await?;
     let (sequencer, expiry, feature_level_raise) =
         leader_duties.start(&config, &tasks, &node, listener.clone());
     let FollowerDuties { read_index, session_touches, touch_sender } = FollowerDuties::start(
@@ -189,7 +176,7 @@ async fn build(
         expiry.clone(),
         runtime.surrounding(),
     );
-    let (status_sender, status) = start_status(&config, &tasks, &node, catch_up);
+    let (status_sender, status) = start_status(&config, &tasks, &node, last_at_open);
 
     let service = peer_service(
         &node,
@@ -206,8 +193,7 @@ async fn build(
         status: status_sender,
         pending: pending.clone(),
         touch_sender,
-        timeouts,
-        recovering_peers: node.recovering_peers.clone(),
+        election: node.election.clone(),
         digests: node.digests.clone(),
         close,
         runtime,
@@ -233,16 +219,11 @@ async fn build(
             peers: node.peers.clone(),
             raise: feature_level_raise,
         },
-        sync_check: SyncCheck {
-            own: config.member,
-            status: status.clone(),
-            peers: node.peers.clone(),
-            recovering_peers: node.recovering_peers.clone(),
-        },
+        sync_check: SyncCheck { own: config.member, status: status.clone(), peers: node.peers.clone() },
         store: node.store.clone(),
         disk_space,
         status,
-        round_trips: node.peers.timeouts().round_trips().clone(),
+        election: node.election.clone(),
         engine: Mutex::new(Some(engine)),
     };
     if let Err(fault) = listen(&config, &tasks, &node, &*network, service).await {
@@ -284,7 +265,7 @@ fn start_recovery(config: &Config, tasks: &Tasks, node: RaftNode) {
         voters: config.members.clone(),
         probe: node.membership_probe(),
         raft: node.raft.clone(),
-        voter_recovery: node.voter_recovery.clone(),
+        voter_recovery: node.election.voter_recovery.clone(),
     };
     let survey = RecoverySurvey {
         own: config.member,
@@ -294,7 +275,7 @@ fn start_recovery(config: &Config, tasks: &Tasks, node: RaftNode) {
         peers: node.peers,
         raft: node.raft,
         log: node.log,
-        voter_recovery: node.voter_recovery,
+        voter_recovery: node.election.voter_recovery,
     };
     tasks.spawn("join the ensemble", async move {
         // In this order, because Raft writes no first entry once it has voted.
@@ -308,7 +289,7 @@ fn start_status(
     config: &Config,
     tasks: &Tasks,
     node: &RaftNode,
-    catch_up: CatchUp,
+    last_at_open: Option<LogId>,
 ) -> (watch_channel::Sender<Status>, watch_channel::Receiver<Status>) {
     let (sender, status) = watch_channel::channel(Status::default());
     let excluded = Arc::default();
@@ -316,16 +297,15 @@ fn start_status(
         raft: node.raft.clone(),
         status: sender.clone(),
         period: config.timeouts.election_max / 2,
-        timeouts: node.peers.timeouts().clone(),
-        leader_contact: node.peers.leader_contact().clone(),
-        catch_up,
+        // A shorter limit would pass between two checks.
+        sync_limit: config.sync_limit.max(config.timeouts.election_max),
+        election: node.election.clone(),
         log: node.log.clone(),
-        cluster_id: node.log.known_cluster_id().clone(),
         addresses: node.addresses.clone(),
         excluded: Arc::clone(&excluded),
-        last_membership: None,
+        apply_failure: node.apply_failure.clone(),
     };
-    tasks.spawn("publish the status", reporter.run());
+    tasks.spawn("publish the status", reporter.run(last_at_open));
     let probe = node.membership_probe().run(node.raft.clone(), status.clone(), excluded);
     tasks.spawn("probe the membership", probe);
     let announcer =
@@ -353,14 +333,7 @@ fn peer_service(
         addresses: node.addresses.clone(),
         identity: node.peers.identity().clone(),
         log: node.log.clone(),
-        voter_recovery: node.voter_recovery.clone(),
-        eligibility: node.eligibility.clone(),
-        vote_timeout: node.vote_timeout.clone(),
-        tiebreak: node.peers.tiebreak().clone(),
-        leader_contact: node.peers.leader_contact().clone(),
-        leader_lease: node.peers.leader_lease().clone(),
-        election_timer: node.election_timer.clone(),
-        recovering_peers: node.recovering_peers.clone(),
+        election: node.election.clone(),
         announcements: node.announcements.clone(),
         store: node.store.clone(),
         sequencer,

@@ -4,16 +4,12 @@ use std::sync::Arc;
 
 use proto::MemberId;
 
-use crate::apply::{Applier, Raft};
+use crate::apply::{Applier, ApplyFailure, Raft};
 use crate::compaction::LogCompaction;
 use crate::disk_space::DiskSpace;
+use crate::election::Election;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
-use crate::election::eligibility::Eligibility;
-use crate::election::leadership::{self, Leadership};
-use crate::election::recovering_peers::RecoveringPeers;
-use crate::election::timer::ElectionTimer;
-use crate::election::vote_timeout::VoteTimeout;
-use crate::election::voter_recovery::VoterRecovery;
+use crate::election::leadership::Leadership;
 use crate::lifecycle::membership_probe::MembershipProbe;
 use crate::lifecycle::resources::Resources;
 use crate::log::LogStore;
@@ -44,11 +40,8 @@ pub(super) struct RaftNode {
     pub(super) announcements: Arc<Announcements>,
     pub(super) peers: Peers,
     pub(super) leadership: watch_channel::Receiver<Leadership>,
-    pub(super) election_timer: ElectionTimer,
-    pub(super) eligibility: Eligibility,
-    pub(super) voter_recovery: VoterRecovery,
-    pub(super) vote_timeout: VoteTimeout,
-    pub(super) recovering_peers: RecoveringPeers,
+    pub(super) election: Election,
+    pub(super) apply_failure: ApplyFailure,
     pub(super) disk_space: Arc<DiskSpace>,
 }
 
@@ -66,21 +59,12 @@ impl RaftNode {
         let Resources { log, store, machine, progress, network, disk_space, sync_time: _, close: _ } =
             resources;
         log.set_listener(listener.clone());
-        let eligibility = Eligibility::new(VoterRecovery::initial_completeness(&log));
-        let voter_recovery = VoterRecovery::new(&log, eligibility.clone(), timeouts.clone());
-        let vote_timeout = VoteTimeout::new(timeouts.clone());
+        let election = Election::new(timeouts, &log);
         let configured = config.members.iter().chain(&config.observers);
         let addresses = PeerAddresses::new(configured.map(|(id, address)| (*id, address.clone())).collect());
         addresses.adopt(&progress.membership);
-        let peers = Peers::new(
-            network,
-            config.member,
-            &log,
-            addresses.clone(),
-            eligibility.clone(),
-            vote_timeout.clone(),
-            feature_levels,
-        );
+        let peers =
+            Peers::new(network, config.member, &log, addresses.clone(), election.clone(), feature_levels);
         let replica = Arc::new(Replica::new(machine, hooks, listener));
         let digests = MarkerDigests::new(log.last().map_or(0, |last| last.index()));
         let applier = Applier::new(
@@ -91,7 +75,8 @@ impl RaftNode {
             config.feature_levels.newest,
         );
         let durable = applier.durable().clone();
-        let raft_config = Arc::new(raft_config(config, &eligibility)?);
+        let apply_failure = applier.failure();
+        let raft_config = Arc::new(raft_config(config, &election)?);
         let raft = Raft::new(config.member.get(), raft_config, peers.clone(), log.clone(), applier)
             .await
             .map_err(|error| {
@@ -100,8 +85,7 @@ impl RaftNode {
                      lost, run `corral recover` to receive the data from the other members"
                 ))
             })?;
-        let leadership = leadership::publish(tasks, &raft);
-        let election_timer = ElectionTimer::new(timeouts, peers.leader_lease().clone(), eligibility.clone());
+        let leadership = election.start(tasks, &raft);
         let server_lines = config.published_members.as_ref().map(|members| ServerList::parse(&members.lines));
         let node = Self {
             member: config.member,
@@ -114,11 +98,8 @@ impl RaftNode {
             announcements: Arc::new(Announcements::new(server_lines.unwrap_or_default())),
             peers,
             leadership,
-            election_timer,
-            eligibility,
-            voter_recovery,
-            vote_timeout,
-            recovering_peers: RecoveringPeers::default(),
+            election,
+            apply_failure,
             disk_space,
         };
         node.start_tasks(config, tasks, durable);
@@ -126,11 +107,7 @@ impl RaftNode {
     }
 
     fn start_tasks(&self, config: &Config, tasks: &Tasks, durable: DurablePosition) {
-        let Self { raft, log, leadership, .. } = self;
-        let adapt_timeout = self.vote_timeout.clone().run(raft.clone(), self.eligibility.clone());
-        tasks.spawn("adapt the vote timeout", adapt_timeout);
-        let timer = self.election_timer.clone().run(raft.clone(), leadership.clone());
-        tasks.spawn("time elections and heartbeats", timer);
+        let Self { raft, log, .. } = self;
         let measuring = peer::measure_round_trips(self.member, self.addresses.clone(), self.peers.clone());
         tasks.spawn("measure round trips", measuring);
         let compaction = LogCompaction {
@@ -153,13 +130,13 @@ impl RaftNode {
             own: self.member,
             addresses: self.addresses.clone(),
             peers: self.peers.clone(),
-            eligibility: self.eligibility.clone(),
+            eligibility: self.election.eligibility.clone(),
         }
     }
 }
 
-fn raft_config(config: &Config, eligibility: &Eligibility) -> Result<openraft::Config, Fault> {
-    let raft_config = openraft::Config { enable_elect: eligibility.may_stand(), ..config.raft()? };
+fn raft_config(config: &Config, election: &Election) -> Result<openraft::Config, Fault> {
+    let raft_config = openraft::Config { enable_elect: election.eligibility.may_stand(), ..config.raft()? };
     #[cfg(any(test, simulation))]
     let raft_config = openraft::Config {
         enable_leader_restore: Some(is_injected(Bug::LeaderRestored)),

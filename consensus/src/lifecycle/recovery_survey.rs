@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use openraft::raft::VoteRequest;
 use proto::MemberId;
 use proto::limits::RECOVERY_SURVEY_TIMEOUT;
 use proto::peer::RecallReply;
@@ -17,13 +16,14 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use crate::apply::Raft;
+use crate::election::openraft_overrides;
 use crate::election::voter_recovery::{PeerLogState, VotePolicy, VoterRecovery, assess};
 use crate::lifecycle::incarnation_claim::IncarnationClaim;
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 use crate::peer::Peers;
 use crate::raft::convert;
-use crate::raft::types::{LogId, StoredMembership, Vote, term_of};
+use crate::raft::types::{LogId, StoredMembership, term_of};
 
 /// Pause between two rounds while this member can neither vote nor follow, and soon after its
 /// start. A new ensemble whose first leader fails stalls if this member has not asked that leader
@@ -31,9 +31,6 @@ use crate::raft::types::{LogId, StoredMembership, Vote, term_of};
 const URGENT_PAUSE: Duration = Duration::from_millis(100);
 /// Pause between two rounds later.
 const PAUSE: Duration = Duration::from_millis(500);
-
-/// The candidate of a vote that only closes a term. No member has this id.
-const NO_CANDIDATE: u64 = u64::MAX;
 
 /// Collects the peers' answers and applies the conclusions.
 pub(crate) struct RecoverySurvey {
@@ -124,14 +121,14 @@ impl RecoverySurvey {
         // gave before it lost its disk. That leader may lack entries that this member would
         // acknowledge now. So it waits until such a vote has expired, and then asks again.
         if answers.required_log.is_some() || (answers.covers_terms && answers.old_votes_expired) {
-            self.voter_recovery.allow_following().await.map_err(|error| error.to_string())?;
+            self.voter_recovery.allow_following(&self.log).await.map_err(|error| error.to_string())?;
         }
         self.voter_recovery
             .set_vote_policy(answers.required_log.map_or(VotePolicy::Nobody, VotePolicy::AtLeast));
         if answers.required_log.is_some_and(|required_log| self.log.last() >= required_log)
             && self.voter_recovery.is_recovering()
         {
-            self.voter_recovery.finish(&self.raft).await.map_err(|error| error.to_string())?;
+            self.voter_recovery.finish(&self.raft, &self.log).await.map_err(|error| error.to_string())?;
             info!(
                 members = answers.log_states.len(),
                 "the log is as complete as those of all peers; this member votes again"
@@ -209,19 +206,10 @@ impl RecoverySurvey {
         if current_term.map_err(|error| error.to_string())? >= term {
             return Ok(());
         }
-        // The member votes for a candidate that does not exist, and Raft saves that like any other
-        // vote. The request claims the longest possible log and a leadership transfer, so that Raft
-        // does not reject it. A leader of this same term is still followed, and no other one can be
-        // elected in it.
-        let end = LogId::new_term_index(u64::MAX, u64::MAX);
-        let request = VoteRequest {
-            vote: Vote::new(term, NO_CANDIDATE),
-            last_log_id: Some(end),
-            leadership_transfer: true,
-        };
-        let response = self.raft.vote(request).await.map_err(|error| error.to_string())?;
-        if response.vote.leader_id.term < term {
-            return Err(format!("stays in term {}", response.vote.leader_id.term));
+        let reached = openraft_overrides::close_terms(&self.raft, term).await;
+        let reached = reached.map_err(|error| error.to_string())?;
+        if reached < term {
+            return Err(format!("stays in term {reached}"));
         }
         Ok(())
     }

@@ -8,8 +8,7 @@ use tracing::warn;
 
 use crate::Status;
 use crate::apply::Raft;
-use crate::election::adaptive_timeouts::AdaptiveTimeouts;
-use crate::election::recovering_peers::RecoveringPeers;
+use crate::election::Election;
 use crate::forward::PendingProposals;
 use crate::forward::session_touches::TouchSender;
 use crate::leader;
@@ -28,8 +27,7 @@ pub(super) struct Engine {
     pub(super) status: watch_channel::Sender<Status>,
     pub(super) pending: Arc<PendingProposals>,
     pub(super) touch_sender: TouchSender,
-    pub(super) timeouts: AdaptiveTimeouts,
-    pub(super) recovering_peers: RecoveringPeers,
+    pub(super) election: Election,
     pub(super) digests: MarkerDigests,
     pub(super) close: CloseFuture,
     // Last, so that the fields above are dropped while the runtime still exists.
@@ -75,8 +73,7 @@ impl Engine {
             // The leader then counts the full session timeout from the client's last request here,
             // which leaves the client time to reconnect elsewhere.
             self.touch_sender.flush().await;
-            let silence_max = self.timeouts.quorum_silence_max();
-            leader::transfer_leadership(&self.raft, &self.recovering_peers, silence_max).await;
+            leader::transfer_leadership(&self.raft, &self.election).await;
         };
         tokio::select! {
             biased;

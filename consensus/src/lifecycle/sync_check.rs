@@ -8,7 +8,6 @@ use proto::peer::StandingRequest;
 use tokio::time::timeout;
 
 use crate::Status;
-use crate::election::recovering_peers::RecoveringPeers;
 use crate::forward::read_index::ReadIndex;
 use crate::peer::Peers;
 use crate::runtime::watch_channel;
@@ -38,7 +37,6 @@ pub(crate) struct SyncCheck {
     pub(crate) own: MemberId,
     pub(crate) status: watch_channel::Receiver<Status>,
     pub(crate) peers: Peers,
-    pub(crate) recovering_peers: RecoveringPeers,
 }
 
 impl SyncCheck {
@@ -61,7 +59,7 @@ impl SyncCheck {
         let is_recovering = match timeout(ANSWER_WAIT_MAX, reply).await {
             Ok(Some(reply)) => reply.get_ref().recovering,
             // A peer with a new log may reject the call, but it sends recovery requests.
-            _ => self.recovering_peers.contains(peer.get()),
+            _ => self.peers.election().recovering_peers.contains(peer.get()),
         };
         if is_recovering { Err(NotInSync::PeerRecovering(peer)) } else { Ok(()) }
     }

@@ -25,7 +25,8 @@ use tracing::warn;
 use crate::peer::connections::{IdentifiedChannel, Peers};
 use crate::peer::message;
 use crate::peer::replication_progress::ReplicationProgress;
-use crate::peer::transport::CONNECT_WAIT_MAX;
+use crate::peer::revocable::revocable;
+use crate::peer::tcp_connector::CONNECT_WAIT_MAX;
 use crate::raft::types::{TypeConfig, Vote};
 use crate::snapshot::{Checksum, Snapshot, SnapshotHandle};
 
@@ -78,7 +79,7 @@ impl PeerClient {
 
     /// Checks that this member may stand for election, before it requests a vote.
     fn check_eligibility(&self) -> Result<(), RpcError> {
-        if self.peers.eligibility().may_request_votes() {
+        if self.peers.election().eligibility.may_request_votes() {
             return Ok(());
         }
         Err(unreachable("no vote requested: this member is recovering its vote".to_owned()))
@@ -91,7 +92,7 @@ impl PeerClient {
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let (response, time) =
             reply.and_then(message::decode_vote_reply).map_err(|status| self.call_failed(&status))?;
-        self.peers.vote_timeout().record(self.target, time);
+        self.peers.election().vote_timeout.record(self.target, time);
         Ok(response)
     }
 
@@ -132,6 +133,7 @@ impl PeerClient {
             std::future::ready(!has_gap)
         });
         let requests = input.map(move |request| message::encode_append(request, cluster_id.claimed()));
+        let (requests, requests_owner) = revocable(Box::pin(requests));
         let replies = client.append(requests).await.map_err(|status| self.call_failed(&status))?;
         // The stream ends with the first reply that is an error or a rejection: the ones after it
         // have no meaning.
@@ -159,6 +161,8 @@ impl PeerClient {
             let _ = set_reason.set(reason);
         };
         let end = stream::once(async move {
+            // The requests end with the replies, also if openraft drops the replies earlier.
+            drop(requests_owner);
             if is_purged.load(Ordering::Relaxed) {
                 return Some(Err(unreachable(format!(
                     "the log entries that member {target} needs were purged"
@@ -240,15 +244,24 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        let election = self.peers.election();
         let last = message::last_log_id(&rpc);
+        let term = rpc.vote.leader_id.term;
         let mut request = message::encode_append(rpc, self.peers.cluster_id().claimed());
-        request.alone = self.peers.leader_contact().reports_no_quorum();
+        request.alone = election.leader_contact.reports_no_quorum();
+        let fence = self.peers.fence(self.target);
         let mut client = self.urgent_client()?;
+        let number = election.heartbeat_acks.next_number();
         let call = client.heartbeat(with_deadline(request, PEER_REPLY_TIMEOUT));
-        with_timeout(PEER_REPLY_TIMEOUT, call)
+        let response = with_timeout(PEER_REPLY_TIMEOUT, call)
             .await
             .and_then(|reply| message::decode_heartbeat_reply(reply, last))
-            .map_err(|status| self.call_failed(&status))
+            .map_err(|status| self.call_failed(&status))?;
+        // A conflict counts too: the follower lacks entries, but it has accepted the term.
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) && fence.check().is_ok() {
+            election.heartbeat_acks.record(self.target.get(), term, number);
+        }
+        Ok(response)
     }
 
     fn stream_append<'s, S>(
@@ -297,7 +310,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         self.check_eligibility()?;
-        let limit = self.peers.vote_timeout().get().max(option.hard_ttl());
+        let limit = self.peers.election().vote_timeout.get().max(option.hard_ttl());
         let mut client = self.urgent_client()?;
         let reply =
             with_timeout(limit, client.vote(with_deadline(message::encode_vote_request(&rpc), limit))).await;
@@ -312,7 +325,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         self.check_eligibility()?;
-        let pending = self.peers.tiebreak().request_started(self.target, rpc.last_log_id);
+        let pending = self.peers.election().tiebreak.request_started(self.target, rpc.last_log_id);
         let mut client = self.urgent_client()?;
         let request = with_deadline(message::encode_vote_request(&rpc), PEER_REPLY_TIMEOUT);
         let call = with_timeout(PEER_REPLY_TIMEOUT, client.pre_vote(request));

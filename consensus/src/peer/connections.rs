@@ -14,12 +14,8 @@ use proto::peer::recollection_client::RecollectionClient;
 use tokio::runtime::Handle;
 use tonic::service::interceptor::InterceptedService;
 
+use crate::election::Election;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
-use crate::election::eligibility::Eligibility;
-use crate::election::leader_contact::LeaderContact;
-use crate::election::leader_lease::LeaderLease;
-use crate::election::pre_vote_tiebreak::PreVoteTiebreak;
-use crate::election::vote_timeout::VoteTimeout;
 use crate::log::{LogStart, LogStore};
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::cluster_id::KnownClusterId;
@@ -28,6 +24,7 @@ use crate::membership::incarnations::Incarnation;
 use crate::peer::fence::IncarnationFence;
 use crate::peer::identity::{CallIdentity, MemberIdentity};
 use crate::peer::log_holds::LogHolds;
+use crate::peer::reopen::ReopeningConnection;
 use crate::peer::round_trip::{FailedCalls, MeasuredConnection};
 use crate::peer::transport::{KEEP_ALIVE, PeerChannel, SNAPSHOT_KEEP_ALIVE_TIMEOUT, Transport};
 use crate::runtime::log_limiter::LogLimiter;
@@ -48,11 +45,7 @@ struct PeersInner {
     identity: Arc<MemberIdentity>,
     log_start: LogStart,
     addresses: PeerAddresses,
-    eligibility: Eligibility,
-    vote_timeout: VoteTimeout,
-    timeouts: AdaptiveTimeouts,
-    leader_lease: LeaderLease,
-    tiebreak: PreVoteTiebreak,
+    election: Election,
     /// The connections to each member, with the machine that they lead to.
     connections: Mutex<HashMap<MemberId, (Destination, MemberConnections)>>,
     /// The connections for proposals, likewise.
@@ -64,7 +57,6 @@ struct PeersInner {
     /// Entries before this index are about to be purged; 0 if none are.
     replication_floor: watch_channel::Sender<u64>,
     holds: LogHolds,
-    leader_contact: LeaderContact,
 }
 
 /// The machine that a connection leads to. A new machine may have the host name of the old one,
@@ -75,9 +67,9 @@ struct Destination {
     incarnation: Incarnation,
 }
 
-/// The connections to one member. Each is opened on first use and reopened after a failure. The
-/// name is resolved each time, because a member may move, and may not have a DNS entry yet when
-/// this one starts.
+/// The connections to one member. Each is opened on first use and reopened after a failure, or
+/// when it has led to the wrong party. The name is resolved each time, because a member may move,
+/// and may not have a DNS entry yet when this one starts.
 #[derive(Clone, Debug)]
 struct MemberConnections {
     /// Heartbeats, votes and queries: short and urgent.
@@ -95,65 +87,41 @@ impl Peers {
         member: MemberId,
         log: &LogStore,
         addresses: PeerAddresses,
-        eligibility: Eligibility,
-        vote_timeout: VoteTimeout,
+        election: Election,
         feature_levels: FeatureLevels,
     ) -> Self {
-        let timeouts = vote_timeout.timeouts().clone();
-        let (tiebreak, connections, proposal_connections, log_limiter, failed_calls, holds, leader_contact) =
-            Default::default();
-        let replication_floor = watch_channel::Sender::new(0);
-        let (cluster_id, incarnations) = (log.known_cluster_id().clone(), log.incarnations().clone());
+        let cluster_id = log.known_cluster_id().clone();
+        let incarnations = log.incarnations().clone();
         let shared = PeersInner {
             network,
             identity: Arc::new(MemberIdentity { member, cluster_id, feature_levels, incarnations }),
             log_start: log.log_start(),
             addresses,
-            eligibility,
-            vote_timeout,
-            leader_lease: LeaderLease::new(timeouts.clone()),
-            timeouts,
-            tiebreak,
-            connections,
-            proposal_connections,
+            election,
+            connections: Mutex::default(),
+            proposal_connections: Mutex::default(),
             runtime: Handle::current(),
-            log_limiter,
-            failed_calls,
-            replication_floor,
-            holds,
-            leader_contact,
+            log_limiter: LogLimiter::default(),
+            failed_calls: FailedCalls::default(),
+            replication_floor: watch_channel::Sender::new(0),
+            holds: LogHolds::default(),
         };
         Self { shared: Arc::new(shared) }
     }
 
-    /// Whether this member may request votes.
-    pub(super) fn eligibility(&self) -> &Eligibility {
-        &self.shared.eligibility
-    }
-
-    /// How long to wait for votes.
-    pub(super) fn vote_timeout(&self) -> &VoteTimeout {
-        &self.shared.vote_timeout
+    /// This member's part in elections.
+    pub(crate) fn election(&self) -> &Election {
+        &self.shared.election
     }
 
     /// The election timeouts and the round trips.
     pub(crate) fn timeouts(&self) -> &AdaptiveTimeouts {
-        &self.shared.timeouts
-    }
-
-    /// This member's lease when it leads.
-    pub(crate) fn leader_lease(&self) -> &LeaderLease {
-        &self.shared.leader_lease
+        &self.shared.election.timeouts
     }
 
     /// Why the last call to this member failed. `None` if it has answered since.
     pub(crate) fn failure(&self, peer: MemberId) -> Option<String> {
         self.shared.failed_calls.reason(peer)
-    }
-
-    /// The pre-vote requests in flight.
-    pub(crate) fn tiebreak(&self) -> &PreVoteTiebreak {
-        &self.shared.tiebreak
     }
 
     /// The members' addresses.
@@ -207,11 +175,6 @@ impl Peers {
     /// The log entries that are kept while members receive snapshots.
     pub(crate) fn holds(&self) -> &LogHolds {
         &self.shared.holds
-    }
-
-    /// This member's contact with its leader or with its quorum.
-    pub(crate) fn leader_contact(&self) -> &LeaderContact {
-        &self.shared.leader_contact
     }
 
     /// A client for queries about the ensemble. `None` if the member's address is unknown.
@@ -268,7 +231,7 @@ impl Peers {
         self.get_or_connect(&self.shared.connections, peer, |address| {
             let _guard = self.shared.runtime.enter();
             let urgent = MeasuredConnection {
-                connection: self.shared.network.connect(peer, address, KEEP_ALIVE)?,
+                connection: self.open(peer, address, KEEP_ALIVE)?,
                 member: peer,
                 round_trips: self.timeouts().round_trips().clone(),
                 failed_calls: self.shared.failed_calls.clone(),
@@ -308,7 +271,15 @@ impl Peers {
         address: &str,
         keep_alive_timeout: Duration,
     ) -> Option<IdentifiedChannel> {
-        Some(self.identify(peer, self.shared.network.connect(peer, address, keep_alive_timeout)?))
+        Some(self.identify(peer, self.open(peer, address, keep_alive_timeout)?))
+    }
+
+    fn open(&self, peer: MemberId, address: &str, keep_alive_timeout: Duration) -> Option<PeerChannel> {
+        let network = self.shared.network.clone();
+        let address = address.to_owned();
+        let connection =
+            ReopeningConnection::new(move || network.connect(peer, &address, keep_alive_timeout))?;
+        Some(PeerChannel(Arc::new(connection)))
     }
 
     fn identify(&self, peer: MemberId, channel: PeerChannel) -> IdentifiedChannel {

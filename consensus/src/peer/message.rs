@@ -36,11 +36,15 @@ pub(super) fn encode_append(
 pub(super) fn decode_append(
     request: peer::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+    let vote = decode_vote(request.vote)?;
+    // openraft checks that it still leads before it reads the commit index. If it was deposed in
+    // between, the index belongs to a later leader, and says nothing about the entries of this one.
+    let committed = request.committed.filter(|committed| committed.term <= vote.leader_id.term);
     let request = AppendEntriesRequest {
-        vote: decode_vote(request.vote)?,
+        vote,
         prev_log_id: request.previous.map(convert::decode_log_id),
         entries: request.entries.into_iter().map(decode_entry).collect::<Result<_, _>>()?,
-        leader_commit: request.committed.map(convert::decode_log_id),
+        leader_commit: committed.map(convert::decode_log_id),
     };
     if has_gap(&request) {
         return Err(Status::invalid_argument("the entries do not follow the previous log position"));
@@ -279,6 +283,18 @@ mod tests {
     use prost::Message;
 
     use super::*;
+
+    #[test]
+    fn commit_index_of_a_later_leader_is_ignored() {
+        for (committed_term, is_kept) in [(6, true), (7, true), (8, false)] {
+            let leader_commit = Some(LogId::new_term_index(committed_term, 5));
+            let vote = Vote::new_committed(7, 2);
+            let request =
+                AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit };
+            let decoded = decode_append(encode_append(request, None)).unwrap();
+            assert_eq!(decoded.leader_commit, leader_commit.filter(|_| is_kept));
+        }
+    }
     use crate::raft::types::Membership;
 
     fn log_id(term: u64, index: u64) -> LogId {

@@ -10,11 +10,15 @@ mod identity;
 mod log_holds;
 mod message;
 mod receive_snapshot;
+mod reopen;
 mod replication_progress;
+mod resolver;
+mod revocable;
 mod round_trip;
 mod server;
 #[cfg(any(test, simulation))]
 pub(crate) mod simulated;
+mod tcp_connector;
 mod transport;
 
 pub(crate) use connections::Peers;

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use openraft::errors::RaftError;
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use proto::peer::{SnapshotPart, snapshot_part};
 use tonic::{Status, Streaming};
-use tracing::error;
+use tracing::warn;
 
+use crate::apply::Raft;
 use crate::peer::message;
-use crate::raft::types::Vote;
+use crate::raft::types::{TypeConfig, Vote};
 use crate::snapshot::{Snapshot, SnapshotReceiver};
 use crate::state::StateStore;
 use crate::{Fault, runtime};
@@ -45,6 +48,24 @@ pub(super) async fn receive_snapshot(
     Ok((vote, Snapshot { meta, snapshot: received }))
 }
 
+/// Installs a received snapshot, unless the log already reaches its last entry.
+///
+/// Entries may have arrived while the snapshot was on its way. openraft would then move its log
+/// position back to the snapshot, and apply nothing until the next entry. So the snapshot first
+/// serves as a commit index only.
+pub(super) async fn install_snapshot(
+    raft: &Raft,
+    vote: Vote,
+    snapshot: Snapshot,
+) -> Result<SnapshotResponse<TypeConfig>, RaftError<TypeConfig>> {
+    let last = snapshot.meta.last_log_id;
+    let commit = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
+    if raft.append_entries(commit).await?.is_success() {
+        return Ok(SnapshotResponse::new(vote));
+    }
+    Ok(raft.install_full_snapshot(vote, snapshot).await?)
+}
+
 async fn next_part(parts: &mut Streaming<SnapshotPart>) -> Result<Option<snapshot_part::Part>, Status> {
     Ok(parts.message().await?.and_then(|part| part.part))
 }
@@ -56,7 +77,7 @@ async fn run_on_disk<T: Send + 'static>(
     match runtime::run_low_priority(work).await {
         Ok(done) => Ok(done),
         Err(fault) => {
-            error!(%fault, "snapshot not received or not stored; the leader will send it again");
+            warn!(%fault, "snapshot not received or not stored; the leader will send it again");
             // Without this delay the leader would retry at once.
             tokio::time::sleep(RETRY_PAUSE).await;
             Err(Status::internal(fault.to_string()))

@@ -20,12 +20,12 @@ use tracing::error;
 
 use crate::Fault;
 use crate::peer::handshake::{Connector, PeerHandshake, accept_all};
+use crate::peer::resolver::Resolver;
+use crate::peer::tcp_connector::{TcpConnector, tcp_connector};
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::socket;
 use crate::runtime::tasks::Tasks;
 
-/// Time limit for opening a connection. Linux repeats a lost request after a second.
-pub(super) const CONNECT_WAIT_MAX: Duration = Duration::from_millis(1_200);
 /// Interval of the keep-alive requests on an outgoing connection, and the usual time limit for
 /// their replies. A member that has lost its power sends no reset, and the operating system would
 /// wait for minutes.
@@ -89,6 +89,7 @@ impl Service<Request> for PeerChannel {
 /// HTTP/2 over TCP.
 #[derive(Clone, Debug)]
 pub(crate) struct TcpTransport {
+    tcp: TcpConnector,
     handshake: Option<Arc<dyn PeerHandshake>>,
     log_limiter: LogLimiter<(MemberId, String)>,
 }
@@ -96,7 +97,7 @@ pub(crate) struct TcpTransport {
 impl TcpTransport {
     /// Without a handshake, connections are plain text and open to every caller.
     pub(crate) fn new(handshake: Option<Arc<dyn PeerHandshake>>) -> Self {
-        Self { handshake, log_limiter: LogLimiter::default() }
+        Self { tcp: tcp_connector(Resolver::default()), handshake, log_limiter: LogLimiter::default() }
     }
 }
 
@@ -110,10 +111,15 @@ impl Transport for TcpTransport {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let channel = match self.handshake.clone() {
-            None => endpoint.connect_timeout(CONNECT_WAIT_MAX).tcp_nodelay(true).connect_lazy(),
+            None => endpoint.connect_with_connector_lazy(self.tcp.clone()),
             Some(handshake) => {
                 let log_limiter = self.log_limiter.clone();
-                endpoint.connect_with_connector_lazy(Connector { peer, handshake, log_limiter })
+                endpoint.connect_with_connector_lazy(Connector {
+                    peer,
+                    tcp: self.tcp.clone(),
+                    handshake,
+                    log_limiter,
+                })
             }
         };
         Some(PeerChannel(Arc::new(channel)))
@@ -180,6 +186,7 @@ mod tests {
     use tokio::net::TcpSocket;
 
     use super::*;
+    use crate::peer::tcp_connector::CONNECT_WAIT_MAX;
 
     /// How long the listener accepts no connection.
     const BUSY_TIME: Duration = Duration::from_millis(500);

@@ -12,6 +12,9 @@ use proto::limits::VOTE_TIMEOUT_MAX;
 #[cfg(any(test, simulation))]
 use rand::{Rng, SeedableRng};
 
+#[cfg(any(test, simulation))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
 /// The tokio runtime as openraft uses it.
 pub(crate) struct Runtime(TokioRuntime);
 
@@ -67,6 +70,10 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
+        #[cfg(any(test, simulation))]
+        if is_injected(Bug::OpenraftLimitsCalls) {
+            return TokioRuntime::timeout(duration, future);
+        }
         TokioRuntime::timeout(duration.max(VOTE_TIMEOUT_MAX), future)
     }
 

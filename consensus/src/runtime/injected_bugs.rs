@@ -72,6 +72,27 @@ pub(crate) enum Bug {
     ReadIndexWithoutQuorum,
     /// A read index is returned before it is applied.
     ReadIndexNotAwaited,
+    /// A read index rests on openraft's dating of acknowledgements, which takes an old reply on the
+    /// log stream for the answer to a newer request.
+    AcknowledgementsMisdated,
+    /// A member that has caught up once serves for as long as it receives heartbeats.
+    LagIgnored,
+    /// A connection that leads to the wrong member is kept.
+    WrongPartyKept,
+    /// Each new connection depends on a successful name lookup.
+    LastAddressForgotten,
+    /// The requests of a log stream continue after the leader has dropped its replies.
+    EndedLogStreamLives,
+    /// A leader stays in its term after its leadership transfer has failed.
+    TransferNeverEnds,
+    /// openraft answers pre-votes, with its own lease.
+    OpenraftAnswersPreVotes,
+    /// openraft rejects votes while its own lease lasts.
+    OpenraftLeaseRejectsVotes,
+    /// openraft starts no election while its own lease lasts.
+    OpenraftLeaseDelaysCandidates,
+    /// openraft's time limits for calls apply.
+    OpenraftLimitsCalls,
 }
 
 /// Whether `bug` is injected into the current process.

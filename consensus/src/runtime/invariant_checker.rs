@@ -12,7 +12,7 @@ use proto::Zxid;
 pub(crate) type EventCounts = BTreeMap<&'static str, u64>;
 
 /// More events than any simulation needs.
-const EVENTS_MAX: u64 = 5_000_000;
+const EVENTS_MAX: u64 = 1_000_000;
 
 /// The events of one simulation, and the first violated invariant.
 #[derive(Default)]

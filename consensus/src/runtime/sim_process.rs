@@ -6,13 +6,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::task::{AbortHandle, JoinHandle};
+use tokio::time::Instant;
 
 use super::injected_bugs::Bug;
 use super::invariant_checker::InvariantChecker;
-use super::rng::SimRng;
+use super::rng::{SimRng, sleep_unless_zero};
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<SimProcess>>> = const { RefCell::new(None) };
@@ -46,6 +48,7 @@ struct ProcessState {
     clock_offset: i64,
     /// While it is paused, the tasks to wake on resume.
     paused: Option<Vec<Waker>>,
+    resumed_at: Option<Instant>,
     tasks: Vec<AbortHandle>,
     prune_at: usize,
 }
@@ -58,6 +61,7 @@ impl SimProcess {
             panicked: false,
             clock_offset: 0,
             paused: None,
+            resumed_at: None,
             tasks: Vec::new(),
             prune_at: 64,
         };
@@ -126,10 +130,24 @@ impl SimProcess {
         self.inner.lock().paused.get_or_insert_default();
     }
 
-    /// Resumes its tasks.
+    /// Resumes its tasks, each up to 3 ms late. A real process does not run them all at one instant
+    /// either, so a task may act on a view that another one is about to correct.
     pub(crate) fn resume(&self) {
-        let waiting = self.inner.lock().paused.take();
-        waiting.into_iter().flatten().for_each(Waker::wake);
+        let Some(waiting) = self.inner.lock().paused.take() else { return };
+        self.inner.lock().resumed_at = Some(Instant::now());
+        for waker in waiting {
+            let delay = self.rng.millis(0..4);
+            tokio::spawn(async move {
+                sleep_unless_zero(delay).await;
+                waker.wake();
+            });
+        }
+    }
+
+    /// Whether it is paused, or was paused less than `time` ago.
+    pub(crate) fn was_paused_within(&self, time: Duration) -> bool {
+        let inner = self.inner.lock();
+        inner.paused.is_some() || inner.resumed_at.is_some_and(|at| at.elapsed() < time)
     }
 }
 

@@ -4,7 +4,7 @@ use std::future::Future;
 
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{Instrument, error, info_span};
+use tracing::{Instrument, debug_span, error};
 
 use crate::runtime;
 
@@ -43,7 +43,7 @@ impl Tasks {
             task.await;
             drop(panic_logger);
         };
-        runtime::spawn(self.running.track_future(watched.instrument(info_span!("task", name))));
+        runtime::spawn(self.running.track_future(watched.instrument(debug_span!("task", name))));
     }
 
     /// The token that is cancelled when the member shuts down.

@@ -36,6 +36,9 @@ const TIMING: ElectionTimeouts = ElectionTimeouts {
     election_max: Duration::from_millis(600),
 };
 
+/// How long a member may lack committed entries and still serve.
+pub(super) const SYNC_LIMIT: Duration = Duration::from_secs(1);
+
 /// A simulated ensemble with its network and disks.
 pub(crate) struct SimCluster {
     pub(crate) rng: SimRng,
@@ -224,6 +227,7 @@ impl SimCluster {
             log_dir: PathBuf::new(),
             timeouts: TIMING.for_disk(sync_time),
             tick: Duration::from_millis(500),
+            sync_limit: SYNC_LIMIT,
             retention: self.retention,
             sync_delay: Duration::ZERO,
             feature_levels: self.builds.config(build),

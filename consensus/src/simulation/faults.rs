@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::SimCluster;
+use super::link_faults;
 use crate::peer::simulated::NetworkFaults;
 use crate::runtime::rng::SimRng;
 
@@ -36,10 +37,20 @@ enum FaultKind {
     IsolateLeader,
     /// A new leader is elected and isolated, and all other members restart.
     RepeatElection,
+    /// The leader receives the acknowledgements of an entry after another leader has been elected.
+    LateReplies,
+    /// One link carries heartbeats, but no entries.
+    WrongMtu,
+    /// One member, or each, moves far away from the others.
+    Distance,
+    /// For a while, names lead to the wrong members.
+    WrongNames,
+    /// For a while, names do not resolve.
+    NoNames,
 }
 
 /// The relative frequency of each fault, in a seed with all of them.
-const FAULT_WEIGHTS: [(FaultKind, u64); 17] = [
+const FAULT_WEIGHTS: [(FaultKind, u64); 22] = [
     (FaultKind::Crash, 25),
     (FaultKind::CrashAll, 3),
     (FaultKind::LoseDisk, 5),
@@ -57,6 +68,11 @@ const FAULT_WEIGHTS: [(FaultKind, u64); 17] = [
     (FaultKind::LoseQuorumMember, 4),
     (FaultKind::IsolateLeader, 4),
     (FaultKind::RepeatElection, 3),
+    (FaultKind::LateReplies, 6),
+    (FaultKind::WrongMtu, 3),
+    (FaultKind::Distance, 3),
+    (FaultKind::WrongNames, 3),
+    (FaultKind::NoNames, 3),
 ];
 
 /// The faults of one seed. Each seed selects a few kinds, which finds both bugs that need one kind
@@ -79,6 +95,12 @@ impl FaultSchedule {
             drawn.map(|(kind, weight)| (kind, weight * rng.choose(&[1, 1, 2, 5]))).collect();
         kinds.push((FaultKind::Crash, 2));
         Self { kinds, pause_max: rng.choose(&[150, 400, 900]) }
+    }
+
+    /// The same without wrong names, for a scenario that sets the names itself.
+    pub(crate) fn with_own_names(mut self) -> Self {
+        self.kinds.retain(|(kind, _)| *kind != FaultKind::WrongNames);
+        self
     }
 
     fn draw(&self, rng: &SimRng) -> FaultKind {
@@ -139,7 +161,10 @@ async fn inject_fault(cluster: &Arc<SimCluster>, kind: FaultKind, member: u64) {
                 cluster.start_later(member);
             });
         }
-        FaultKind::Pause => pause(cluster, member),
+        FaultKind::Pause => {
+            let leader = cluster.leader().filter(|_| cluster.rng.chance(500));
+            pause(cluster, leader.unwrap_or(member));
+        }
         FaultKind::SetClock => {
             let ahead = i64::try_from(cluster.rng.in_range(0..7_200_000)).unwrap_or(0) - 3_600_000;
             if let Some(running) = cluster.running(member) {
@@ -151,6 +176,11 @@ async fn inject_fault(cluster: &Arc<SimCluster>, kind: FaultKind, member: u64) {
         FaultKind::LoseQuorumMember => lose_quorum_member(cluster).await,
         FaultKind::IsolateLeader => isolate_leader(cluster).await,
         FaultKind::RepeatElection => repeat_election(cluster).await,
+        FaultKind::LateReplies => link_faults::deliver_replies_late(cluster).await,
+        FaultKind::WrongMtu => link_faults::stall_entries(cluster, member).await,
+        FaultKind::Distance => link_faults::add_distance(cluster, member),
+        FaultKind::WrongNames => link_faults::mix_up_names(cluster, member).await,
+        FaultKind::NoNames => link_faults::fail_lookups(cluster),
     }
 }
 
@@ -158,6 +188,7 @@ async fn inject_fault(cluster: &Arc<SimCluster>, kind: FaultKind, member: u64) {
 pub(crate) fn end_faults(cluster: &Arc<SimCluster>) {
     cluster.checker.record("fault phases ended", &[]);
     cluster.network.partition([]);
+    cluster.links().for_each(|(one, other)| cluster.network.set_round_trip(one, other, Duration::ZERO));
     cluster.network.set_faults(NetworkFaults { delay: 0..3, late: 0, lost: 0, duplicated: 0 });
     for member in 1..=cluster.size {
         cluster.set_disk_latency(member, 0..2, 0..2);

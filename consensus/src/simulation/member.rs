@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::apply_recorder::ApplyRecorder;
 use super::builds::MemberBuild;
 use crate::runtime::sim_process::SimProcess;
 use crate::{Consensus, log, state};
+
+/// How long a member may need to notice its situation after a pause.
+const WAKE_UP_TIME: Duration = Duration::from_millis(500);
 
 /// A simulated member, running or not.
 pub(super) struct SimMember {
@@ -39,6 +43,11 @@ impl RunningMember {
         let status = self.consensus.status();
         let status = status.borrow();
         status.recovered && status.leader.is_some() && !status.stopped && !status.excluded
+    }
+
+    /// Whether it is paused, or has had no time to notice what happened during a pause.
+    pub(crate) fn has_just_resumed(&self) -> bool {
+        self.process.was_paused_within(WAKE_UP_TIME)
     }
 }
 

@@ -22,11 +22,13 @@ mod cluster;
 mod disks;
 mod edited_files;
 mod faults;
+mod link_faults;
 mod member;
 mod membership_changes;
 mod requests;
 mod run;
 mod seed_runner;
+mod view_oracles;
 mod workload;
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use super::edited_files;
 use super::faults;
 use super::faults::FaultSchedule;
 use super::membership_changes;
+use super::view_oracles;
 use super::workload::{NoWorkload, SimContext, Workload};
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::{EventCounts, InvariantChecker};
@@ -86,6 +87,8 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     for member in 1..=cluster.size {
         tokio::spawn(cluster.clone().start(member));
     }
+    tokio::spawn(view_oracles::check_read_indexes(cluster.clone()));
+    tokio::spawn(view_oracles::check_serving_members_are_current(cluster.clone()));
     let clients = start_clients(&cluster);
     cluster.workload.start(SimContext::new(cluster.clone()));
     sleep(rng.millis(0..1_500)).await;

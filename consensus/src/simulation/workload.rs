@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use machine::{Applied, Machine};
-use proto::MemberId;
+use proto::{MemberId, Zxid};
 use tokio::task::JoinHandle;
 
 use super::cluster::SimCluster;
@@ -95,6 +95,21 @@ impl SimContext {
     /// Milliseconds since the simulation started.
     pub fn now(&self) -> u64 {
         self.cluster.checker.now()
+    }
+
+    /// Records the zxid of an answer to a client.
+    pub fn acknowledge(&self, zxid: u64) {
+        self.cluster.acknowledge(Zxid::new(zxid));
+    }
+
+    /// The newest zxid that any client has received in an answer.
+    pub fn acknowledged(&self) -> u64 {
+        self.cluster.acknowledged()
+    }
+
+    /// Whether this member has had no time to notice what happened while it was paused.
+    pub fn has_just_resumed(&self, member: u64) -> bool {
+        self.cluster.running(member).is_none_or(|running| running.has_just_resumed())
     }
 
     /// Records an event, which must be the same for the same seed.

@@ -210,6 +210,7 @@ impl Ensemble {
             container_cleanup: self.container_cleanup,
             state_bytes_max: None,
             disk_reserve: 0,
+            sync_limit: Duration::from_secs(10),
         }
     }
 

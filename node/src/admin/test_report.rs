@@ -75,6 +75,7 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
             purged: 24,
             cluster_id: None,
             recovered: true,
+            lagging: false,
             vote_recovered: true,
             members: BTreeMap::from(members),
             server_lines: BTreeMap::new(),

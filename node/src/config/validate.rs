@@ -77,6 +77,8 @@ pub(super) fn validate(
     let read_only_mode = settings.flag("readonlymode.enabled")?.unwrap_or(false);
     let whitelist = Whitelist::parse(settings.text("4lw.commands.whitelist").unwrap_or("srvr"));
     let admin = admin(settings)?;
+    // A single server ignores the key, as in ZooKeeper.
+    let sync_limit = if standalone { None } else { settings.number("syncLimit", 1..=i32::MAX)? }.unwrap_or(5);
     Ok(Config {
         text: String::new(),
         member,
@@ -117,6 +119,7 @@ pub(super) fn validate(
             log_dir,
             timeouts: election_timeouts(settings)?,
             tick,
+            sync_limit: tick * sync_limit.unsigned_abs(),
             retention: retention(settings)?,
             sync_delay: settings.millis("corral.syncDelayMs", 10_000)?.unwrap_or_default(),
             entry_flags: entry_flags(settings)? | auth_flags,
@@ -132,7 +135,7 @@ pub(super) fn validate(
         } else {
             Some(EnsembleConfig {
                 init_limit: settings.number("initLimit", 1..=i32::MAX)?.unwrap_or(10),
-                sync_limit: settings.number("syncLimit", 1..=i32::MAX)?.unwrap_or(5),
+                sync_limit,
                 servers,
             })
         },

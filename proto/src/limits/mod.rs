@@ -295,12 +295,24 @@ pub const READ_INDEX_QUEUE_MAX: usize = 16_384;
 /// On timeout: the caller learns that no leader is reachable.
 pub const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Time for a quorum to answer the heartbeats that confirm a read index. An earlier heartbeat may
+/// be in flight first. On timeout: the member asks for a read index again.
+pub const LEADERSHIP_PROOF_TIMEOUT: Duration = PEER_REPLY_TIMEOUT.saturating_mul(2);
+
+/// Time by which the replicated clock may be ahead of the leader's clock. It stands still meanwhile.
+/// Above it: the leader sets the replicated clock back, and logs a warning.
+pub const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(3);
+
 // --- messages between members --------------------------------------------------------------------
 
 /// Bytes of one message between members. It must hold the largest log entry, so that every
 /// committed entry can be replicated; `jute.maxbuffer` is at most half of it.
 /// At the limit: the message is rejected.
 pub const PEER_MESSAGE_BYTES_MAX: usize = 64 << 20;
+
+/// Time for the lookup of a peer's host name, if an earlier lookup has succeeded.
+/// On timeout: the member uses the last known addresses, and the late answer serves the next time.
+pub const NAME_LOOKUP_WAIT: Duration = Duration::from_millis(100);
 
 /// Calls whose callers gave up before this member processed them, because it had paused.
 /// At the limit: the member closes the connection, and the other one opens it again.

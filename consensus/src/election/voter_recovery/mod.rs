@@ -34,11 +34,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// configured peer addresses are wrong.
 const WRONG_ADDRESSES_AFTER: Duration = Duration::from_secs(2);
 
-/// Decides what a member with a new log may do. Clones share it.
-#[derive(Clone)]
+/// Decides what a member with a new log may do. Clones share it. It holds no handle of the log,
+/// because it outlives the member's shutdown, which waits for the last handle.
+#[derive(Clone, Debug)]
 pub(crate) struct VoterRecovery {
     restrictions: Arc<Mutex<Restrictions>>,
-    log: LogStore,
     eligibility: Eligibility,
     /// Whether this member is known to have voted before it lost its log.
     may_have_lost_votes: bool,
@@ -141,10 +141,13 @@ impl VoterRecovery {
             peer_answered: false,
             first_called: None,
         };
-        let may_have_lost_votes = log.may_have_lost_votes();
-        let (restrictions, log, started_at) =
-            (Arc::new(Mutex::new(restrictions)), log.clone(), Instant::now());
-        Self { restrictions, log, eligibility, may_have_lost_votes, started_at, timeouts }
+        Self {
+            restrictions: Arc::new(Mutex::new(restrictions)),
+            eligibility,
+            may_have_lost_votes: log.may_have_lost_votes(),
+            started_at: Instant::now(),
+            timeouts,
+        }
     }
 
     /// How complete the log is when the member starts.
@@ -211,9 +214,9 @@ impl VoterRecovery {
 
     /// Allows this member to follow a leader. This is recorded on disk. The term that belongs to it
     /// is durable already, because Raft has saved it.
-    pub(crate) async fn allow_following(&self) -> std::io::Result<()> {
+    pub(crate) async fn allow_following(&self, log: &LogStore) -> std::io::Result<()> {
         if !self.restrictions.lock().may_follow {
-            self.log.save_may_promise(self.may_have_lost_votes).await?;
+            log.save_may_promise(self.may_have_lost_votes).await?;
             self.restrictions.lock().may_follow = true;
         }
         Ok(())
@@ -225,8 +228,8 @@ impl VoterRecovery {
     }
 
     /// Ends all restrictions: the log has every entry that this member may have acknowledged.
-    pub(crate) async fn finish(&self, raft: &Raft) -> std::io::Result<()> {
-        self.log.finish_recovery().await?;
+    pub(crate) async fn finish(&self, raft: &Raft, log: &LogStore) -> std::io::Result<()> {
+        log.finish_recovery().await?;
         self.restrictions.lock().is_recovering = false;
         self.eligibility.set_log_complete(raft);
         Ok(())
@@ -245,12 +248,17 @@ impl VoterRecovery {
     /// The commit index that arrived with a snapshot can be older than an entry that was committed
     /// with an acknowledgement from before the data loss. `confirm_caught_up` therefore asks the
     /// leader for its commit index again, and returns whether this member has applied that.
-    pub(crate) async fn run<C: Future<Output = bool>>(self, raft: Raft, confirm_caught_up: impl Fn() -> C) {
+    pub(crate) async fn run<C: Future<Output = bool>>(
+        self,
+        raft: Raft,
+        log: LogStore,
+        confirm_caught_up: impl Fn() -> C,
+    ) {
         let mut metrics = raft.metrics();
         while self.is_recovering() {
             let caught_up = has_caught_up(&metrics.borrow_watched()) && self.may_finish_by_catching_up();
             if caught_up && confirm_caught_up().await {
-                match self.finish(&raft).await {
+                match self.finish(&raft, &log).await {
                     Ok(()) => info!("caught up with the leader; this member votes again"),
                     Err(error) => {
                         return warn!(%error, "vote not recovered, because the log cannot be written");

@@ -25,10 +25,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
 use crate::apply::Raft;
-use crate::election::adaptive_timeouts::AdaptiveTimeouts;
-use crate::election::leader_lease::LeaderLease;
+use crate::election::Election;
 use crate::election::leadership::Leadership;
-use crate::election::recovering_peers::RecoveringPeers;
 use crate::entry;
 use crate::leader::reconfig_requested::ReconfigRequested;
 use crate::leader::{FeatureLevelRaise, Sequencer, transfer};
@@ -63,10 +61,7 @@ pub(crate) struct Reconfigurer {
     pub(crate) requested: Arc<ReconfigRequested>,
     pub(crate) addresses: PeerAddresses,
     pub(crate) probe: AddressProbe,
-    pub(crate) timeouts: AdaptiveTimeouts,
-    pub(crate) leader_lease: LeaderLease,
-    /// Members that may not become leader.
-    pub(crate) recovering_peers: RecoveringPeers,
+    pub(crate) election: Election,
     /// The id to give to an ensemble that has none.
     pub(crate) new_cluster_id: Option<ClusterId>,
     pub(crate) feature_level: FeatureLevelRaise,
@@ -153,7 +148,7 @@ impl Reconfigurer {
         }
         let committed = self
             .raft
-            .get_read_linearizer(self.leader_lease.read_index())
+            .get_read_linearizer(self.election.leader_lease.read_index())
             .await
             .map_err(|_| ReconfigError::NotLeader)?;
         committed.await_ready(&self.raft).await.map(drop).map_err(|_| ReconfigError::NotLeader)
@@ -246,8 +241,7 @@ impl Reconfigurer {
     /// Transfers the leadership of a member that has lost its vote. Raft lets a learner lead, but
     /// no member could then take over from it by a leadership transfer.
     async fn step_down(&self) {
-        transfer::transfer_leadership(&self.raft, &self.recovering_peers, self.timeouts.quorum_silence_max())
-            .await;
+        transfer::transfer_leadership(&self.raft, &self.election).await;
     }
 
     /// Makes these members the voters. The others remain as learners.
@@ -255,13 +249,7 @@ impl Reconfigurer {
         if !voters.contains(&self.own_id.get()) {
             // The next leader does the rest. If no member can take over now, this one leads until
             // it is done.
-            transfer::transfer_leadership_to(
-                &self.raft,
-                &self.recovering_peers,
-                self.timeouts.quorum_silence_max(),
-                |id| voters.contains(&id),
-            )
-            .await;
+            transfer::transfer_leadership_to(&self.raft, &self.election, |id| voters.contains(&id)).await;
             let mut leadership = self.leadership.clone();
             let term_ended = leadership.wait_for(|now| !now.is_self || now.term != term);
             if timeout_at(Instant::now() + LEADER_TRANSFER_TIMEOUT, term_ended).await.is_ok() {
@@ -272,7 +260,7 @@ impl Reconfigurer {
     }
 
     fn silence_max(&self, member: u64) -> Duration {
-        self.timeouts.silence_max(MemberId::new(member))
+        self.election.timeouts.silence_max(MemberId::new(member))
     }
 
     /// Lets removed members receive the result if they still respond, because they must answer and
@@ -304,7 +292,7 @@ impl Reconfigurer {
         if !removed.is_empty() {
             // The heartbeat carries the commit index to them.
             let _ = self.raft.trigger().heartbeat().await;
-            sleep(self.timeouts.quorum_silence_max() / 4).await;
+            sleep(self.election.timeouts.quorum_silence_max() / 4).await;
         }
     }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use proto::MemberId;
 use tonic::codegen::{Service, StdError};
@@ -12,13 +11,14 @@ use tonic::transport::Uri;
 use tracing::warn;
 
 use super::{PeerHandshake, PeerStream, within_time_limit};
-use crate::peer::transport::CONNECT_WAIT_MAX;
+use crate::peer::tcp_connector::TcpConnector;
 use crate::runtime::log_limiter::LogLimiter;
 
 /// Opens a connection whenever tonic needs one.
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub(crate) peer: MemberId,
+    pub(crate) tcp: TcpConnector,
     pub(crate) handshake: Arc<dyn PeerHandshake>,
     pub(crate) log_limiter: LogLimiter<(MemberId, String)>,
 }
@@ -33,11 +33,8 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let Self { peer, handshake, log_limiter } = self.clone();
+        let Self { peer, mut tcp, handshake, log_limiter } = self.clone();
         Box::pin(async move {
-            let mut tcp = HttpConnector::new();
-            tcp.set_nodelay(true);
-            tcp.set_connect_timeout(Some(CONNECT_WAIT_MAX));
             let stream = tcp.call(uri.clone()).await?.into_inner();
             let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
             let stream = within_time_limit(handshake.connect(stream, host)).await.inspect_err(|error| {

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt};
-use openraft::raft::{AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesResponse, VoteResponse};
 use parking_lot::Mutex;
 use proto::limits::PEER_MESSAGE_BYTES_MAX;
 use proto::peer;
 use proto::peer::ensemble_server::{Ensemble, EnsembleServer};
 use proto::peer::raft_server::{Raft as RaftService, RaftServer};
 use proto::peer::recollection_server::RecollectionServer;
-use proto::{ClusterId, MemberId, SessionId};
+use proto::{ClusterId, SessionId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -23,15 +23,9 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::debug;
 
 use crate::apply::Raft;
-use crate::election::eligibility::Eligibility;
-use crate::election::leader_contact::LeaderContact;
-use crate::election::leader_lease::LeaderLease;
 use crate::election::leadership::Leadership;
-use crate::election::pre_vote_tiebreak::PreVoteTiebreak;
-use crate::election::recovering_peers::RecoveringPeers;
-use crate::election::timer::ElectionTimer;
-use crate::election::vote_timeout::VoteTimeout;
-use crate::election::voter_recovery::{VoterRecovery, had_leader};
+use crate::election::voter_recovery::had_leader;
+use crate::election::{Election, NoVote};
 use crate::leader::{self, DiskLimit, FeatureLevelRaise, Sequencer, SessionTracker};
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
@@ -40,7 +34,7 @@ use crate::peer::coalesce::{coalesce, skip_repeated};
 use crate::peer::handshake::NameCheck;
 use crate::peer::identity::{IdentityCheck, MemberIdentity, RecoveryIdentityCheck, caller_id};
 use crate::peer::message;
-use crate::peer::receive_snapshot::receive_snapshot;
+use crate::peer::receive_snapshot::{install_snapshot, receive_snapshot};
 use crate::raft::{convert, types::TypeConfig};
 #[cfg(any(test, simulation))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
@@ -55,17 +49,7 @@ pub(crate) struct PeerServiceParts {
     pub(crate) identity: Arc<MemberIdentity>,
     pub(crate) addresses: PeerAddresses,
     pub(crate) log: LogStore,
-    pub(crate) voter_recovery: VoterRecovery,
-    pub(crate) eligibility: Eligibility,
-    pub(crate) vote_timeout: VoteTimeout,
-    pub(crate) tiebreak: PreVoteTiebreak,
-    /// Receives the leader's report on its quorum.
-    pub(crate) leader_contact: LeaderContact,
-    pub(crate) leader_lease: LeaderLease,
-    /// Receives the leader's heartbeats, and learns of a leadership transfer.
-    pub(crate) election_timer: ElectionTimer,
-    /// Records which peers are recovering their votes.
-    pub(crate) recovering_peers: RecoveringPeers,
+    pub(crate) election: Election,
     pub(crate) announcements: Arc<Announcements>,
     /// Receives snapshots.
     pub(crate) store: StateStore,
@@ -112,17 +96,21 @@ struct PeerService {
 }
 
 impl PeerService {
-    /// Rejects a vote request if this member may have given another vote before it lost its disk.
-    fn check_may_vote(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Status> {
-        if self.parts.voter_recovery.may_vote_for(request.last_log_id) {
-            return Ok(());
+    fn encode_vote(
+        &self,
+        response: Result<VoteResponse<TypeConfig>, NoVote>,
+    ) -> Result<Response<peer::VoteReply>, Status> {
+        let own_time = self.parts.election.vote_timeout.own_time();
+        match response {
+            Ok(response) => Ok(Response::new(message::encode_vote_reply(&response, own_time))),
+            Err(reason @ NoVote::Recovering) => Err(Status::failed_precondition(reason.to_string())),
+            Err(NoVote::RaftStopped(fatal)) => Err(raft_stopped(fatal)),
         }
-        Err(Status::failed_precondition("no vote for this candidate: this member is recovering its vote"))
     }
 
     /// Rejects entries while this member may have lost earlier promises with its disk.
     fn check_may_promise(&self) -> Result<(), Status> {
-        if self.parts.voter_recovery.may_acknowledge() {
+        if self.parts.election.voter_recovery.may_acknowledge() {
             return Ok(());
         }
         Err(Status::failed_precondition(
@@ -193,6 +181,7 @@ impl RaftService for PeerService {
         let (fence, request) = (self.identity_check.fence(&request)?, request.into_inner());
         let leader_has_no_quorum = request.alone;
         let request = message::decode_append(request)?;
+        let term = request.vote.leader_id.term;
         let previous = request.prev_log_id;
         let last = message::last_log_id(&request);
         let received_at = Instant::now();
@@ -200,8 +189,7 @@ impl RaftService for PeerService {
         fence.check()?;
         // A rejected heartbeat comes from an earlier leader and says nothing about the current one.
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.parts.leader_contact.set_leader_has_no_quorum(leader_has_no_quorum);
-            self.parts.election_timer.heartbeat_received(received_at);
+            self.parts.election.heartbeat_accepted(term, received_at, leader_has_no_quorum);
         }
         #[cfg(any(test, simulation))]
         let response = match response {
@@ -217,32 +205,17 @@ impl RaftService for PeerService {
         &self,
         request: Request<peer::VoteRequest>,
     ) -> Result<Response<peer::VoteReply>, Status> {
-        let from = MemberId::new(caller_id(&request)?);
+        let PeerServiceParts { election, raft, log, .. } = &*self.parts;
         let request = message::decode_vote_request(request.into_inner())?;
-        self.check_may_vote(&request)?;
-        // openraft would reject the request while its own lease for the leader lasts, which fits
-        // the most distant one. The other conditions are the same: the candidate's log and term
-        // must not be behind.
-        let vote = self.parts.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(raft_stopped)?;
-        let (last, own_last) = (request.last_log_id, self.parts.log.last());
-        let own = MemberId::new(*self.parts.raft.node_id());
-        let is_granted = last >= own_last
-            && request.vote >= vote
-            && !self.parts.election_timer.has_active_leader(&self.parts.raft)
-            && !self.parts.tiebreak.takes_precedence(own, from, last);
-        let response = VoteResponse::new(vote, own_last, is_granted);
-        Ok(Response::new(message::encode_vote_reply(&response, self.parts.vote_timeout.own_time())))
+        self.encode_vote(election.answer_pre_vote(raft, log.last(), request).await)
     }
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteReply>, Status> {
         let fence = self.identity_check.fence(&request)?;
-        let mut request = message::decode_vote_request(request.into_inner())?;
-        self.check_may_vote(&request)?;
-        // As above: this flag makes openraft ignore its own lease.
-        request.leadership_transfer |= !self.parts.election_timer.has_active_leader(&self.parts.raft);
-        let response = self.parts.raft.vote(request).await.map_err(raft_stopped)?;
+        let request = message::decode_vote_request(request.into_inner())?;
+        let response = self.parts.election.answer_vote(&self.parts.raft, request).await;
         fence.check()?;
-        Ok(Response::new(message::encode_vote_reply(&response, self.parts.vote_timeout.own_time())))
+        self.encode_vote(response)
     }
 
     async fn install_snapshot(
@@ -256,7 +229,7 @@ impl RaftService for PeerService {
             () = self.stopping.cancelled() => return Err(Status::unavailable("stopping")),
             received = receive => received?,
         };
-        let response = self.parts.raft.install_full_snapshot(vote, snapshot).await.map_err(raft_stopped)?;
+        let response = install_snapshot(&self.parts.raft, vote, snapshot).await.map_err(raft_stopped)?;
         Ok(Response::new(message::encode_snapshot_reply(&response)))
     }
 
@@ -265,12 +238,12 @@ impl RaftService for PeerService {
         request: Request<peer::TransferRequest>,
     ) -> Result<Response<peer::TransferReply>, Status> {
         let request = message::decode_transfer(request.into_inner())?;
-        if request.to_node_id() == self.parts.raft.node_id() && !self.parts.eligibility.may_stand() {
+        if request.to_node_id() == self.parts.raft.node_id() && !self.parts.election.eligibility.may_stand() {
             return Err(Status::failed_precondition(
                 "this member cannot take over leadership before it has caught up",
             ));
         }
-        self.parts.election_timer.leader_steps_down();
+        self.parts.election.leader_steps_down(request.from_leader().leader_id.term);
         let response = self.parts.raft.handle_transfer_leader(request).await.map_err(raft_stopped)?;
         Ok(Response::new(message::encode_transfer_reply(&response)))
     }
@@ -317,13 +290,10 @@ impl Ensemble for PeerService {
         &self,
         _request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexReply>, Status> {
-        let linearizer = self
-            .parts
-            .raft
-            .get_read_linearizer(self.parts.leader_lease.read_index())
-            .await
-            .map_err(|error| Status::failed_precondition(error.to_string()))?;
-        Ok(Response::new(peer::ReadIndexReply { index: linearizer.read_log_id().index() }))
+        match self.parts.election.confirm_leadership(&self.parts.raft).await {
+            Ok(index) => Ok(Response::new(peer::ReadIndexReply { index })),
+            Err(unconfirmed) => Err(Status::failed_precondition(unconfirmed.to_string())),
+        }
     }
 
     async fn standing(

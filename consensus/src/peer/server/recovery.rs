@@ -19,7 +19,7 @@ impl Recollection for PeerService {
         request: Request<peer::RecallRequest>,
     ) -> Result<Response<peer::RecallReply>, Status> {
         let (from, claim) = (caller_id(&request)?, request.into_inner());
-        self.parts.recovering_peers.record_request(from);
+        self.parts.election.recovering_peers.record_request(from);
         let MemberIdentity { cluster_id, feature_levels, incarnations, .. } = &*self.parts.identity;
         let is_for_this_ensemble = cluster_id.get().is_none_or(|own| own.get() == claim.cluster);
         if is_for_this_ensemble && incarnations.raise(MemberId::new(from), Incarnation(claim.incarnation)) {
@@ -43,9 +43,9 @@ impl Recollection for PeerService {
             // The end of the log, because it holds everything that this member may have sent to
             // others.
             last: self.parts.log.last().as_ref().map(convert::encode_log_id),
-            begun: had_leader(committed) || self.parts.voter_recovery.may_have_lost_votes(),
+            begun: had_leader(committed) || self.parts.election.voter_recovery.may_have_lost_votes(),
             lost_entries: self.parts.log.may_have_lost_votes(),
-            new: self.parts.voter_recovery.is_recovering(),
+            new: self.parts.election.voter_recovery.is_recovering(),
             membership: Some(convert::encode_stored_membership(&membership)),
             incarnations: durable.iter().map(|(member, newest)| (member.get(), newest.0)).collect(),
             // The first release neither sends nor checks incarnations.

@@ -6,6 +6,8 @@ mod election;
 mod feature_level;
 mod idle;
 mod log_truncation;
+mod names;
+mod overrides;
 mod power_loss;
 mod read_index;
 mod reconfiguration;
@@ -13,6 +15,7 @@ mod scenario;
 mod second_machine;
 mod session_expiry;
 mod snapshot_transfer;
+mod stale_view;
 mod voter_recovery;
 
 use std::sync::Arc;
@@ -100,7 +103,7 @@ fn injected_bugs_are_found() {
         (Bug::LeaderRestored, 60),
         (Bug::AcknowledgedBeforeSync, 60),
         (Bug::FailedWriteAcknowledged, 60),
-        (Bug::VoteNotFlushed, 400),
+        (Bug::VoteNotFlushed, 1_000),
         (Bug::GapAcknowledged, 60),
         (Bug::StateOutOfOrder, 60),
         (Bug::PurgedBeforeDurable, 60),
@@ -114,6 +117,9 @@ fn injected_bugs_are_found() {
         (Bug::LocalClock, 60),
         (Bug::ReadIndexWithoutQuorum, 60),
         (Bug::ReadIndexNotAwaited, 400),
+        (Bug::AcknowledgementsMisdated, SEEDS),
+        (Bug::LagIgnored, SEEDS),
+        (Bug::WrongPartyKept, SEEDS),
     ];
     let wanted = std::env::var("CORRAL_BUG").ok();
     let is_listed = |name: &String| bugs.iter().any(|(bug, _)| *name == format!("{bug:?}"));

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use futures_util::future::select_all;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::LogRetention;
 use crate::runtime::injected_bugs::Bug;
@@ -23,8 +24,8 @@ pub(super) fn three_members(bug: Option<Bug>, is_wanted: impl Fn(&LogRetention) 
 }
 
 /// Creates five members.
-pub(super) fn five_members() -> Arc<SimCluster> {
-    members_with(5, None, 0, |_| true)
+pub(super) fn five_members(bug: Option<Bug>) -> Arc<SimCluster> {
+    members_with(5, bug, 0, |_| true)
 }
 
 /// Creates three members, and `spares` further ones with the next ids that may be added.
@@ -107,6 +108,26 @@ pub(super) async fn leader(cluster: &SimCluster, members: &[u64]) -> u64 {
 pub(super) async fn all_votes_recovered(cluster: &SimCluster) {
     let are_recovered = || (1..=cluster.voters).all(|member| !cluster.log(member).is_recovering());
     wait_for(cluster, "all have recovered their votes", || are_recovered().then_some(())).await;
+}
+
+/// Starts all voters and waits until they serve. Returns the leader.
+pub(super) async fn start_voters(cluster: &Arc<SimCluster>) -> u64 {
+    let voters: Vec<u64> = (1..=cluster.voters).collect();
+    start(cluster, voters.clone());
+    all_serve(cluster, &voters).await;
+    all_votes_recovered(cluster).await;
+    leader(cluster, &voters).await
+}
+
+/// Whether one of these members commits a transaction within `limit`.
+pub(super) async fn commits_within(cluster: &SimCluster, members: &[u64], limit: Duration) -> bool {
+    let attempts = members.iter().map(|member| {
+        Box::pin(async move {
+            let mut client = SessionClient::new(cluster.checker.event_count() * 8 + member, 20_000);
+            while client.connect(cluster, cluster.running(*member).unwrap()).await.unwrap().is_none() {}
+        })
+    });
+    timeout(limit, select_all(attempts)).await.is_ok()
 }
 
 /// Commits a few transactions through this member.

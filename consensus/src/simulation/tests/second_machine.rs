@@ -64,7 +64,7 @@ async fn replaced_machine_forms_a_quorum(bug: Option<Bug>) -> bool {
     let first = leader(&cluster, &[1, 2, 3]).await;
     let (replaced, stale) = others(first);
     cluster.crash(replaced);
-    cluster.network.set_route(first, replaced, SPARE);
+    cluster.network.names().set_record(first, replaced, SPARE);
     start_spare_as(&cluster, replaced);
     all_serve(&cluster, &[first, stale, SPARE]).await;
     cluster.crash(stale);
@@ -89,7 +89,8 @@ async fn open_stream_commits(replaces_leader: bool, bug: Option<Bug>) -> bool {
     let first = leader(&cluster, &[1, 2, 3]).await;
     let (follower, third) = others(first);
     let (replaced, peer) = if replaces_leader { (first, follower) } else { (follower, first) };
-    cluster.network.set_route(third, replaced, SPARE);
+    cluster.network.names().set_record(third, replaced, SPARE);
+    cluster.network.close_connections(third, replaced);
     start_spare_as(&cluster, replaced);
     wait_for(&cluster, "the peer knows the new machine", || {
         cluster.log(peer).has_incarnations().then_some(())
@@ -130,17 +131,21 @@ async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
     let (replaced, spare) = (rng.in_range(1..cluster.voters + 1), cluster.size);
     members.retain(|member| *member != replaced);
     start_spare_as(&cluster, replaced);
-    let faults = FaultSchedule::new(&rng, true);
+    let faults = FaultSchedule::new(&rng, true).with_own_names();
     for _ in 0..4 {
         for member in &members {
-            cluster.network.set_route(*member, replaced, rng.choose(&[replaced, spare]));
+            cluster.network.names().set_record(*member, replaced, rng.choose(&[replaced, spare]));
+            cluster.network.close_connections(*member, rng.choose(&[replaced, spare]));
         }
         sleep(rng.millis(0..1_000)).await;
         faults.inject(&cluster, rng.millis(200..1_500)).await;
     }
 
     end_faults(&cluster);
-    members.iter().for_each(|member| cluster.network.set_route(*member, replaced, spare));
+    for member in &members {
+        cluster.network.names().set_record(*member, replaced, spare);
+        cluster.network.close_connections(*member, replaced);
+    }
     members.push(spare);
     sleep(OBSERVATION_TIME).await;
     cluster.finish();

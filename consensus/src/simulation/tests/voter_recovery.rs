@@ -69,7 +69,7 @@ fn emptied_member_does_not_confirm_a_deposed_leader() {
 #[test]
 fn emptied_member_waits_for_votes_in_flight_before_it_acknowledges() {
     runtime().block_on(async {
-        let cluster = scenario::five_members();
+        let cluster = scenario::five_members(None);
         start(&cluster, 1..=5);
         all_serve(&cluster, &[1, 2, 3, 4, 5]).await;
         for member in 1..=5 {

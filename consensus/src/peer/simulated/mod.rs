@@ -1,39 +1,41 @@
-//! Simulates the network between members, with delays, losses, duplicates and partitions in one or
-//! both directions.
+//! Simulates the network between members, with delays, losses, duplicates, partitions in one or
+//! both directions, and links that carry only small messages.
 //!
 //! The messages are encoded by the same code as between real members; only HTTP/2 and TCP are left
 //! out. As with these, the messages of one call arrive in order or the call fails, and a silent
 //! peer is given up after a time limit. As with tonic, caller and receiver both end a call at the
 //! deadline in its header.
 
+mod name_service;
+mod transport;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use http_body_util::{BodyExt, Full, StreamBody};
+use http_body_util::{BodyExt, StreamBody};
 use parking_lot::Mutex;
-use proto::MemberId;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::{Service, StdError, http};
 use tonic::service::Routes;
 
-use super::transport::{PeerChannel, PeerConnection, Request, Response, Transport};
-use crate::Fault;
-use crate::runtime::invariant_checker;
+pub(crate) use name_service::{Lookups, NameService};
+use transport::SimTransport;
+
+use super::resolver::Resolver;
+use super::transport::Transport;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::{SimRng, sleep_unless_zero};
-use crate::runtime::sim_process;
 use crate::runtime::sim_process::SimProcess;
-use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 
+/// The largest message that passes a link with a wrong MTU: an append request without entries.
+const SMALL_MESSAGE_BYTES: usize = 48;
 /// Time without an answer after which a connection is closed, like the keep-alive of a real one.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// How often a blocked message checks whether the partition has healed.
@@ -47,6 +49,7 @@ struct SimNetworkInner {
     rng: SimRng,
     checker: Arc<InvariantChecker>,
     state: Mutex<NetworkState>,
+    names: NameService,
     /// Counts closed connections, to wake the tasks that depend on one.
     closed_count: watch_channel::Sender<u64>,
 }
@@ -58,9 +61,10 @@ struct NetworkState {
     partitions: BTreeSet<(u64, u64)>,
     /// Time that each message between two members takes in addition, by their ids in order.
     distances: BTreeMap<(u64, u64), Duration>,
-    /// The machine that a caller reaches under a member id, by caller and id. Without an entry it
-    /// is the machine with that number.
-    routes: BTreeMap<(u64, u64), u64>,
+    /// Partitioned directions in which replies get through nevertheless.
+    open_for_replies: BTreeSet<(u64, u64)>,
+    /// Directions in which only small messages get through.
+    wrong_mtu: BTreeSet<(u64, u64)>,
     /// How often the connections between two members were closed.
     times_closed: BTreeMap<(u64, u64), u64>,
 }
@@ -85,20 +89,22 @@ impl SimNetwork {
             listening: BTreeMap::new(),
             partitions: BTreeSet::new(),
             distances: BTreeMap::new(),
-            routes: BTreeMap::new(),
+            open_for_replies: BTreeSet::new(),
+            wrong_mtu: BTreeSet::new(),
             times_closed: BTreeMap::new(),
         };
         Self(Arc::new(SimNetworkInner {
             rng,
             checker,
             state: Mutex::new(state),
+            names: NameService::default(),
             closed_count: watch_channel::Sender::new(0),
         }))
     }
 
     /// The network interface of one member.
     pub(crate) fn transport_of(&self, member: u64) -> Arc<dyn Transport> {
-        Arc::new(SimTransport { network: self.clone(), member })
+        Arc::new(SimTransport { network: self.clone(), member, resolver: Resolver::default() })
     }
 
     pub(crate) fn set_faults(&self, faults: NetworkFaults) {
@@ -106,21 +112,33 @@ impl SimNetwork {
     }
 
     /// Sets the round trip between two members.
-    #[cfg(test)]
     pub(crate) fn set_round_trip(&self, one: u64, other: u64, time: Duration) {
         self.0.state.lock().distances.insert((one.min(other), one.max(other)), time / 2);
     }
 
-    /// Leads new calls of `from` for `member` to this machine, like a changed DNS entry.
-    #[cfg(test)]
-    pub(crate) fn set_route(&self, from: u64, member: u64, machine: u64) {
-        self.0.state.lock().routes.insert((from, member), machine);
+    /// The names of the members.
+    pub(crate) fn names(&self) -> NameService {
+        self.0.names.clone()
+    }
+
+    /// Stalls large messages in exactly these directions from now on, each as (from, to).
+    pub(crate) fn stall_large_messages(&self, directions: impl IntoIterator<Item = (u64, u64)>) {
+        self.0.state.lock().wrong_mtu = directions.into_iter().collect();
+    }
+
+    /// Lets the replies of `from` reach `to` through the current partition. Its calls stay blocked.
+    pub(crate) fn release_replies(&self, from: u64, to: u64) {
+        self.0.state.lock().open_for_replies.insert((from, to));
     }
 
     /// Blocks exactly these directions from now on, each as (from, to).
     pub(crate) fn partition(&self, directions: impl IntoIterator<Item = (u64, u64)>) {
         let directions: BTreeSet<_> = directions.into_iter().collect();
-        self.0.state.lock().partitions = directions.clone();
+        {
+            let mut state = self.0.state.lock();
+            state.partitions = directions.clone();
+            state.open_for_replies.clear();
+        }
         // A connection that has been silent for this long is closed.
         let network = self.clone();
         tokio::spawn(async move {
@@ -143,7 +161,8 @@ impl SimNetwork {
         others.into_iter().for_each(|other| self.close_connections(member, other));
     }
 
-    fn close_connections(&self, one: u64, other: u64) {
+    /// Closes all connections between two machines.
+    pub(crate) fn close_connections(&self, one: u64, other: u64) {
         *self.0.state.lock().times_closed.entry((one.min(other), one.max(other))).or_default() += 1;
         self.0.closed_count.send_modify(|closed_count| *closed_count += 1);
     }
@@ -154,7 +173,8 @@ impl SimNetwork {
     }
 
     fn connection(&self, from: u64, to: u64) -> OneWayConnection {
-        OneWayConnection { network: self.clone(), from, to, number: self.times_closed(from, to) }
+        let number = self.times_closed(from, to);
+        OneWayConnection { network: self.clone(), from, to, number, carries_replies: false }
     }
 }
 
@@ -165,6 +185,7 @@ struct OneWayConnection {
     from: u64,
     to: u64,
     number: u64,
+    carries_replies: bool,
 }
 
 /// The connection was closed.
@@ -173,7 +194,15 @@ struct ConnectionClosed;
 
 impl OneWayConnection {
     fn reverse(&self) -> Self {
-        Self { from: self.to, to: self.from, ..self.clone() }
+        Self { from: self.to, to: self.from, carries_replies: !self.carries_replies, ..self.clone() }
+    }
+
+    fn is_blocked(&self, size: usize) -> bool {
+        let state = self.network.0.state.lock();
+        let direction = (self.from, self.to);
+        let is_released = self.carries_replies && state.open_for_replies.contains(&direction);
+        (state.partitions.contains(&direction) && !is_released)
+            || (size > SMALL_MESSAGE_BYTES && state.wrong_mtu.contains(&direction))
     }
 
     fn is_open(&self) -> bool {
@@ -210,7 +239,7 @@ impl OneWayConnection {
         }
         let since = Instant::now();
         while self.is_open() {
-            if !self.network.0.state.lock().partitions.contains(&(self.from, self.to)) {
+            if !self.is_blocked(size) {
                 checker.record("messages delivered", &[self.from, self.to, size as u64]);
                 return Ok(());
             }
@@ -260,151 +289,4 @@ impl OneWayConnection {
         });
         Body::new(StreamBody::new(frames.boxed()))
     }
-}
-
-/// The network interface of one member.
-struct SimTransport {
-    network: SimNetwork,
-    member: u64,
-}
-
-impl fmt::Debug for SimTransport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "network interface of member {}", self.member)
-    }
-}
-
-impl Transport for SimTransport {
-    fn connect(&self, peer: MemberId, _address: &str, _keep_alive_timeout: Duration) -> Option<PeerChannel> {
-        let (network, from, to) = (self.network.clone(), self.member, peer.get());
-        Some(PeerChannel(Arc::new(SimConnection { network, from, to })))
-    }
-
-    fn listen<'a>(
-        &'a self,
-        _tasks: &'a Tasks,
-        _listen: &'a str,
-        routes: Routes,
-    ) -> BoxFuture<'a, Result<(), Fault>> {
-        Box::pin(async move {
-            let process = sim_process::current()
-                .ok_or_else(|| Fault::Other("listen outside a simulated member".to_owned()))?;
-            self.network.0.state.lock().listening.insert(self.member, (process, routes));
-            Ok(())
-        })
-    }
-}
-
-/// The path from one member to another.
-struct SimConnection {
-    network: SimNetwork,
-    from: u64,
-    to: u64,
-}
-
-impl fmt::Debug for SimConnection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "path from member {} to member {}", self.from, self.to)
-    }
-}
-
-impl PeerConnection for SimConnection {
-    fn send(&self, request: Request) -> BoxFuture<'static, Result<Response, StdError>> {
-        let route = self.network.0.state.lock().routes.get(&(self.from, self.to)).copied();
-        let connection = self.network.connection(self.from, route.unwrap_or(self.to));
-        let limit = time_limit(&request);
-        Box::pin(async move {
-            match timeout(limit, call(connection, request)).await {
-                Ok(answer) => answer,
-                Err(_) => Err("no answer in time".into()),
-            }
-        })
-    }
-}
-
-/// Whether the call is a stream, whose messages travel one by one. All others are one request and
-/// one reply.
-fn is_stream(call: &http::Uri) -> bool {
-    ["/Append", "/Forward", "/InstallSnapshot"].iter().any(|stream| call.path().ends_with(stream))
-}
-
-async fn call(connection: OneWayConnection, request: Request) -> Result<Response, StdError> {
-    let (head, body) = request.into_parts();
-    let body = if is_stream(&head.uri) {
-        let run = |transmission| drop(crate::runtime::spawn(transmission));
-        connection.clone().transmit_body(body, run)
-    } else {
-        let bytes = body.collect().await?.to_bytes();
-        let rng = &connection.network.0.rng;
-        let duplicates = connection.network.0.state.lock().faults.duplicated;
-        if rng.chance(duplicates) {
-            connection.network.0.checker.record("messages doubled", &[connection.from, connection.to]);
-            let mut duplicate = http::Request::new(Body::new(Full::new(bytes.clone())));
-            *duplicate.uri_mut() = head.uri.clone();
-            *duplicate.headers_mut() = head.headers.clone();
-            *duplicate.method_mut() = head.method.clone();
-            let (connection, delay) = (connection.clone(), rng.millis(0..300));
-            tokio::spawn(async move {
-                sleep_unless_zero(delay).await;
-                let _ = deliver(&connection, duplicate).await;
-            });
-        }
-        Body::new(Full::new(bytes))
-    };
-    let kind = invariant_checker::hash_bytes(head.uri.path().as_bytes());
-    let request = Request::from_parts(head, body);
-    connection.network.0.checker.record("calls", &[connection.from, connection.to, kind]);
-    let back = connection.reverse();
-    let answer = tokio::select! {
-        biased;
-        () = connection.wait_until_closed() => return Err("the connection broke".into()),
-        answer = deliver(&connection, request) => answer?,
-    };
-    back.transmit(0).await.map_err(|ConnectionClosed| "the connection broke")?;
-    Ok(answer)
-}
-
-/// Delivers a request and returns the response. The body of a stream follows frame by frame.
-async fn deliver(connection: &OneWayConnection, request: Request) -> Result<Response, StdError> {
-    connection.transmit(0).await.map_err(|ConnectionClosed| "the connection broke")?;
-    let listening = connection.network.0.state.lock().listening.get(&connection.to).cloned();
-    let Some((process, mut routes)) = listening else { return Err("no member listens there".into()) };
-    let back = connection.reverse();
-    let (process_of_body, is_stream) = (process.clone(), is_stream(request.uri()));
-    let answered = process.spawn(async move {
-        let response = match timeout(time_limit(&request), routes.call(request)).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(never)) => match never {},
-            Err(_) => return Err("the receiver ended the call at its deadline".into()),
-        };
-        let (head, body) = response.into_parts();
-        let body = if is_stream {
-            back.transmit_body(body, |transmission| drop(process_of_body.spawn(transmission)))
-        } else {
-            Body::new(body.collect().await?)
-        };
-        Ok(Response::from_parts(head, body))
-    });
-    answered.await.unwrap_or_else(|_| Err("the other member crashed".into()))
-}
-
-/// The time limit in the header of a call.
-fn time_limit(request: &Request) -> Duration {
-    let header = request.headers().get("grpc-timeout").and_then(|limit| limit.to_str().ok());
-    header.and_then(parse_timeout).unwrap_or(Duration::MAX)
-}
-
-/// Parses a gRPC timeout: a number and its unit.
-fn parse_timeout(text: &str) -> Option<Duration> {
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let number: u64 = number.parse().ok()?;
-    Some(match unit {
-        "n" => Duration::from_nanos(number),
-        "u" => Duration::from_micros(number),
-        "m" => Duration::from_millis(number),
-        "S" => Duration::from_secs(number),
-        "M" => Duration::from_secs(number * 60),
-        "H" => Duration::from_secs(number * 3_600),
-        _ => return None,
-    })
 }

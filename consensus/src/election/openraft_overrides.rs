@@ -1,0 +1,67 @@
+//! Steers openraft's elections against its defaults. Check each item when openraft is upgraded.
+//!
+//! openraft has one lease for all leaders, fixed at its start. Corral sets it to three seconds for
+//! the most distant members, and keeps a shorter lease of its own. Three overrides get past the long
+//! lease, and without any of them a failover can take three seconds:
+//!
+//! * [`Election::answer_pre_vote`](super::Election::answer_pre_vote) answers pre-votes without
+//!   openraft. It relies on a pre-vote changing nothing at the voter.
+//! * [`vote_despite_lease`] and [`start_pre_vote`], below.
+//!
+//! The fourth override is in [`Runtime`](crate::runtime::Runtime), which extends openraft's time
+//! limits for calls. It relies on openraft using `timeout` for calls only, and not as a timer.
+//!
+//! `simulation/tests/overrides.rs` has a scenario that fails without each of the four.
+
+use openraft::errors::RaftError;
+use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+
+use crate::apply::Raft;
+use crate::raft::types::{LogId, TypeConfig, Vote};
+#[cfg(any(test, simulation))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
+/// An id that no member has.
+const NOBODY: u64 = u64::MAX;
+
+/// Lets openraft decide on a vote without regard to its lease. Relies on the flag for leadership
+/// transfers having no other effect at the voter.
+pub(super) async fn vote_despite_lease(
+    raft: &Raft,
+    request: VoteRequest<TypeConfig>,
+) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
+    #[cfg(any(test, simulation))]
+    if is_injected(Bug::OpenraftLeaseRejectsVotes) {
+        return raft.vote(request).await;
+    }
+    raft.vote(VoteRequest { leadership_transfer: true, ..request }).await
+}
+
+/// Asks the other voters for a pre-vote. `vote` is this member's current vote.
+///
+/// openraft refuses to start while its lease for the leader lasts. Relies on a leadership transfer
+/// to another member ending that lease, and doing nothing else.
+pub(super) async fn start_pre_vote(raft: &Raft, vote: Vote) -> Result<(), RaftError<TypeConfig>> {
+    let has_lease = vote.committed;
+    #[cfg(any(test, simulation))]
+    let has_lease = has_lease && !is_injected(Bug::OpenraftLeaseDelaysCandidates);
+    if has_lease {
+        // A refusal means that the vote has changed, and with it the lease.
+        let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, NOBODY, None)).await?;
+    }
+    Ok(raft.trigger().elect(true).await?)
+}
+
+/// Promises not to vote in any term up to `term`, and neither to follow nor to be a leader of an
+/// older term. The promise is durable on return. Returns the term that this member is in then.
+///
+/// The member votes for a candidate that does not exist and claims the longest possible log. Relies
+/// on openraft saving that like any other vote. A leader of `term` itself is still followed.
+pub(crate) async fn close_terms(raft: &Raft, term: u64) -> Result<u64, RaftError<TypeConfig>> {
+    let request = VoteRequest {
+        vote: Vote::new(term, NOBODY),
+        last_log_id: Some(LogId::new_term_index(u64::MAX, u64::MAX)),
+        leadership_transfer: true,
+    };
+    Ok(raft.vote(request).await?.vote.leader_id.term)
+}

@@ -1,0 +1,186 @@
+//! Carries the calls of one member over the simulated network.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::TryFutureExt;
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt, Full};
+use parking_lot::Mutex;
+use proto::MemberId;
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::codegen::{Service, StdError, http};
+use tonic::service::Routes;
+
+use super::{ConnectionClosed, OneWayConnection, SimNetwork};
+use crate::Fault;
+use crate::peer::resolver::Resolver;
+use crate::peer::transport::{PeerChannel, PeerConnection, Request, Response, Transport};
+use crate::runtime::rng::sleep_unless_zero;
+use crate::runtime::tasks::Tasks;
+use crate::runtime::{invariant_checker, sim_process};
+
+/// The network interface of one member process.
+#[derive(Clone)]
+pub(super) struct SimTransport {
+    pub(super) network: SimNetwork,
+    pub(super) member: u64,
+    pub(super) resolver: Resolver,
+}
+
+impl fmt::Debug for SimTransport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "network interface of member {}", self.member)
+    }
+}
+
+impl Transport for SimTransport {
+    fn connect(&self, peer: MemberId, _address: &str, _keep_alive_timeout: Duration) -> Option<PeerChannel> {
+        let connection = SimConnection { transport: self.clone(), peer: peer.get(), open: Arc::default() };
+        Some(PeerChannel(Arc::new(connection)))
+    }
+
+    fn listen<'a>(
+        &'a self,
+        _tasks: &'a Tasks,
+        _listen: &'a str,
+        routes: Routes,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(async move {
+            let process = sim_process::current()
+                .ok_or_else(|| Fault::Other("listen outside a simulated member".to_owned()))?;
+            self.network.0.state.lock().listening.insert(self.member, (process, routes));
+            Ok(())
+        })
+    }
+}
+
+/// The connection to one peer. As with TCP, it stays with the machine that the peer's name led to
+/// when it was opened.
+#[derive(Clone)]
+struct SimConnection {
+    transport: SimTransport,
+    peer: u64,
+    open: Arc<Mutex<Option<OneWayConnection>>>,
+}
+
+impl fmt::Debug for SimConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "connection from member {} to member {}", self.transport.member, self.peer)
+    }
+}
+
+impl SimConnection {
+    async fn get_or_open(&self) -> Result<OneWayConnection, StdError> {
+        if let Some(open) = self.open.lock().clone().filter(OneWayConnection::is_open) {
+            return Ok(open);
+        }
+        let SimTransport { network, member, resolver } = &self.transport;
+        // The port of an address is the number of the machine.
+        let address = |machine| vec![SocketAddr::from(([0; 4], u16::try_from(machine).unwrap_or(0)))];
+        let look_up = network.names().look_up(*member, self.peer).map_ok(address);
+        let machine = resolver.resolve(&format!("member{}", self.peer), look_up).await?[0].port().into();
+        Ok(self.open.lock().insert(network.connection(*member, machine)).clone())
+    }
+}
+
+impl PeerConnection for SimConnection {
+    fn send(&self, request: Request) -> BoxFuture<'static, Result<Response, StdError>> {
+        let (connection, limit) = (self.clone(), time_limit(&request));
+        let sending = async move {
+            let answer = call(connection.get_or_open().await?, request).await;
+            answer.inspect_err(|_| *connection.open.lock() = None)
+        };
+        Box::pin(async move { timeout(limit, sending).await.unwrap_or(Err("no answer in time".into())) })
+    }
+}
+
+/// Whether the call is a stream, whose messages travel one by one. All others are one request and
+/// one reply.
+fn is_stream(call: &http::Uri) -> bool {
+    ["/Append", "/Forward", "/InstallSnapshot"].iter().any(|stream| call.path().ends_with(stream))
+}
+
+async fn call(connection: OneWayConnection, request: Request) -> Result<Response, StdError> {
+    let (head, body) = request.into_parts();
+    let body = if is_stream(&head.uri) {
+        let run = |transmission| drop(crate::runtime::spawn(transmission));
+        connection.clone().transmit_body(body, run)
+    } else {
+        let bytes = body.collect().await?.to_bytes();
+        let rng = &connection.network.0.rng;
+        let duplicates = connection.network.0.state.lock().faults.duplicated;
+        if rng.chance(duplicates) {
+            connection.network.0.checker.record("messages doubled", &[connection.from, connection.to]);
+            let mut duplicate = http::Request::new(Body::new(Full::new(bytes.clone())));
+            *duplicate.uri_mut() = head.uri.clone();
+            *duplicate.headers_mut() = head.headers.clone();
+            *duplicate.method_mut() = head.method.clone();
+            let (connection, delay) = (connection.clone(), rng.millis(0..300));
+            tokio::spawn(async move {
+                sleep_unless_zero(delay).await;
+                let _ = deliver(&connection, duplicate).await;
+            });
+        }
+        Body::new(Full::new(bytes))
+    };
+    let kind = invariant_checker::hash_bytes(head.uri.path().as_bytes());
+    let request = Request::from_parts(head, body);
+    connection.network.0.checker.record("calls", &[connection.from, connection.to, kind]);
+    let back = connection.reverse();
+    let answer = tokio::select! {
+        biased;
+        () = connection.wait_until_closed() => return Err("the connection broke".into()),
+        answer = deliver(&connection, request) => answer?,
+    };
+    back.transmit(0).await.map_err(|ConnectionClosed| "the connection broke")?;
+    Ok(answer)
+}
+
+/// Delivers a request and returns the response. The body of a stream follows frame by frame.
+async fn deliver(connection: &OneWayConnection, request: Request) -> Result<Response, StdError> {
+    connection.transmit(0).await.map_err(|ConnectionClosed| "the connection broke")?;
+    let listening = connection.network.0.state.lock().listening.get(&connection.to).cloned();
+    let Some((process, mut routes)) = listening else { return Err("no member listens there".into()) };
+    let back = connection.reverse();
+    let (process_of_body, is_stream) = (process.clone(), is_stream(request.uri()));
+    let answered = process.spawn(async move {
+        let response = match timeout(time_limit(&request), routes.call(request)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(never)) => match never {},
+            Err(_) => return Err("the receiver ended the call at its deadline".into()),
+        };
+        let (head, body) = response.into_parts();
+        let body = if is_stream {
+            back.transmit_body(body, |transmission| drop(process_of_body.spawn(transmission)))
+        } else {
+            Body::new(body.collect().await?)
+        };
+        Ok(Response::from_parts(head, body))
+    });
+    answered.await.unwrap_or_else(|_| Err("the other member crashed".into()))
+}
+
+/// The time limit in the header of a call.
+fn time_limit(request: &Request) -> Duration {
+    let header = request.headers().get("grpc-timeout").and_then(|limit| limit.to_str().ok());
+    header.and_then(parse_timeout).unwrap_or(Duration::MAX)
+}
+
+/// Parses a gRPC timeout: a number and its unit.
+fn parse_timeout(text: &str) -> Option<Duration> {
+    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let number: u64 = number.parse().ok()?;
+    Some(match unit {
+        "n" => Duration::from_nanos(number),
+        "u" => Duration::from_micros(number),
+        "m" => Duration::from_millis(number),
+        "S" => Duration::from_secs(number),
+        "M" => Duration::from_secs(number * 60),
+        "H" => Duration::from_secs(number * 3_600),
+        _ => return None,
+    })
+}

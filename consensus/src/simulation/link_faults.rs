@@ -1,0 +1,104 @@
+//! Injects the faults of the network that leave a member with an old view: late replies, a wrong
+//! MTU, distance, and names that resolve wrongly or not at all.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::client_connection::SessionClient;
+use super::cluster::SimCluster;
+use super::view_oracles::check_read_index;
+use crate::Role;
+use crate::peer::simulated::Lookups;
+
+/// How long replies are held at most. After two seconds their connections would be closed.
+const HOLD_MAX: Duration = Duration::from_millis(1_700);
+
+/// Isolates the leader while the acknowledgements of an entry are on their way to it. When another
+/// leader has acknowledged a write, the old one is asked for a read index, and receives the old
+/// acknowledgements one after the other.
+pub(super) async fn deliver_replies_late(cluster: &Arc<SimCluster>) {
+    let Some(old) = cluster.leader() else { return };
+    cluster.checker.record_fault("replies held", &[old]);
+    cluster.network.partition(cluster.links().filter(|(_, to)| *to == old));
+    tokio::spawn(write(cluster.clone(), old));
+    sleep(Duration::from_millis(30)).await;
+    cluster.partition(&BTreeSet::from([old]));
+    let write_at_new_leader = async {
+        loop {
+            sleep(Duration::from_millis(10)).await;
+            let mut running = cluster.all_running().into_iter();
+            let new =
+                running.find(|(id, it)| *id != old && it.consensus.status().borrow().role == Role::Leader);
+            if let Some((new, _)) = new {
+                return write(cluster.clone(), new).await;
+            }
+        }
+    };
+    if timeout(HOLD_MAX, write_at_new_leader).await.is_ok() {
+        cluster.checker.record_fault("replies delivered late", &[old]);
+        check_read_index(cluster, old);
+        for follower in (1..=cluster.size).filter(|member| *member != old) {
+            sleep(cluster.rng.millis(10..30)).await;
+            cluster.network.release_replies(follower, old);
+        }
+        sleep(Duration::from_millis(30)).await;
+    }
+    cluster.network.partition([]);
+}
+
+/// Opens a session at this member, which takes a zxid.
+async fn write(cluster: Arc<SimCluster>, member: u64) {
+    let Some(running) = cluster.running(member) else { return };
+    // No other client has this number.
+    let mut client = SessionClient::new((1 << 24) + cluster.checker.event_count(), 5_000);
+    if let Ok(Some(_)) = client.connect(&cluster, running).await {
+        cluster.acknowledge(client.last_zxid);
+    }
+}
+
+/// Keeps the leader's entries from one follower for several seconds. Heartbeats pass.
+pub(super) async fn stall_entries(cluster: &SimCluster, follower: u64) {
+    let Some(leader) = cluster.leader().filter(|leader| *leader != follower) else { return };
+    cluster.checker.record_fault("entries stalled", &[leader, follower]);
+    cluster.network.stall_large_messages([(leader, follower)]);
+    sleep(Duration::from_millis(cluster.rng.choose(&[500, 2_000, 7_000, 7_000]))).await;
+    cluster.network.stall_large_messages([]);
+}
+
+/// Lengthens the round trips of this member, or those between all members.
+pub(super) fn add_distance(cluster: &SimCluster, member: u64) {
+    let round_trip = cluster.rng.choose(&[20, 100, 300, 500]);
+    let moves_all = cluster.rng.chance(300);
+    cluster.checker.record_fault("distances added", &[member, round_trip]);
+    for (one, other) in cluster.links().filter(|(one, _)| moves_all || *one == member) {
+        cluster.network.set_round_trip(one, other, Duration::from_millis(round_trip));
+    }
+}
+
+/// Leads the name of this member, or of each member, to the next machine and closes all
+/// connections. When the names are right again, the connections to the wrong members are open.
+pub(super) async fn mix_up_names(cluster: &SimCluster, member: u64) {
+    let rotates_all = cluster.rng.chance(500);
+    cluster.checker.record_fault("names mixed up", &[member]);
+    for (caller, called) in cluster.links().filter(|(_, called)| rotates_all || *called == member) {
+        cluster.network.names().set_record(caller, called, called % cluster.size + 1);
+        cluster.network.close_connections(caller, called);
+    }
+    sleep(cluster.rng.millis(200..1_500)).await;
+    cluster.network.names().reset_records();
+}
+
+/// Lets lookups fail or hang for some seconds, while other faults go on.
+pub(super) fn fail_lookups(cluster: &SimCluster) {
+    cluster.checker.record_fault("name lookups failed", &[]);
+    let names = cluster.network.names();
+    names.set_lookups(cluster.rng.choose(&[Lookups::Fail, Lookups::Hang]));
+    let time = cluster.rng.millis(200..3_000);
+    tokio::spawn(async move {
+        sleep(time).await;
+        names.set_lookups(Lookups::Succeed);
+    });
+}

@@ -1,0 +1,71 @@
+//! Shows what each override of openraft is needed for. After an upgrade of openraft, an override
+//! whose scenario passes without it can be deleted.
+
+use std::time::Duration;
+
+use super::super::run::runtime;
+use super::scenario::{all_serve, commits_within, others, start_voters, three_members, write};
+use crate::runtime::injected_bugs::Bug;
+use crate::simulation::cluster::{RunningMember, SimCluster};
+
+/// Longer than two elections, and shorter than openraft's lease of three seconds.
+const FAILOVER_MAX: Duration = Duration::from_millis(2_500);
+
+fn forbid_to_stand(cluster: &SimCluster, member: u64) {
+    let member = cluster.running(member).unwrap().consensus.member;
+    member.election.eligibility.set_excluded(&member.raft().unwrap(), true);
+}
+
+async fn fails_over_in_time(bug: Option<Bug>) -> bool {
+    let cluster = three_members(bug, |_| true);
+    let leader = start_voters(&cluster).await;
+    write(&cluster, leader).await;
+    all_serve(&cluster, &[1, 2, 3]).await;
+    // A voter that stands itself has ended openraft's lease by that.
+    forbid_to_stand(&cluster, others(leader).0);
+    cluster.crash(leader);
+    commits_within(&cluster, &<[u64; 2]>::from(others(leader)), FAILOVER_MAX).await
+}
+
+#[test]
+fn failover_does_not_wait_for_the_lease_of_openraft() {
+    assert!(runtime().block_on(fails_over_in_time(None)));
+    for bug in
+        [Bug::OpenraftAnswersPreVotes, Bug::OpenraftLeaseRejectsVotes, Bug::OpenraftLeaseDelaysCandidates]
+    {
+        assert!(!runtime().block_on(fails_over_in_time(Some(bug))), "{bug:?}");
+    }
+}
+
+async fn fails_over_between_distant_members(bug: Option<Bug>) -> bool {
+    let cluster = three_members(bug, |_| true);
+    let leader = start_voters(&cluster).await;
+    let (one, other) = others(leader);
+    // Longer than openraft's limit for a vote, which is the shortest election timeout.
+    cluster.network.set_round_trip(one, other, Duration::from_millis(500));
+    cluster.crash(leader);
+    commits_within(&cluster, &[one, other], Duration::from_secs(60)).await
+}
+
+#[test]
+fn votes_may_take_longer_than_openraft_would_wait() {
+    assert!(runtime().block_on(fails_over_between_distant_members(None)));
+    assert!(!runtime().block_on(fails_over_between_distant_members(Some(Bug::OpenraftLimitsCalls))));
+}
+
+async fn commits_after_a_refused_transfer(bug: Option<Bug>) -> bool {
+    let cluster = three_members(bug, |_| true);
+    let leader = start_voters(&cluster).await;
+    let (one, other) = others(leader);
+    forbid_to_stand(&cluster, one);
+    forbid_to_stand(&cluster, other);
+    let RunningMember { process, consensus, .. } = cluster.running(leader).unwrap();
+    process.spawn(async move { consensus.transfer_leadership().await }).await.unwrap();
+    commits_within(&cluster, &[leader], Duration::from_secs(20)).await
+}
+
+#[test]
+fn leader_stands_again_when_no_voter_accepts_its_transfer() {
+    assert!(runtime().block_on(commits_after_a_refused_transfer(None)));
+    assert!(!runtime().block_on(commits_after_a_refused_transfer(Some(Bug::TransferNeverEnds))));
+}

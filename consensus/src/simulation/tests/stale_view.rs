@@ -1,0 +1,75 @@
+//! A member gives no answer from a view that the others have left behind.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::Machine;
+use tokio::time::sleep;
+
+use super::super::run::runtime;
+use super::scenario::{all_serve, five_members, others, start_voters, three_members, wait_for, write};
+use crate::runtime::injected_bugs::Bug;
+use crate::simulation::cluster::{SYNC_LIMIT, SimCluster};
+use crate::simulation::link_faults::deliver_replies_late;
+
+/// Whether a deposed leader confirms a stale read index, in one of several rounds.
+async fn late_replies_confirm_a_read_index(cluster: impl FnOnce() -> Arc<SimCluster>) -> bool {
+    let cluster = cluster();
+    start_voters(&cluster).await;
+    for _ in 0..10 {
+        deliver_replies_late(&cluster).await;
+        sleep(Duration::from_secs(2)).await;
+    }
+    assert!(cluster.checker.has_recorded("replies delivered late"));
+    cluster.checker.violation().inspect(|text| assert!(text.contains("stale read index"), "{text}")).is_some()
+}
+
+#[test]
+fn deposed_leader_confirms_no_read_index_with_late_replies() {
+    for (bug, is_stale) in [(None, false), (Some(Bug::AcknowledgementsMisdated), true)] {
+        let three = || three_members(bug, |_| true);
+        assert_eq!(runtime().block_on(late_replies_confirm_a_read_index(three)), is_stale);
+        assert_eq!(runtime().block_on(late_replies_confirm_a_read_index(|| five_members(bug))), is_stale);
+    }
+}
+
+/// Whether a follower without entries serves, and how many followers its leader counts as in sync.
+async fn view_of_a_follower_without_entries(bug: Option<Bug>) -> (bool, usize) {
+    let cluster = three_members(bug, |retention| retention.snapshot_every >= 1_000);
+    let leader = start_voters(&cluster).await;
+    let (follower, _) = others(leader);
+    cluster.network.stall_large_messages([(leader, follower)]);
+    write(&cluster, leader).await;
+    sleep(2 * SYNC_LIMIT).await;
+    let serves = cluster.running(follower).unwrap().serves();
+    let status = cluster.running(leader).unwrap().consensus.status();
+    let followers_in_sync = status.borrow().followers_in_sync;
+    cluster.network.stall_large_messages([]);
+    all_serve(&cluster, &[1, 2, 3]).await;
+    wait_for(&cluster, "both are in sync", || (status.borrow().followers_in_sync == 2).then_some(())).await;
+    (serves, followers_in_sync)
+}
+
+#[test]
+fn follower_without_entries_stops_serving_until_they_arrive() {
+    assert_eq!(runtime().block_on(view_of_a_follower_without_entries(None)), (false, 1));
+    assert_eq!(runtime().block_on(view_of_a_follower_without_entries(Some(Bug::LagIgnored))), (true, 2));
+}
+
+#[test]
+fn replicated_clock_follows_a_corrected_clock() {
+    for minutes in [1, 30, 59, 90] {
+        runtime().block_on(async {
+            let cluster = three_members(None, |_| true);
+            let leader = start_voters(&cluster).await;
+            let process = cluster.running(leader).unwrap().process;
+            process.set_clock(minutes * 60_000);
+            write(&cluster, leader).await;
+            process.set_clock(0);
+            write(&cluster, leader).await;
+            all_serve(&cluster, &[1, 2, 3]).await;
+            let clock = cluster.running(leader).unwrap().consensus.read(Machine::clock);
+            assert!((0..1_000).contains(&(process.wall_clock() - clock)), "{minutes} minutes ahead");
+        });
+    }
+}

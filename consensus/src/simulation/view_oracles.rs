@@ -1,0 +1,73 @@
+//! Checks that no member answers from a stale view.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::Machine;
+use tokio::time::{Instant, sleep};
+
+use super::cluster::{RunningMember, SYNC_LIMIT, SimCluster};
+
+/// The interval at which the state of serving members is checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Asks this member for a read index, whether it serves or not. After the answer, the member must
+/// have applied everything that was acknowledged before the question.
+pub(super) fn check_read_index(cluster: &Arc<SimCluster>, member: u64) {
+    let Some(RunningMember { process, consensus, .. }) = cluster.running(member) else { return };
+    let (acknowledged, checker) = (cluster.acknowledged(), cluster.checker.clone());
+    drop(process.spawn(async move {
+        if consensus.barrier().await.is_err() {
+            return;
+        }
+        checker.record("read indexes confirmed", &[member]);
+        let applied = consensus.read(Machine::last_zxid).get();
+        if applied < acknowledged {
+            checker.report_violation(&format!(
+                "stale read index on member {member}: {acknowledged:x} was acknowledged before it, but \
+                 only {applied:x} is applied after it"
+            ));
+        }
+    }));
+}
+
+/// Asks every member for read indexes until the simulation ends. The seed selects how often,
+/// because each question causes heartbeats, which could hide a defect of an idle ensemble.
+pub(super) async fn check_read_indexes(cluster: Arc<SimCluster>) {
+    let pause_max = cluster.rng.choose(&[10, 100, 1_000, 10_000]);
+    while !cluster.is_over() {
+        sleep(cluster.rng.millis(1..pause_max)).await;
+        check_read_index(&cluster, cluster.rng.in_range(1..cluster.size + 1));
+    }
+}
+
+/// Checks that a member that serves has applied everything that was acknowledged some seconds ago.
+pub(super) async fn check_serving_members_are_current(cluster: Arc<SimCluster>) {
+    // The newest acknowledged zxid at each check.
+    let mut history: VecDeque<(Instant, u64)> = VecDeque::new();
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        history.push_front((Instant::now(), cluster.acknowledged()));
+        for (member, running) in cluster.all_running() {
+            if !running.serves() || running.has_just_resumed() {
+                continue;
+            }
+            let age_max = staleness_max(&running);
+            let Some((_, due)) = history.iter().find(|(at, _)| at.elapsed() > age_max) else { continue };
+            let applied = running.consensus.read(Machine::last_zxid).get();
+            if applied < *due {
+                cluster.checker.report_violation(&format!(
+                    "member {member} serves old data: {due:x} was acknowledged {age_max:?} ago, but only \
+                     {applied:x} is applied"
+                ));
+            }
+        }
+    }
+}
+
+/// A follower learns within two periods of silence that its leader has no quorum, and within two
+/// sync limits that it lacks entries. Another period of silence covers the messages.
+fn staleness_max(running: &RunningMember) -> Duration {
+    3 * running.consensus.member.election.timeouts.quorum_silence_max() + 2 * SYNC_LIMIT
+}

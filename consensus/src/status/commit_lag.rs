@@ -1,0 +1,102 @@
+//! Tells whether a log position keeps up with the commit index.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+#[cfg(any(test, simulation))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
+/// Whether a position keeps up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// It has not reached a commit index yet, and still has time.
+    #[default]
+    CatchingUp,
+    /// It has reached the last target in time.
+    InSync,
+    /// It has missed the last target.
+    Lagging,
+}
+
+/// Follows one position: what this member has applied, or what a follower has acknowledged.
+///
+/// The position must reach each target within the sync limit, and the next target is the commit
+/// index of that moment. Progress alone is not enough, because a slow link would let a member fall
+/// behind without limit. So a position in sync is at most two sync limits old.
+#[derive(Debug, Default)]
+pub(super) struct CommitLag {
+    /// The commit index to reach, and when it was known.
+    target: Option<(u64, Instant)>,
+    pace: Pace,
+}
+
+impl CommitLag {
+    pub(super) fn pace(&self) -> Pace {
+        self.pace
+    }
+
+    /// Records the position and the commit index at this moment.
+    pub(super) fn update(&mut self, position: Option<u64>, committed: u64, sync_limit: Duration) {
+        let now = Instant::now();
+        let (target, since) = *self.target.get_or_insert((committed, now));
+        let is_late = now.duration_since(since) > sync_limit;
+        #[cfg(any(test, simulation))]
+        let is_late = is_late && !is_injected(Bug::LagIgnored);
+        // A target that was set before this process was suspended says nothing about the present.
+        self.pace = match (position >= Some(committed), position >= Some(target), is_late) {
+            (true, _, _) => Pace::InSync,
+            (false, _, true) => Pace::Lagging,
+            (false, true, false) => Pace::InSync,
+            (false, false, false) => return,
+        };
+        // Without a backlog there is no target, so that idle time does not count.
+        self.target = (position < Some(committed)).then_some((committed, now));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Pace::{CatchingUp, InSync, Lagging};
+    use super::*;
+
+    /// Checks rows of (seconds since the last row, position, commit index, pace), with a sync limit
+    /// of 10 s.
+    async fn check(rows: &[(u64, u64, u64, Pace)]) {
+        let mut lag = CommitLag::default();
+        for (row, (seconds, position, committed, expected)) in rows.iter().enumerate() {
+            tokio::time::advance(Duration::from_secs(*seconds)).await;
+            lag.update(Some(*position), *committed, Duration::from_secs(10));
+            assert_eq!(lag.pace(), *expected, "row {row}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn position_that_follows_a_moving_commit_index_is_in_sync() {
+        check(&[(0, 0, 50, CatchingUp), (9, 50, 90, InSync), (9, 90, 130, InSync), (9, 130, 170, InSync)])
+            .await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_position_lags_until_it_catches_up() {
+        check(&[
+            (0, 5, 5, InSync),
+            (60, 5, 6, InSync),
+            (10, 5, 6, InSync),
+            (1, 5, 7, Lagging),
+            (1, 7, 7, InSync),
+        ])
+        .await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_progress_lags_too() {
+        check(&[(0, 5, 5, InSync), (1, 6, 90, InSync), (6, 7, 180, InSync), (6, 8, 270, Lagging)]).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn old_target_does_not_end_the_lag() {
+        check(&[(0, 0, 50, CatchingUp), (11, 0, 90, Lagging), (1, 50, 95, Lagging), (1, 90, 99, InSync)])
+            .await;
+    }
+}

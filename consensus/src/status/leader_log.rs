@@ -1,0 +1,106 @@
+//! Logs each change of leader or role, with its term, its cause and its duration.
+
+use proto::MemberId;
+use tokio::time::Instant;
+use tracing::info;
+
+use super::Role;
+use crate::election::leader_contact::LeaderContact;
+
+/// A leader, and this member's role under it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct KnownLeader {
+    pub(super) leader: MemberId,
+    pub(super) term: u64,
+    pub(super) role: Role,
+}
+
+/// Why this member has no leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum NoLeader {
+    #[error("an election has begun")]
+    Election,
+    #[error("the leader sends no heartbeats")]
+    Silent,
+    #[error("the leader reports that it has no quorum")]
+    LeaderWithoutQuorum,
+    #[error("calls to the leader fail")]
+    Unreachable,
+    #[error("no quorum answers this member")]
+    NoQuorum,
+}
+
+/// What has been logged so far.
+#[derive(Debug)]
+pub(super) struct LeaderLog {
+    contact: LeaderContact,
+    /// The last leader, whether this member still has it or not.
+    last: Option<KnownLeader>,
+    is_lost: bool,
+    /// The last contact with that leader, or with its quorum if it is this member. Before the first
+    /// leader, the start of this member.
+    last_contact: Instant,
+}
+
+impl LeaderLog {
+    pub(super) fn new(contact: LeaderContact) -> Self {
+        Self { contact, last: None, is_lost: true, last_contact: Instant::now() }
+    }
+
+    /// Logs what has changed. `quorum_acked_at` is when a quorum last answered this member.
+    pub(super) fn update(&mut self, view: Result<KnownLeader, NoLeader>, quorum_acked_at: Option<Instant>) {
+        if let Some(last) = self.last.filter(|_| !self.is_lost) {
+            let contact = match view {
+                _ if last.role != Role::Leader => self.contact.last_heartbeat(last.term),
+                Ok(now) if now != last => None,
+                _ => quorum_acked_at,
+            };
+            self.last_contact = contact.map_or(self.last_contact, |at| at.max(self.last_contact));
+        }
+        match (view, self.last) {
+            (Ok(now), last) if self.is_lost || last != Some(now) => {
+                self.log_leader(now);
+                self.last = Some(now);
+                self.last_contact = Instant::now();
+            }
+            (Err(cause), Some(last)) if !self.is_lost => self.log_loss(last, cause),
+            _ => {}
+        }
+        self.is_lost = view.is_err();
+    }
+
+    fn log_leader(&self, KnownLeader { leader, term, role }: KnownLeader) {
+        let cause = self.cause(term);
+        let without_leader_ms = self.silence_ms();
+        match role {
+            Role::Leader => info!(%leader, term, cause, without_leader_ms, "this member leads"),
+            Role::Observer => info!(%leader, term, cause, without_leader_ms, "this member observes a leader"),
+            _ => info!(%leader, term, cause, without_leader_ms, "this member follows a leader"),
+        }
+    }
+
+    fn log_loss(&self, KnownLeader { leader, term, .. }: KnownLeader, cause: NoLeader) {
+        let is_transferred = self.contact.is_transferred(term);
+        let cause = if is_transferred { "the leader transfers its leadership" } else { &cause.to_string() };
+        info!(%leader, term, cause, silent_ms = self.silence_ms(), "leader lost");
+    }
+
+    /// Why this member has a leader of `term` now, or another role.
+    fn cause(&self, term: u64) -> String {
+        let Some(last) = self.last else { return "this member has started".to_owned() };
+        let leader = last.leader;
+        match (last.term == term, self.is_lost) {
+            (true, true) => "contact is restored".to_owned(),
+            (true, false) => "the membership has changed".to_owned(),
+            _ if self.contact.is_transferred(last.term) => {
+                format!("leader {leader} transferred its leadership")
+            }
+            _ if last.role == Role::Leader => "this member lost contact with its quorum".to_owned(),
+            _ => format!("heartbeats of leader {leader} stopped"),
+        }
+    }
+
+    fn silence_ms(&self) -> u64 {
+        u64::try_from(self.last_contact.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+}

@@ -1,0 +1,89 @@
+//! Publishes this member's view of the ensemble, on which it serves clients or refuses them.
+//!
+//! Raft's own state is not enough for that. It names a leader that has long been silent, and it
+//! does not mind a follower that receives heartbeats but no entries. So [`reporter`] combines it
+//! with the time of the last contact, several times a second and at each change of leader.
+//! [`commit_lag`] tells whether a log keeps up with the commit index, and [`leader_log`] writes each
+//! change of leader into the log.
+
+mod commit_lag;
+mod leader_log;
+mod reporter;
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use proto::server_line::ServerLine;
+use proto::{ClusterId, MemberId};
+
+pub(crate) use reporter::StatusReporter;
+
+/// This member's role in the ensemble.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    /// Orders the log.
+    Leader,
+    /// Follows a leader and votes.
+    Follower,
+    /// Follows a leader without a vote.
+    Observer,
+    /// Knows no leader.
+    #[default]
+    Looking,
+}
+
+/// This member's view of the ensemble.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    /// Its role.
+    pub role: Role,
+    /// The leader, if there is one.
+    pub leader: Option<MemberId>,
+    /// Since when there has been no leader; `None` if there is one, or if that was not checked
+    /// yet.
+    pub leaderless_since: Option<Instant>,
+    /// The Raft term.
+    pub term: u64,
+    /// The last log index that was purged; 0 if none was.
+    pub purged: u64,
+    /// The cluster id, once it is known.
+    pub cluster_id: Option<ClusterId>,
+    /// Whether this member has applied everything that had been acknowledged when it last found a
+    /// leader, and keeps up since. It must not serve clients otherwise.
+    pub recovered: bool,
+    /// Whether this member has lacked a committed entry for longer than the sync limit.
+    pub lagging: bool,
+    /// Whether this member has recovered its vote. Until then it votes only under the restrictions
+    /// for a member with a new log.
+    pub vote_recovered: bool,
+    /// All members with their peer addresses; `true` for voters.
+    pub members: BTreeMap<MemberId, (String, bool)>,
+    /// The server lines in the log. Empty until the first reconfiguration through the ensemble;
+    /// until then the members' configuration files have them.
+    pub server_lines: BTreeMap<MemberId, ServerLine>,
+    /// Whether the peers have a leader and do not know this member. It was removed, or is to be
+    /// added.
+    pub excluded: bool,
+    /// On the leader: number of followers and observers that respond.
+    pub responding: usize,
+    /// On the leader: number of voting followers that are in sync.
+    pub followers_in_sync: usize,
+    /// On the leader: number of observers that are in sync.
+    pub observers_in_sync: usize,
+    /// Whether a fault or a shutdown has ended Raft on this member.
+    pub stopped: bool,
+}
+
+impl Status {
+    /// Whether this member still catches up or recovers its vote.
+    pub(crate) fn is_recovering(&self) -> bool {
+        !self.recovered || !self.vote_recovered
+    }
+
+    /// Raft has ended on this member.
+    pub(crate) fn stop(&mut self) {
+        self.role = Role::Looking;
+        self.leader = None;
+        self.stopped = true;
+    }
+}

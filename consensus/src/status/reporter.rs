@@ -1,0 +1,259 @@
+//! Derives the status from Raft's metrics and from the contact with the leader.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::type_config::TypeConfigExt;
+use openraft::{Instant as _, RaftMetrics, ServerState};
+use proto::MemberId;
+use tokio::time::{Instant, MissedTickBehavior};
+use tracing::{error, info, warn};
+
+use super::commit_lag::{CommitLag, Pace};
+use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
+use super::{Role, Status};
+use crate::apply::{ApplyFailure, Raft};
+use crate::election::Election;
+use crate::log::LogStore;
+use crate::membership::addresses::{self, PeerAddresses};
+use crate::raft::progress::{is_in_sync, is_responding};
+use crate::raft::types::{LogId, StoredMembership, TypeConfig};
+use crate::runtime::watch_channel;
+
+/// How long Raft may take to answer a request of this member. A longer time means that it is
+/// blocked.
+const RAFT_ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+type Metrics = RaftMetrics<TypeConfig>;
+
+/// Publishes the status until Raft has stopped.
+pub(crate) struct StatusReporter {
+    pub(crate) raft: Raft,
+    pub(crate) status: watch_channel::Sender<Status>,
+    /// How often to check whether the leader or the quorum has fallen silent, which Raft does not
+    /// report.
+    pub(crate) period: Duration,
+    /// How long a member may lack a committed entry.
+    pub(crate) sync_limit: Duration,
+    pub(crate) election: Election,
+    pub(crate) log: LogStore,
+    /// Receives the members' addresses.
+    pub(crate) addresses: PeerAddresses,
+    pub(crate) excluded: Arc<AtomicBool>,
+    pub(crate) apply_failure: ApplyFailure,
+}
+
+/// What the reporter remembers between two reports.
+struct Observations {
+    /// The last log index when the log was opened. Everything that this member has acknowledged is
+    /// at or before it.
+    last_index_at_open: Option<u64>,
+    own_lag: CommitLag,
+    /// Empty unless this member leads.
+    follower_lags: BTreeMap<u64, CommitLag>,
+    leader_log: LeaderLog,
+    /// The last published membership.
+    membership: Option<Arc<StoredMembership>>,
+}
+
+impl StatusReporter {
+    /// Publishes every change until Raft has stopped. `last_at_open` is the entry with which the log
+    /// ended when it was opened.
+    pub(crate) async fn run(self, last_at_open: Option<LogId>) {
+        let observations = Observations {
+            last_index_at_open: last_at_open.map(|last| last.index()),
+            own_lag: CommitLag::default(),
+            follower_lags: BTreeMap::new(),
+            leader_log: LeaderLog::new(self.election.leader_contact.clone()),
+            membership: None,
+        };
+        match self.report_until_stopped(observations).await {
+            Fatal::Stopped => {}
+            fatal => {
+                let cause = self.apply_failure.get().cloned().unwrap_or_else(|| fatal.to_string());
+                error!(cause, "Raft has failed; this member stops");
+            }
+        }
+        self.status.send_modify(Status::stop);
+    }
+
+    async fn report_until_stopped(&self, mut observations: Observations) -> Fatal<TypeConfig> {
+        // At start, Raft reports the leader that it followed before. Only heartbeats after this
+        // time count.
+        let started_at = TypeConfig::now();
+        let mut metrics = self.raft.metrics();
+        let mut leadership_changes = self.raft.server_metrics();
+        let mut ticks = tokio::time::interval(self.period);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut last_heartbeat = None;
+        loop {
+            // The log position changes several times with each write. It is published at once only
+            // while this member is recovering or does not know its cluster id; otherwise the next
+            // tick is soon enough.
+            let is_settled =
+                observations.own_lag.pace() == Pace::InSync && self.log.known_cluster_id().get().is_some();
+            // Raft's answer changes the metrics. If each change of them led to a request, this
+            // would never end. A closed channel does, because the answer has the cause.
+            let asks_raft = tokio::select! {
+                biased;
+                _ = ticks.tick() => true,
+                _ = leadership_changes.changed() => true,
+                changed = metrics.changed(), if !is_settled => changed.is_err(),
+            };
+            if asks_raft {
+                let request = self.raft.with_raft_state(openraft::RaftState::vote_last_modified);
+                last_heartbeat = match tokio::time::timeout(RAFT_ANSWER_WAIT_MAX, request).await {
+                    Ok(Ok(at)) => at,
+                    Ok(Err(fatal)) => return fatal,
+                    // Raft is blocked by a hanging disk and does not process heartbeats either.
+                    Err(_) => None,
+                };
+            }
+            // Copied at once: holding this reference would block Raft.
+            let current = metrics.borrow_watched().clone();
+            if let Err(fatal) = current.running_state {
+                return fatal;
+            }
+            let silence_max = self.silence_max(&current);
+            let is_silent = last_heartbeat.is_none_or(|at| at <= started_at || at.elapsed() > silence_max);
+            self.report(&mut observations, &current, is_silent);
+        }
+    }
+
+    /// How long the leader may be silent, or the quorum if this member leads.
+    fn silence_max(&self, metrics: &Metrics) -> Duration {
+        match metrics.current_leader {
+            Some(leader) if leader != metrics.id => self.election.timeouts.silence_max(MemberId::new(leader)),
+            _ => self.election.timeouts.quorum_silence_max(),
+        }
+    }
+
+    fn report(&self, observations: &mut Observations, metrics: &Metrics, is_silent: bool) {
+        let view = self.find_leader(metrics, is_silent);
+        self.election
+            .leader_contact
+            .set_no_quorum(view == Err(NoLeader::NoQuorum), self.silence_max(metrics));
+        observations
+            .leader_log
+            .update(view, metrics.last_quorum_acked.map(|at| Instant::now() - at.elapsed()));
+        match view {
+            Ok(_) => self.update_own_lag(observations, metrics),
+            // The ensemble may continue without this member, so it must catch up again.
+            Err(_) => observations.own_lag = CommitLag::default(),
+        }
+        let published = self.status.borrow().leaderless_since;
+        let mut status = Status {
+            role: view.map_or(Role::Looking, |known| known.role),
+            leader: view.ok().map(|known| known.leader),
+            leaderless_since: view.is_err().then(|| published.unwrap_or_else(|| Instant::now().into_std())),
+            term: metrics.current_term,
+            purged: metrics.purged.as_ref().map_or(0, LogId::index),
+            cluster_id: self.log.known_cluster_id().get(),
+            recovered: observations.own_lag.pace() == Pace::InSync,
+            lagging: observations.own_lag.pace() == Pace::Lagging,
+            vote_recovered: !self.log.is_recovering(),
+            excluded: self.excluded.load(Ordering::Acquire),
+            ..Status::default()
+        };
+        self.count_followers(&mut status, &mut observations.follower_lags, metrics);
+        // This runs at every change of Raft's metrics, and copying many addresses is expensive.
+        let membership = &metrics.membership_config;
+        let has_new_members = observations
+            .membership
+            .replace(membership.clone())
+            .is_none_or(|last| !Arc::ptr_eq(&last, membership));
+        if has_new_members {
+            self.list_members(&mut status, membership);
+        }
+        self.status.send_if_modified(|published| {
+            if has_new_members {
+                return std::mem::replace(published, status.clone()) != status;
+            }
+            let members = std::mem::take(&mut published.members);
+            let server_lines = std::mem::take(&mut published.server_lines);
+            let is_changed = *published != status;
+            *published = Status { members, server_lines, ..status };
+            is_changed
+        });
+    }
+
+    /// The leader, if this member is in contact with one that has a quorum. Raft keeps reporting a
+    /// leader that has lost its quorum, on that leader and on its followers.
+    fn find_leader(&self, metrics: &Metrics, is_silent: bool) -> Result<KnownLeader, NoLeader> {
+        let leader = MemberId::new(metrics.current_leader.ok_or(NoLeader::Election)?);
+        let term = metrics.vote.leader_id.term;
+        let silence_max = self.silence_max(metrics);
+        let contact = &self.election.leader_contact;
+        let role = match metrics.state {
+            ServerState::Leader => {
+                let is_alone = metrics.membership_config.membership().voter_ids().count() <= 1;
+                let has_quorum = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() <= silence_max);
+                (is_alone || has_quorum).then_some(Role::Leader).ok_or(NoLeader::NoQuorum)?
+            }
+            _ if is_silent => return Err(NoLeader::Silent),
+            _ if contact.leader_has_no_quorum() => return Err(NoLeader::LeaderWithoutQuorum),
+            _ if contact.is_unreachable(term, silence_max) => return Err(NoLeader::Unreachable),
+            ServerState::Follower => Role::Follower,
+            ServerState::Learner => Role::Observer,
+            ServerState::Candidate | ServerState::Shutdown => return Err(NoLeader::Election),
+        };
+        Ok(KnownLeader { leader, term, role })
+    }
+
+    fn update_own_lag(&self, observations: &mut Observations, metrics: &Metrics) {
+        // A new leader may have truncated the log. The removed part was never acknowledged.
+        observations.last_index_at_open = observations.last_index_at_open.min(metrics.last_log_index);
+        // A leader does not know its commit index before it has committed an entry of its own term.
+        let Some(committed) = metrics.cluster_committed.as_ref().map(LogId::index) else { return };
+        // Everything that this member has acknowledged may be committed.
+        let due = committed.max(observations.last_index_at_open.unwrap_or(0));
+        observations.own_lag.update(metrics.last_applied.as_ref().map(LogId::index), due, self.sync_limit);
+    }
+
+    /// Counts the members that respond to this leader, and those that are in sync.
+    fn count_followers(&self, status: &mut Status, lags: &mut BTreeMap<u64, CommitLag>, metrics: &Metrics) {
+        let Some(matched) = metrics.replication.as_ref().filter(|_| metrics.state == ServerState::Leader)
+        else {
+            return lags.clear();
+        };
+        lags.retain(|member, _| matched.contains_key(member));
+        let committed = metrics.cluster_committed.as_ref().map_or(0, LogId::index);
+        for (&member, matched) in matched.iter().filter(|(member, _)| **member != metrics.id) {
+            let silence_max = self.election.timeouts.silence_max(MemberId::new(member));
+            let lag = lags.entry(member).or_default();
+            let was_lagging = lag.pace() == Pace::Lagging;
+            lag.update(matched.as_ref().map(LogId::index), committed, self.sync_limit);
+            let is_lagging = lag.pace() == Pace::Lagging;
+            match (was_lagging, is_lagging) {
+                (false, true) => warn!(
+                    follower = member, sync_limit = ?self.sync_limit,
+                    "follower has not acknowledged committed entries within syncLimit; it is not in sync"
+                ),
+                (true, false) => info!(follower = member, "follower is in sync again"),
+                _ => {}
+            }
+            status.responding += usize::from(is_responding(metrics, member, silence_max));
+            if !is_lagging && is_in_sync(metrics, member, silence_max) {
+                match metrics.membership_config.membership().voter_ids().any(|voter| voter == member) {
+                    true => status.followers_in_sync += 1,
+                    false => status.observers_in_sync += 1,
+                }
+            }
+        }
+    }
+
+    fn list_members(&self, status: &mut Status, stored: &StoredMembership) {
+        self.addresses.adopt(stored);
+        let membership = stored.membership();
+        for (id, node) in membership.nodes() {
+            let member = MemberId::new(*id);
+            let votes = membership.voter_ids().any(|voter| voter == *id);
+            status.members.insert(member, (self.addresses.address(member).unwrap_or_default(), votes));
+            status.server_lines.extend(addresses::parse_node(&node.addr).map(|line| (member, line)));
+        }
+    }
+}
