@@ -85,8 +85,10 @@ async fn connect(
     let response = async {
         tokio::select! {
             biased;
-            response = timeout(CONNECT_TIMEOUT, response) => Ok(response.map_err(|_| ConnectionEnd::ConnectTimeout)??),
+            // First, so that nothing is proposed for a client that has already given up, for
+            // example while this member was frozen.
             end = wait_for_disconnect(stream, inbox) => Err(end),
+            response = timeout(CONNECT_TIMEOUT, response) => Ok(response.map_err(|_| ConnectionEnd::ConnectTimeout)??),
         }
     };
     // The client may already be connecting to another member. A proposal that is sent later would
