@@ -21,8 +21,8 @@ use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
 /// Why a connect request gets no session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ConnectError {
-    /// The client has seen a zxid that this member lacks, and no leader can be asked.
-    #[error("client has seen a newer zxid than this member has")]
+    /// This member lacked transactions that the client has seen. The client tries again.
+    #[error("client has seen newer transactions than this member had")]
     ClientAhead,
     /// The client comes from an ensemble that was replaced or restored. It would retry for ever, so
     /// it receives the response for an expired session.
@@ -75,7 +75,16 @@ pub(super) async fn open_or_attach(
             () = context.shutdown.cancelled() => return Err(ConnectError::Closed(CloseReason::Shutdown)),
         }
         if is_ahead() {
-            return Err(ConnectError::ForeignZxid(request.last_zxid));
+            // "Expired" is final for the client, so it rests on the log and not on a read index.
+            // This attach has no effect, and it follows every transaction that the client can have
+            // seen in this ensemble.
+            let (session, password, seen) = (SessionId::NONE, Bytes::new(), Zxid::ZERO);
+            let attach = Proposal::Attach { connection, session, password, timeout_ms, seen, address };
+            propose(context, attach, mailbox, taken).await?;
+            // The connection cannot go on: a second copy of that attach may still be applied, and
+            // would pass for the outcome of the real one.
+            let zxid = request.last_zxid;
+            return Err(if is_ahead() { ConnectError::ForeignZxid(zxid) } else { ConnectError::ClientAhead });
         }
     }
     // The member that held a read-only session has forgotten it. A password of the wrong length is
@@ -84,17 +93,38 @@ pub(super) async fn open_or_attach(
     if is_read_only(context, request.session) || !is_new && request.password.len() != PASSWORD_BYTES {
         return Ok(None);
     }
-    let password = stored_password(context, request).await?;
+    if is_new {
+        let open = Proposal::Open { connection, password: secret(), timeout_ms, address };
+        return propose(context, open, mailbox, taken).await;
+    }
+    if has_zookeeper_password(context, request) && stored_password(context, request).is_none() {
+        context.consensus.barrier().await?;
+    }
+    let stored = stored_password(context, request);
+    let password = stored.clone().unwrap_or_else(|| request.password.clone());
+    let (session, seen) = (request.session, request.last_zxid);
+    let attach = Proposal::Attach { connection, session, password, timeout_ms, seen, address };
+    let response = propose(context, attach, mailbox, taken).await?;
+    if response.is_none() && stored.is_none() && stored_password(context, request).is_some() {
+        // The log has rejected the wrong password, because this member did not know the session.
+        return Err(ConnectError::ClientAhead);
+    }
+    Ok(response)
+}
+
+/// Proposes an open or attach, and waits until it is applied here. Returns `None` if it is
+/// rejected.
+async fn propose(
+    context: &ServerContext,
+    proposal: Proposal,
+    mailbox: &Mailbox,
+    taken: &mut VecDeque<Delivery>,
+) -> Result<Option<ConnectResponse>, ConnectError> {
     // After the proposal, a member that shuts down waits for the outcome as for any other write.
     if context.shutdown.is_cancelled() {
         return Err(ConnectError::Closed(CloseReason::Shutdown));
     }
-    context.consensus.propose(if is_new {
-        Proposal::Open { connection, password: secret(), timeout_ms, address }
-    } else {
-        let session = request.session;
-        Proposal::Attach { connection, session, password, timeout_ms, seen: request.last_zxid, address }
-    });
+    context.consensus.propose(proposal);
     loop {
         let reason = mailbox.take(taken);
         match (taken.pop_front(), reason) {
@@ -118,18 +148,17 @@ fn is_read_only(context: &ServerContext, session: SessionId) -> bool {
     session.is_read_only() && context.consensus.read(|machine| machine.session(session).is_none())
 }
 
-/// The client's password, or the stored one if the client may use ZooKeeper's instead. The log
-/// cannot have that one, because a session has no id yet when its password is proposed.
-async fn stored_password(context: &ServerContext, request: &ConnectRequest) -> Result<Bytes, Unavailable> {
-    let ConnectRequest { session, password, .. } = request;
-    if context.config.zookeeper_passwords == RolloutStage::Off || **password != session_password(*session) {
-        return Ok(password.clone());
-    }
-    let stored = || context.consensus.read(|machine| Some(machine.session(*session)?.password));
-    if stored().is_none() {
-        context.consensus.barrier().await?;
-    }
-    Ok(stored().map_or_else(|| password.clone(), Bytes::from_owner))
+/// Whether the client has the password that ZooKeeper derives from the session id, and may use it.
+fn has_zookeeper_password(context: &ServerContext, request: &ConnectRequest) -> bool {
+    context.config.zookeeper_passwords != RolloutStage::Off
+        && *request.password == session_password(request.session)
+}
+
+/// The stored password of a known session, if the client uses ZooKeeper's password instead. The log
+/// cannot have ZooKeeper's, because a session has no id yet when its password is proposed.
+fn stored_password(context: &ServerContext, request: &ConnectRequest) -> Option<Bytes> {
+    let stored = || context.consensus.read(|machine| Some(machine.session(request.session)?.password));
+    has_zookeeper_password(context, request).then(stored)?.map(Bytes::from_owner)
 }
 
 /// Opens a read-only session if the client accepts one.
