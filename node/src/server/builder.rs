@@ -20,6 +20,7 @@ use crate::context::ServerContext;
 use crate::metrics::Metrics;
 use crate::serving::{Serving, ServingMonitor};
 use crate::session::Registry;
+use crate::session::unconfirmed::disconnect_unconfirmed_sessions;
 use crate::stats::Stats;
 use crate::stats::leadership::LeadershipMetrics;
 use crate::stats::quota::QuotaLog;
@@ -84,6 +85,14 @@ impl ServerBuilder {
         let monitoring = monitor.run(consensus.status());
         let leadership = Arc::new(LeadershipMetrics::default());
         let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
+        let guarding_sessions = {
+            let (registry, consensus) = (registry.clone(), consensus.clone());
+            let timeout_min = config.session.timeout_min;
+            async move {
+                let unconfirmed_for = || consensus.touches_unconfirmed_for();
+                disconnect_unconfirmed_sessions(&registry, timeout_min, unconfirmed_for).await;
+            }
+        };
         let shutdown = CancellationToken::new();
         let context = Arc::new(ServerContext {
             throttle: Arc::new(RequestThrottle::new(config.throttle)),
@@ -109,6 +118,7 @@ impl ServerBuilder {
                 () = shutdown.cancelled() => {}
                 // Both run until consensus stops.
                 _ = async { tokio::join!(monitoring, measuring_leadership) } => {}
+                () = guarding_sessions => {}
             }
         };
         (context, background_tasks)
