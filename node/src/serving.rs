@@ -1,9 +1,9 @@
 //! Decides whether this member serves clients.
 //!
-//! It serves when it has applied everything that it acknowledged before its restart, and knows a
-//! leader. A leader change is only a pause for connected clients: they are disconnected after a
-//! long time without a leader. If the operator allows read-only mode, a member without a leader
-//! serves reads of its own state to clients that accept it.
+//! It serves while it knows a leader and keeps up with the leader's commit index. A leader change
+//! is only a pause for connected clients: they are disconnected after a long time without service.
+//! If the operator allows read-only mode, a member without a leader serves reads of its own state
+//! to clients that accept it.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::session::mailbox::CloseReason;
 /// Which requests are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Serving {
-    /// None: no leader is known, or entries acknowledged before the restart are not applied yet.
+    /// None: no leader is known, or this member lacks committed entries.
     No,
     /// Reads only, for clients that accept a read-only session.
     ReadOnly,
@@ -26,14 +26,30 @@ pub(crate) enum Serving {
     ReadWrite,
 }
 
-/// Returns whether a member with this status serves reads and writes.
-fn serves(status: &Status) -> bool {
-    status.recovered && status.leader.is_some() && !status.stopped && !status.excluded
+/// Returns why a member with this status does not serve reads and writes.
+fn obstacle(status: &Status) -> Option<&'static str> {
+    match status {
+        Status { stopped: true, .. } => Some("this member has stopped"),
+        Status { excluded: true, .. } => Some("this member is not part of the ensemble"),
+        Status { leader: None, .. } => Some("no leader"),
+        Status { lagging: true, .. } => {
+            Some("committed entries have not arrived or not been applied within syncLimit")
+        }
+        Status { recovered: false, .. } => Some("catching up with the leader"),
+        _ => None,
+    }
 }
 
-/// Returns whether a member with this status may enter read-only mode if the status lasts.
+/// Returns whether a member with this status serves reads and writes.
+fn serves(status: &Status) -> bool {
+    obstacle(status).is_none()
+}
+
+/// Returns whether a member with this status may enter read-only mode if the status lasts. With a
+/// new disk it may not: its tree is not an old state of the ensemble, but none at all.
 fn may_serve_reads(status: &Status) -> bool {
-    status.leader.is_none() && !status.stopped && !status.excluded
+    let has_had_data = status.cluster_id.is_some() && status.vote_recovered;
+    has_had_data && status.leader.is_none() && !status.stopped && !status.excluded
 }
 
 /// Returns how long clients stay connected without a leader. Each must be able to reach another
@@ -57,12 +73,20 @@ pub(crate) struct ServingMonitor {
 impl ServingMonitor {
     /// Runs until consensus stops.
     pub(crate) async fn run(self, mut status: watch_channel::Receiver<Status>) {
+        let mut since = Instant::now();
         while self.wait_until_serving(&mut status).await.is_ok() {
             self.serving.send_replace(Serving::ReadWrite);
-            if status.wait_for(|status| !serves(status)).await.is_err() {
+            tracing::info!(after_ms = since.elapsed().as_millis() as u64, "serving clients");
+            let Ok(ended) = status.wait_for(|status| !serves(status)).await.map(|it| it.clone()) else {
                 break;
-            }
+            };
             self.serving.send_replace(Serving::No);
+            since = Instant::now();
+            if ended.lagging {
+                tracing::warn!(cause = obstacle(&ended), "not serving clients");
+            } else {
+                tracing::info!(cause = obstacle(&ended), "not serving clients");
+            }
         }
         self.serving.send_replace(Serving::No);
     }
@@ -105,7 +129,8 @@ impl ServingMonitor {
                     // Once is enough: no session can be opened before the member serves again.
                     let connections = self.registry.close_all_replicated(CloseReason::NoLeader);
                     if connections > 0 {
-                        tracing::warn!(connections, ?wait_max, "no leader for too long: clients disconnected");
+                        let cause = obstacle(&current);
+                        tracing::warn!(connections, ?wait_max, cause, "no service for too long: clients disconnected");
                     }
                 }
             }
@@ -147,7 +172,7 @@ mod tests {
     use std::collections::VecDeque;
 
     use consensus::Role;
-    use proto::{MemberId, SessionId};
+    use proto::{ClusterId, MemberId, SessionId};
 
     use super::*;
     use crate::session::ReadOnlyConnect;
@@ -159,7 +184,15 @@ mod tests {
     fn status(has_leader: bool) -> Status {
         let leader = has_leader.then_some(MemberId::new(1));
         let leaderless_since = (!has_leader).then(|| Instant::now().into_std());
-        Status { recovered: true, leader, leaderless_since, role: Role::Follower, ..Status::default() }
+        Status {
+            recovered: true,
+            vote_recovered: true,
+            cluster_id: ClusterId::new(7),
+            leader,
+            leaderless_since,
+            role: Role::Follower,
+            ..Status::default()
+        }
     }
 
     /// A serving member whose consensus status the test sets.
@@ -203,6 +236,13 @@ mod tests {
         assert!(!serves(&Status { recovered: false, ..status(true) }));
         assert!(!serves(&Status { stopped: true, ..status(true) }));
         assert!(!serves(&Status { excluded: true, ..status(true) }));
+    }
+
+    #[test]
+    fn member_that_never_had_the_data_serves_no_reads() {
+        assert!(may_serve_reads(&status(false)));
+        assert!(!may_serve_reads(&Status { cluster_id: None, ..status(false) }));
+        assert!(!may_serve_reads(&Status { vote_recovered: false, ..status(false) }));
     }
 
     #[test]

@@ -3,9 +3,8 @@ use std::io::IsTerminal as _;
 
 use tracing_subscriber::EnvFilter;
 
-/// The filter if `CORRAL_LOG` is not set. Openraft warns about each failed call to an unreachable
-/// member, many times a second.
-const DEFAULT_FILTER: &str = "info,openraft=error";
+/// The filter if `CORRAL_LOG` is not set.
+const DEFAULT_FILTER: &str = "info";
 
 /// Sends log lines to standard error. `CORRAL_LOG` selects them. `CORRAL_LOG_FORMAT` selects text,
 /// or with `json` one JSON object per line.
@@ -15,7 +14,7 @@ const DEFAULT_FILTER: &str = "info,openraft=error";
 pub(crate) fn start() -> Result<(), String> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let filter = variable("CORRAL_LOG");
-    let filter = EnvFilter::try_new(filter.as_deref().unwrap_or(DEFAULT_FILTER))
+    let filter = EnvFilter::try_new(without_openraft(filter.as_deref().unwrap_or(DEFAULT_FILTER)))
         .map_err(|error| format!("CORRAL_LOG: {error}"))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     match variable("CORRAL_LOG_FORMAT").as_deref() {
@@ -24,4 +23,11 @@ pub(crate) fn start() -> Result<(), String> {
         Some(other) => return Err(format!("CORRAL_LOG_FORMAT: `{other}` is neither `text` nor `json`")),
     }
     Ok(())
+}
+
+/// Turns openraft's lines off unless the filter names it. Its levels do not have Corral's meaning:
+/// it logs an error for each cancelled request, and a warning for each failed call. `consensus`
+/// logs the failures that stop Raft.
+fn without_openraft(filter: &str) -> String {
+    if filter.contains("openraft") { filter.to_owned() } else { format!("{filter},openraft=off") }
 }

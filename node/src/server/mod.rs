@@ -5,11 +5,13 @@ mod peer_handshake;
 #[cfg(simulation)]
 pub mod simulated;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context;
 use axum::Router;
 use consensus::{Consensus, watch_channel};
+use proto::MemberId;
 use proto::limits::{CLOSE_TIMEOUT, SHUTDOWN_TIMEOUT};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +41,7 @@ impl Server {
     /// If an address cannot be bound, TLS cannot be configured, or the data on disk cannot be
     /// opened.
     pub async fn start(config: Config) -> anyhow::Result<Self> {
+        log_start(&config);
         let builder = ServerBuilder::new(config);
         let Some(audit) = builder.audit.clone() else { return Self::start_parts(builder).await };
         audit.check_writable()?;
@@ -123,6 +126,21 @@ impl Server {
             audit.server_stopped().await;
         }
     }
+}
+
+/// Logs who this member is, and which members its configuration names.
+fn log_start(config: &Config) {
+    let list = |members: &BTreeMap<MemberId, String>| {
+        let members: Vec<String> = members.iter().map(|(id, address)| format!("{id}={address}")).collect();
+        (config.ensemble.is_some() && !members.is_empty()).then(|| members.join(","))
+    };
+    tracing::info!(
+        member = %config.member,
+        version = env!("CARGO_PKG_VERSION"),
+        voters = list(&config.consensus.members),
+        observers = list(&config.consensus.observers),
+        "Corral starts"
+    );
 }
 
 /// The certificates of the client port, the peer port and the AdminServer.
