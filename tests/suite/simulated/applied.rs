@@ -1,14 +1,18 @@
-//! Records every change of the watched znodes, as the members apply them.
+//! Records every change of the watched znodes and every end of a session, as members apply them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use consensus::{ApplyListener, Measurement};
 use harness::watch_checker::history;
 use harness::watch_checker::history::Change;
 use harness::watch_checker::paths::{PathId, Paths};
-use machine::{Applied, ChangeKind, Machine};
-use std::sync::Mutex;
+use machine::{Action, Applied, ChangeKind, Machine, Outcome};
+use tokio::time::Instant;
+
+/// The session timeout in the connect requests that a client abandons before a member reads them.
+/// No other request has it.
+pub(crate) const ABANDONED_TIMEOUT_MS: u32 = 7_777;
 
 /// All changes, by the zxid of their transaction. The first member that applies one records it.
 #[derive(Debug, Default)]
@@ -16,19 +20,38 @@ pub(crate) struct AppliedChanges {
     paths: Paths,
     znodes: Vec<PathId>,
     changes: Mutex<BTreeMap<i64, Vec<Change>>>,
-    /// Differences between a member's tree and the reported changes.
-    unreported: Mutex<Vec<String>>,
+    /// When the first member applied the end of each session.
+    session_ends: Mutex<BTreeMap<i64, Instant>>,
+    /// Changes of a tree that were not reported, and commands that must not be in the log.
+    violations: Mutex<Vec<String>>,
 }
 
 impl AppliedChanges {
     /// Records the changes of these znodes.
     pub(crate) fn new(paths: Paths, znodes: Vec<PathId>) -> Self {
-        Self { paths, znodes, changes: Mutex::default(), unreported: Mutex::default() }
+        Self { paths, znodes, ..Self::default() }
     }
 
-    /// Returns the first change of a tree that was not reported.
-    pub(crate) fn first_unreported(&self) -> Option<String> {
-        self.unreported.lock().unwrap().first().cloned()
+    /// Returns the first violation that an apply has shown.
+    pub(crate) fn first_violation(&self) -> Option<String> {
+        self.violations.lock().unwrap().first().cloned()
+    }
+
+    /// Returns when the log ended this session.
+    pub(crate) fn session_end(&self, session: i64) -> Option<Instant> {
+        self.session_ends.lock().unwrap().get(&session).copied()
+    }
+
+    fn check_session(&self, command: &machine::Command, applied: &Applied) {
+        if let Outcome::Closed { session, .. } = applied.outcome {
+            self.session_ends.lock().unwrap().entry(session.to_wire()).or_insert_with(Instant::now);
+        }
+        if let Action::Open { timeout_ms, .. } | Action::Attach { timeout_ms, .. } = command.action
+            && timeout_ms == ABANDONED_TIMEOUT_MS
+        {
+            let text = format!("a request from a closed stream was proposed: {:?}", applied.outcome);
+            self.violations.lock().unwrap().push(text);
+        }
     }
 
     /// Paths of the znodes.
@@ -59,7 +82,7 @@ impl AppliedChanges {
         if before != *after {
             let text =
                 format!("{applied:?} left the znodes {after:?}, but reported changes that give {before:?}");
-            self.unreported.lock().unwrap().push(text);
+            self.violations.lock().unwrap().push(text);
         }
     }
 
@@ -100,6 +123,7 @@ impl ApplyListener for Recorder {
             self.applied.compare(before, applied, &now);
         }
         self.applied.add(applied);
+        self.applied.check_session(command, applied);
         self.listener.applied(machine, command, applied);
     }
 

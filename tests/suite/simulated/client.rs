@@ -14,7 +14,7 @@ use proto::EventKind;
 use proto::jute::write::Writer as _;
 use tokio::time::{Instant, sleep};
 
-use super::applied::AppliedChanges;
+use super::applied::{ABANDONED_TIMEOUT_MS, AppliedChanges};
 use super::connection::{ClientConnection, ConnectionLost};
 use super::members::Members;
 
@@ -26,6 +26,9 @@ const REMOVE_WATCHES: i32 = 18;
 
 /// Maximum number of watches of a session.
 const WATCHES_MAX: usize = 8;
+
+/// How long after the end of a session its member may still answer: the end must reach it first.
+const SESSION_END_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Shared state of all clients of a simulation.
 pub(crate) struct ClientContext {
@@ -59,6 +62,8 @@ pub(crate) struct Client {
     is_closing: bool,
     last_zxid: i64,
     connection: Option<ClientConnection>,
+    /// The member of that connection.
+    member: u64,
     /// Its watches, as far as it knows, with the zxid at which each was set.
     watches: BTreeMap<(PathId, Watch), (Watch, i64)>,
     /// Watches whose setting was not answered.
@@ -88,6 +93,7 @@ impl Client {
             is_closing: false,
             last_zxid: 0,
             connection: None,
+            member: 0,
             watches: BTreeMap::new(),
             unconfirmed: Vec::new(),
             unconfirmed_removals: Vec::new(),
@@ -183,6 +189,11 @@ impl Client {
                 ConnectRequest { last_zxid: self.last_zxid, ..ConnectRequest::new(millis) }
             }
         };
+        if self.rng.chance(50) {
+            let timeout_ms = ABANDONED_TIMEOUT_MS.cast_signed();
+            ClientConnection::abandon(stream, &ConnectRequest { timeout_ms, ..request });
+            return Ok(false);
+        }
         let start = Instant::now();
         let Ok((connection, response)) =
             ClientConnection::connect(stream, &request, self.rng.millis(400..2_500)).await
@@ -191,6 +202,11 @@ impl Client {
         };
         if response.session == 0 {
             self.context.sim.record("sessions expired", &[self.number]);
+            let session = self.response.as_ref().map(|previous| previous.session);
+            if session.and_then(|session| self.context.applied.session_end(session)).is_none() {
+                let text = format!("member {member} says \"expired\" to {request:?}, but the log does not");
+                self.context.sim.report_violation(&text);
+            }
             let Some(previous) = &self.response else { return Ok(false) };
             let silent = self.connected_at.elapsed();
             if !self.is_closing
@@ -211,6 +227,7 @@ impl Client {
         let timeout_ms = if self.response.is_some() { request.timeout_ms } else { response.timeout_ms };
         self.response = Some(ConnectResponse { timeout_ms, ..response });
         self.connection = Some(connection);
+        self.member = member;
         let (last_zxid, at) = (self.last_zxid, self.now());
         self.log.observations.push(Observation::Connected {
             member: usize::try_from(member).unwrap(),
@@ -231,6 +248,8 @@ impl Client {
     /// Sends a request and waits for its reply.
     async fn call(&mut self, op: &Op) -> Result<Reply, ConnectionLost> {
         let until = Instant::now() + self.rng.millis(300..2_000);
+        let ended_at = self.context.applied.session_end(self.log.session);
+        let has_long_ended = ended_at.is_some_and(|at| at.elapsed() > SESSION_END_DELAY_MAX);
         let connection = self.connection.as_mut().ok_or(ConnectionLost)?;
         let Ok(xid) = connection.send(op, until).await else { return Err(self.disconnect()) };
         self.last_operation = op.opcode;
@@ -239,6 +258,12 @@ impl Client {
                 if reply.xid != xid {
                     self.log.violations.push(format!("received a reply to {} instead of {xid}", reply.xid));
                 }
+                if has_long_ended && !self.context.sim.has_just_resumed(self.member) {
+                    let (member, session) = (self.member, self.log.session);
+                    let text = format!("member {member} answers for session {session:#x}, which has ended");
+                    self.context.sim.report_violation(&text);
+                }
+                self.context.sim.acknowledge(reply.zxid.cast_unsigned());
                 return Ok(reply);
             }
             if Instant::now() >= until {
@@ -330,10 +355,8 @@ impl Client {
                     self.set_watch(watch, path).await?;
                 }
             }
-            700..800 => {
-                let name = self.context.applied.paths().name(path).to_owned();
-                self.call(&Op::sync(&name)).await?;
-            }
+            700..800 => self.sync(path).await?,
+            800..810 => self.idle().await?,
             _ => {
                 let time = self.rng.millis(1..80);
                 self.listen(time).await?;
@@ -341,6 +364,30 @@ impl Client {
         }
         self.remove_fired_watches();
         Ok(None)
+    }
+
+    /// Checks that the reply to a sync covers every reply that any client had received before.
+    async fn sync(&mut self, path: PathId) -> Result<(), ConnectionLost> {
+        let name = self.context.applied.paths().name(path).to_owned();
+        let acknowledged = self.context.sim.acknowledged();
+        let zxid = self.call(&Op::sync(&name)).await?.zxid.cast_unsigned();
+        if zxid < acknowledged {
+            let text = format!("a sync was answered at {zxid:#x}, after {acknowledged:#x} was acknowledged");
+            self.context.sim.report_violation(&text);
+        }
+        Ok(())
+    }
+
+    /// Only pings for some seconds, as the holder of a lock does. Nothing but the member can then
+    /// tell the client that it is cut off.
+    async fn idle(&mut self) -> Result<(), ConnectionLost> {
+        let timeout_ms = self.response.as_ref().map_or(1_000, |response| response.timeout_ms);
+        let interval = Duration::from_millis(timeout_ms.unsigned_abs().into()) / 3;
+        for _ in 0..self.rng.in_range(1..8) {
+            self.listen(interval).await?;
+            self.call(&Op::ping()).await?;
+        }
+        Ok(())
     }
 
     async fn write(&mut self, path: PathId) -> Result<(), ConnectionLost> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use harness::connection::{
     ConnectRequest, FrameStream, decode_connect_response, decode_packet, encode_connect_request,
     encode_request,
@@ -37,6 +38,12 @@ impl ClientConnection {
         connection.write(&encode_connect_request(connect_request), until).await?;
         let frame = connection.frame(until).await?.ok_or(ConnectionLost)?;
         Ok((connection, decode_connect_response(frame).map_err(|_| ConnectionLost)?))
+    }
+
+    /// Sends a connect request, and closes the stream before the member can read the request.
+    pub(crate) fn abandon(mut stream: DuplexStream, connect_request: &ConnectRequest) {
+        let written = stream.write_all(&encode_connect_request(connect_request)).now_or_never();
+        drop(written);
     }
 
     /// Sends a request and returns its xid.

@@ -112,8 +112,8 @@ impl Workload for SessionWorkload {
             }
             history.changes = applied.changes();
             let verdict = check(applied.paths(), &history);
-            if let Some(unreported) = applied.first_unreported() {
-                sim.report_violation(&unreported);
+            if let Some(violation) = applied.first_violation() {
+                sim.report_violation(&violation);
             }
             if let Some(first) = verdict.violations.first() {
                 let count = verdict.violations.len();
