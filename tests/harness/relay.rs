@@ -43,6 +43,8 @@ struct LinkState {
     is_backward_blocked: bool,
     is_disconnected: bool,
     is_closed: bool,
+    /// A connection stalls at the first piece from the dialling member that is larger.
+    forward_bytes_max: Option<usize>,
     /// Time that data takes in each direction.
     delay: Duration,
     /// All data since [`Relay::start_capture`].
@@ -95,6 +97,20 @@ impl Relay {
         });
     }
 
+    /// Delivers the data that was held back in one direction, and opens that direction.
+    pub fn unblock_direction(&self, direction: Direction) {
+        self.link.update(|state| match direction {
+            Direction::Forward => state.is_forward_blocked = false,
+            Direction::Backward => state.is_backward_blocked = false,
+        });
+    }
+
+    /// Stalls each connection when the dialling member sends more than `bytes_max` at once, as a
+    /// path with a wrong MTU does. Connections with only small messages are not affected.
+    pub fn stall_large_messages(&self, bytes_max: usize) {
+        self.link.update(|state| state.forward_bytes_max = Some(bytes_max));
+    }
+
     /// Delays data in both directions, each time by half of `round_trip`. Connections still open at
     /// once.
     pub fn set_round_trip(&self, round_trip: Duration) {
@@ -124,6 +140,7 @@ impl Relay {
         self.link.update(|state| {
             (state.is_forward_blocked, state.is_backward_blocked, state.is_disconnected) =
                 (false, false, false);
+            state.forward_bytes_max = None;
         });
     }
 }
@@ -223,7 +240,11 @@ impl Link {
         };
         for (due, piece) in pieces {
             thread::sleep(due.saturating_duration_since(Instant::now()));
-            if !self.wait_until(is_open) {
+            let fits = |state: &LinkState| {
+                direction == Direction::Backward
+                    || state.forward_bytes_max.is_none_or(|max| piece.len() <= max)
+            };
+            if !self.wait_until(|state| is_open(state) && fits(state)) {
                 return false;
             }
             if piece.is_empty() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Ensemble, PeerPort};
-use crate::relay::Relay;
+use crate::relay::{Direction, Relay};
 
 impl Ensemble {
     /// Isolates a member from the others. Its clients still reach it. The ensemble needs
@@ -30,6 +30,29 @@ impl Ensemble {
     #[track_caller]
     pub fn reconnect(&self, id: usize) {
         self.relays_of(id).for_each(Relay::restore);
+    }
+
+    /// Holds back the replies to a member's calls. The calls still reach the other members.
+    ///
+    /// # Panics
+    /// If the members are not connected through relays.
+    #[track_caller]
+    pub fn hold_replies(&self, caller: usize) {
+        for other in self.ids().filter(|other| *other != caller) {
+            let relay = self.relay(caller, other).expect("the members are connected through relays");
+            relay.block_direction(Direction::Backward);
+        }
+    }
+
+    /// Delivers the replies of one member that were [held back](Self::hold_replies). All other
+    /// traffic of an [isolated](Self::isolate) caller stays blocked.
+    ///
+    /// # Panics
+    /// If the members are not connected through relays.
+    #[track_caller]
+    pub fn release_replies(&self, caller: usize, from: usize) {
+        let relay = self.relay(caller, from).expect("the members are connected through relays");
+        relay.unblock_direction(Direction::Backward);
     }
 
     /// Sets the round trip between two members.
