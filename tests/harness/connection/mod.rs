@@ -2,6 +2,7 @@
 
 mod frame_stream;
 mod messages;
+mod pending_connect;
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -13,6 +14,7 @@ pub use messages::{
     ConnectRequest, ConnectResponse, Packet, Reply, decode_connect_response, decode_packet,
     encode_connect_request, encode_request,
 };
+pub use pending_connect::PendingConnect;
 use proto::jute::frame;
 
 pub(crate) use self::messages::read_stat;
