@@ -205,6 +205,8 @@ fn run_round(
             )
         };
         outcome.verdict.violations.retain(|violation| is_certain(violation.kind));
+        summary.counts.synced_reads += outcome.verdict.counts.synced_reads;
+        summary.counts.stale_reads += outcome.verdict.counts.stale_reads;
     } else {
         summary.counts.add(&outcome.verdict.counts);
     }

@@ -310,15 +310,18 @@ impl SessionMatcher<'_> {
         }
     }
 
-    /// A session that was reported as expired must have an end in the log.
+    /// A session that was reported as expired must have ended in the log by then. A later end does
+    /// not count, because a client that believes the report abandons its session.
     fn check_reported_expiry(&mut self, ended: Option<i64>) {
-        if let (SessionEnd::Expired(expired_at), None) = (self.session.end, ended) {
-            let text = format!(
-                "session {:#x} was reported as expired at {expired_at} µs, \
-                 but the log does not contain its end",
-                self.session.id
-            );
-            self.verdict.report(ViolationKind::EndedEarly, None, text);
+        let SessionEnd::Expired(expired_at) = self.session.end else { return };
+        if ended.is_some_and(|zxid| zxid <= self.bounds.happened_by(expired_at)) {
+            return;
         }
+        self.verdict.counts.false_expiries += 1;
+        let text = format!(
+            "session {:#x} was reported as expired at {expired_at} µs, but the log had not ended it",
+            self.session.id
+        );
+        self.verdict.report(ViolationKind::EndedEarly, None, text);
     }
 }

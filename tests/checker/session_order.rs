@@ -11,6 +11,7 @@ pub(super) fn check(history: &History, bounds: &ZxidBounds, verdict: &mut Verdic
     sessions(history, verdict);
     same_zxid(history, verdict);
     real_time(history, bounds, verdict);
+    synced_reads(history, bounds, verdict);
     sequences(history, verdict);
     early_ends(history, verdict);
 }
@@ -93,6 +94,27 @@ fn real_time(history: &History, bounds: &ZxidBounds, verdict: &mut Verdict) {
         if matches!(op.request, Request::Sync(_)) && zxid < shown {
             let text = format!("a client already knew zxid {:#x} before: {}", shown, history.describe(id));
             verdict.report(ViolationKind::StaleSync, Some(id), text);
+        }
+    }
+}
+
+/// A read after a sync shows everything that any client knew when the sync was sent. The replay
+/// checks that the reply is the state at its zxid, so comparing zxids is enough here.
+fn synced_reads(history: &History, bounds: &ZxidBounds, verdict: &mut Verdict) {
+    for (id, read) in history.ops() {
+        let Some(sync) = id.op.checked_sub(1).map(|op| history.op(OperationId { op, ..id })) else {
+            continue;
+        };
+        let is_read = matches!(read.request, Request::GetData(_) | Request::Exists(_) | Request::Children(_));
+        let has_synced = matches!(sync.request, Request::Sync(_))
+            && sync.reply.as_ref().is_some_and(|reply| reply.result.is_ok());
+        let Some(zxid) = read.zxid().filter(|_| is_read && has_synced) else { continue };
+        verdict.counts.synced_reads += 1;
+        let shown = bounds.shown_before(sync.invoked);
+        if zxid < shown {
+            verdict.counts.stale_reads += 1;
+            let text = format!("a client knew zxid {shown:#x} before the sync: {}", history.describe(id));
+            verdict.report(ViolationKind::StaleRead, Some(id), text);
         }
     }
 }

@@ -10,7 +10,8 @@ use super::history::OperationId;
 pub enum ViolationKind {
     /// An acknowledged write is missing.
     LostWrite,
-    /// A read shows an older state than its zxid.
+    /// A read shows an older state than its zxid, or misses a write that was acknowledged before
+    /// the preceding sync was sent.
     StaleRead,
     /// A read shows a write that is newer than its zxid.
     FutureRead,
@@ -87,6 +88,12 @@ pub struct OperationCounts {
     pub searched: u64,
     /// Znodes for which the search exceeded its limit.
     pub undecided: u64,
+    /// Answered reads that directly follow a sync.
+    pub synced_reads: u64,
+    /// Synced reads that miss a write that was acknowledged before the sync was sent.
+    pub stale_reads: u64,
+    /// Sessions that a member reported as expired although the log had not ended them.
+    pub false_expiries: u64,
 }
 
 impl OperationCounts {
@@ -102,6 +109,9 @@ impl OperationCounts {
         self.session_ends += other.session_ends;
         self.searched += other.searched;
         self.undecided += other.undecided;
+        self.synced_reads += other.synced_reads;
+        self.stale_reads += other.stale_reads;
+        self.false_expiries += other.false_expiries;
     }
 }
 
@@ -111,7 +121,8 @@ impl fmt::Display for OperationCounts {
             f,
             "{} sessions, {} connections, {} writes ({} failed), {} reads, \
              {} unanswered writes ({} executed), {} unacknowledged session ends, \
-             {} znodes searched for linearizability ({} undecided)",
+             {} znodes searched for linearizability ({} undecided), \
+             {} synced reads, {} stale reads, {} false expiries",
             self.sessions,
             self.connections,
             self.writes,
@@ -121,7 +132,10 @@ impl fmt::Display for OperationCounts {
             self.unanswered_executed,
             self.session_ends,
             self.searched,
-            self.undecided
+            self.undecided,
+            self.synced_reads,
+            self.stale_reads,
+            self.false_expiries
         )
     }
 }

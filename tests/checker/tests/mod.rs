@@ -305,6 +305,20 @@ fn zxids_follow_session_order_and_real_time() {
 }
 
 #[test]
+fn read_after_sync_must_show_acknowledged_writes() {
+    // The write is acknowledged at 31 µs. A sync that was sent before may miss it.
+    for (sync_sent, stale_reads) in [(29, 0), (40, 1)] {
+        let mut builder = HistoryBuilder::new(2);
+        builder.answered(0, 30, 30, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
+        builder.answered(1, sync_sent, 20, Request::Sync("/r".into()), Ok(Answer::Done));
+        builder.answered(1, 50, 20, Request::Exists("/r/b".into()), Err(-101));
+        let verdict = super::check(&builder.0);
+        assert_eq!((verdict.counts.synced_reads, verdict.counts.stale_reads), (1, stale_reads), "{verdict}");
+        assert_eq!(verdict.count_by_kind().contains_key(&ViolationKind::StaleRead), stale_reads > 0);
+    }
+}
+
+#[test]
 fn missing_reply_is_reported() {
     let mut builder = HistoryBuilder::new(1);
     builder.unanswered(0, 30, set("/r/a", "x"));

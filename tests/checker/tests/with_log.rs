@@ -160,6 +160,21 @@ fn log_must_end_sessions_in_time() {
 }
 
 #[test]
+fn expiry_is_false_unless_the_log_had_ended_the_session() {
+    for (end, false_expiries) in [(Some(55), 0), (Some(61), 1), (None, 1)] {
+        let mut builder = HistoryBuilder::new(2);
+        builder.0.sessions[0].connections.truncate(1);
+        builder.0.sessions[0].end = SessionEnd::Expired(3_000);
+        builder.answered(1, 4_000, 60, create("/r/b"), Ok(Answer::Created("/r/b".into(), None)));
+        let end = end.map(|zxid| (0, zxid, Action::End { is_asked: false }));
+        builder.add_log(end.as_slice());
+        let verdict = crate::checker::check(&builder.0);
+        assert_eq!(verdict.counts.false_expiries, false_expiries, "{verdict}");
+        assert_eq!(verdict.violations.is_empty(), false_expiries == 0, "{verdict}");
+    }
+}
+
+#[test]
 fn only_empty_containers_are_deleted() {
     let base = |path: &str| {
         let container = Request::Create {
