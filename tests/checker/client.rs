@@ -9,7 +9,7 @@ use fastrand::Rng;
 
 use super::encoding;
 use super::history::{Micros, Operation, Reply, Request, Session, SessionEnd};
-use crate::connection::ConnectRequest;
+use crate::connection::{ConnectRequest, PendingConnect};
 use crate::session::SessionLost;
 use crate::wait::TIMEOUT;
 use crate::{ConnectResponse, Connection, Packet};
@@ -38,6 +38,10 @@ pub struct RecordingClient {
     log: Session,
     connection: Option<Connection>,
     member: usize,
+    /// Index of the only member that this client connects to.
+    pinned_member: Option<usize>,
+    /// The next connection, and the index of its member.
+    next_connection: Option<(usize, PendingConnect)>,
     /// Number of replies on this connection.
     replies: u32,
     connect_response: ConnectResponse,
@@ -51,12 +55,24 @@ impl RecordingClient {
     /// # Errors
     /// If no member accepts it.
     pub fn open(context: &RoundContext, timeout_ms: i32, rng: Rng) -> Result<Self, SessionLost> {
+        Self::open_at(context, None, timeout_ms, rng)
+    }
+
+    /// Like [`Self::open`]. A client with the index of a member connects only to that member.
+    pub(super) fn open_at(
+        context: &RoundContext,
+        pinned_member: Option<usize>,
+        timeout_ms: i32,
+        rng: Rng,
+    ) -> Result<Self, SessionLost> {
         let mut client = Self {
             context: context.clone(),
             rng,
             log: Session::default(),
             connection: None,
             member: 0,
+            pinned_member,
+            next_connection: None,
             replies: 0,
             connect_response: ConnectResponse::without_session(timeout_ms),
             last_zxid: 0,
@@ -66,6 +82,19 @@ impl RecordingClient {
         client.log.id = client.connect_response.session;
         client.log.timeout = u64::try_from(client.connect_response.timeout_ms).unwrap_or_default() * 1_000;
         Ok(client)
+    }
+
+    /// Id of the member of the last connection.
+    pub(super) fn member_id(&self) -> usize {
+        self.member + 1
+    }
+
+    /// Dials another member now. The session moves there after the next disconnect.
+    pub(super) fn dial_ahead(&mut self) {
+        let members = self.context.members.len();
+        let member = (self.member + self.rng.usize(1..members.max(2))) % members;
+        let pending = PendingConnect::dial(self.context.members[member]);
+        self.next_connection = pending.ok().map(|pending| (member, pending));
     }
 
     /// Marks all following operations as final reads.
@@ -175,7 +204,6 @@ impl RecordingClient {
     fn connect(&mut self) -> Result<(), SessionLost> {
         let end = Instant::now() + TIMEOUT;
         loop {
-            self.member = self.rng.usize(..self.context.members.len());
             let sent_at = self.context.now();
             if let Ok((connection, response)) = self.dial() {
                 let now = self.context.now();
@@ -203,6 +231,12 @@ impl RecordingClient {
 
     fn dial(&mut self) -> io::Result<(Connection, ConnectResponse)> {
         let request = ConnectRequest::resume(&self.connect_response, self.last_zxid);
+        if let Some((member, mut pending)) = self.next_connection.take() {
+            self.member = member;
+            pending.send(&request)?;
+            return pending.response(self.silence_limit());
+        }
+        self.member = self.pinned_member.unwrap_or_else(|| self.rng.usize(..self.context.members.len()));
         Connection::try_connect(self.context.members[self.member], &request, self.silence_limit())
     }
 }

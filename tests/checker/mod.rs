@@ -30,6 +30,7 @@ mod resolve_by_reads;
 pub mod round;
 mod session_order;
 mod stat_serde;
+mod sync_reader;
 mod timeline;
 pub mod violations;
 pub mod workload;

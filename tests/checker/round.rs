@@ -9,6 +9,7 @@ use fastrand::Rng;
 
 use super::client::{RecordingClient, RoundContext};
 use super::history::{Answer, History, Request, Session, SessionEnd};
+use super::sync_reader::{LastWrite, SyncReader};
 use super::violations::Verdict;
 use super::workload::{Workload, create_permanent_znodes};
 use super::{check, reference_log};
@@ -17,7 +18,7 @@ use crate::tree::TreeSnapshot;
 use crate::{Ensemble, wait};
 
 /// Timeout in milliseconds of sessions that survive every fault.
-const LONG_TIMEOUT_MS: i32 = 30_000;
+pub(super) const LONG_TIMEOUT_MS: i32 = 30_000;
 
 /// Timeout in milliseconds of sessions that clients may abandon and faults may end.
 const SHORT_TIMEOUT_MS: i32 = 3_000;
@@ -36,7 +37,7 @@ const REQUESTS_IN_FLIGHT_MAX: usize = 50;
 pub struct RoundSettings {
     /// Seed of all random choices of the clients.
     pub seed: u64,
-    /// Number of clients. Each has one session at a time.
+    /// Number of clients with random requests. Each has one session at a time.
     pub clients: usize,
     /// Average pause of a client between two bursts of requests.
     pub pause: Duration,
@@ -76,8 +77,12 @@ pub fn run(
     let root = format!("/check-{:016x}", rng.u64(..));
     let context = RoundContext { members: ensemble.addresses(), began: Instant::now() };
     let mut sessions = vec![create_znodes(&context, &root, rng.fork())];
-    let shared = Arc::new(ClientsState { stop: AtomicBool::new(false), opened: AtomicU64::new(0) });
-    let threads: Vec<_> = (0..settings.clients)
+    let shared = Arc::new(ClientsState {
+        stop: AtomicBool::new(false),
+        opened: AtomicU64::new(0),
+        last_write: LastWrite::default(),
+    });
+    let mut threads: Vec<_> = (0..settings.clients)
         .map(|number| {
             let task = ClientTask {
                 context: context.clone(),
@@ -91,6 +96,10 @@ pub fn run(
             std::thread::spawn(move || task.run(&shared))
         })
         .collect();
+    for reader in SyncReader::for_all_members(&context, &root, &mut rng) {
+        let shared = Arc::clone(&shared);
+        threads.push(std::thread::spawn(move || reader.run(&shared.last_write, &shared.stop)));
+    }
     {
         let _stopping = wait::StopOnDrop(&shared.stop);
         inject_faults(ensemble);
@@ -150,6 +159,7 @@ fn wait_for_expiry(ensemble: &Ensemble) {
 struct ClientsState {
     stop: AtomicBool,
     opened: AtomicU64,
+    last_write: LastWrite,
 }
 
 /// Creates the permanent znodes of the round.
@@ -261,6 +271,7 @@ impl ClientTask {
                 Ok(replies) => replies,
                 Err(reason) => return self.lost_session(client, reason),
             };
+            shared.last_write.record(client.member_id(), &requests, &replies);
             workload.learn_from_replies(&requests, &replies);
             match self.rng.u32(..400) {
                 0..12 => client.disconnect(),
