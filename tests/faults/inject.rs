@@ -7,8 +7,8 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use super::{FaultKind, disks, members};
-use crate::Ensemble;
 use crate::relay::Direction;
+use crate::{Ensemble, accepts_sessions, wait};
 
 /// Key in `zoo.cfg` for the delay that is added to each sync.
 const SYNC_DELAY_KEY: &str = "corral.syncDelayMs";
@@ -72,6 +72,7 @@ pub(super) fn inject(kind: FaultKind, member: usize, ensemble: &mut Ensemble, rn
             ensemble.heal_network();
             format!("{group:?} from {other_group:?} except through member {member} for {millis} ms")
         }
+        FaultKind::LateReplies => deliver_replies_late(ensemble, rng),
         FaultKind::SlowDisk => {
             ensemble.kill(member);
             let delay = SYNC_DELAYS_MS[rng.usize(..SYNC_DELAYS_MS.len())];
@@ -127,6 +128,30 @@ fn block_one_direction(ensemble: &Ensemble, rng: &mut Rng, member: usize) -> Str
     ensemble.heal_network();
     let effect = if blocks_sending { "cannot send to" } else { "cannot receive from" };
     format!("member {member} {effect} {affected:?} for {millis} ms")
+}
+
+/// Deposes the leader, and then gives it the replies that its followers sent before. A leader that
+/// takes them for new ones believes that it still has a quorum.
+fn deliver_replies_late(ensemble: &Ensemble, rng: &mut Rng) -> String {
+    let leader = ensemble.wait_for_leader();
+    let mut others: Vec<usize> = ensemble.ids().filter(|id| *id != leader).collect();
+    rng.shuffle(&mut others);
+    ensemble.hold_replies(leader);
+    // Soon each client waits for a write, so the followers acknowledge the leader's whole log.
+    sleep_random(rng, 80..=200);
+    ensemble.isolate(leader);
+    wait::until("another leader acknowledged a write", || {
+        others.iter().any(|id| accepts_sessions(ensemble.address(*id))).then_some(())
+    });
+    // All replies must arrive within one attempt of the leader to confirm its quorum.
+    let pause_max = if others.len() > 2 { 40 } else { 80 };
+    for id in &others {
+        sleep_random(rng, 20..=pause_max);
+        ensemble.release_replies(leader, *id);
+    }
+    let millis = sleep_random(rng, 50..=400);
+    ensemble.heal_network();
+    format!("member {leader} receives old replies from {others:?}, {millis} ms before the rest")
 }
 
 /// Shifts the clock of one member or of all. The shift is removed after a while or stays until the

@@ -25,6 +25,9 @@ pub enum FaultKind {
     OneWay,
     /// The ensemble is partitioned into two groups, and one member reaches both.
     BridgedPartition,
+    /// The leader is isolated while the replies to its last entries are in flight. These replies
+    /// arrive when another leader has acknowledged a write, and before any news of that leader.
+    LateReplies,
     /// A member is restarted with a disk that syncs slowly, until its next restart.
     SlowDisk,
     /// A member is stopped (SIGTERM) and restarted. Half of the time it is the leader.
@@ -58,7 +61,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Kill,
         Self::KillAndWait,
         Self::Freeze,
@@ -67,6 +70,7 @@ impl FaultKind {
         Self::Partition,
         Self::OneWay,
         Self::BridgedPartition,
+        Self::LateReplies,
         Self::SlowDisk,
         Self::Restart,
         Self::RollingRestart,
@@ -83,7 +87,12 @@ impl FaultKind {
     pub fn needs_relays(self) -> bool {
         matches!(
             self,
-            Self::Isolate | Self::Disconnect | Self::Partition | Self::OneWay | Self::BridgedPartition
+            Self::Isolate
+                | Self::Disconnect
+                | Self::Partition
+                | Self::OneWay
+                | Self::BridgedPartition
+                | Self::LateReplies
         )
     }
 
@@ -97,6 +106,7 @@ impl FaultKind {
             Self::Partition => "halves",
             Self::OneWay => "one-way",
             Self::BridgedPartition => "bridge",
+            Self::LateReplies => "late-replies",
             Self::SlowDisk => "slow-disk",
             Self::Restart => "leave",
             Self::RollingRestart => "rolling",

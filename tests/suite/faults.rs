@@ -50,6 +50,7 @@ fn check(test: &str, members: usize, kinds: &[FaultKind], seconds: u64) {
     assert_eq!(outcome.missing_log_reason, None, "the history was checked without a log");
     let counts = outcome.verdict.counts;
     assert!(counts.writes > 300 && counts.reads > 300, "too few requests: {counts}");
+    assert!(counts.synced_reads > 30, "too few reads after a sync: {counts}");
 }
 
 #[test]
@@ -72,6 +73,11 @@ fn consistent_under_freezes_and_partitions() {
         FaultKind::BridgedPartition,
     ];
     check("consistent_under_freezes_and_partitions", 3, &kinds, 18);
+}
+
+#[test]
+fn consistent_under_late_replies() {
+    check("consistent_under_late_replies", 3, &[FaultKind::LateReplies], 10);
 }
 
 #[test]
