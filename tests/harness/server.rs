@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::ensemble::names;
 use crate::{clock, disk_faults};
 
 /// The server that an ensemble runs.
@@ -94,6 +95,7 @@ impl ServerKind {
             command.env("LD_PRELOAD", libraries.join(":"));
             command.env("CORRAL_DISK_FAULTS", disk_faults::script_path(zoo_cfg));
             command.env("CORRAL_CLOCK_SHIFT", clock::shift_path(zoo_cfg));
+            command.env("CORRAL_NAMES", names::table_path(zoo_cfg));
         }
         let stderr = log.try_clone().context("duplicate the handle of the member's log")?;
         command.stdin(Stdio::null()).stdout(log).stderr(stderr);

@@ -4,6 +4,7 @@ mod digests;
 mod faults;
 mod logs;
 mod metrics;
+pub(crate) mod names;
 mod network;
 mod versions;
 
@@ -18,6 +19,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 pub use metrics::parse_metric;
+pub use names::Lookup;
 
 use crate::concurrency::EnsemblePermit;
 use crate::ports::PortRange;
