@@ -73,6 +73,11 @@ async fn connect(
         context.metrics.counts.connection_rejected.inc();
         return Err(ConnectionEnd::ConnectionThrottled);
     }
+    // The client may have given up while this member was frozen. Its request would take the session
+    // away from the member where it has continued.
+    if stream.is_closed_by_client() {
+        return Err(ConnectionEnd::ClientDisconnected);
+    }
     let mailbox = Arc::new(Mailbox::default());
     let slot = context.registry.add_connection(mailbox.clone(), request.read_only == Some(true));
     let address = Text::from(peer.ip().to_string());
@@ -85,8 +90,7 @@ async fn connect(
     let response = async {
         tokio::select! {
             biased;
-            // First, so that nothing is proposed for a client that has already given up, for
-            // example while this member was frozen.
+            // First, because the handshake may wait for the leader before it proposes.
             end = wait_for_disconnect(stream, inbox) => Err(end),
             response = timeout(CONNECT_TIMEOUT, response) => Ok(response.map_err(|_| ConnectionEnd::ConnectTimeout)??),
         }

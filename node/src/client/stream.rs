@@ -1,4 +1,5 @@
 //! Abstracts over the streams that carry a client connection: TCP, TLS, or memory.
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -11,6 +12,9 @@ pub(super) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {
 
     /// Splits the stream into a reader and a writer that are used at the same time.
     fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send);
+
+    /// Whether the client has closed the connection, also if unread data precedes the end.
+    fn is_closed_by_client(&self) -> bool;
 }
 
 impl ClientStream for TcpStream {
@@ -19,6 +23,13 @@ impl ClientStream for TcpStream {
     fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send) {
         self.split()
     }
+
+    /// Asks the kernel. A read would not do: after a short read, tokio makes no system call until
+    /// its event loop has reported the socket again.
+    fn is_closed_by_client(&self) -> bool {
+        let mut socket = [PollFd::new(self, PollFlags::RDHUP)];
+        poll(&mut socket, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+    }
 }
 
 impl ClientStream for TlsStream<TcpStream> {
@@ -26,6 +37,10 @@ impl ClientStream for TlsStream<TcpStream> {
 
     fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send) {
         tokio::io::split(self)
+    }
+
+    fn is_closed_by_client(&self) -> bool {
+        self.get_ref().0.is_closed_by_client()
     }
 }
 
@@ -36,5 +51,10 @@ impl ClientStream for tokio::io::DuplexStream {
 
     fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send) {
         tokio::io::split(self)
+    }
+
+    /// Only a read can tell.
+    fn is_closed_by_client(&self) -> bool {
+        false
     }
 }
