@@ -1,4 +1,4 @@
-//! Tests the log output of members that stall and recover.
+//! Tests the log output of members that fail, stall and recover.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use harness::disk_faults::DiskFault;
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, Op};
 
-use crate::{create, open, options, start};
+use crate::{create, open, options, others, start};
 
 /// Longer than the election timeouts and the keep-alive timeout.
 const STALL_TIME: Duration = Duration::from_secs(4);
@@ -57,4 +57,32 @@ fn frozen_members_log_no_errors() {
         ensemble.resume(id);
     }
     check_recovery(&ensemble);
+}
+
+#[test]
+fn logs_say_who_leads_and_why() {
+    let mut ensemble = start(Ensemble::prepare(&options(3)));
+    for (is_killed, cause) in [(true, "heartbeats of leader # stopped"), (false, "leader # transferred")] {
+        let old = ensemble.wait_for_leader();
+        let survivors = others(&ensemble, old);
+        let logged_before: Vec<usize> = survivors.iter().map(|id| ensemble.log(*id).len()).collect();
+        if is_killed {
+            ensemble.kill(old)
+        } else {
+            _ = ensemble.stop(old)
+        }
+        let new = ensemble.wait_for_leader();
+        let cause = format!("cause=\"{}", cause.replace('#', &old.to_string()));
+        let mut has_cause = false;
+        for (id, logged_before) in survivors.into_iter().zip(logged_before) {
+            let role = if id == new { "this member leads" } else { "this member follows a leader" };
+            ensemble.wait_for_line(id, &[role, &format!("leader={new} term="), "without_leader_ms="]);
+            has_cause |= ensemble.log(id)[logged_before..].contains(&cause);
+        }
+        assert!(has_cause, "no member has logged {cause}");
+        ensemble.start_member(old);
+        ensemble.wait_until_serving();
+        ensemble.wait_for_line(old, &["Corral starts", &format!("member={old} version="), "voters=\"1="]);
+        ensemble.wait_for_line(old, &["serving clients after_ms="]);
+    }
 }
