@@ -20,6 +20,7 @@ use http_body_util::{BodyExt, StreamBody};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -252,8 +253,13 @@ impl OneWayConnection {
     }
 
     /// Carries a body frame by frame. The received body ends with an error if the connection is
-    /// closed.
-    fn transmit_body(self, mut body: Body, spawn: impl FnOnce(BoxFuture<'static, ()>)) -> Body {
+    /// closed. If the receiver drops the body, the sender learns of that only after `reset`.
+    fn transmit_body(
+        self,
+        mut body: Body,
+        reset: CancellationToken,
+        spawn: impl FnOnce(BoxFuture<'static, ()>),
+    ) -> Body {
         let (sender, receiver) = mpsc::channel(4);
         spawn(Box::pin(async move {
             let deliver_frames = async {
@@ -264,7 +270,8 @@ impl OneWayConnection {
                         return;
                     }
                     let is_error = frame.is_err();
-                    if sender.send(Some(frame)).await.is_err() || is_error {
+                    let _ = sender.send(Some(frame)).await;
+                    if is_error {
                         return;
                     }
                 }
@@ -276,7 +283,7 @@ impl OneWayConnection {
                 biased;
                 () = self.wait_until_closed() => {}
                 () = deliver_frames => {}
-                () = sender.closed() => {}
+                _ = async { tokio::join!(sender.closed(), reset.cancelled()) } => {}
             }
         }));
         let frames = futures_util::stream::unfold(Some(receiver), |receiver| async {

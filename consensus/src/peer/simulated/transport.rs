@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
 use proto::MemberId;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
 use tonic::service::Routes;
@@ -106,9 +107,16 @@ fn is_stream(call: &http::Uri) -> bool {
 
 async fn call(connection: OneWayConnection, request: Request) -> Result<Response, StdError> {
     let (head, body) = request.into_parts();
+    // As in HTTP/2, a caller that drops the replies resets the call only when its requests end.
+    let requests_ended = CancellationToken::new();
     let body = if is_stream(&head.uri) {
-        let run = |transmission| drop(crate::runtime::spawn(transmission));
-        connection.clone().transmit_body(body, run)
+        let guard = requests_ended.clone().drop_guard();
+        let run = |transmission: BoxFuture<'static, ()>| {
+            drop(crate::runtime::spawn(transmission.map(|()| drop(guard))));
+        };
+        let at_once = CancellationToken::new();
+        at_once.cancel();
+        connection.clone().transmit_body(body, at_once, run)
     } else {
         let bytes = body.collect().await?.to_bytes();
         let rng = &connection.network.0.rng;
@@ -122,7 +130,7 @@ async fn call(connection: OneWayConnection, request: Request) -> Result<Response
             let (connection, delay) = (connection.clone(), rng.millis(0..300));
             tokio::spawn(async move {
                 sleep_unless_zero(delay).await;
-                let _ = deliver(&connection, duplicate).await;
+                let _ = deliver(&connection, duplicate, CancellationToken::new()).await;
             });
         }
         Body::new(Full::new(bytes))
@@ -134,14 +142,18 @@ async fn call(connection: OneWayConnection, request: Request) -> Result<Response
     let answer = tokio::select! {
         biased;
         () = connection.wait_until_closed() => return Err("the connection broke".into()),
-        answer = deliver(&connection, request) => answer?,
+        answer = deliver(&connection, request, requests_ended) => answer?,
     };
     back.transmit(0).await.map_err(|ConnectionClosed| "the connection broke")?;
     Ok(answer)
 }
 
 /// Delivers a request and returns the response. The body of a stream follows frame by frame.
-async fn deliver(connection: &OneWayConnection, request: Request) -> Result<Response, StdError> {
+async fn deliver(
+    connection: &OneWayConnection,
+    request: Request,
+    requests_ended: CancellationToken,
+) -> Result<Response, StdError> {
     connection.transmit(0).await.map_err(|ConnectionClosed| "the connection broke")?;
     let listening = connection.network.0.state.lock().listening.get(&connection.to).cloned();
     let Some((process, mut routes)) = listening else { return Err("no member listens there".into()) };
@@ -155,7 +167,7 @@ async fn deliver(connection: &OneWayConnection, request: Request) -> Result<Resp
         };
         let (head, body) = response.into_parts();
         let body = if is_stream {
-            back.transmit_body(body, |transmission| drop(process_of_body.spawn(transmission)))
+            back.transmit_body(body, requests_ended, |transmission| drop(process_of_body.spawn(transmission)))
         } else {
             Body::new(body.collect().await?)
         };

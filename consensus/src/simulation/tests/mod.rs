@@ -5,6 +5,7 @@ mod distance;
 mod election;
 mod feature_level;
 mod idle;
+mod log_stream;
 mod log_truncation;
 mod names;
 mod overrides;
