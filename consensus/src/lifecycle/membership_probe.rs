@@ -85,7 +85,7 @@ impl MembershipProbe {
             }
             if excluded.swap(false, Ordering::AcqRel) {
                 self.eligibility.set_excluded(&raft, false);
-                info!("this member is part of the ensemble and serves clients");
+                info!("this member is part of the ensemble");
             }
         }
     }
@@ -124,9 +124,9 @@ impl MembershipProbe {
                     warn!("this member was removed from the ensemble: it serves no clients");
                 } else {
                     info!(
-                        "not part of the ensemble yet: serving no clients until a leader calls. If only this \
-                         member has its server line, add it to the other files and restart those members one \
-                         by one, or use `corral member add`"
+                        "serving no clients until a leader calls. If this member has lost its disk, start all \
+                         other voters. If only this member has its server line, add it to the other files and \
+                         restart those members one by one, or use `corral member add`"
                     );
                 }
             }

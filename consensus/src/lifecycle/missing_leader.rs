@@ -51,7 +51,7 @@ impl MissingLeaderReport {
                 warn!(
                     ?voters,
                     needed = voters.len() / 2 + 1,
-                    "no leader: a majority of the voters in the log is needed"
+                    "no leader that this member can reach; a leader needs a majority of the voters in the log"
                 );
             }
             self.report();

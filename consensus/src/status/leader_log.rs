@@ -28,6 +28,8 @@ pub(super) enum NoLeader {
     Unreachable,
     #[error("no quorum answers this member")]
     NoQuorum,
+    #[error("this member was paused, or blocked by its disk")]
+    Paused,
 }
 
 /// What has been logged so far.
@@ -74,7 +76,9 @@ impl LeaderLog {
         let without_leader_ms = self.silence_ms();
         match role {
             Role::Leader => info!(%leader, term, cause, without_leader_ms, "this member leads"),
-            Role::Observer => info!(%leader, term, cause, without_leader_ms, "this member observes a leader"),
+            Role::Observer => {
+                info!(%leader, term, cause, without_leader_ms, "this member follows a leader without a vote")
+            }
             _ => info!(%leader, term, cause, without_leader_ms, "this member follows a leader"),
         }
     }
@@ -91,7 +95,7 @@ impl LeaderLog {
         let leader = last.leader;
         match (last.term == term, self.is_lost) {
             (true, true) => "contact is restored".to_owned(),
-            (true, false) => "the membership has changed".to_owned(),
+            (true, false) => "the log gives this member another role".to_owned(),
             _ if self.contact.is_transferred(last.term) => {
                 format!("leader {leader} transferred its leadership")
             }

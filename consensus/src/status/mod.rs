@@ -4,9 +4,10 @@
 //! does not mind a follower that receives heartbeats but no entries. So [`reporter`] combines it
 //! with the time of the last contact, several times a second and at each change of leader.
 //! [`commit_lag`] tells whether a log keeps up with the commit index, and [`leader_log`] writes each
-//! change of leader into the log.
+//! change of leader into the log. On the leader, [`follower_progress`] judges each follower alike.
 
 mod commit_lag;
+mod follower_progress;
 mod leader_log;
 mod reporter;
 
@@ -72,6 +73,8 @@ pub struct Status {
     pub observers_in_sync: usize,
     /// Whether a fault or a shutdown has ended Raft on this member.
     pub stopped: bool,
+    /// The fault that has ended Raft.
+    pub failure: Option<String>,
 }
 
 impl Status {

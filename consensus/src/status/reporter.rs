@@ -11,9 +11,10 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use proto::MemberId;
 use tokio::time::{Instant, MissedTickBehavior};
-use tracing::{error, info, warn};
+use tracing::error;
 
 use super::commit_lag::{CommitLag, Pace};
+use super::follower_progress::FollowerProgress;
 use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
 use super::{Role, Status};
 use crate::apply::{ApplyFailure, Raft};
@@ -54,7 +55,8 @@ struct Observations {
     last_index_at_open: Option<u64>,
     own_lag: CommitLag,
     /// Empty unless this member leads.
-    follower_lags: BTreeMap<u64, CommitLag>,
+    followers: BTreeMap<u64, FollowerProgress>,
+    reported_at: Instant,
     leader_log: LeaderLog,
     /// The last published membership.
     membership: Option<Arc<StoredMembership>>,
@@ -67,18 +69,22 @@ impl StatusReporter {
         let observations = Observations {
             last_index_at_open: last_at_open.map(|last| last.index()),
             own_lag: CommitLag::default(),
-            follower_lags: BTreeMap::new(),
+            followers: BTreeMap::new(),
+            reported_at: Instant::now(),
             leader_log: LeaderLog::new(self.election.leader_contact.clone()),
             membership: None,
         };
-        match self.report_until_stopped(observations).await {
-            Fatal::Stopped => {}
-            fatal => {
-                let cause = self.apply_failure.get().cloned().unwrap_or_else(|| fatal.to_string());
-                error!(cause, "Raft has failed; this member stops");
-            }
+        let failure = match self.report_until_stopped(observations).await {
+            Fatal::Stopped => None,
+            fatal => Some(self.apply_failure.get().cloned().unwrap_or_else(|| plain_cause(&fatal))),
+        };
+        if let Some(cause) = &failure {
+            error!(cause, "Raft has failed; this member stops");
         }
-        self.status.send_modify(Status::stop);
+        self.status.send_modify(|status| {
+            status.stop();
+            status.failure = failure;
+        });
     }
 
     async fn report_until_stopped(&self, mut observations: Observations) -> Fatal<TypeConfig> {
@@ -137,9 +143,13 @@ impl StatusReporter {
         self.election
             .leader_contact
             .set_no_quorum(view == Err(NoLeader::NoQuorum), self.silence_max(metrics));
+        // Reports are several times as frequent, unless this member itself has stood still.
+        let was_paused = observations.reported_at.elapsed() > self.silence_max(metrics);
+        observations.reported_at = Instant::now();
+        let explained = view.map_err(|cause| if was_paused { NoLeader::Paused } else { cause });
         observations
             .leader_log
-            .update(view, metrics.last_quorum_acked.map(|at| Instant::now() - at.elapsed()));
+            .update(explained, metrics.last_quorum_acked.map(|at| Instant::now() - at.elapsed()));
         match view {
             Ok(_) => self.update_own_lag(observations, metrics),
             // The ensemble may continue without this member, so it must catch up again.
@@ -159,7 +169,7 @@ impl StatusReporter {
             excluded: self.excluded.load(Ordering::Acquire),
             ..Status::default()
         };
-        self.count_followers(&mut status, &mut observations.follower_lags, metrics);
+        self.count_followers(&mut status, &mut observations.followers, metrics);
         // This runs at every change of Raft's metrics, and copying many addresses is expensive.
         let membership = &metrics.membership_config;
         let has_new_members = observations
@@ -215,29 +225,25 @@ impl StatusReporter {
     }
 
     /// Counts the members that respond to this leader, and those that are in sync.
-    fn count_followers(&self, status: &mut Status, lags: &mut BTreeMap<u64, CommitLag>, metrics: &Metrics) {
+    fn count_followers(
+        &self,
+        status: &mut Status,
+        followers: &mut BTreeMap<u64, FollowerProgress>,
+        metrics: &Metrics,
+    ) {
         let Some(matched) = metrics.replication.as_ref().filter(|_| metrics.state == ServerState::Leader)
         else {
-            return lags.clear();
+            return followers.clear();
         };
-        lags.retain(|member, _| matched.contains_key(member));
+        followers.retain(|member, _| matched.contains_key(member));
         let committed = metrics.cluster_committed.as_ref().map_or(0, LogId::index);
         for (&member, matched) in matched.iter().filter(|(member, _)| **member != metrics.id) {
             let silence_max = self.election.timeouts.silence_max(MemberId::new(member));
-            let lag = lags.entry(member).or_default();
-            let was_lagging = lag.pace() == Pace::Lagging;
-            lag.update(matched.as_ref().map(LogId::index), committed, self.sync_limit);
-            let is_lagging = lag.pace() == Pace::Lagging;
-            match (was_lagging, is_lagging) {
-                (false, true) => warn!(
-                    follower = member, sync_limit = ?self.sync_limit,
-                    "follower has not acknowledged committed entries within syncLimit; it is not in sync"
-                ),
-                (true, false) => info!(follower = member, "follower is in sync again"),
-                _ => {}
-            }
-            status.responding += usize::from(is_responding(metrics, member, silence_max));
-            if !is_lagging && is_in_sync(metrics, member, silence_max) {
+            let responds = is_responding(metrics, member, silence_max);
+            let follower = followers.entry(member).or_default();
+            follower.update(member, responds, matched.as_ref().map(LogId::index), committed, self.sync_limit);
+            status.responding += usize::from(responds);
+            if !follower.is_lagging() && is_in_sync(metrics, member, silence_max) {
                 match metrics.membership_config.membership().voter_ids().any(|voter| voter == member) {
                     true => status.followers_in_sync += 1,
                     false => status.observers_in_sync += 1,
@@ -256,4 +262,10 @@ impl StatusReporter {
             status.server_lines.extend(addresses::parse_node(&node.addr).map(|line| (member, line)));
         }
     }
+}
+
+/// The text of a fault. openraft keeps only text, and puts its own types in front of it.
+fn plain_cause(fatal: &Fatal<TypeConfig>) -> String {
+    let text = fatal.to_string();
+    text.split_once("io::error::Error: ").map_or(&*text, |(_, cause)| cause).to_owned()
 }

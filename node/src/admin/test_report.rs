@@ -84,6 +84,7 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
             followers_in_sync: 2,
             observers_in_sync: 0,
             stopped: false,
+            failure: None,
         },
         members_version: 0,
         zxid: Zxid::new(0x2a),

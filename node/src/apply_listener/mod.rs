@@ -115,7 +115,11 @@ impl consensus::ApplyListener for ApplyListener {
                 summaries.fsynctime.record_duration(took);
                 if took > self.slow_sync_threshold {
                     self.stats.record_slow_sync();
-                    tracing::warn!(?took, entries, "log sync was slow and delayed all writes");
+                    tracing::warn!(
+                        ?took,
+                        entries,
+                        "log sync was slow; writes wait if the quorum needs this member"
+                    );
                 }
                 summaries.sync_processor_batch_size.record(entries as u64);
             }

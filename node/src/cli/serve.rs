@@ -102,7 +102,9 @@ async fn serve(config: Config, until_stdin_ends: bool) -> ExitCode {
     let code = tokio::select! {
         () = server.shutdown() => {
             if faulty {
-                print_failure(format_args!("member {member} has stopped: see the error logged above"))
+                let failure = server.status().borrow().failure.clone();
+                let cause = failure.as_deref().unwrap_or("see the error logged above");
+                print_failure(format_args!("member {member} has stopped: {cause}"))
             } else {
                 tracing::info!(%member, "shutdown complete");
                 ExitCode::SUCCESS

@@ -268,7 +268,7 @@ fn check_disk_failure(fault: DiskFault, part_of_path: &str, expected: &str) {
     let log = ensemble.log(failing);
     assert_eq!(status.code(), Some(1), "{log}");
     let last = log.lines().last().unwrap_or_default();
-    assert!(last.contains("has stopped: see the error logged above"), "{last}");
+    assert!(last.contains("has stopped: ") && !last.contains("see the error"), "{last}");
     assert!(log.contains(expected), "`{expected}` is not in\n{log}");
     check_znodes(&ensemble, leader, 0..130);
     ensemble.set_disk_fault(failing, None);
