@@ -1,9 +1,9 @@
 //! Records which heartbeats the followers have answered, as the proof for a read index.
 //!
 //! A reply on the log stream names only a log position. openraft 0.10.0-alpha.37 takes it for the
-//! answer to every request that ends at this position, also to one that it sent later and that never
-//! arrived. So old replies can make a deposed leader believe in a fresh quorum. A heartbeat is a
-//! call of its own, and its reply belongs to no other request.
+//! answer to every request that ends at this position, also to one that it sent later and that
+//! never arrived. So old replies can make a deposed leader believe in a fresh quorum. A heartbeat
+//! is a call of its own, and its reply belongs to no other request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

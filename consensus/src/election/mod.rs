@@ -1,9 +1,9 @@
 //! Runs this member's part in elections, and proves that a leader still leads.
 //!
-//! openraft has the rules of Raft: terms, one vote in each term, and the comparison of logs. It also
-//! sends the requests and counts the votes. Corral decides *when* an election begins and *whether*
-//! this member may take part, because openraft's timeouts are fixed at its start, and because it
-//! assumes that no disk is ever lost. [`Election`] owns all of these decisions.
+//! openraft has the rules of Raft: terms, one vote in each term, and the comparison of logs. It
+//! also sends the requests and counts the votes. Corral decides *when* an election begins and
+//! *whether* this member may take part, because openraft's timeouts are fixed at its start, and
+//! because it assumes that no disk is ever lost. [`Election`] owns all of these decisions.
 //!
 //! # One election
 //!

@@ -1,8 +1,8 @@
 //! Steers openraft's elections against its defaults. Check each item when openraft is upgraded.
 //!
 //! openraft has one lease for all leaders, fixed at its start. Corral sets it to three seconds for
-//! the most distant members, and keeps a shorter lease of its own. Three overrides get past the long
-//! lease, and without any of them a failover can take three seconds:
+//! the most distant members, and keeps a shorter lease of its own. Three overrides get past the
+//! long lease, and without any of them a failover can take three seconds:
 //!
 //! * [`Election::answer_pre_vote`](super::Election::answer_pre_vote) answers pre-votes without
 //!   openraft. It relies on a pre-vote changing nothing at the voter.

@@ -1,10 +1,10 @@
 //! Sets the replicated clock back when it is ahead of the leader's clock.
 //!
 //! The replicated clock follows the timestamps in the log, but it goes back only by more than an
-//! hour ([`advance_clock`](machine::advance_clock)). After a smaller correction it would stand still
-//! until real time reaches it: znodes would get equal times, and no TTL would run out. That rule is
-//! part of released feature levels. So the leader steps back by more than an hour, with an entry
-//! that has no other effect, and its next entry brings the clock to the right time.
+//! hour ([`advance_clock`](machine::advance_clock)). After a smaller correction it would stand
+//! still until real time reaches it: znodes would get equal times, and no TTL would run out. That
+//! rule is part of released feature levels. So the leader steps back by more than an hour, with an
+//! entry that has no other effect, and its next entry brings the clock to the right time.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, LinearizerOption, RaftMetrics, ServerState};
 use proto::limits::LEADER_TRANSFER_TIMEOUT;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::apply::Raft;
 use crate::election::{Election, openraft_overrides};
@@ -48,19 +48,20 @@ pub(super) async fn transfer_leadership_to(raft: &Raft, election: &Election, may
     let own = metrics.id;
     let other_leads =
         |metrics: &RaftMetrics<TypeConfig>| metrics.current_leader.is_some_and(|leader| leader != own);
-    // The status reports the new leader.
-    if raft.wait(Some(LEADER_TRANSFER_TIMEOUT)).metrics(other_leads, "leadership transferred").await.is_err()
-    {
-        warn!(successor, "leadership transfer timed out; an election follows");
-        #[cfg(any(test, simulation))]
-        if is_injected(Bug::TransferNeverEnds) {
-            return;
-        }
-        // openraft never gives a transfer up. If no other voter may stand, the ensemble would stay
-        // with a leader that sends nothing. In the next term this member may stand again.
-        if is_leader(raft) {
-            let _ = openraft_overrides::close_terms(raft, metrics.current_term + 1).await;
-        }
+    let wait = raft.wait(Some(LEADER_TRANSFER_TIMEOUT));
+    if let Ok(now) = wait.metrics(other_leads, "leadership transferred").await {
+        // The status may not report the new leader any more if this member stops.
+        return info!(leader = now.current_leader, term = now.current_term, "transferred leadership");
+    }
+    warn!(successor, "leadership transfer timed out; an election follows");
+    #[cfg(any(test, simulation))]
+    if is_injected(Bug::TransferNeverEnds) {
+        return;
+    }
+    // openraft never gives a transfer up. If no other voter may stand, the ensemble would stay with
+    // a leader that sends nothing. In the next term this member may stand again.
+    if is_leader(raft) {
+        let _ = openraft_overrides::close_terms(raft, metrics.current_term + 1).await;
     }
 }
 

@@ -3,8 +3,9 @@
 //! Raft's own state is not enough for that. It names a leader that has long been silent, and it
 //! does not mind a follower that receives heartbeats but no entries. So [`reporter`] combines it
 //! with the time of the last contact, several times a second and at each change of leader.
-//! [`commit_lag`] tells whether a log keeps up with the commit index, and [`leader_log`] writes each
-//! change of leader into the log. On the leader, [`follower_progress`] judges each follower alike.
+//! [`commit_lag`] tells whether a log keeps up with the commit index, and [`leader_log`] writes
+//! each change of leader into the log. On the leader, [`follower_progress`] judges each follower
+//! alike.
 
 mod commit_lag;
 mod follower_progress;

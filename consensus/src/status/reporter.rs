@@ -63,8 +63,8 @@ struct Observations {
 }
 
 impl StatusReporter {
-    /// Publishes every change until Raft has stopped. `last_at_open` is the entry with which the log
-    /// ended when it was opened.
+    /// Publishes every change until Raft has stopped. `last_at_open` is the entry with which the
+    /// log ended when it was opened.
     pub(crate) async fn run(self, last_at_open: Option<LogId>) {
         let observations = Observations {
             last_index_at_open: last_at_open.map(|last| last.index()),

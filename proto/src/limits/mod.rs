@@ -299,7 +299,7 @@ pub const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
 /// be in flight first. On timeout: the member asks for a read index again.
 pub const LEADERSHIP_PROOF_TIMEOUT: Duration = PEER_REPLY_TIMEOUT.saturating_mul(2);
 
-/// Time by which the replicated clock may be ahead of the leader's clock. It stands still meanwhile.
+/// Time by which the replicated clock may be ahead of the leader's clock, and so stand still.
 /// Above it: the leader sets the replicated clock back, and logs a warning.
 pub const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(3);
 
