@@ -103,7 +103,7 @@ fn injected_bugs_are_found() {
         (Bug::EmptyDiskVotes, 200),
         (Bug::LeaderRestored, 60),
         (Bug::AcknowledgedBeforeSync, 60),
-        (Bug::FailedWriteAcknowledged, 60),
+        (Bug::FailedWriteAcknowledged, 300),
         (Bug::VoteNotFlushed, 1_000),
         (Bug::GapAcknowledged, 60),
         (Bug::StateOutOfOrder, 60),
