@@ -77,7 +77,7 @@ impl LeaderLog {
         match role {
             Role::Leader => info!(%leader, term, cause, without_leader_ms, "this member leads"),
             Role::Observer => {
-                info!(%leader, term, cause, without_leader_ms, "this member follows a leader without a vote")
+                info!(%leader, term, cause, without_leader_ms, "this member follows a leader without a vote");
             }
             _ => info!(%leader, term, cause, without_leader_ms, "this member follows a leader"),
         }
