@@ -67,9 +67,9 @@ fn logs_say_who_leads_and_why() {
         let survivors = others(&ensemble, old);
         let logged_before: Vec<usize> = survivors.iter().map(|id| ensemble.log(*id).len()).collect();
         if is_killed {
-            ensemble.kill(old)
+            ensemble.kill(old);
         } else {
-            _ = ensemble.stop(old)
+            _ = ensemble.stop(old);
         }
         let new = ensemble.wait_for_leader();
         let cause = format!("cause=\"{}", cause.replace('#', &old.to_string()));
