@@ -119,7 +119,7 @@ impl Consensus {
     /// everything applied so far, and before those of everything applied later. `read` must be
     /// short, because it blocks the writer.
     pub fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
-        self.member.replica.read(read)
+        self.member.replica.read_blocking(read)
     }
 
     /// Waits until this member has applied everything that was committed on any member at the time

@@ -7,6 +7,8 @@ use machine::{Applied, Command, Machine};
 use parking_lot::RwLock;
 use proto::Zxid;
 
+use crate::runtime::beside_other_tasks;
+
 /// Callbacks after apply. The calls `applied` and `replaced` are made under the write lock.
 pub trait ApplyListener: Send + Sync + 'static {
     /// A command was applied. `machine` is the state right after it.
@@ -43,7 +45,7 @@ pub enum Measurement {
     Propagated(Duration),
     /// Transactions were applied while the state was locked once.
     Applied {
-        /// Duration of the lock. The member answers no heartbeat meanwhile.
+        /// Duration of the lock. The member answers no client meanwhile.
         took: Duration,
         /// The last zxid.
         zxid: Zxid,
@@ -96,13 +98,34 @@ impl Replica {
         self.listener.measured(measurement);
     }
 
-    /// Reads the state. It blocks the writer, so `read` must be short.
+    /// Reads the state for a task of Raft's runtime. It blocks the writer, so `read` must be short.
+    /// While it waits for a long apply, the other tasks go on.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        match self.machine.try_read() {
+            Some(machine) => read(&machine),
+            None => beside_other_tasks(|| self.read_blocking(read)),
+        }
+    }
+
+    /// Reads the state for a client, and blocks the thread during an apply. The other tasks of that
+    /// thread would wait for the same lock, so a thread for each of them would gain nothing.
+    pub(crate) fn read_blocking<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
         read(&self.machine.read())
     }
 
     /// Applies `commands` under one write lock, then calls `after` on the state before it unlocks.
+    ///
+    /// All members apply an entry at about the same time. If a long apply stopped their heartbeats,
+    /// they would elect a new leader, so Raft's other tasks go on beside it.
     pub(crate) fn apply<T>(&self, commands: &[Command], after: impl FnOnce(&mut Machine) -> T) -> T {
+        if self.read(|machine| machine.is_bulk(commands)) {
+            beside_other_tasks(|| self.apply_locked(commands, after))
+        } else {
+            self.apply_locked(commands, after)
+        }
+    }
+
+    fn apply_locked<T>(&self, commands: &[Command], after: impl FnOnce(&mut Machine) -> T) -> T {
         let mut machine = self.machine.write();
         let started = Instant::now();
         for command in commands {
@@ -135,5 +158,69 @@ impl Replica {
             self.listener.replaced(&old, &machine);
             old
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use machine::{Action, EntryFlags, Operation};
+    use parking_lot::Mutex;
+    use proto::request::Write;
+    use proto::{Attachment, OpCode, Seq, SessionId, Version, limits};
+
+    use super::*;
+
+    /// Only a failing test waits this long.
+    const WAIT_MAX: Duration = Duration::from_secs(30);
+
+    /// Holds an apply until it receives a message.
+    struct HeldApply {
+        begun: mpsc::Sender<()>,
+        release: Mutex<mpsc::Receiver<()>>,
+    }
+
+    impl ApplyListener for HeldApply {
+        fn applied(&self, _machine: &Machine, _command: &Command, _applied: &Applied) {
+            self.begun.send(()).unwrap();
+            self.release.lock().recv_timeout(WAIT_MAX).expect("no other task ran during the apply");
+        }
+
+        fn replaced(&self, _old: &Machine, _new: &Machine) {}
+    }
+
+    fn large_multi() -> Command {
+        let check = Write::Check { path: "/".into(), version: Version::ANY };
+        let write = Some(Write::Multi(vec![check; limits::APPLY_BULK_ITEMS + 1]));
+        let action = Action::Write {
+            session: SessionId::from_wire(1),
+            attachment: Attachment::new(1),
+            seq: Seq::new(1),
+            identities: Default::default(),
+            operation: Operation { op: OpCode::Multi, write },
+        };
+        Command { time: 0, flags: EntryFlags::default(), action }
+    }
+
+    #[test]
+    fn tasks_of_raft_go_on_during_a_long_apply_and_while_a_reader_waits_for_it() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let ((begun, has_begun), (release, is_released)) = (mpsc::channel(), mpsc::channel());
+        let listener = HeldApply { begun: begun.clone(), release: Mutex::new(is_released) };
+        let replica = Arc::new(Replica::new(Machine::new(), Vec::new(), Arc::new(listener)));
+
+        let writer = replica.clone();
+        let apply = runtime.spawn(async move { writer.apply(&[large_multi()], |_| ()) });
+        has_begun.recv().unwrap();
+        let read = runtime.spawn(async move {
+            begun.send(()).unwrap();
+            replica.read(|_| ());
+        });
+        has_begun.recv().unwrap();
+        runtime.spawn(async move { release.send(()) });
+
+        runtime.block_on(apply).unwrap();
+        runtime.block_on(read).unwrap();
     }
 }

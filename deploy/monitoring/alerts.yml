@@ -68,9 +68,8 @@ groups:
         annotations:
           summary: "The leader of {{ $labels.job }} changes often, and writes pause each time"
           action: >-
-            Read the `cause` of the log lines `leader lost`. Look for a lack of CPU time and for
-            lost packets. If `corral_longest_apply_ms` is above 200, find the client with the large
-            transactions with `corral top`.
+            Read the `cause` of the log lines `leader lost`. Look for a lack of CPU time, for
+            lost packets, and for slow syncs of the log.
 
   - name: corral-resources
     rules:

@@ -1,7 +1,8 @@
 //! Measures the longest apply of one command, in large states.
 //!
-//! A member answers no heartbeat while it applies a command, so none may take long. The time is
-//! that of the processor: other processes on the machine do not count.
+//! A member answers no client while it applies a command. It answers no heartbeat either, unless
+//! `Machine::is_bulk` predicts the command, so the second column must stay far below the election
+//! timeout. Both are CPU time: other processes on the machine do not count.
 
 mod client;
 
@@ -43,15 +44,17 @@ fn main() -> io::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let scale = if arguments.iter().any(|argument| argument == "--bench") { 1 } else { 1_000 };
     let filter = arguments.iter().find(|argument| !argument.starts_with('-')).map_or("", String::as_str);
+    writeln!(io::stdout(), "    clients   heartbeats wait for")?;
     for (name, size, case) in CASES.into_iter().filter(|(name, ..)| name.contains(filter)) {
         let mut applies = Applies::default();
         case(&mut applies, size / scale);
-        let longest = applies.longest.as_secs_f64() * 1_000.0;
+        let [longest, unpredicted] =
+            [applies.longest, applies.longest_unpredicted].map(|time| time.as_secs_f64() * 1_000.0);
         // glibc merges millions of freed blocks at the next large allocation, which takes seconds.
         // Have it done before the next case.
         drop(applies);
         std::hint::black_box(vec![0_u8; 64 << 10]);
-        writeln!(io::stdout(), "{longest:8.1} ms  {name} ({})", size / scale)?;
+        writeln!(io::stdout(), "{longest:8.1} ms  {unpredicted:8.1} ms  {name} ({})", size / scale)?;
     }
     Ok(())
 }
@@ -62,13 +65,19 @@ struct Applies {
     machine: Machine,
     untaken: usize,
     longest: Duration,
+    /// The longest time on the thread of Raft.
+    longest_unpredicted: Duration,
 }
 
 impl Applies {
     fn apply(&mut self, command: &Command) -> Applied {
         let start = processor_time();
+        let is_bulk = self.machine.is_bulk(std::slice::from_ref(command));
+        let prediction = processor_time() - start;
         let applied = apply(&mut self.machine, command);
-        self.longest = self.longest.max(processor_time() - start);
+        let total = processor_time() - start;
+        self.longest = self.longest.max(total);
+        self.longest_unpredicted = self.longest_unpredicted.max(if is_bulk { prediction } else { total });
         self.untaken += 1;
         if self.untaken == limits::APPLY_TRANSACTIONS_PER_LOCK_MAX {
             self.machine.take_changes();
@@ -79,7 +88,7 @@ impl Applies {
 
     /// Forgets the applies that only prepared the state.
     fn start(&mut self) {
-        self.longest = Duration::ZERO;
+        (self.longest, self.longest_unpredicted) = (Duration::ZERO, Duration::ZERO);
     }
 }
 

@@ -35,6 +35,7 @@
 mod acl;
 mod apply;
 mod armed_watch;
+mod bulk;
 mod catch_up;
 pub mod command;
 mod config_znode;

@@ -179,6 +179,9 @@ impl SessionExpiryTask {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
+            // Members answer no pings during a long apply. Waiting for its end lets the queue see
+            // that time as a suspension, which does not count towards the deadlines.
+            self.replica.read(|_| ());
             let expired = self.tracker.take_expired(self.has_quorum());
             if expired.is_empty() {
                 continue;

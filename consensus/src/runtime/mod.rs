@@ -2,7 +2,8 @@
 //!
 //! A member has three places for work. Raft and the background [`tasks`] run on a [`dedicated`]
 //! runtime, so that client load cannot delay a heartbeat. Work that waits for a disk goes to
-//! [`blocking`]. Long work on the whole state runs on [`low_priority`] threads.
+//! [`blocking`]. Long work on the whole state runs on [`low_priority`] threads. Work that must
+//! keep its place in a task, such as a long apply, runs [`beside_other_tasks`].
 //!
 //! In the simulation, all members share one thread, and a seed must repeat its run. So the crate
 //! spawns through [`spawn`], reads the wall [`clock`] here, and takes its [`watch_channel`] from
@@ -33,7 +34,7 @@ pub mod watch_channel;
 use std::future::Future;
 
 use openraft::async_runtime::AsyncRuntime;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
 use crate::Fault;
@@ -76,4 +77,13 @@ pub(crate) async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| Fault::Other(format!("blocking work failed: {error}")))?
+}
+
+/// Runs long work in the calling task. Another thread takes over the other tasks of this thread,
+/// which costs a wake-up. A runtime with a single thread, as in the simulation, waits for the work.
+pub(crate) fn beside_other_tasks<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
 }

@@ -164,7 +164,7 @@ impl consensus::ApplyListener for ApplyListener {
                 if took > APPLY_WARNING_THRESHOLD {
                     self.recorder
                         .member_event(MemberEventKind::SlowApply { millis: took.as_millis() as i64 });
-                    tracing::warn!(?took, %zxid, "apply was slow and delayed heartbeats");
+                    tracing::warn!(?took, %zxid, "apply was slow and delayed all clients of this member");
                 }
             }
             Measurement::StateFlushed { took, zxid } => {

@@ -307,8 +307,15 @@ pub const BATCHES_IN_FLIGHT_MAX: usize = 4;
 /// At the limit: the rest takes the lock again, after the reads that wait.
 pub const APPLY_TRANSACTIONS_PER_LOCK_MAX: usize = 256;
 
-/// Time to apply them. Above it: the member logs a warning, because it answers no heartbeat
-/// meanwhile. After 200 to 400 ms, the others may elect another leader.
+/// Znodes and watches that they may touch on the thread of Raft, which takes some 10 ms.
+/// Above it: another thread takes over Raft's tasks meanwhile, so that heartbeats go on.
+pub const APPLY_BULK_ITEMS: usize = 10_000;
+
+/// Length of a path whose watches are counted for [`APPLY_BULK_ITEMS`], in bytes.
+/// Above it: a write to the path counts as exceeding that limit.
+pub const APPLY_BULK_PATH_BYTES: usize = 1_024;
+
+/// Time to apply them. Above it: the member logs a warning, because its clients wait meanwhile.
 pub const APPLY_WARNING_THRESHOLD: Duration = Duration::from_millis(100);
 
 /// Container and TTL znodes that the leader checks while the state machine is locked once.

@@ -1,4 +1,4 @@
-//! Looks up watches for operators.
+//! Counts and looks up watches, without changing them.
 
 use proto::SessionId;
 
@@ -8,6 +8,21 @@ impl Watches {
     /// The number of a session's watches.
     pub(crate) fn count_of(&self, session: SessionId) -> usize {
         self.sessions.get(&session).map_or(0, |of_session| of_session.watches)
+    }
+
+    /// The number of a session's one-shot watches that have fired.
+    pub(crate) fn fired_count_of(&self, session: SessionId) -> usize {
+        self.sessions.get(&session).map_or(0, |of_session| of_session.fired.len())
+    }
+
+    /// The number of watches at a path.
+    pub(crate) fn count_at(&self, path: &str) -> usize {
+        self.paths.get(path).map_or(0, |path_watches| path_watches.len())
+    }
+
+    /// Tells whether no session has a watch.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.paths.is_empty()
     }
 
     /// The watches at a path, ordered by session, from the session `first` on.

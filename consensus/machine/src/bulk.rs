@@ -1,0 +1,80 @@
+//! Predicts whether commands take long to apply.
+//!
+//! A small command can have a large effect: the end of a session deletes all its ephemeral znodes.
+//! The prediction only selects the thread that applies the commands. It changes no outcome, so
+//! members may differ in it, and it may err on the high side.
+
+use proto::request::Write;
+use proto::{SessionId, limits, path};
+
+use crate::quota::QUOTAS;
+use crate::{Action, Command, Machine};
+
+/// The smallest count that exceeds the limit.
+const BULK: usize = limits::APPLY_BULK_ITEMS + 1;
+
+impl Machine {
+    /// Tells whether applying `commands` may touch more than [`limits::APPLY_BULK_ITEMS`] znodes
+    /// and watches. The prediction stops counting there.
+    pub fn is_bulk(&self, commands: &[Command]) -> bool {
+        capped_sum(commands.iter().map(|command| self.items_of_action(&command.action))) == BULK
+    }
+
+    fn items_of_action(&self, action: &Action) -> usize {
+        match action {
+            Action::Write { session, operation, .. } => {
+                operation.write.as_ref().map_or(0, |write| self.items_of_write(*session, write))
+            }
+            Action::ExpireSession { session, .. } => self.items_of_session_end(*session),
+            Action::ExpireZnode { path, .. } => self.items_of_change(path),
+            Action::UpdateWatches { session, changes, .. } => {
+                changes.len() + self.watches.fired_count_of(*session)
+            }
+            Action::Open { .. }
+            | Action::Attach { .. }
+            | Action::FinishReconfig { .. }
+            | Action::SetMemberList { .. }
+            | Action::SetClusterId { .. }
+            | Action::RaiseFeatureLevel { .. } => 0,
+        }
+    }
+
+    fn items_of_write(&self, session: SessionId, write: &Write) -> usize {
+        match write {
+            Write::Create(create) => self.items_of_change(&create.path),
+            Write::Delete { path, .. } | Write::SetData { path, .. } => self.items_of_change(path),
+            Write::Multi(writes) => {
+                capped_sum(writes.iter().map(|write| self.items_of_write(session, write)))
+            }
+            Write::CloseSession => self.items_of_session_end(session),
+            Write::SetAcl { .. } | Write::Check { .. } | Write::Reconfig(_) => 1,
+        }
+    }
+
+    fn items_of_session_end(&self, session: SessionId) -> usize {
+        let ephemerals = self.tree.ephemerals(session).map(|path| self.items_of_change(path));
+        self.watches.count_of(session) + capped_sum(ephemerals)
+    }
+
+    /// The znode, its ancestors, and the watches at all of them. `path` is not validated yet.
+    fn items_of_change(&self, path: &str) -> usize {
+        // A change of a quota counts the znodes below the path that it limits.
+        if path.starts_with(QUOTAS) {
+            return self.tree.len();
+        }
+        if self.watches.is_empty() {
+            return 1;
+        }
+        // Hashing every ancestor of a long path takes quadratic time.
+        if path.len() > limits::APPLY_BULK_PATH_BYTES {
+            return BULK;
+        }
+        let watched = std::iter::once(path).chain(path::ancestors(path));
+        watched.map(|path| 1 + self.watches.count_at(path)).sum()
+    }
+}
+
+/// The sum of `items`, or [`BULK`] as soon as it reaches that.
+fn capped_sum(mut items: impl Iterator<Item = usize>) -> usize {
+    items.try_fold(0, |sum, item| Some(sum + item).filter(|sum| *sum < BULK)).unwrap_or(BULK)
+}
