@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .PHONY: help run build packages test-packages test-programs test-quick test test-rest test-all test-stalled \
 	check-release lint fmt deny doc bless image image-zkcli up down bench failover compare check-switches \
 	check-watches faults kazoo go-zookeeper apache differential fuzz simulate simulate-sessions profile \
-	simulated-program audit-clients check-kubernetes lint-scripts
+	simulated-program audit-clients check-kubernetes lint-scripts system-calls
 
 ifneq ($(shell uname -s),Linux)
 $(error Corral builds only on Linux. On this system, run it with `docker compose up`)
@@ -145,13 +145,17 @@ up: image ## start three members in containers, with client ports 2181 to 2183
 down: ## stop the containers and keep their volumes
 	@$(COMPOSE) down
 
-bench: ## benchmark single functions in one process (BENCH="restore --sample-count 50")
+system-calls: build ## count the system calls and context switches for a write; needs perf and root
+	@CORRAL_BIN=$(BUILT) tests/bench/system_calls.sh
+
+bench: ## benchmark single functions in one process, and count system calls (BENCH="restore --sample-count 50")
 	@$(RELEASE) bench --locked -p proto -p machine -p consensus --bench '*' -- $(BENCH)
+	@$(if $(BENCH),,$(MAKE) system-calls)
 
 failover: build test-packages ## measure how long clients cannot write when the leader fails (FAILOVER="--fault freeze --times 50")
 	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin failover-gap -- $(FAILOVER)
 
-compare: build test-packages ## measure ZooKeeper 3.9.5 and Corral under the same loads: 90 minutes (COMPARE="--rows set-32,get-32 --turns 1")
+compare: build test-packages ## measure ZooKeeper 3.9.5, etcd, Corral and the floor of the machine: 90 minutes (COMPARE="--rows set-32,get-32 --turns 1")
 	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin comparison -- $(COMPARE)
 
 check-watches: audit-clients ## also check each event of all kinds of watches, with our own client: 30 minutes more (ARGS="--seconds 60")

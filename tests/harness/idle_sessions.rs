@@ -28,6 +28,9 @@ const CONNECTS_IN_FLIGHT_MAX: usize = 300;
 /// Delay before a session tries the next member.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
+/// The xid with which clients send `setWatches`.
+const SET_WATCHES_XID: i32 = -8;
+
 /// Number of sessions in this process, over all instances.
 static TOTAL_SESSIONS: AtomicUsize = AtomicUsize::new(0);
 
@@ -41,6 +44,8 @@ pub struct IdleSessionOptions {
     /// Parent of the ephemeral znodes. Each session creates one, named `e` and its number.
     /// `None` for no znodes.
     pub ephemerals_parent: Option<String>,
+    /// Number of missing znodes that each session watches. It sets them again at each reconnect.
+    pub watches: usize,
 }
 
 /// Idle sessions. Dropping it closes their connections.
@@ -234,7 +239,21 @@ impl IdleSession {
             }
             self.has_ephemeral = true;
         }
+        if shared.options.watches > 0 {
+            connection.stream.write_all(&encode_request(SET_WATCHES_XID, &self.set_watches())).await?;
+            match decode_packet(timeout_at(deadline, connection.read_frame()).await??)? {
+                Packet::Reply(reply) if reply.err == 0 => self.update_last_zxid(&reply),
+                other => return Err(io::Error::other(format!("the watches were not set: {other:?}"))),
+            }
+        }
         Ok(Ok(connection))
+    }
+
+    fn set_watches(&self) -> Op {
+        let path = |number| format!("/missing/{:x}-{number}", self.request.session);
+        let paths: Vec<String> = (0..self.shared.options.watches).map(path).collect();
+        let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+        Op::set_watches(self.request.last_zxid, [&[], &paths, &[]])
     }
 
     fn update_last_zxid(&mut self, reply: &Reply) {

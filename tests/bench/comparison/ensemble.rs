@@ -8,19 +8,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use harness::{Ensemble, EnsembleOptions};
+use harness::{Ensemble, EnsembleOptions, ServerKind};
 
 use crate::resource_usage::Process;
-use crate::results::Side;
 
 /// Heap size of the JVMs.
 pub(crate) const HEAP: &str = "-Xmx2g";
 
 /// Returns the options of the members.
-pub(crate) fn ensemble_options(side: Side, delay: Duration) -> EnsembleOptions {
+pub(crate) fn ensemble_options(server: ServerKind, members: usize, delay: Duration) -> EnsembleOptions {
     // The values of ZooKeeper's sample configuration.
-    let options =
-        EnsembleOptions { tick_ms: 2_000, server: side.server(), ..EnsembleOptions::members(3).on_disk() };
+    let options = EnsembleOptions { tick_ms: 2_000, server, ..EnsembleOptions::members(members).on_disk() };
     let options =
         options.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag(HEAP);
     // The delay applies to all syncs of a member, not only to those of its log, as on a slow disk.

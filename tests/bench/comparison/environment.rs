@@ -28,6 +28,9 @@ pub(crate) struct Environment {
     pub(crate) zookeeper: String,
     pub(crate) java: String,
     pub(crate) jvm: Vec<String>,
+    /// Version of etcd. Empty until it has run.
+    #[serde(default)]
+    pub(crate) etcd: String,
     pub(crate) turns: u32,
     pub(crate) seconds: f64,
     pub(crate) warmup: f64,
@@ -135,7 +138,7 @@ fn jvm_options(command_line: &str) -> Vec<String> {
 }
 
 /// Returns the first line that a command prints, or an empty string if it fails.
-fn first_output_line(command: &mut Command) -> String {
+pub(crate) fn first_output_line(command: &mut Command) -> String {
     let output = command.output().map(|output| output.stdout).unwrap_or_default();
     String::from_utf8_lossy(&output).lines().next().unwrap_or_default().to_owned()
 }

@@ -15,6 +15,8 @@ pub(crate) fn figure_name(figure: Figure) -> &'static str {
         Figure::Resident => "memory, largest member",
         Figure::ResidentPerZnode => "memory per znode",
         Figure::RestartMs => "restart of a member",
+        Figure::Expired => "expired sessions",
+        Figure::ReconnectMs => "until all are connected again",
         Figure::RateKept => "remaining throughput",
         Figure::P50Times => "p50, as a multiple of the undisturbed one",
         Figure::P99Times => "p99, as a multiple of the undisturbed one",
@@ -24,14 +26,14 @@ pub(crate) fn figure_name(figure: Figure) -> &'static str {
 /// Formats a value with its unit.
 pub(crate) fn format_value(figure: Figure, value: f64) -> String {
     match figure {
-        Figure::Rate => thousands(value),
+        Figure::Rate | Figure::Expired => thousands(value),
         Figure::P50Us | Figure::P99Us if value < 1e3 => format!("{value:.0} µs"),
         Figure::P50Us | Figure::P99Us => format!("{:.2} ms", value / 1e3),
         Figure::CpuPerMillion => format!("{value:.2} s"),
         Figure::Cpus | Figure::LoadCpus => format!("{value:.2}"),
         Figure::Resident => mebibytes(value),
         Figure::ResidentPerZnode => format!("{value:.0} bytes"),
-        Figure::RestartMs => format!("{value:.0} ms"),
+        Figure::RestartMs | Figure::ReconnectMs => format!("{value:.0} ms"),
         Figure::RateKept => format!("{:.0} %", value * 100.0),
         Figure::P50Times | Figure::P99Times => format!("{value:.2}"),
     }

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use crate::resource_usage;
 use crate::resource_usage::{MemberUsage, Process, UsageLog};
+use crate::scenarios::Figure;
 
 /// Threads of the load generator.
 pub(crate) const THREADS: u32 = 2;
@@ -50,6 +51,13 @@ pub(crate) struct OperationStats {
     pub(crate) rate: f64,
     pub(crate) p50_us: f64,
     pub(crate) p99_us: f64,
+}
+
+impl OperationStats {
+    /// Returns the rate and the latencies.
+    pub(crate) fn figures(&self) -> [(Figure, f64); 3] {
+        [(Figure::Rate, self.rate), (Figure::P50Us, self.p50_us), (Figure::P99Us, self.p99_us)]
+    }
 }
 
 #[derive(Debug, Deserialize)]

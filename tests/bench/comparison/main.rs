@@ -1,13 +1,15 @@
-//! Compares the performance of Corral and Apache ZooKeeper under the same loads.
+//! Compares Corral with Apache ZooKeeper, etcd and the floor of the machine, under the same loads.
 //!
-//! `comparison --turns 3` measures every scenario with three members of ZooKeeper 3.9.5, then
-//! with three of Corral, and repeats that. It writes all results to `report/results.json`, draws
-//! charts, and writes `REPORT.md` with medians, ratios and reached goals. `--report-from` recreates
-//! the report from a results file.
+//! `comparison --turns 3` measures every scenario with each server in turn, and repeats that. It
+//! writes all results to `report/results.json`, draws charts, and writes `REPORT.md` with medians
+//! and ratios. `--report-from` recreates the report from a results file.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
+mod crowd;
 mod ensemble;
 mod environment;
+mod etcd;
+mod floor;
 mod labels;
 mod large_tree;
 mod load;
@@ -24,6 +26,7 @@ mod scenarios;
 mod slow_disk;
 mod summary;
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -39,7 +42,7 @@ use scenarios::{SCENARIOS, Scenario};
 /// Directory of the charts and results, beside the report.
 const REPORT_DIRECTORY: &str = "report";
 
-/// Compares the performance of Corral and Apache ZooKeeper under the same loads.
+/// Compares Corral with Apache ZooKeeper, etcd and the floor of the machine, under the same loads.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// Scenarios to measure. Default: all
@@ -48,17 +51,18 @@ struct Arguments {
     /// Number of measurements of each scenario with each server
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
-    /// Duration of a measurement in seconds. Default: 20, or 0.5 with --small
+    /// Duration of a measurement in seconds. Default: 10, or 0.5 with --small
     #[arg(long)]
     seconds: Option<f64>,
-    /// Duration of the warm-up before it in seconds, for the JVMs. Default: 15, or 0.2 with --small
+    /// Duration of ZooKeeper's warm-up in seconds; the other servers get at most 3. Default: 30, or
+    /// 0.2 with --small
     #[arg(long)]
     warmup: Option<f64>,
     /// Additional time of each disk sync in milliseconds. All scenarios are repeated with each
     /// value. Those that wait for no sync run only without a delay
     #[arg(long, value_delimiter = ',', default_value = "0")]
     delays: Vec<f64>,
-    /// Use TLS between the members of both servers, in the scenarios with `corral bench`
+    /// Use TLS between the members of ZooKeeper and of Corral, in the scenarios with `corral bench`
     #[arg(long)]
     peer_tls: bool,
     /// Reduce all sizes and durations, for tests
@@ -70,10 +74,18 @@ struct Arguments {
     /// Write the report from this results file, without measuring
     #[arg(long)]
     report_from: Option<PathBuf>,
+    /// Be a process that holds this many sessions at --servers, for another run of this program
+    #[arg(long, hide = true, requires = "servers")]
+    hold_sessions: Option<usize>,
+    #[arg(long, hide = true, value_delimiter = ',')]
+    servers: Vec<SocketAddr>,
 }
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    if let Some(sessions) = arguments.hold_sessions {
+        return crowd::hold_sessions(sessions, &arguments.servers);
+    }
     let folder = arguments.out.join(REPORT_DIRECTORY);
     std::fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
     let results = match &arguments.report_from {
@@ -97,8 +109,8 @@ fn measure(arguments: &Arguments, file: &Path) -> Result<Results> {
         Duration::try_from_secs_f64(given.unwrap_or(if arguments.small { small } else { default }))
     };
     let scale = Scale {
-        seconds: seconds(arguments.seconds, 20.0, 0.5).context("invalid --seconds")?,
-        warmup: seconds(arguments.warmup, 15.0, 0.2).context("invalid --warmup")?,
+        seconds: seconds(arguments.seconds, 10.0, 0.5).context("invalid --seconds")?,
+        warmup: seconds(arguments.warmup, 30.0, 0.2).context("invalid --warmup")?,
         small: arguments.small,
     };
     let steps = planned_runs(arguments)?;
@@ -131,8 +143,8 @@ fn measure(arguments: &Arguments, file: &Path) -> Result<Results> {
     Ok(results)
 }
 
-/// Returns the measurements in order. Both servers take turns in each scenario, so that temporary
-/// load on the machine affects both.
+/// Returns the measurements in order. The servers take turns in each scenario, so that temporary
+/// load on the machine affects all of them.
 fn planned_runs(arguments: &Arguments) -> Result<Vec<(&'static Scenario, f64, u32, Side)>> {
     let wanted: Vec<&Scenario> = match &arguments.rows[..] {
         [] => SCENARIOS.iter().collect(),
@@ -142,7 +154,7 @@ fn planned_runs(arguments: &Arguments) -> Result<Vec<(&'static Scenario, f64, u3
     for delay_ms in &arguments.delays {
         for scenario in wanted.iter().filter(|scenario| scenario.waits_for_syncs || *delay_ms == 0.0) {
             for turn in 1..=arguments.turns {
-                steps.extend(Side::BOTH.map(|side| (*scenario, *delay_ms, turn, side)));
+                steps.extend(Side::ALL.map(|side| (*scenario, *delay_ms, turn, side)));
             }
         }
     }

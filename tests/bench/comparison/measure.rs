@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::Ensemble;
 use harness::certificates::Certificates;
+use harness::{Ensemble, ServerKind};
 
 use crate::environment::Environment;
 use crate::load::{self, LoadOptions};
 use crate::resource_usage::{largest_memory, total_cpu_s};
 use crate::results::{Measured, Side};
 use crate::scenarios::{Figure, Scenario, Workload};
-use crate::{ensemble, large_tree, many_watches, member_join, noisy_neighbor, slow_disk};
+use crate::{crowd, ensemble, etcd, floor, large_tree, many_watches, member_join, noisy_neighbor, slow_disk};
+
+/// Longest warm-up of the servers that compile no code while they run.
+const NATIVE_WARMUP_MAX: Duration = Duration::from_secs(3);
 
 /// Duration and size of the measurements.
 #[derive(Clone, Copy, Debug)]
@@ -57,9 +60,21 @@ pub(crate) fn measure(
     environment: &mut Environment,
 ) -> Result<Option<Measured>> {
     let work = if scale.small { scenario.workload.small() } else { scenario.workload };
+    let scale = match side {
+        Side::ZooKeeper => scale,
+        _ => Scale { warmup: scale.warmup.min(NATIVE_WARMUP_MAX), ..scale },
+    };
+    let server = match side {
+        Side::ZooKeeper => ServerKind::Apache39,
+        Side::Corral => ServerKind::Corral,
+        // The delay comes from a preloaded library, which etcd does not load.
+        Side::Etcd | Side::Floor if !delay.is_zero() || environment.peer_tls => return Ok(None),
+        Side::Etcd | Side::Floor => return measure_reference(work, side, scale, environment),
+    };
+    let members = if matches!(work, Workload::Crowd { .. }) { crowd::MEMBERS } else { 3 };
     let certificates = environment.peer_tls.then(Certificates::new);
     let start = |environment: &mut Environment| -> Result<Ensemble> {
-        let mut options = ensemble::ensemble_options(side, delay);
+        let mut options = ensemble::ensemble_options(server, members, delay);
         if let Some(certificates) = &certificates {
             let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
             options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
@@ -78,6 +93,7 @@ pub(crate) fn measure(
         Workload::ManyWatches { sessions, per_session } => {
             many_watches::measure(&start(environment)?, sessions, per_session, scale)?
         }
+        Workload::Crowd { sessions } => crowd::measure(&mut start(environment)?, sessions, scale)?,
         Workload::LargeWriter { connections, bytes } => {
             noisy_neighbor::measure(&start(environment)?, connections, bytes, scale)?
         }
@@ -102,6 +118,22 @@ pub(crate) fn measure(
     Ok(Some(measured))
 }
 
+/// Measures etcd or the floor, which run only some loads.
+fn measure_reference(
+    work: Workload,
+    side: Side,
+    scale: Scale,
+    environment: &mut Environment,
+) -> Result<Option<Measured>> {
+    let Workload::Bench { workload, connections, depth, reported, .. } = work else { return Ok(None) };
+    let load = scale.load(workload, connections, depth);
+    if side == Side::Etcd {
+        etcd::Mix::of(workload).map(|mix| etcd::measure(mix, load, environment)).transpose()
+    } else {
+        (workload != "idle").then(|| floor::measure(load, reported)).transpose()
+    }
+}
+
 fn measure_workload(
     ensemble: &Ensemble,
     load: LoadOptions,
@@ -119,9 +151,7 @@ fn measure_workload(
         (Figure::Resident, largest_memory(&outcome.members)),
     ]);
     if stats.answers > 0 {
-        figures.insert(Figure::Rate, stats.rate);
-        figures.insert(Figure::P50Us, stats.p50_us);
-        figures.insert(Figure::P99Us, stats.p99_us);
+        figures.extend(stats.figures());
         let operations = outcome.operation(cpu_operation)?.answers;
         figures.insert(Figure::CpuPerMillion, cpu / operations.max(1) as f64 * 1e6);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::ensemble::accepts_sessions;
-use harness::{Ensemble, wait};
+use harness::{Ensemble, ServerKind, wait};
 use serde_json::json;
 
 use crate::ensemble;
@@ -15,7 +15,7 @@ use crate::large_tree::create_znodes;
 use crate::load::{self, LoadResults};
 use crate::measure::Scale;
 use crate::resource_usage::{largest_memory, total_cpu_s};
-use crate::results::{Measured, Side};
+use crate::results::Measured;
 use crate::scenarios::Figure;
 
 /// Log message of a member that has received a snapshot.
@@ -33,7 +33,7 @@ pub(crate) fn measure(connections: u32, depth: u32, znodes: u32, scale: Scale) -
     // Keep hardly any log, so that a member with an empty disk needs a snapshot. An entry contains
     // many writes.
     let (every, log_kept) = if scale.small { (20, 10) } else { (1_000, 1_000) };
-    let options = ensemble::ensemble_options(Side::Corral, Duration::ZERO);
+    let options = ensemble::ensemble_options(ServerKind::Corral, 3, Duration::ZERO);
     let options = options
         .with_config_line(&format!("corral.snapshotEvery={every}"))
         .with_config_line(&format!("corral.logKeep={log_kept}"));

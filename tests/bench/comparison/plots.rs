@@ -22,14 +22,22 @@ const CHARTS: [(Figure, &str); 4] = [
     (Figure::Resident, "memory"),
 ];
 
+/// The colour of each server, and the height of its line within a row.
+const LINES: [(Side, RGBColor, f64); 4] = [
+    (Side::ZooKeeper, RED, 0.8),
+    (Side::Etcd, RGBColor(0, 130, 70), 0.6),
+    (Side::Corral, BLUE, 0.4),
+    (Side::Floor, RGBColor(120, 120, 120), 0.2),
+];
+
 const WIDTH: u32 = 900;
 
 /// Height of a scenario, and of the space above and below all of them.
-const ROW_HEIGHT: u32 = 44;
+const ROW_HEIGHT: u32 = 60;
 const MARGIN_HEIGHT: u32 = 160;
 
 /// Height of the legend below the scenarios, in rows.
-const LEGEND_ROWS: f64 = 1.2;
+const LEGEND_ROWS: f64 = 1.4;
 
 /// Width of the names of the scenarios.
 const NAMES_WIDTH: u32 = 120;
@@ -72,7 +80,7 @@ fn draw_chart(
     let area = SVGBackend::new(path, (WIDTH, rows * ROW_HEIGHT + MARGIN_HEIGHT)).into_drawing_area();
     area.fill(&WHITE)?;
     let spreads =
-        || summaries.iter().flat_map(|summary| Side::BOTH.map(|side| summary.of_server(side))).flatten();
+        || summaries.iter().flat_map(|summary| Side::ALL.map(|side| summary.of_server(side))).flatten();
     let least = spreads().map(|it| it.min).fold(f64::INFINITY, f64::min).max(1e-3);
     let greatest = spreads().map(|it| it.max).fold(least, f64::max);
     let mut chart = ChartBuilder::on(&area)
@@ -83,7 +91,7 @@ fn draw_chart(
         .build_cartesian_2d((least / 1.5..greatest * 2.5).log_scale(), -LEGEND_ROWS..f64::from(rows))?;
     let label = |it: &f64| format_value(figure, *it);
     chart.configure_mesh().disable_y_mesh().x_label_formatter(&label).draw()?;
-    for (side, colour, height) in [(Side::ZooKeeper, RED, 0.65), (Side::Corral, BLUE, 0.35)] {
+    for (side, colour, height) in LINES {
         let mut points = Vec::new();
         for (index, summary) in (1..=rows).zip(summaries) {
             let Some(spread) = summary.of_server(side) else { continue };
@@ -91,6 +99,9 @@ fn draw_chart(
             let from_to = vec![(spread.min.max(least), y), (spread.max.max(least), y)];
             chart.draw_series([PathElement::new(from_to, colour.stroke_width(2))])?;
             points.push((spread, y));
+        }
+        if points.is_empty() {
+            continue;
         }
         let small = ("sans-serif", 11).into_font().color(&colour).pos(Pos::new(HPos::Left, VPos::Center));
         let text = |(spread, y): &(Spread, f64)| {

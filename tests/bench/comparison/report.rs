@@ -3,27 +3,29 @@
 use std::fmt::Write as _;
 
 use crate::environment::Environment;
-use crate::labels::{figure_name, format_spread, format_value};
+use crate::labels::{figure_name, format_spread};
 use crate::load::THREADS;
 use crate::resource_table;
 use crate::results::{Results, Side};
-use crate::scenarios::{Bound, Figure, Goal, GoalTarget, SCENARIOS};
+use crate::scenarios::SCENARIOS;
 use crate::summary::{FigureSummary, delays, summarize};
+
+/// The servers that Corral is compared with.
+const OTHERS: [Side; 3] = [Side::ZooKeeper, Side::Etcd, Side::Floor];
 
 /// Returns the report, with links to these charts. Each chart has a title and a path.
 pub(crate) fn report(results: &Results, charts: &[(String, String)]) -> String {
-    let mut out = String::from("# Comparison of Corral and Apache ZooKeeper\n\n");
+    let mut out = String::from("# Comparison of Corral with ZooKeeper, etcd and the floor\n\n");
     out.push_str(&header(&results.about));
     for delay_ms in delays(results) {
-        // CPU time and memory without a goal are in the resource table.
         let mut summaries = summarize(results, delay_ms);
-        summaries.retain(|it| {
-            it.goal.is_some() || matches!(it.figure, Figure::Rate | Figure::P50Us | Figure::P99Us)
-        });
+        summaries.retain(|it| it.scenario.figures.contains(&it.figure));
         let _written = write!(out, "\n## {}\n\n", delay_heading(delay_ms));
         out.push_str("Medians of all runs, with minimum and maximum if there were several.\n\n");
-        out.push_str("| load | figure | ZooKeeper | Corral | Corral / ZooKeeper | goal | reached |\n");
-        out.push_str("|---|---|---:|---:|---:|---:|---|\n");
+        let ratios = OTHERS.map(|other| format!("Corral / {}", other.name()));
+        let (sides, ratios) = (Side::ALL.map(Side::name).join(" | "), ratios.join(" | "));
+        let _written =
+            writeln!(out, "| load | figure | {sides} | {ratios} |\n|---|---|{}", "---:|".repeat(7));
         summaries.iter().for_each(|it| out.push_str(&table_row(it)));
         out.push_str(&resource_table::table(results, delay_ms));
     }
@@ -33,7 +35,7 @@ pub(crate) fn report(results: &Results, charts: &[(String, String)]) -> String {
     for (title, path) in charts {
         let _written = writeln!(out, "![{title}]({path})");
     }
-    out.push_str(&summary(results));
+    out.push_str(&omissions(results));
     out
 }
 
@@ -70,14 +72,18 @@ fn header(environment: &Environment) -> String {
     line(format!("* Corral: {}", environment.corral));
     line(format!("* ZooKeeper: {}, {}", environment.zookeeper, environment.java));
     line(format!("* JVM options of each ZooKeeper member: `{}`", environment.jvm.join(" ")));
+    if !environment.etcd.is_empty() {
+        line(format!("* etcd: {}, with default settings and a gRPC load generator", environment.etcd));
+    }
+    line("* Floor: three members that make only the system calls of the load, and keep no state".into());
     line(
-        "* Both servers: `tickTime` 2000, `initLimit` 10, `syncLimit` 5, otherwise defaults; every write is \
+        "* ZooKeeper and Corral: `tickTime` 2000, `initLimit` 10, `syncLimit` 5, otherwise defaults; every write is \
          synced to disk"
             .into(),
     );
     line(format!(
         "* Runs of each load: {} with each server, in turn, with new members and empty disks; {} s measured \
-         after {} s of warm-up",
+         after a warm-up, {} s for ZooKeeper",
         environment.turns, environment.seconds, environment.warmup
     ));
     line(format!(
@@ -95,49 +101,26 @@ fn delay_heading(delay_ms: f64) -> String {
 }
 
 fn table_row(summary: &FigureSummary) -> String {
-    let side =
-        |side| summary.of_server(side).map_or_else(|| "–".into(), |it| format_spread(summary.figure, it));
-    let ratio = summary.ratio().map_or_else(|| "–".into(), |ratio| format!("{ratio:.2}"));
-    let goal = summary.goal.map_or_else(String::new, format_goal);
-    let reached = match (summary.goal, summary.reached()) {
-        (None, _) => "",
-        (_, Some(true)) => "yes",
-        (_, Some(false)) => "**no**",
-        (_, None) => "not measured",
-    };
+    let side = |side| summary.of_server(side).map(|it| format_spread(summary.figure, it));
+    let ratio = |other| summary.ratio(other).map(|ratio| format!("{ratio:.2}"));
+    let cells = Side::ALL.map(side).into_iter().chain(OTHERS.map(ratio));
+    let cells: Vec<String> = cells.map(|cell| cell.unwrap_or_else(|| "–".into())).collect();
     format!(
-        "| {} | {} | {} | {} | {ratio} | {goal} | {reached} |\n",
+        "| {} | {} | {} |\n",
         summary.scenario.description,
         figure_name(summary.figure),
-        side(Side::ZooKeeper),
-        side(Side::Corral)
+        cells.join(" | ")
     )
 }
 
-fn format_goal(goal: Goal) -> String {
-    let (sign, bound) = match goal.bound {
-        Bound::AtMost(bound) => ('≤', bound),
-        Bound::AtLeast(bound) => ('≥', bound),
-    };
-    match goal.target {
-        GoalTarget::CorralMedian => format!("{sign} {}", format_value(goal.figure, bound)),
-        GoalTarget::Ratio if bound < 0.5 => format!("{sign} 1/{:.0}", 1.0 / bound),
-        GoalTarget::Ratio => format!("{sign} {bound}"),
-    }
-}
-
-/// Summarises the goals, and lists the scenarios that were not measured or failed.
-fn summary(results: &Results) -> String {
-    let all: Vec<FigureSummary> =
-        delays(results).into_iter().flat_map(|delay| summarize(results, delay)).collect();
-    let goals = all.iter().filter(|summary| summary.goal.is_some());
-    let reached = goals.clone().filter(|summary| summary.reached() == Some(true)).count();
+/// Lists the scenarios that were not measured or failed.
+fn omissions(results: &Results) -> String {
     let missing: Vec<&str> = SCENARIOS
         .iter()
-        .filter(|scenario| all.iter().all(|summary| summary.scenario.id != scenario.id))
+        .filter(|scenario| results.takes.iter().all(|run| run.row != scenario.id))
         .map(|scenario| scenario.description)
         .collect();
-    let mut out = format!("\n## Summary\n\n{reached} of {} goals were reached.\n", goals.count());
+    let mut out = String::new();
     if !missing.is_empty() {
         let _written = writeln!(out, "\nNot measured in this run: {}.", missing.join("; "));
     }
@@ -157,6 +140,7 @@ mod tests {
     use super::*;
     use crate::resource_usage::MemberUsage;
     use crate::results::{Measured, Run};
+    use crate::scenarios::Figure;
 
     fn run(row: &str, delay_ms: f64, turn: u32, side: Side, figures: &[(Figure, f64)]) -> Run {
         let member = |id, user_s, mebibytes: u64| MemberUsage {
@@ -178,12 +162,14 @@ mod tests {
     #[test]
     fn report_of_a_full_run() {
         use Figure::{CpuPerMillion, P99Us, Rate, Resident, ResidentPerZnode};
-        use Side::{Corral, ZooKeeper};
+        use Side::{Corral, Etcd, Floor, ZooKeeper};
         let set =
             |rate, p99, cpu| [(Rate, rate), (P99Us, p99), (CpuPerMillion, cpu), (Resident, 314_572_800.0)];
         let runs = vec![
             run("set-32x16", 0.0, 1, ZooKeeper, &set(20_000.0, 30_000.0, 60.0)),
             run("set-32x16", 0.0, 1, Corral, &set(110_000.0, 9_000.0, 12.0)),
+            run("set-32x16", 0.0, 1, Etcd, &set(10_000.0, 90_000.0, 150.0)),
+            run("set-32x16", 0.0, 1, Floor, &[(Rate, 420_000.0)]),
             run("set-32x16", 0.0, 2, ZooKeeper, &set(22_000.0, 33_000.0, 66.0)),
             run("set-32x16", 0.0, 2, Corral, &set(100_000.0, 900.0, 18.0)),
             run("set-32x16", 2.0, 1, ZooKeeper, &set(10_000.0, 30_000.0, 60.0)),
@@ -202,6 +188,7 @@ mod tests {
             zookeeper: "3.9.5-0".into(),
             java: "OpenJDK 17".into(),
             jvm: vec!["-Xmx2g".into()],
+            etcd: "3.5.1".into(),
             turns: 2,
             seconds: 20.0,
             warmup: 15.0,

@@ -34,7 +34,8 @@ pub(crate) fn table(results: &Results, delay_ms: f64) -> String {
 
 fn scenario_rows(results: &Results, scenario: &Scenario, delay_ms: f64) -> String {
     let (scenario_runs, mut out) = (runs(results, scenario, delay_ms), String::new());
-    for side in Side::BOTH {
+    // The members of the floor are no processes of their own.
+    for side in [Side::ZooKeeper, Side::Etcd, Side::Corral] {
         let of_side: Vec<_> = scenario_runs.iter().filter(|run| run.side == side).collect();
         if of_side.is_empty() {
             continue;

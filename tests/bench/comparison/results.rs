@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use harness::ServerKind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -53,26 +52,23 @@ pub(crate) struct Measured {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Side {
     ZooKeeper,
+    Etcd,
     Corral,
+    /// Members that make only the necessary system calls: see [`floor`](crate::floor).
+    Floor,
 }
 
 impl Side {
     /// In the order of their runs.
-    pub(crate) const BOTH: [Self; 2] = [Self::ZooKeeper, Self::Corral];
-
-    /// Returns the server that its members run.
-    pub(crate) const fn server(self) -> ServerKind {
-        match self {
-            Self::ZooKeeper => ServerKind::Apache39,
-            Self::Corral => ServerKind::Corral,
-        }
-    }
+    pub(crate) const ALL: [Self; 4] = [Self::ZooKeeper, Self::Etcd, Self::Corral, Self::Floor];
 
     /// Returns the name in reports.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::ZooKeeper => "ZooKeeper",
+            Self::Etcd => "etcd",
             Self::Corral => "Corral",
+            Self::Floor => "floor",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Defines the scenarios of the comparison and their goals.
+//! Defines the scenarios of the comparison.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,8 @@ pub(crate) struct Scenario {
     pub(crate) cpu_unit: &'static str,
     /// Whether the scenario waits for disk syncs, so that sync delays matter.
     pub(crate) waits_for_syncs: bool,
-    pub(crate) goals: &'static [Goal],
+    /// The figures in the report's main table.
+    pub(crate) figures: &'static [Figure],
 }
 
 /// How a scenario is measured.
@@ -34,6 +35,8 @@ pub(crate) enum Workload {
     LargeTree { znodes: u32 },
     /// Memory of many watches.
     ManyWatches { sessions: u32, per_session: u32 },
+    /// Expired sessions and memory after a failover.
+    Crowd { sessions: usize },
     /// Writes, one at a time, while another client writes this many bytes at a time as fast as it
     /// can.
     LargeWriter { connections: u32, bytes: usize },
@@ -65,6 +68,10 @@ pub(crate) enum Figure {
     ResidentPerZnode,
     /// Time from the start of a member until it accepts sessions, in milliseconds.
     RestartMs,
+    /// Number of sessions that expired.
+    Expired,
+    /// Time from a kill until all sessions are connected and have their watches, in milliseconds.
+    ReconnectMs,
     /// Rate as a fraction of the rate without the disturbance.
     RateKept,
     /// Median latency divided by the one without the disturbance.
@@ -73,58 +80,11 @@ pub(crate) enum Figure {
     P99Times,
 }
 
-/// A goal for one figure.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Goal {
-    pub(crate) figure: Figure,
-    pub(crate) target: GoalTarget,
-    pub(crate) bound: Bound,
-}
-
-/// The value that a goal applies to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GoalTarget {
-    /// Median of Corral divided by that of ZooKeeper.
-    Ratio,
-    /// Median of Corral.
-    CorralMedian,
-}
-
-/// The limit of a goal.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Bound {
-    AtMost(f64),
-    AtLeast(f64),
-}
-
-impl Bound {
-    /// Whether a value meets the goal.
-    pub(crate) fn is_met_by(self, value: f64) -> bool {
-        match self {
-            Self::AtMost(bound) => value <= bound,
-            Self::AtLeast(bound) => value >= bound,
-        }
-    }
-}
-
-const THIRD: f64 = 1.0 / 3.0;
-
 /// Number of znodes in the scenarios with a large tree.
 const TREE_ZNODES: u32 = 1_460_000;
 
-const fn ratio_goal(figure: Figure, bound: Bound) -> Goal {
-    Goal { figure, target: GoalTarget::Ratio, bound }
-}
-
-const fn corral_goal(figure: Figure, bound: Bound) -> Goal {
-    Goal { figure, target: GoalTarget::CorralMedian, bound }
-}
-
-const P99_GOAL: Goal = ratio_goal(Figure::P99Us, Bound::AtMost(THIRD));
-
-const fn rate_goal(times: f64) -> Goal {
-    ratio_goal(Figure::Rate, Bound::AtLeast(times))
-}
+const SPEED: &[Figure] = &[Figure::Rate, Figure::P50Us, Figure::P99Us];
+const FAILOVER: &[Figure] = &[Figure::Expired, Figure::ReconnectMs, Figure::Resident];
 
 const fn bench_workload(
     workload: &'static str,
@@ -146,14 +106,14 @@ const fn fanout_workload(connections: u32) -> Workload {
 }
 
 /// All scenarios, in the order of the report.
-pub(crate) const SCENARIOS: [Scenario; 16] = [
+pub(crate) const SCENARIOS: [Scenario; 18] = [
     Scenario {
         id: "set-1",
         description: "set, 1 client, one at a time",
         workload: bench_workload("write", 1, 1, "set"),
         cpu_unit: "requests",
         waits_for_syncs: true,
-        goals: &[ratio_goal(Figure::P50Us, Bound::AtMost(0.7)), P99_GOAL],
+        figures: SPEED,
     },
     Scenario {
         id: "set-32",
@@ -161,7 +121,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: bench_workload("write", 32, 1, "set"),
         cpu_unit: "requests",
         waits_for_syncs: true,
-        goals: &[rate_goal(3.0), P99_GOAL],
+        figures: SPEED,
     },
     Scenario {
         id: "set-32x16",
@@ -169,7 +129,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: bench_workload("write", 32, 16, "set"),
         cpu_unit: "requests",
         waits_for_syncs: true,
-        goals: &[rate_goal(5.0), P99_GOAL],
+        figures: SPEED,
     },
     Scenario {
         id: "create-32x16",
@@ -177,7 +137,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: bench_workload("create", 32, 16, "create"),
         cpu_unit: "requests",
         waits_for_syncs: true,
-        goals: &[rate_goal(5.0), P99_GOAL],
+        figures: SPEED,
     },
     Scenario {
         id: "get-32",
@@ -185,7 +145,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: bench_workload("read", 32, 1, "get"),
         cpu_unit: "requests",
         waits_for_syncs: false,
-        goals: &[rate_goal(3.0), P99_GOAL],
+        figures: SPEED,
     },
     Scenario {
         id: "get-32x16",
@@ -193,7 +153,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: bench_workload("read", 32, 16, "get"),
         cpu_unit: "requests",
         waits_for_syncs: false,
-        goals: &[rate_goal(8.0), P99_GOAL],
+        figures: SPEED,
     },
     Scenario {
         id: "mixed-32x4",
@@ -201,7 +161,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: bench_workload("mixed", 32, 4, "all"),
         cpu_unit: "requests",
         waits_for_syncs: true,
-        goals: &[rate_goal(6.0), P99_GOAL],
+        figures: SPEED,
     },
     Scenario {
         id: "told-1000",
@@ -209,7 +169,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: fanout_workload(1_000),
         cpu_unit: "notifications",
         waits_for_syncs: true,
-        goals: &[ratio_goal(Figure::P50Us, Bound::AtMost(0.25))],
+        figures: &[Figure::P50Us, Figure::P99Us],
     },
     Scenario {
         id: "told-5000",
@@ -217,7 +177,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: fanout_workload(5_000),
         cpu_unit: "notifications",
         waits_for_syncs: true,
-        goals: &[ratio_goal(Figure::P50Us, Bound::AtMost(0.25))],
+        figures: &[Figure::P50Us, Figure::P99Us],
     },
     Scenario {
         id: "sessions-32",
@@ -231,7 +191,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         },
         cpu_unit: "sessions",
         waits_for_syncs: true,
-        goals: &[rate_goal(5.0)],
+        figures: SPEED,
     },
     Scenario {
         id: "tree",
@@ -239,11 +199,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: Workload::LargeTree { znodes: TREE_ZNODES },
         cpu_unit: "znodes",
         waits_for_syncs: false,
-        goals: &[
-            ratio_goal(Figure::Resident, Bound::AtMost(THIRD)),
-            corral_goal(Figure::ResidentPerZnode, Bound::AtMost(400.0)),
-            ratio_goal(Figure::RestartMs, Bound::AtMost(THIRD)),
-        ],
+        figures: &[Figure::Resident, Figure::ResidentPerZnode, Figure::RestartMs],
     },
     Scenario {
         id: "idle-5000",
@@ -257,10 +213,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         },
         cpu_unit: "requests",
         waits_for_syncs: false,
-        goals: &[
-            ratio_goal(Figure::Resident, Bound::AtMost(THIRD)),
-            ratio_goal(Figure::Cpus, Bound::AtMost(THIRD)),
-        ],
+        figures: &[Figure::Resident, Figure::Cpus],
     },
     Scenario {
         id: "watches",
@@ -268,10 +221,23 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: Workload::ManyWatches { sessions: 100, per_session: 10_000 },
         cpu_unit: "watches",
         waits_for_syncs: false,
-        goals: &[
-            ratio_goal(Figure::Resident, Bound::AtMost(THIRD)),
-            ratio_goal(Figure::CpuPerMillion, Bound::AtMost(THIRD)),
-        ],
+        figures: &[Figure::Resident, Figure::CpuPerMillion],
+    },
+    Scenario {
+        id: "crowd-5000",
+        description: "5,000 sessions with 10 watches each on five members, while the leader is killed",
+        workload: Workload::Crowd { sessions: 5_000 },
+        cpu_unit: "sessions",
+        waits_for_syncs: false,
+        figures: FAILOVER,
+    },
+    Scenario {
+        id: "crowd-50000",
+        description: "50,000 sessions with 10 watches each on five members, while the leader is killed",
+        workload: Workload::Crowd { sessions: 50_000 },
+        cpu_unit: "sessions",
+        waits_for_syncs: false,
+        figures: FAILOVER,
     },
     Scenario {
         id: "beside",
@@ -279,10 +245,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: Workload::LargeWriter { connections: 4, bytes: 10_000 },
         cpu_unit: "requests",
         waits_for_syncs: true,
-        goals: &[
-            corral_goal(Figure::P50Times, Bound::AtMost(3.0)),
-            ratio_goal(Figure::P50Us, Bound::AtMost(THIRD)),
-        ],
+        figures: &[Figure::P50Us, Figure::P99Us, Figure::P50Times],
     },
     Scenario {
         id: "join",
@@ -290,10 +253,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: Workload::MemberJoin { connections: 32, depth: 16, znodes: TREE_ZNODES },
         cpu_unit: "requests",
         waits_for_syncs: false,
-        goals: &[
-            corral_goal(Figure::RateKept, Bound::AtLeast(0.8)),
-            corral_goal(Figure::P99Times, Bound::AtMost(2.0)),
-        ],
+        figures: &[Figure::RateKept, Figure::P99Times],
     },
     Scenario {
         id: "slow",
@@ -301,7 +261,7 @@ pub(crate) const SCENARIOS: [Scenario; 16] = [
         workload: Workload::SlowDisk { connections: 32, depth: 16, delay_ms: 50 },
         cpu_unit: "requests",
         waits_for_syncs: false,
-        goals: &[],
+        figures: &[Figure::RateKept, Figure::P99Times],
     },
 ];
 
@@ -319,6 +279,7 @@ impl Workload {
             }
             Self::LargeTree { .. } => Self::LargeTree { znodes: 2_000 },
             Self::ManyWatches { .. } => Self::ManyWatches { sessions: 10, per_session: 200 },
+            Self::Crowd { .. } => Self::Crowd { sessions: 50 },
             Self::LargeWriter { connections, .. } => Self::LargeWriter { connections, bytes: 1_000 },
             Self::MemberJoin { connections, depth, .. } => {
                 Self::MemberJoin { connections, depth, znodes: 20_000 }
@@ -340,11 +301,5 @@ mod tests {
         assert_eq!(ids.len(), SCENARIOS.len());
         assert_eq!(find("set-1").map(|scenario| scenario.description), Some("set, 1 client, one at a time"));
         assert!(find("set").is_none());
-    }
-
-    #[test]
-    fn goal_bounds_are_inclusive() {
-        assert!(Bound::AtMost(0.7).is_met_by(0.7) && !Bound::AtMost(0.7).is_met_by(0.71));
-        assert!(Bound::AtLeast(5.0).is_met_by(5.0) && !Bound::AtLeast(5.0).is_met_by(4.99));
     }
 }

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use harness::Ensemble;
+use harness::{Ensemble, ServerKind};
 
 use crate::ensemble;
 use crate::load::{self};
 use crate::measure::Scale;
 use crate::member_join::relative_figures;
-use crate::results::{Measured, Side};
+use crate::results::Measured;
 
 /// Measures the load without and with a follower whose syncs take `delay_ms` longer. The clients
 /// use the other two members in both cases.
 pub(crate) fn measure(connections: u32, depth: u32, delay_ms: u32, scale: Scale) -> Result<Measured> {
-    let mut ensemble = Ensemble::start(&ensemble::ensemble_options(Side::Corral, Duration::ZERO));
+    let mut ensemble = Ensemble::start(&ensemble::ensemble_options(ServerKind::Corral, 3, Duration::ZERO));
     let slow = ensemble.follower();
     let (mut servers, mut processes) =
         (ensemble::client_addresses(&ensemble), ensemble::member_processes(&ensemble));

@@ -1,7 +1,9 @@
-//! Computes medians, ranges and ratios of the results, and checks the goals.
+//! Computes medians, ranges and ratios of the results.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::results::{Results, Run, Side};
-use crate::scenarios::{Figure, Goal, GoalTarget, SCENARIOS, Scenario};
+use crate::scenarios::{Figure, SCENARIOS, Scenario};
 
 /// Median and range of the values of all runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -22,39 +24,24 @@ impl Spread {
     }
 }
 
-/// One figure of a scenario, for both servers.
-#[derive(Clone, Copy, Debug)]
+/// One figure of a scenario, for all servers.
+#[derive(Clone, Debug)]
 pub(crate) struct FigureSummary {
     pub(crate) scenario: &'static Scenario,
     pub(crate) figure: Figure,
-    pub(crate) zookeeper: Option<Spread>,
-    pub(crate) corral: Option<Spread>,
-    pub(crate) goal: Option<Goal>,
+    spreads: BTreeMap<Side, Spread>,
 }
 
 impl FigureSummary {
-    /// Returns Corral's median divided by ZooKeeper's.
-    pub(crate) fn ratio(&self) -> Option<f64> {
-        let (corral, zookeeper) = (self.corral?.median, self.zookeeper?.median);
-        (zookeeper > 0.0).then(|| corral / zookeeper)
-    }
-
-    /// Whether the goal was reached. `None` without a goal or a value.
-    pub(crate) fn reached(&self) -> Option<bool> {
-        let goal = self.goal?;
-        let value = match goal.target {
-            GoalTarget::Ratio => self.ratio()?,
-            GoalTarget::CorralMedian => self.corral?.median,
-        };
-        Some(goal.bound.is_met_by(value))
+    /// Returns Corral's median divided by that of `other`.
+    pub(crate) fn ratio(&self, other: Side) -> Option<f64> {
+        let (corral, other) = (self.of_server(Side::Corral)?.median, self.of_server(other)?.median);
+        (other > 0.0).then(|| corral / other)
     }
 
     /// Returns the values of one server.
     pub(crate) fn of_server(&self, side: Side) -> Option<Spread> {
-        match side {
-            Side::ZooKeeper => self.zookeeper,
-            Side::Corral => self.corral,
-        }
+        self.spreads.get(&side).copied()
     }
 }
 
@@ -72,8 +59,7 @@ pub(crate) fn runs<'a>(results: &'a Results, scenario: &Scenario, delay_ms: f64)
     results.takes.iter().filter(|run| run.row == id && run.delay_ms.total_cmp(&delay_ms).is_eq()).collect()
 }
 
-/// Returns the figures of all scenarios with this sync delay. Those with goals come first in each
-/// scenario.
+/// Returns the figures of all scenarios with this sync delay.
 pub(crate) fn summarize(results: &Results, delay_ms: f64) -> Vec<FigureSummary> {
     SCENARIOS
         .iter()
@@ -82,32 +68,21 @@ pub(crate) fn summarize(results: &Results, delay_ms: f64) -> Vec<FigureSummary> 
 }
 
 fn summarize_scenario(scenario: &'static Scenario, runs: &[&Run]) -> Vec<FigureSummary> {
-    if runs.is_empty() {
-        return Vec::new();
-    }
     let spread = |side, figure| {
         let of_side = runs.iter().filter(|run| run.side == side);
         Spread::of(of_side.filter_map(|run| run.measured.figures.get(&figure).copied()).collect())
     };
-    let summary = |figure, goal| FigureSummary {
-        scenario,
-        figure,
-        zookeeper: spread(Side::ZooKeeper, figure),
-        corral: spread(Side::Corral, figure),
-        goal,
+    let summary = |figure| {
+        let spreads = Side::ALL.into_iter().filter_map(|side| Some((side, spread(side, figure)?)));
+        FigureSummary { scenario, figure, spreads: spreads.collect() }
     };
-    let mut others: Vec<Figure> = runs.iter().flat_map(|run| run.measured.figures.keys().copied()).collect();
-    others.sort_unstable();
-    others.dedup();
-    others.retain(|figure| scenario.goals.iter().all(|goal| goal.figure != *figure));
-    let goals = scenario.goals.iter().map(|goal| summary(goal.figure, Some(*goal)));
-    goals.chain(others.into_iter().map(|figure| summary(figure, None))).collect()
+    let figures: BTreeSet<Figure> =
+        runs.iter().flat_map(|run| run.measured.figures.keys().copied()).collect();
+    figures.into_iter().map(summary).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::environment::Environment;
     use crate::results::Measured;
@@ -125,18 +100,8 @@ mod tests {
         Results { about: Environment::default(), takes: runs, failures: Vec::new() }
     }
 
-    /// Checks the ratio of a figure, and whether its first goal was reached.
-    #[track_caller]
-    fn check(
-        scenario: &str,
-        figure: Figure,
-        zookeeper: &[f64],
-        corral: &[f64],
-        expected: (Option<f64>, Option<bool>),
-    ) {
-        let summaries = summarize(&results(scenario, figure, zookeeper, corral), 0.0);
-        let summary = summaries.iter().find(|summary| summary.figure == figure).expect("a line");
-        assert_eq!((summary.ratio(), summary.reached()), expected);
+    fn ratio(zookeeper: &[f64], corral: &[f64]) -> Option<f64> {
+        summarize(&results("set-32", Figure::Rate, zookeeper, corral), 0.0)[0].ratio(Side::ZooKeeper)
     }
 
     #[test]
@@ -149,27 +114,14 @@ mod tests {
     }
 
     #[test]
-    fn rate_goals_are_minimums_and_latency_goals_maximums() {
-        let (rate, p50) = (Figure::Rate, Figure::P50Us);
-        check("set-32", rate, &[90.0, 100.0, 500.0], &[1.0, 300.0, 310.0], (Some(3.0), Some(true)));
-        check("set-32", rate, &[100.0], &[299.0], (Some(2.99), Some(false)));
-        check("set-1", p50, &[100.0], &[70.0], (Some(0.7), Some(true)));
-        check("set-1", p50, &[100.0], &[71.0], (Some(0.71), Some(false)));
-        // The rate of a single client has no goal.
-        check("set-1", rate, &[100.0], &[50.0], (Some(0.5), None));
+    fn ratio_is_that_of_the_medians() {
+        assert_eq!(ratio(&[90.0, 100.0, 500.0], &[1.0, 300.0, 310.0]), Some(3.0));
     }
 
     #[test]
-    fn absolute_goals_need_no_zookeeper_result() {
-        check("tree", Figure::ResidentPerZnode, &[], &[400.0], (None, Some(true)));
-        check("tree", Figure::ResidentPerZnode, &[100.0], &[401.0], (Some(4.01), Some(false)));
-        check("join", Figure::RateKept, &[], &[0.79], (None, Some(false)));
-    }
-
-    #[test]
-    fn missing_results_reach_no_goal() {
-        check("set-32", Figure::Rate, &[100.0], &[], (None, None));
-        check("set-32", Figure::Rate, &[0.0], &[100.0], (None, None));
+    fn missing_results_have_no_ratio() {
+        assert_eq!(ratio(&[100.0], &[]), None);
+        assert_eq!(ratio(&[0.0], &[100.0]), None);
         assert!(summarize(&results("set-32", Figure::Rate, &[1.0], &[1.0]), 2.0).is_empty());
     }
 }

@@ -38,6 +38,7 @@ fn prepare() -> (Ensemble, Connection) {
 
 fn session_options(timeout_ms: i32) -> idle_sessions::IdleSessionOptions {
     idle_sessions::IdleSessionOptions {
+        watches: 0,
         sessions: session_count(),
         timeout_ms,
         ephemerals_parent: Some(PARENT.to_owned()),
