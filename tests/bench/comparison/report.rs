@@ -10,23 +10,17 @@ use crate::results::{Results, Side};
 use crate::scenarios::SCENARIOS;
 use crate::summary::{FigureSummary, delays, summarize};
 
-/// The servers that Corral is compared with.
-const OTHERS: [Side; 3] = [Side::ZooKeeper, Side::Etcd, Side::Floor];
-
 /// Returns the report, with links to these charts. Each chart has a title and a path.
 pub(crate) fn report(results: &Results, charts: &[(String, String)]) -> String {
-    let mut out = String::from("# Comparison of Corral with ZooKeeper, etcd and the floor\n\n");
+    let mut out = String::from("# Comparison of Corral with other servers\n\n");
+    out.push_str("[Benchmarks](../../docs/benchmarks.md#what-make-compare-runs) describes the servers.\n\n");
     out.push_str(&header(&results.about));
     for delay_ms in delays(results) {
         let mut summaries = summarize(results, delay_ms);
         summaries.retain(|it| it.scenario.figures.contains(&it.figure));
         let _written = write!(out, "\n## {}\n\n", delay_heading(delay_ms));
         out.push_str("Medians of all runs, with minimum and maximum if there were several.\n\n");
-        let ratios = OTHERS.map(|other| format!("Corral / {}", other.name()));
-        let (sides, ratios) = (Side::ALL.map(Side::name).join(" | "), ratios.join(" | "));
-        let _written =
-            writeln!(out, "| load | figure | {sides} | {ratios} |\n|---|---|{}", "---:|".repeat(7));
-        summaries.iter().for_each(|it| out.push_str(&table_row(it)));
+        out.push_str(&table(&summaries));
         out.push_str(&resource_table::table(results, delay_ms));
     }
     if !charts.is_empty() {
@@ -75,7 +69,6 @@ fn header(environment: &Environment) -> String {
     if !environment.etcd.is_empty() {
         line(format!("* etcd: {}, with default settings and a gRPC load generator", environment.etcd));
     }
-    line("* Floor: three members that make only the system calls of the load, and keep no state".into());
     line(
         "* ZooKeeper and Corral: `tickTime` 2000, `initLimit` 10, `syncLimit` 5, otherwise defaults; every write is \
          synced to disk"
@@ -100,17 +93,26 @@ fn delay_heading(delay_ms: f64) -> String {
     if delay_ms == 0.0 { "Disk at full speed".into() } else { format!("Each sync {delay_ms} ms slower") }
 }
 
-fn table_row(summary: &FigureSummary) -> String {
-    let side = |side| summary.of_server(side).map(|it| format_spread(summary.figure, it));
-    let ratio = |other| summary.ratio(other).map(|ratio| format!("{ratio:.2}"));
-    let cells = Side::ALL.map(side).into_iter().chain(OTHERS.map(ratio));
-    let cells: Vec<String> = cells.map(|cell| cell.unwrap_or_else(|| "–".into())).collect();
-    format!(
-        "| {} | {} | {} |\n",
-        summary.scenario.description,
-        figure_name(summary.figure),
-        cells.join(" | ")
-    )
+/// Returns the main table, with columns for the servers that have run.
+fn table(summaries: &[FigureSummary]) -> String {
+    let has_run = |side: &Side| summaries.iter().any(|summary| summary.of_server(*side).is_some());
+    let sides = Side::ALL.into_iter().filter(has_run);
+    let others = sides.clone().filter(|side| *side != Side::Corral);
+    let names = sides.clone().map(|side| side.name().to_owned());
+    let columns: Vec<String> =
+        names.chain(others.clone().map(|it| format!("Corral / {}", it.name()))).collect();
+    let mut out =
+        format!("| load | figure | {} |\n|---|---|{}\n", columns.join(" | "), "---:|".repeat(columns.len()));
+    for summary in summaries {
+        let values =
+            sides.clone().map(|side| summary.of_server(side).map(|it| format_spread(summary.figure, it)));
+        let ratios = others.clone().map(|other| summary.ratio(other).map(|ratio| format!("{ratio:.2}")));
+        let cells: Vec<String> =
+            values.chain(ratios).map(|cell| cell.unwrap_or_else(|| "–".into())).collect();
+        let (load, figure) = (summary.scenario.description, figure_name(summary.figure));
+        let _written = writeln!(out, "| {load} | {figure} | {} |", cells.join(" | "));
+    }
+    out
 }
 
 /// Lists the scenarios that were not measured or failed.
