@@ -115,14 +115,18 @@ fn member_that_gets_no_cpu_is_named() {
     let mut client = open(&ensemble, starved, TIMEOUT_MS).0;
     succeed(&mut client, &[create("/a")]);
     let burst = encode_request(1, &set("/a")).repeat(2_000);
-    let last = wait::within(wait::TIMEOUT / 2, || {
+    let (cause, mut last) = (format!("member {starved} waits for a CPU"), serde_json::Value::Null);
+    wait::within(wait::TIMEOUT / 2, || {
         client.write(&burst).unwrap();
         assert_eq!(client.expect_reply().err, 0);
         ensemble.pause(starved);
         std::thread::sleep(Duration::from_millis(700));
         ensemble.resume(starved);
         (1..2_000).for_each(|_| assert_eq!(client.expect_reply().err, 0));
-        Some(ensemble.ask(starved, &["explain", "writes"])).filter(|answer| answer["verdict"] == "starved")
+        last = ensemble.ask(starved, &["explain", "writes"]);
+        // For some seconds after a stall of the whole machine, the answer rightly names the leader.
+        last.to_string().contains(&cause).then_some(())
     });
-    assert_says(&last.unwrap(), &[&format!("member {starved} waits for a CPU")]);
+    assert_eq!(last["verdict"], "starved", "{last:#}");
+    assert_says(&last, &[&cause]);
 }
