@@ -2,16 +2,23 @@
 use serde_json::Value;
 
 use super::Ensemble;
-use crate::{output_text, run_corral, wait};
+use crate::{output_text, run_corral, stalls, wait};
 
 impl Ensemble {
     /// Runs a command with `--json` against one member, which it finds by its client address.
+    ///
+    /// The command waits 2 s for the member, and the member 1 s for its peers. A stall of the whole
+    /// machine ends these waits, so an answer that spans a stall does not count.
     ///
     /// # Panics
     /// If the command prints no JSON.
     #[track_caller]
     pub fn ask(&self, id: usize, command: &[&str]) -> Value {
-        let output = run_corral(&[command, &["--json", "--server", &self.address(id).to_string()]].concat());
+        let address = self.address(id).to_string();
+        let arguments = [command, &["--json", "--server", &address]].concat();
+        let output = wait::until("the command ran without a stall of the machine", || {
+            stalls::unless_stalled(|| run_corral(&arguments))
+        });
         serde_json::from_slice(&output.stdout)
             .unwrap_or_else(|_| panic!("{command:?}: {}", output_text(&output)))
     }
