@@ -94,14 +94,15 @@ impl IdleSessions {
             longest_disconnect: Mutex::default(),
         });
         for number in 0..options.sessions {
-            let first = first[number % first.len()];
+            // The sessions of one member spread over all others when it fails.
+            let (next_member, first) = (number / first.len(), first[number % first.len()]);
             let session = IdleSession {
                 shared: shared.clone(),
                 number,
                 request: ConnectRequest::new(options.timeout_ms),
                 has_ephemeral: false,
             };
-            runtime.spawn(session.run(first));
+            runtime.spawn(session.run(first, next_member));
         }
         Self { runtime: Some(runtime), shared }
     }
@@ -175,11 +176,10 @@ struct IdleSession {
 }
 
 impl IdleSession {
-    async fn run(mut self, first: SocketAddr) {
+    async fn run(mut self, first: SocketAddr, mut next_member: usize) {
         let shared = self.shared.clone();
         let members = &shared.members;
         let mut address = first;
-        let mut next_member = self.number % members.len();
         loop {
             let disconnected_at = Instant::now();
             let connected = loop {

@@ -48,6 +48,9 @@ struct Arguments {
     /// Scenarios to measure. Default: all
     #[arg(long, value_delimiter = ',', value_parser = scenarios::SCENARIOS.map(|row| row.id))]
     rows: Vec<String>,
+    /// Servers to measure
+    #[arg(long, value_delimiter = ',', default_value = "zookeeper,etcd,corral,floor")]
+    sides: Vec<Side>,
     /// Number of measurements of each scenario with each server
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
@@ -154,7 +157,7 @@ fn planned_runs(arguments: &Arguments) -> Result<Vec<(&'static Scenario, f64, u3
     for delay_ms in &arguments.delays {
         for scenario in wanted.iter().filter(|scenario| scenario.waits_for_syncs || *delay_ms == 0.0) {
             for turn in 1..=arguments.turns {
-                steps.extend(Side::ALL.map(|side| (*scenario, *delay_ms, turn, side)));
+                steps.extend(arguments.sides.iter().map(|side| (*scenario, *delay_ms, turn, *side)));
             }
         }
     }

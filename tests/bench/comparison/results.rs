@@ -49,12 +49,13 @@ pub(crate) struct Measured {
 }
 
 /// The compared servers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
+#[value(rename_all = "lower")]
 pub(crate) enum Side {
     ZooKeeper,
     Etcd,
     Corral,
-    /// Members that make only the necessary system calls: see [`floor`](crate::floor).
+    /// Members that make only the necessary system calls.
     Floor,
 }
 
