@@ -94,15 +94,14 @@ impl IdleSessions {
             longest_disconnect: Mutex::default(),
         });
         for number in 0..options.sessions {
-            // The sessions of one member spread over all others when it fails.
-            let (next_member, first) = (number / first.len(), first[number % first.len()]);
+            let first = first[number % first.len()];
             let session = IdleSession {
                 shared: shared.clone(),
                 number,
                 request: ConnectRequest::new(options.timeout_ms),
                 has_ephemeral: false,
             };
-            runtime.spawn(session.run(first, next_member));
+            runtime.spawn(session.run(first));
         }
         Self { runtime: Some(runtime), shared }
     }
@@ -176,10 +175,11 @@ struct IdleSession {
 }
 
 impl IdleSession {
-    async fn run(mut self, first: SocketAddr, mut next_member: usize) {
+    async fn run(mut self, first: SocketAddr) {
         let shared = self.shared.clone();
         let members = &shared.members;
         let mut address = first;
+        let mut next_member = self.number % members.len();
         loop {
             let disconnected_at = Instant::now();
             let connected = loop {

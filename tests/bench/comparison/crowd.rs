@@ -64,7 +64,11 @@ pub(crate) fn hold_sessions(sessions: usize, servers: &[SocketAddr]) -> Result<(
         ephemerals_parent: None,
         watches: WATCHES_PER_SESSION,
     };
-    let sessions = IdleSessions::start(&options, servers, servers);
+    // Consecutive sessions continue at different members. If they begin at the same one, the
+    // sessions of a killed member spread over all others.
+    let first: Vec<SocketAddr> =
+        servers.iter().flat_map(|it| std::iter::repeat_n(*it, servers.len())).collect();
+    let sessions = IdleSessions::start(&options, &first, servers);
     for line in std::io::stdin().lines() {
         line?;
         println!("{}", sessions.expired());
