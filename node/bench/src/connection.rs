@@ -41,8 +41,22 @@ pub(crate) fn next_message(received: &mut BytesMut) -> io::Result<Option<ServerM
     }))
 }
 
-/// Connects and opens a session. The socket is in blocking mode.
+/// Connects and opens a session. The socket is in blocking mode. An error names the server.
 pub(crate) fn open(server: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+    open_session(server, timeout).map_err(|error| {
+        let cause = match error.kind() {
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
+                "the server closed the connection. It may have no leader, or allow fewer connections \
+                 from one host (maxClientCnxns)"
+                    .to_owned()
+            }
+            _ => error.to_string(),
+        };
+        io::Error::new(error.kind(), format!("open a session at {server}: {cause}"))
+    })
+}
+
+fn open_session(server: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
     let mut stream = TcpStream::connect_timeout(&server, CONNECT_TIMEOUT)?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
@@ -58,7 +72,9 @@ pub(crate) fn open(server: SocketAddr, timeout: Duration) -> io::Result<TcpStrea
     stream.write_all(&out)?;
     let mut received = BytesMut::new();
     let response = loop {
-        if let Some(response) = frame::take(&mut received, REPLY_BYTES_MAX).map_err(io::Error::other)? {
+        let response = frame::take(&mut received, REPLY_BYTES_MAX)
+            .map_err(|_| io::Error::other("this is no client port, because it speaks another protocol"))?;
+        if let Some(response) = response {
             break response;
         }
         receive(&mut stream, &mut received)?;

@@ -50,11 +50,11 @@ struct ErrorCount {
     count: u64,
 }
 
-/// Runs the measurement and returns the report.
+/// Runs the measurement and passes the report to `print`, also if its files cannot be written.
 ///
 /// # Errors
 /// If the servers cannot be reached, reject the preparation, or the results cannot be written.
-pub fn run(options: &BenchOptions) -> Result<String> {
+pub fn run(options: &BenchOptions, print: impl Fn(String)) -> Result<()> {
     let started = Instant::now();
     if options.rate.is_some()
         && matches!(options.workload, Workload::Fanout | Workload::Sessions | Workload::Idle)
@@ -74,31 +74,44 @@ pub fn run(options: &BenchOptions) -> Result<String> {
         settings
             .znodes
             .create_all(servers[0], options.connections(), options.size, &bar)
-            .with_context(|| format!("create the znodes at {}", options.servers[0]))?;
+            .with_context(|| format!("create the znodes below {}", settings.znodes.root()))?;
         bar.finish_and_clear();
     }
-    let (measurements, rows, left_paths) = measure(options, &servers, &settings)?;
+    let measured = measure(options, &servers, &settings);
+    if let Ok((measurements, rows, _)) = &measured {
+        print(format_report(options, measurements, rows));
+    }
+    if needs_znodes {
+        let left_paths = measured.as_ref().map_or(&[][..], |(_, _, paths)| paths);
+        clean_up(options, &servers, &settings.znodes, left_paths).into_iter().for_each(print);
+    }
+    let (measurements, rows, _) = measured?;
     if let Some(path) = &options.json {
         let results = results(options, &measurements, &rows, started);
         let text = serde_json::to_string_pretty(&results).context("write the results as JSON")?;
         std::fs::write(path, text).with_context(|| format!("write {}", path.display()))?;
     }
-    if let Some(folder) = &options.plots {
-        write_charts(folder, options, &measurements, &rows)?;
+    options.plots.iter().try_for_each(|folder| write_charts(folder, options, &measurements, &rows))
+}
+
+/// Deletes the znodes, unless they are to be kept. Returns a line for the user if any remain, which
+/// does not invalidate the results.
+fn clean_up(
+    options: &BenchOptions,
+    servers: &[SocketAddr],
+    znodes: &Znodes,
+    left_paths: &[String],
+) -> Option<String> {
+    let root = znodes.root();
+    if options.keep {
+        return Some(format!("the znodes are kept below {root}"));
     }
-    let mut report = format_report(options, &measurements, &rows);
-    // A failed cleanup does not invalidate the results.
-    if needs_znodes && !options.keep {
-        let bar = bar("delete", 0);
-        if let Err(error) = settings.znodes.delete_all(&servers, &left_paths, options.connections(), &bar) {
-            report.push_str(&format!(
-                "\ncannot delete all znodes below {}: {error}; delete the rest by hand",
-                settings.znodes.root()
-            ));
-        }
-        bar.finish_and_clear();
-    }
-    Ok(report)
+    let bar = bar("delete", 0);
+    let deleted = znodes.delete_all(servers, left_paths, options.connections(), &bar);
+    bar.finish_and_clear();
+    deleted
+        .err()
+        .map(|error| format!("cannot delete all znodes below {root}: {error}; delete the rest by hand"))
 }
 
 fn measure(

@@ -9,11 +9,8 @@ use super::output::{print, print_error};
 
 /// Runs the load and prints the measurements.
 pub(super) fn run(options: &BenchOptions) -> ExitCode {
-    match bench::run(options) {
-        Ok(results) => {
-            print(results);
-            ExitCode::SUCCESS
-        }
+    match bench::run(options, print) {
+        Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             print_error(format_args!("{error:#}"));
             ExitCode::from(EXIT_FAILURE)
