@@ -39,8 +39,10 @@ const MARGIN_HEIGHT: u32 = 160;
 /// Height of the legend below the scenarios, in rows.
 const LEGEND_ROWS: f64 = 1.4;
 
-/// Width of the names of the scenarios.
-const NAMES_WIDTH: u32 = 120;
+/// Width of the descriptions of the scenarios, and the characters and the height of one line.
+const NAMES_WIDTH: u32 = 230;
+const LINE_CHARACTERS: usize = 32;
+const LINE_HEIGHT: i32 = 14;
 
 /// Error type of the drawing library.
 type DrawingError = Box<dyn std::error::Error + Send + Sync>;
@@ -127,7 +129,7 @@ fn draw_chart(
     Ok(())
 }
 
-/// Writes the names of the scenarios beside their lines.
+/// Writes the descriptions of the scenarios beside their lines.
 fn draw_names(
     area: &DrawingArea<SVGBackend<'_>, Shift>,
     summaries: &[&FigureSummary],
@@ -135,11 +137,24 @@ fn draw_names(
 ) -> Result<(), DrawingError> {
     let style = ("sans-serif", 12).into_font().color(&BLACK).pos(Pos::new(HPos::Right, VPos::Center));
     for (index, summary) in (0..).zip(summaries) {
-        area.draw(&Text::new(
-            summary.scenario.id,
-            (i32::try_from(NAMES_WIDTH)? - 8, height(index)),
-            style.clone(),
-        ))?;
+        let lines = wrap(summary.scenario.description);
+        let top = height(index) - (i32::try_from(lines.len())? - 1) * LINE_HEIGHT / 2;
+        for (number, line) in (0..).zip(lines) {
+            let at = (i32::try_from(NAMES_WIDTH)? - 8, top + number * LINE_HEIGHT);
+            area.draw(&Text::new(line, at, style.clone()))?;
+        }
     }
     Ok(())
+}
+
+/// Breaks a text into lines, between its words.
+fn wrap(text: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < LINE_CHARACTERS => line.extend([" ", word]),
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
 }
