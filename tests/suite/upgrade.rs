@@ -60,11 +60,11 @@ fn main() -> ExitCode {
         })
         .with_ignored_flag(is_ignored || ServerKind::under_test().is_apache())
     };
-    // Only `make check-release` builds the first release.
+    // Only `make check-release` builds the first preview build.
     let trials = vec![
         trial("previous_build_and_this_one_work_together", works_with_previous_build, !has_previous),
         trial("rolling_upgrade_and_return_lose_no_write_before_the_level_is_raised", raises_level, true),
-        trial("backup_of_a_newer_level_is_refused_by_the_first_release", refuses_newer_backup, true),
+        trial("backup_of_a_newer_level_is_refused_by_the_first_preview", refuses_newer_backup, true),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }

@@ -62,7 +62,7 @@ impl FeatureLevels {
     }
 
     /// Whether builds from before feature levels can no longer take part.
-    pub(crate) fn excludes_first_release(&self) -> bool {
+    pub(crate) fn excludes_first_preview(&self) -> bool {
         self.applied() > FeatureLevel::FIRST.number()
     }
 

@@ -48,8 +48,8 @@ impl Recollection for PeerService {
             new: self.parts.election.voter_recovery.is_recovering(),
             membership: Some(convert::encode_stored_membership(&membership)),
             incarnations: durable.iter().map(|(member, newest)| (member.get(), newest.0)).collect(),
-            // The first release neither sends nor checks incarnations.
-            requires_incarnation: feature_levels.excludes_first_release() || !durable.is_empty(),
+            // The first preview build neither sends nor checks incarnations.
+            requires_incarnation: feature_levels.excludes_first_preview() || !durable.is_empty(),
         }))
     }
 

@@ -12,8 +12,8 @@ use super::{digest, znode_data};
 const DATA_FORMAT_1: (&str, &str) = ("0x14", "59da99eb161de997");
 /// Zxid and digest of a state of format 2, beside a log of format 2.
 const DATA_FORMAT_3: (&str, &str) = ("0x14", "1ee2317935c93d16");
-/// The same, written by the first release.
-const FIRST_RELEASE: (&str, &str) = ("0x14", "8decb0676b761acd");
+/// The same, written by the first preview build.
+const FIRST_PREVIEW: (&str, &str) = ("0x14", "8decb0676b761acd");
 /// Zxid and digest of a state of format 3, at feature level 1.
 const DATA_FORMAT_4: (&str, &str) = ("0x14", "a87d3ca8e17449a9");
 
@@ -45,8 +45,8 @@ fn data_format_3_opens() {
 }
 
 #[test]
-fn data_of_the_first_release_opens() {
-    check_fixture("first-release", FIRST_RELEASE);
+fn data_of_the_first_preview_build_opens() {
+    check_fixture("first-release", FIRST_PREVIEW);
 }
 
 #[test]
