@@ -212,6 +212,7 @@ mod tests {
         assert!(touches.take().is_empty());
     }
 
+    /// Heartbeats that are reported late do not keep a dead session alive.
     #[tokio::test(start_paused = true)]
     async fn unsent_touches_keep_their_time() {
         let (touches, session) = (SessionTouches::new(), SessionId::from_wire(5));

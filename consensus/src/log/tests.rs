@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
@@ -519,6 +520,20 @@ fn cached_entry_shares_the_received_payload() {
     log.close();
 }
 
+/// A log that ends with `last`, and has no entry in memory.
+fn uncached_log(last: LogId) -> LogContents {
+    LogContents {
+        incarnations: IncarnationTable::new(),
+        cache: EntryCache::new(None, Some(last), 100),
+        vote: None,
+        committed: None,
+        is_recovering: false,
+        may_have_lost_votes: false,
+        may_promise: false,
+        cluster: None,
+    }
+}
+
 /// Entries that are only on disk.
 struct EntriesOnDisk(Vec<Entry>);
 
@@ -529,6 +544,7 @@ impl EntryReader for EntriesOnDisk {
     }
 }
 
+/// A member finds the cluster id in its log, wherever it is.
 #[tokio::test]
 async fn cluster_id_is_found_in_entries_on_disk() {
     let cluster = ClusterId::new(7).unwrap();
@@ -540,22 +556,38 @@ async fn cluster_id_is_found_in_entries_on_disk() {
     let mut entries: Vec<Entry> =
         (0..9).map(|index| RaftEntry::new(id(1, index), EntryPayload::Blank)).collect();
     entries[5] = RaftEntry::new(id(1, 5), EntryPayload::Normal(Batch(batch)));
-    let cache = EntryCache::new(None, Some(id(1, 8)), 100);
-    let contents = LogContents {
-        incarnations: IncarnationTable::new(),
-        cache,
-        vote: None,
-        committed: None,
-        is_recovering: false,
-        may_have_lost_votes: false,
-        may_promise: false,
-        cluster: None,
-    };
-    let (store, _jobs) = LogStore::new(contents, Arc::new(EntriesOnDisk(entries)));
+    let (store, _jobs) = LogStore::new(uncached_log(id(1, 8)), Arc::new(EntriesOnDisk(entries)));
     assert_eq!(store.known_cluster_id().claimed(), None);
     // Entries before this position are already applied, so they are not searched.
     store.find_cluster_id(Some(id(1, 6))).await.unwrap();
     assert_eq!(store.known_cluster_id().claimed(), None);
     store.find_cluster_id(None).await.unwrap();
     assert_eq!(store.known_cluster_id().claimed(), Some(cluster));
+}
+
+/// A disk whose reads wait at the barrier, and then find no entries.
+struct EntriesGone(Barrier);
+
+impl EntryReader for EntriesGone {
+    fn read(&self, _: std::ops::Range<u64>, _: usize) -> Result<Vec<Entry>, Fault> {
+        self.0.wait();
+        Err(Fault::Damaged("an entry is missing".to_owned()))
+    }
+}
+
+/// An error would stop the leader, although its follower only needs a snapshot.
+#[tokio::test]
+async fn entries_that_are_purged_during_their_read_are_no_damage() {
+    for is_purged in [true, false] {
+        let disk = Arc::new(EntriesGone(Barrier::new(2)));
+        let (mut store, _jobs) = LogStore::new(uncached_log(id(1, 8)), disk.clone());
+        let mut reader = store.clone();
+        let mut read = Box::pin(reader.limited_get_log_entries(2, 6));
+        assert!((&mut read).now_or_never().is_none(), "the read waits for the disk");
+        if is_purged {
+            store.purge(id(1, 4)).await.unwrap();
+        }
+        disk.0.wait();
+        assert_eq!(read.await.ok(), is_purged.then(Vec::new));
+    }
 }

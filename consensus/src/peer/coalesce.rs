@@ -111,6 +111,7 @@ mod tests {
         coalesce(stream::iter(requests)).map(span).collect().await
     }
 
+    /// A follower with a slow disk needs one sync for all requests that have arrived meanwhile.
     #[tokio::test]
     async fn queued_requests_are_coalesced() {
         let queued = [request(3, 5, 2, 9), request(5, 5, 4, 9), request(5, 5, 5, 9), request(5, 9, 5, 9)];

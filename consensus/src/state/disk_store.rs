@@ -373,3 +373,34 @@ impl StateWriter {
 fn stopped() -> Fault {
     Fault::Other("the state thread has stopped".to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::state::StateStore;
+    use crate::state::tests::{TestState, close};
+
+    /// A backup is cancelled when its client disconnects, at any point where it waits.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn cancelled_backup_loses_no_changes() {
+        let dir = tempfile::tempdir().unwrap();
+        let (disk, machine, progress) = DiskStore::open(dir.path(), Arc::default(), None).unwrap();
+        let jobs = disk.shared.jobs.clone();
+        let store = StateStore::with_backend(Arc::new(disk));
+        let mut state = TestState::new(machine, progress);
+        state.create(&store, "/before", &Bytes::new()).await;
+
+        let whole_queue = jobs.reserve_many(limits::PERSIST_BATCHES_MAX).await.unwrap();
+        assert!(store.view_after_queued().now_or_never().is_none(), "the backup waits for the queue");
+        drop(whole_queue);
+        state.create(&store, "/after", &Bytes::new()).await;
+        close(store).await;
+
+        let (store, found, _) = StateStore::open(dir.path(), Arc::default()).unwrap();
+        assert_eq!(found.digest(), state.machine.digest());
+        close(store).await;
+    }
+}

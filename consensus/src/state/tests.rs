@@ -13,6 +13,7 @@ use proto::request::{Create, Write};
 use proto::{Acl, Attachment, MemberId, OpCode, Seq, SessionId, Text, state};
 use tokio::sync::mpsc;
 
+use super::database::Database;
 use super::{AppliedPosition, StateStore, decode_record, keys};
 use crate::Fault;
 use crate::raft::types::{LogId, Membership, StoredMembership};
@@ -280,6 +281,28 @@ async fn table_files_have_the_released_format_and_newer_ones_are_not_damage() {
     let Err(fault) = StateStore::open(dir.path(), Default::default()) else { panic!("it was loaded") };
     assert!(matches!(fault, Fault::Other(_)), "{fault:?}");
     assert!(fault.to_string().ends_with("written by a newer build. Start that build"), "{fault}");
+}
+
+/// By default, RocksDB keeps 1,000 of these files, and never ends one while it runs.
+#[test]
+fn diagnostic_log_of_rocksdb_is_limited_to_four_files_of_a_mebibyte() {
+    let (dir, guard) = (tempfile::tempdir().unwrap(), Default::default());
+    drop(Database::create(dir.path(), Default::default()).unwrap());
+    // Each start begins a new file.
+    for _ in 0..5 {
+        drop(Database::open(dir.path(), &guard).unwrap());
+    }
+    let database = Database::open(dir.path(), &guard).unwrap();
+    let bytes = || fs::metadata(dir.path().join("LOG")).unwrap().len();
+    let mut largest = 0;
+    while bytes() >= largest {
+        largest = bytes();
+        assert!(largest < (1 << 20) + (64 << 10), "the file has {largest} bytes");
+        // A change of the options logs all of them.
+        database.enable_compactions().unwrap();
+    }
+    let names = fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().file_name());
+    assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("LOG")).count(), 4);
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {

@@ -73,6 +73,7 @@ fn create(client: &mut Connection, path: &str, flags: i32) {
     assert_eq!(client.call(&Op::create(path, b"data", flags)).err, 0, "{path}");
 }
 
+/// The restored ensemble also names none of the members of the old one.
 #[test]
 fn restored_ensemble_has_all_writes_acknowledged_before_the_backup() {
     if ServerKind::under_test().is_apache() {

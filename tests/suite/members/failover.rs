@@ -179,6 +179,7 @@ fn member_stops_gracefully_and_keeps_its_data() {
     }
 }
 
+/// A leader is elected although each sync takes 100 ms.
 #[test]
 fn members_with_slow_disks_elect_leaders() {
     if ServerKind::under_test().is_apache() {

@@ -134,6 +134,7 @@ fn missing_or_empty_segment_is_detected() {
     assert_eq!(entries(open(dir.path()).unwrap().journal()).len(), 60);
 }
 
+/// Old data in a recycled file is never taken for a frame.
 #[test]
 fn frame_of_another_file_is_ignored() {
     let dir = tempfile::tempdir().unwrap();

@@ -84,6 +84,7 @@ async fn repeated_elections(bug: Option<Bug>) -> usize {
     repeated
 }
 
+/// Two candidates do not block each other.
 #[test]
 fn simultaneous_pre_votes_elect_a_leader() {
     assert!(runtime().block_on(repeated_elections(None)) <= REPEATED_ELECTIONS_MAX);

@@ -55,6 +55,7 @@ async fn members_survive_crashes(bug: Option<Bug>) -> bool {
     true
 }
 
+/// The log is not compacted beyond the durable state.
 #[test]
 fn replayed_entries_stay_in_the_log_until_durable() {
     assert!(runtime().block_on(members_survive_crashes(None)));

@@ -45,10 +45,14 @@ async fn member_lacks_purged_log(
     (cluster, leader, absent)
 }
 
+fn snapshots_installed(cluster: &SimCluster) -> u64 {
+    cluster.checker.counts().1.get("snapshots installed").copied().unwrap_or(0)
+}
+
 /// Returns how many snapshots an absent member receives until it has caught up.
 async fn snapshots_received(bug: Option<Bug>) -> u64 {
     let (cluster, leader, absent) = member_lacks_purged_log(bug, SimCluster::crash).await;
-    let installed = || cluster.checker.counts().1.get("snapshots installed").copied().unwrap_or(0);
+    let installed = || snapshots_installed(&cluster);
     let before = installed();
     start(&cluster, [absent]);
     // Writes until it has caught up. Without them a second snapshot would always suffice.
@@ -69,6 +73,41 @@ fn returning_member_receives_one_snapshot_under_load() {
     assert!(runtime().block_on(snapshots_received(Some(Bug::LogNotHeldForSnapshot))) > 1);
 }
 
+fn isolate(cluster: &SimCluster, member: u64) {
+    cluster.partition(&BTreeSet::from([member]));
+}
+
+/// With a shorter time limit, a member with a slow network would never receive a large state.
+#[test]
+fn snapshot_may_take_half_an_hour() {
+    const HALF_AN_HOUR: Duration = Duration::from_secs(1_800);
+    runtime().block_on(async {
+        let (cluster, _, absent) = member_lacks_purged_log(None, SimCluster::crash).await;
+        (1..=3).for_each(|member| cluster.state(member).set_read_millis(HALF_AN_HOUR.as_secs() * 1_000));
+        let before = snapshots_installed(&cluster);
+        start(&cluster, [absent]);
+        sleep(HALF_AN_HOUR).await;
+        assert_eq!(snapshots_installed(&cluster), before);
+        all_serve(&cluster, &[1, 2, 3]).await;
+    });
+}
+
+#[test]
+fn member_that_cannot_store_a_snapshot_receives_it_again() {
+    runtime().block_on(async {
+        let (cluster, _, absent) = member_lacks_purged_log(None, isolate).await;
+        let (disk, before) = (cluster.state(absent), snapshots_installed(&cluster));
+        disk.fail_next_write();
+        cluster.network.partition([]);
+        wait_for(&cluster, "its disk fails", || disk.has_failed().then_some(())).await;
+        sleep(Duration::from_secs(5)).await;
+        assert!(cluster.running(absent).is_some_and(|it| !it.serves()), "it runs, and serves no client");
+        assert_eq!(snapshots_installed(&cluster), before);
+        disk.repair();
+        all_serve(&cluster, &[1, 2, 3]).await;
+    });
+}
+
 /// Why a member was absent.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Absence {
@@ -82,7 +121,7 @@ enum Absence {
 async fn zxid_before_and_after_return(absence: Absence) -> (Zxid, Zxid) {
     let leave = match absence {
         Absence::Down | Absence::Emptied => SimCluster::crash,
-        Absence::Partitioned => |cluster: &SimCluster, member| cluster.partition(&BTreeSet::from([member])),
+        Absence::Partitioned => isolate,
     };
     let (cluster, leader, absent) = member_lacks_purged_log(None, leave).await;
     let before = cluster.running(leader).map(|it| it.consensus.read(Machine::last_zxid)).unwrap();

@@ -163,6 +163,7 @@ async fn restart_new_ensemble(members_with_entry: usize) {
     all_votes_recovered(&cluster).await;
 }
 
+/// A new ensemble begins, whichever members have received the first entry of its first leader.
 #[test]
 fn new_ensemble_starts_with_any_number_of_first_entries() {
     for members_with_entry in 1..=3 {

@@ -200,6 +200,7 @@ fn damaged_state_prevents_the_start_until_recovery() {
     check_recovery(&mut ensemble, damaged, 0..40);
 }
 
+/// File names are durable before a restarted member acknowledges anything.
 #[test]
 fn directories_are_synced_before_the_files_in_them_after_a_kill() {
     let (mut ensemble, _) = start_with_znodes(EnsembleOptions::members(1).with_disk_faults(), 5);

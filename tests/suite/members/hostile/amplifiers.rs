@@ -277,6 +277,7 @@ fn repeated_watch_in_one_list_sends_each_missed_event_once() {
     target.check_with_memory("a list with the same watch many times");
 }
 
+/// Watches on very long paths do not block the log.
 #[test]
 fn watches_with_long_paths_are_replicated_after_an_outage() {
     const WATCHES: i32 = 1_100;
