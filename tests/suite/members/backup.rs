@@ -269,8 +269,10 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
     assert!(!file.exists());
 
     let servers = format!("{},{},{}", cluster.admin[2], cluster.admin[0], cluster.admin[1]);
-    let elsewhere = run_corral(&["backup", "--server", &servers, file.to_str().unwrap()]);
-    assert!(elsewhere.status.success(), "the next member is asked: {}", output_text(&elsewhere));
+    // The other two refuse as well while they elect a leader, as after a stall of the machine.
+    wait::until("the next member gave the backup", || {
+        run_corral(&["backup", "--server", &servers, file.to_str().unwrap()]).status.success().then_some(())
+    });
 
     let taken = cluster.backup(3, &stale, &["--stale"]);
     assert!(taken.status.success(), "{}", output_text(&taken));

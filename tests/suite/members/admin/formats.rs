@@ -107,7 +107,8 @@ fn output_forms_match_zookeeper() {
     }
     let mut forms = String::new();
     for members in [1, 3] {
-        let mut options = EnsembleOptions::members(members);
+        // The answers depend on the role, so the leader must stay.
+        let mut options = EnsembleOptions::members(members).with_slow_elections();
         if write_golden {
             options.server = ServerKind::Apache39;
         }
