@@ -51,7 +51,8 @@ struct Arguments {
     /// Servers to measure
     #[arg(long, value_delimiter = ',', default_value = "zookeeper,etcd,corral,floor")]
     sides: Vec<Side>,
-    /// Number of measurements of each scenario with each server
+    /// Number of measurements of each scenario with each server. Without --rows, scenarios about
+    /// memory and disturbances are measured once
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
     /// Duration of a measurement in seconds. Default: 10, or 0.5 with --small
@@ -156,7 +157,8 @@ fn planned_runs(arguments: &Arguments) -> Result<Vec<(&'static Scenario, f64, u3
     let mut steps = Vec::new();
     for delay_ms in &arguments.delays {
         for scenario in wanted.iter().filter(|scenario| scenario.waits_for_syncs || *delay_ms == 0.0) {
-            for turn in 1..=arguments.turns {
+            let is_repeated = scenario.measures_speed() || !arguments.rows.is_empty();
+            for turn in 1..=if is_repeated { arguments.turns } else { 1 } {
                 steps.extend(arguments.sides.iter().map(|side| (*scenario, *delay_ms, turn, *side)));
             }
         }

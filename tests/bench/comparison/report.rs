@@ -75,7 +75,7 @@ fn header(environment: &Environment) -> String {
             .into(),
     );
     line(format!(
-        "* Runs of each load: {} with each server, in turn, with new members and empty disks; {} s measured \
+        "* Runs of each load: up to {} with each server, in turn, with new members and empty disks; {} s measured \
          after a warm-up, {} s for ZooKeeper",
         environment.turns, environment.seconds, environment.warmup
     ));

@@ -270,6 +270,13 @@ pub(crate) fn find(id: &str) -> Option<&'static Scenario> {
     SCENARIOS.iter().find(|scenario| scenario.id == id)
 }
 
+impl Scenario {
+    /// Whether it measures the speed of an undisturbed ensemble. The other scenarios take minutes.
+    pub(crate) fn measures_speed(&self) -> bool {
+        matches!(self.workload, Workload::Bench { workload, .. } if workload != "idle")
+    }
+}
+
 impl Workload {
     /// Returns the same scenario, reduced to a size for tests.
     pub(crate) fn small(self) -> Self {
