@@ -186,38 +186,31 @@ mod tests {
     use tokio::net::TcpSocket;
 
     use super::*;
-    use crate::peer::tcp_connector::CONNECT_WAIT_MAX;
 
-    /// How long the listener accepts no connection.
-    const BUSY_TIME: Duration = Duration::from_millis(500);
+    /// A little more than Linux waits until it repeats a request to open a connection.
+    const BUSY_TIME: Duration = Duration::from_millis(1_100);
 
-    /// The kernel drops the requests to open further connections, and the client's kernel repeats
-    /// them after a second.
-    #[tokio::test]
+    /// The kernel drops such requests while the listener's queue is full. The clock is paused, so
+    /// that a stall of the machine does not end the connector's time limit.
+    #[tokio::test(start_paused = true)]
     async fn connection_survives_a_lost_request() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let listener = socket.listen(1).unwrap();
+        let listener = socket.listen(1).unwrap().into_std().unwrap();
+        listener.set_nonblocking(false).unwrap();
         let address = listener.local_addr().unwrap();
         // Linux queues one connection more than the backlog.
-        let mut queued = Vec::new();
-        while let Ok(Ok(connection)) =
-            tokio::time::timeout(Duration::from_millis(50), tokio::net::TcpStream::connect(address)).await
-        {
-            queued.push(connection);
-        }
+        let _queued = [address; 2].map(|address| std::net::TcpStream::connect(address).unwrap());
         let channel =
             TcpTransport::new(None).connect(MemberId::new(2), &address.to_string(), KEEP_ALIVE).unwrap();
         let call =
             tokio::spawn(async move { EnsembleClient::new(channel).standing(StandingRequest {}).await });
         sleep(BUSY_TIME).await;
-        for _ in &queued {
-            listener.accept().await.unwrap();
-        }
-        let (connection, _) =
-            tokio::time::timeout(CONNECT_WAIT_MAX, listener.accept()).await.expect("a connection").unwrap();
-        assert!(!call.is_finished(), "the call failed before the connection was open");
-        drop(connection);
+        assert!(!call.is_finished(), "the call failed before the request was repeated");
+
+        // The paused clock does not advance during blocking work.
+        let third = tokio::task::spawn_blocking(move || listener.incoming().nth(2));
+        drop(third.await.unwrap().unwrap().expect("the connection of the call"));
         assert!(call.await.unwrap().is_err(), "the listener is no member");
     }
 }
