@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use proto::limits::SENT_EVENTS_REMEMBERED_MAX;
 use proto::{EventKind, OpCode};
 
 use super::counts::{BehaviorCounts, EventCounts};
@@ -81,6 +82,8 @@ struct EventState {
     received: u32,
     /// The last connection that received the event, and how often it came there.
     received_on: (u32, u32),
+    /// Whether it came so early on that connection that the member remembers it.
+    is_remembered: bool,
     is_replaced: bool,
     is_late: bool,
     /// How often it was repeated for watches that may have been replicated late.
@@ -98,6 +101,8 @@ struct SessionCheck<'a> {
     by_event: HashMap<(i64, EventKind, PathId), usize>,
     by_path: HashMap<PathId, Vec<usize>>,
     connection: u32,
+    /// Number of events with a zxid on this connection.
+    connection_events: usize,
     /// Last zxid in the connect request of this connection.
     connect_zxid: i64,
     /// Highest zxid in a reply, over all connections.
@@ -134,6 +139,7 @@ impl<'a> SessionCheck<'a> {
                         count: 1,
                         received: 0,
                         received_on: (0, 0),
+                        is_remembered: false,
                         is_replaced,
                         is_late,
                         received_late,
@@ -150,6 +156,7 @@ impl<'a> SessionCheck<'a> {
             by_event,
             by_path,
             connection: 0,
+            connection_events: 0,
             connect_zxid: 0,
             highest_zxid: 0,
             last_event: 0,
@@ -165,6 +172,7 @@ impl<'a> SessionCheck<'a> {
             match *observation {
                 Observation::Connected { last_zxid, at, .. } => {
                     self.connection += 1;
+                    self.connection_events = 0;
                     self.connected_at = Some(at);
                     self.connect_zxid = last_zxid;
                     self.last_event = 0;
@@ -202,6 +210,7 @@ impl<'a> SessionCheck<'a> {
 
     fn event_received(&mut self, zxid: i64, kind: EventKind, path: PathId, at: Millis) {
         self.counts.events += 1;
+        self.connection_events += 1;
         let (last_event, highest_zxid) = (self.last_event, self.highest_zxid);
         self.last_event = self.last_event.max(zxid);
         let Some(&position) = self.by_event.get(&(zxid, kind, path)) else {
@@ -211,6 +220,9 @@ impl<'a> SessionCheck<'a> {
         let state = &mut self.events[position];
         let received_here = if state.received_on.0 == connection { state.received_on.1 + 1 } else { 1 };
         state.received_on = (connection, received_here);
+        if received_here <= state.count {
+            state.is_remembered = self.connection_events <= SENT_EVENTS_REMEMBERED_MAX;
+        }
         let is_new = received_here > state.received && received_here <= state.count;
         let requirement = state.expected.requirement;
         state.received = state.received.max(received_here).min(state.count);
@@ -223,6 +235,7 @@ impl<'a> SessionCheck<'a> {
                 self.counts.repeated += 1;
             } else if state.received_late < state.expected.late_replicated_watches
                 && connection >= state.expected.late_from_connection
+                && (received_here <= state.count || !state.is_remembered)
             {
                 state.received_late += 1;
                 state.is_late = true;

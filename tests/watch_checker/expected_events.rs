@@ -48,6 +48,7 @@ pub struct ExpectedEvent {
     pub requirement: Requirement,
     /// Number of these watches that may have been replicated late. For each of them the event may
     /// come once more, after it came for another watch or because the client resent the watch.
+    /// A member does not repeat the events that it remembers of its own connection.
     pub late_replicated_watches: u32,
     /// First connection on which that may happen.
     pub late_from_connection: u32,
@@ -196,6 +197,9 @@ struct WatchState {
     set_at: Option<Millis>,
     /// When the client left the only member that may know the watch.
     left_at: Option<Millis>,
+    /// When the client left a member that may still replicate the watch, and the first connection
+    /// on which that may repeat an event. Setting the watch again does not end this.
+    late_copy: Option<(Millis, u32)>,
 }
 
 fn watch_periods(log: &SessionLog, faults: &[FaultRecord]) -> Vec<WatchPeriod> {
@@ -219,7 +223,7 @@ fn watch_periods(log: &SessionLog, faults: &[FaultRecord]) -> Vec<WatchPeriod> {
             Observation::RequestFailed => reader.pending = None,
             Observation::WatchSet { watch, path, zxid, at } => {
                 reader.handle_replacement(watch, path, at, faults);
-                reader.handle_set(watch, path, zxid, at);
+                reader.handle_set(watch, path, zxid, at, faults);
             }
             Observation::WatchRemoved { watch, path, zxid, at } => {
                 reader.handle_replacement(watch, path, at, faults);
@@ -279,7 +283,11 @@ impl WatchPeriodReader {
         }
     }
 
-    fn handle_set(&mut self, watch: Watch, path: PathId, zxid: i64, at: Millis) {
+    fn handle_set(&mut self, watch: Watch, path: PathId, zxid: i64, at: Millis, faults: &[FaultRecord]) {
+        let state = self.watches.entry((watch.slot(), path)).or_default();
+        state.set_at = Some(at);
+        state.late_copy.take_if(|(left_at, _)| time_without_fault(*left_at, at, faults) >= REPLICATION_MS);
+        let late_from_connection = state.late_copy.map(|(_, connection)| connection);
         self.pending = None;
         self.close_periods(watch, path, zxid);
         self.open_period(WatchPeriod {
@@ -288,9 +296,8 @@ impl WatchPeriodReader {
             after: zxid,
             until: i64::MAX,
             requirement: Requirement::Required,
-            late_from_connection: None,
+            late_from_connection,
         });
-        self.watches.entry((watch.slot(), path)).or_default().set_at = Some(at);
     }
 
     /// After the answer, all members know the removal.
@@ -308,8 +315,15 @@ impl WatchPeriodReader {
         faults: &[FaultRecord],
     ) {
         let after = self.highest_zxid;
+        // A client that resends its watches receives the missed events on the next connection.
+        // There it does not resend a watch that has already fired. If the late replication arrives
+        // after the client has moved on again, the event may be repeated.
+        let next = self.connection + if behavior == ReconnectBehavior::Nothing { 1 } else { 2 };
         if let Some((watch, path, is_set)) = self.pending.take() {
-            if !is_set {
+            if is_set {
+                // A frozen member answers the request when it wakes, and replicates the watch.
+                self.watches.entry((watch.slot(), path)).or_default().late_copy = Some((at, next));
+            } else {
                 // From here on, it is unknown whether the watch exists.
                 self.close_periods(watch, path, after);
             }
@@ -319,7 +333,7 @@ impl WatchPeriodReader {
                 after,
                 until: i64::MAX,
                 requirement: Requirement::Optional,
-                late_from_connection: None,
+                late_from_connection: is_set.then_some(next),
             });
         }
         for state in self.watches.values_mut() {
@@ -339,13 +353,9 @@ impl WatchPeriodReader {
             if !died && time_without_fault(set_at, at, faults) >= REPLICATION_MS {
                 continue;
             }
+            state.late_copy = Some((at, next));
             for &period in &state.open_periods {
-                // A client that resends its watches receives the missed events on the next
-                // connection. There it does not resend a watch that has already fired. If the late
-                // replication arrives after the client has moved on again, the event may be
-                // repeated.
-                let next = self.connection + if behavior == ReconnectBehavior::Nothing { 1 } else { 2 };
-                self.periods[period].late_from_connection = Some(next);
+                self.periods[period].late_from_connection.get_or_insert(next);
             }
             if behavior == ReconnectBehavior::Nothing {
                 let requirement = if died { Requirement::Unreplicated } else { Requirement::LateAllowed };

@@ -62,7 +62,7 @@ use proto::{Attachment, ClusterId, Code, Permissions, Reply, SessionId, Text, Zn
 
 pub use acl::{ANY_SASL_USER, AclCheckCache, is_readable, permits};
 pub use apply::Machine;
-pub use catch_up::{CatchUp, DeliveredEvents};
+pub use catch_up::{CatchUp, DeliveredEvents, EventId};
 pub use command::{
     Action, CLOCK_SET_BACK_MIN, Command, ConnectionId, Identities, Millis, Operation, PASSWORD_BYTES,
     WatchChange, WatchKind, advance_clock,

@@ -129,6 +129,9 @@ async fn connect(
     let zxid = context.consensus.read(Machine::last_zxid);
     // A read-only session has no replicated watches, so there is nothing to catch up with.
     let has_reconnected = names_session && !session.read_only;
+    if has_reconnected {
+        watcher.expect_late_watches(true);
+    }
     let catch_up = CatchUpState::new(has_reconnected, request.last_zxid, context.config.infers_delivery);
     traffic.begin_record(session.session, session.attachment, *peer, zxid);
     traffic.set_users(&identities);

@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use machine::{
-    AclCheckCache, Change, ChangeKind, DeliveredEvents, Identities, Machine, WatchKind, is_readable,
+    AclCheckCache, Change, ChangeKind, DeliveredEvents, EventId, Identities, Machine, WatchKind, is_readable,
 };
 use parking_lot::Mutex;
 use proto::limits::{CLIENT_WATCHES_DIVISOR, CONNECTION_WATCHES_DIVISOR, RECONNECT_WATCHES_FACTOR};
@@ -11,6 +11,7 @@ use proto::request::{SetWatches, WatcherType};
 use proto::{Acl, ArcSlice, EventKind, Id, Permissions, SessionId, Text, Zxid, jute};
 
 use super::replicate::watch_lists;
+use super::sent_events::SentEvents;
 use super::table::{Kind, Side, Table, WatcherId};
 use crate::metrics::{CatchUpCause, Metrics};
 use crate::recorder::Recorder;
@@ -52,6 +53,7 @@ struct WatcherState {
     address: Text,
     identities: Arc<[Id]>,
     last_trigger: u64,
+    sent: SentEvents,
 }
 
 /// A connection's place in the watch table. Its watches are removed when it is dropped.
@@ -77,7 +79,14 @@ impl WatchManager {
         address: Text,
         identities: Arc<[Id]>,
     ) -> Watcher {
-        let watcher = Some(WatcherState { session, mailbox, address, identities, last_trigger: 0 });
+        let watcher = Some(WatcherState {
+            session,
+            mailbox,
+            address,
+            identities,
+            last_trigger: 0,
+            sent: SentEvents::default(),
+        });
         let mut state = self.state.lock();
         let id = match state.free_ids.pop() {
             Some(id) => {
@@ -104,8 +113,8 @@ impl WatchManager {
             return;
         }
         let (mut all, mut acl_checks) = (0, AclCheckCache::default());
-        for change in changes {
-            let [own, children] = state.trigger_change(zxid, change, &mut acl_checks);
+        for (ordinal, change) in (0..).zip(changes) {
+            let [own, children] = state.trigger_change(zxid, ordinal, change, &mut acl_checks);
             all += own + children;
             self.count_fired(change.kind, own, children);
         }
@@ -133,7 +142,7 @@ impl WatchManager {
     pub(crate) fn snapshot_installed(&self, old: &Machine, new: &Machine) {
         let mut state = self.state.lock();
         let State { table, watchers, recorder, .. } = &mut *state;
-        for (id, watcher) in (0..).zip(watchers.iter()) {
+        for (id, watcher) in (0..).zip(watchers.iter_mut()) {
             let Some(watcher) = watcher else { continue };
             let watches_before = watches_of(table, id, old);
             let identities = Identities { address: &watcher.address, authenticated: &watcher.identities };
@@ -154,6 +163,7 @@ impl WatchManager {
                 let (since, until) = (old.last_zxid(), new.last_zxid());
                 recorder.notice(watcher.session, NoticeKind::IncompleteCatchUp { since, until });
             }
+            watcher.sent.record(&caught_up.first_ids);
             if let Some(delivery) = Delivery::missed_events(caught_up.events) {
                 watcher.mailbox.push(delivery);
             }
@@ -169,34 +179,41 @@ impl WatchManager {
 impl State {
     /// Triggers the watches of one change, as `docs/protocol.md`, "Transactions and events" defines
     /// it. Returns the number of events for the znode itself and for its parent's children.
-    fn trigger_change(&mut self, zxid: Zxid, change: &Change, acl_checks: &mut PermissionCache) -> [u64; 2] {
+    fn trigger_change(
+        &mut self,
+        zxid: Zxid,
+        ordinal: u32,
+        change: &Change,
+        acl_checks: &mut PermissionCache,
+    ) -> [u64; 2] {
         let path = &change.path;
+        let event = EventId { zxid, ordinal, kind: change.kind.event() };
         self.trigger_number += 1;
-        let mut sent = self.notify(zxid, Side::Data, change.kind.event(), path, &change.acl, acl_checks);
+        let mut sent = self.notify(event, Side::Data, path, &change.acl, acl_checks);
         if change.kind == ChangeKind::Deleted {
             // The trigger number stays the same: a watcher receives the deletion only once. Its
             // one-shot child watch is removed all the same.
-            sent += self.notify(zxid, Side::Child, EventKind::Deleted, path, &change.acl, acl_checks);
+            sent += self.notify(event, Side::Child, path, &change.acl, acl_checks);
         }
         if change.kind == ChangeKind::DataChanged {
             return [sent, 0];
         }
         let Some(parent) = path.parent() else { return [sent, 0] };
         self.trigger_number += 1;
-        let kind = EventKind::ChildrenChanged;
-        [sent, self.notify(zxid, Side::Child, kind, parent, &change.parent_acl, acl_checks)]
+        let event = EventId { kind: EventKind::ChildrenChanged, ..event };
+        [sent, self.notify(event, Side::Child, parent, &change.parent_acl, acl_checks)]
     }
 
     fn notify(
         &mut self,
-        zxid: Zxid,
+        event: EventId,
         side: Side,
-        kind: EventKind,
         path: &str,
         acl: &ArcSlice<Acl>,
         acl_checks: &mut PermissionCache,
     ) -> u64 {
         let Self { table, watchers, trigger_number, recorder, .. } = self;
+        let EventId { zxid, kind, .. } = event;
         // Encoded when the first watcher is found, and shared by all.
         let mut frame = None;
         // Most znodes are readable by all clients, and then no identity is checked.
@@ -215,6 +232,7 @@ impl State {
             {
                 let frame = frame.get_or_insert_with(|| encode_event(zxid, kind, path));
                 watcher.mailbox.push(Delivery::Event(frame.clone()));
+                watcher.sent.record(&[event]);
                 sent += 1;
             } else {
                 recorder.notice(watcher.session, NoticeKind::Withheld { zxid, path_hash: path_hash(path) });
@@ -321,9 +339,26 @@ impl Watcher {
 
     /// Updates the identities of the connection. Later events are checked against them.
     pub(crate) fn set_identities(&self, identities: Arc<[Id]>) {
-        if let Some(Some(watcher)) = self.manager.state.lock().watchers.get_mut(self.id as usize) {
-            watcher.identities = identities;
-        }
+        self.with_state(|watcher| watcher.identities = identities);
+    }
+
+    /// Begins to remember the events of this connection, or forgets them: see [`SentEvents`].
+    pub(crate) fn expect_late_watches(&self, are_expected: bool) {
+        self.with_state(|watcher| watcher.sent = SentEvents::new(are_expected));
+    }
+
+    /// Records events that the connection puts into its mailbox itself.
+    pub(crate) fn record_sent(&self, events: &[EventId]) {
+        self.with_state(|watcher| watcher.sent.record(events));
+    }
+
+    /// Returns the events that a late watch must not send again.
+    pub(crate) fn sent_events(&self) -> Vec<EventId> {
+        self.with_state(|watcher| watcher.sent.to_vec()).unwrap_or_default()
+    }
+
+    fn with_state<T>(&self, access: impl FnOnce(&mut WatcherState) -> T) -> Option<T> {
+        self.manager.state.lock().watchers.get_mut(self.id as usize)?.as_mut().map(access)
     }
 }
 

@@ -35,10 +35,13 @@
 //!   changes and the client gets its reply. So a removed watch cannot return after a reconnect.
 //! * A snapshot replaces the state without applying its changes one by one.
 //!   [`WatchManager::snapshot_installed`] computes their events as for a reconnect.
+//! * A watch may be replicated only after its client has moved. [`sent_events`] keeps such a late
+//!   watch from repeating the events of the new connection.
 //! * A read-only session exists on this member only, so its watches are not replicated.
 
 mod manager;
 mod replicate;
+mod sent_events;
 mod table;
 
 pub(crate) use manager::{WatchManager, Watcher, kinds_of};

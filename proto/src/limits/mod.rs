@@ -264,6 +264,10 @@ pub const CATCH_UP_ZNODES_MAX: usize = 65_536;
 /// At the limit: the server closes the connection when the client sends a further list of watches.
 pub const CATCH_UP_DELIVERED_BYTES_MAX: usize = 64 << 20;
 
+/// Events after a reconnect that a member remembers as sent, with 16 bytes each.
+/// At the limit: a watch that is replicated late may send the further events again.
+pub const SENT_EVENTS_REMEMBERED_MAX: usize = 1_024;
+
 /// Bytes of encoded paths from which a setWatches request counts as full. Client libraries split
 /// their lists at 128 KiB.
 /// At the limit: the request is a part of a list. It does not replace the replicated watches by

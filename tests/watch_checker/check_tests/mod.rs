@@ -290,6 +290,39 @@ fn event_may_be_repeated_for_a_late_replicated_watch() {
 }
 
 #[test]
+fn late_replicated_watch_repeats_no_event_on_the_same_connection() {
+    HistoryBuilder::new(ReconnectBehavior::Nothing)
+        .write(6, "/a")
+        .set_watch(5, Watch::Data, "/a")
+        .disconnect()
+        .connect(5)
+        .receive(6, DataChanged, "/a")
+        .receive(6, DataChanged, "/a")
+        .reply(9)
+        .check(1, &[ViolationKind::Duplicate]);
+}
+
+#[test]
+fn watch_that_was_set_again_may_repeat_its_event_on_a_later_connection() {
+    let history = || {
+        HistoryBuilder::new(ReconnectBehavior::Nothing)
+            .write(6, "/a")
+            .set_watch(4, Watch::Data, "/a")
+            .disconnect()
+            .connect(4)
+            .set_watch(5, Watch::Data, "/a")
+            .observe(Observation::WriteAcknowledged)
+            .receive(6, DataChanged, "/a")
+            .reply(7)
+            .disconnect()
+            .connect(7)
+            .receive(6, DataChanged, "/a")
+    };
+    history().freeze_member(900, 3_000).check(1, NO_VIOLATIONS);
+    history().check(1, &[ViolationKind::Duplicate]);
+}
+
+#[test]
 fn replaced_unreplicated_watch_may_miss_events() {
     let history = |wait| {
         let history = HistoryBuilder::new(ReconnectBehavior::Nothing)

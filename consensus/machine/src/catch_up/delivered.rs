@@ -6,6 +6,7 @@ use hashbrown::{HashMap, HashSet};
 use proto::path::ancestors;
 use proto::{Event, EventKind, ZnodePath, Zxid, limits};
 
+use super::CatchUp;
 use crate::command::WatchKind;
 use crate::history::{ChangePosition, History};
 
@@ -16,8 +17,8 @@ use crate::history::{ChangePosition, History};
 pub struct DeliveredEvents {
     /// Events inferred from the tree.
     inferred: HashSet<(EventKind, ZnodePath), RandomState>,
-    /// Events of one-shot watches from the history.
-    one_shot: HashSet<EventId, RandomState>,
+    /// Events of one-shot watches from the history, and those that the caller has added.
+    single: HashSet<EventId, RandomState>,
     /// Persistent watches, each with the zxid since which it has received all events, missed and
     /// live ones.
     persistent: HashMap<ZnodePath, Zxid, RandomState>,
@@ -32,9 +33,17 @@ pub struct DeliveredEvents {
     bytes: usize,
 }
 
-/// Zxid, ordinal of the change in the transaction, and kind of an event. A path would not do,
-/// because a multi may cause equal events.
-type EventId = (Option<Zxid>, u64, EventKind);
+/// Identifies an event, whichever watch receives it. A path would not do, because a multi may cause
+/// equal events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct EventId {
+    /// The transaction.
+    pub zxid: Zxid,
+    /// The number of changes before this one in the transaction.
+    pub ordinal: u32,
+    /// Tells the event of the znode from that of its parent.
+    pub kind: EventKind,
+}
 
 /// Estimated memory of an entry besides its path.
 const ENTRY_BYTES: usize = 64;
@@ -61,7 +70,11 @@ impl RecordedEvent {
     }
 
     fn id(&self, history: &History) -> EventId {
-        (self.event.zxid, history.ordinal(self.position), self.event.kind)
+        EventId {
+            zxid: self.event.zxid.unwrap_or(Zxid::ZERO),
+            ordinal: u32::try_from(history.ordinal(self.position)).unwrap_or(u32::MAX),
+            kind: self.event.kind,
+        }
     }
 }
 
@@ -69,7 +82,7 @@ impl DeliveredEvents {
     /// Whether no event was received and no watch left waiting.
     pub fn is_empty(&self) -> bool {
         self.inferred.is_empty()
-            && self.one_shot.is_empty()
+            && self.single.is_empty()
             && self.persistent.is_empty()
             && self.recursive.is_empty()
             && self.waiting.is_empty()
@@ -80,20 +93,27 @@ impl DeliveredEvents {
         self.bytes
     }
 
+    /// Records that the connection has received this event.
+    pub fn insert(&mut self, event: EventId) {
+        if self.single.insert(event) {
+            self.bytes += ENTRY_BYTES;
+        }
+    }
+
     /// Sorts the missed events, removes those that the connection has received, and records the
-    /// rest as received. Also returns whether all of them fit into one answer.
+    /// rest as received. The result is complete if all of them fit into one answer.
     pub(super) fn deduplicate(
         &mut self,
         history: &History,
         inferred: Vec<Event>,
         mut recorded: Vec<RecordedEvent>,
-    ) -> (Vec<Event>, bool) {
+    ) -> CatchUp {
         // Sort the event of a one-shot watch first, so that it is kept: it must not be dropped
         // below.
         recorded.sort_unstable_by_key(|recorded| (recorded.dedup_key(), !recorded.is_one_shot));
         recorded.dedup_by_key(|recorded| recorded.dedup_key());
-        if !self.one_shot.is_empty() {
-            recorded.retain(|recorded| !self.one_shot.contains(&recorded.id(history)));
+        if !self.single.is_empty() {
+            recorded.retain(|recorded| !self.single.contains(&recorded.id(history)));
         }
         recorded.retain(|recorded| !self.is_received_by_persistent_watch(recorded));
         let fits = recorded.len() <= limits::CATCH_UP_EVENTS_MAX;
@@ -103,14 +123,15 @@ impl DeliveredEvents {
         let mut events = inferred;
         events.retain(|event| self.inferred.insert((event.kind, event.path.clone())));
         self.bytes += events.iter().map(|event| memory_bytes(&event.path)).sum::<usize>();
+        let first = recorded.iter().take(limits::SENT_EVENTS_REMEMBERED_MAX);
+        let first_ids = first.map(|recorded| recorded.id(history)).collect();
         for recorded in recorded {
             if recorded.is_one_shot {
-                self.one_shot.insert(recorded.id(history));
-                self.bytes += ENTRY_BYTES;
+                self.insert(recorded.id(history));
             }
             events.push(recorded.event);
         }
-        (events, fits)
+        CatchUp { events, first_ids, is_complete: fits, ..CatchUp::default() }
     }
 
     /// Records that these watches have received all events since their zxids, and receive later

@@ -2,6 +2,7 @@
 
 use proto::{Event, EventKind, Permissions, ZnodePath, Zxid};
 
+use super::CatchUp;
 use super::delivered::{DeliveredEvents, RecordedEvent};
 use crate::acl::PermissionCheck;
 use crate::command::Identities;
@@ -37,15 +38,16 @@ impl<'a> EventSearch<'a> {
         persistent: Vec<(ZnodePath, Zxid)>,
         recursive: Vec<(ZnodePath, Zxid)>,
         delivered: &mut DeliveredEvents,
-    ) -> (Vec<Event>, bool) {
+    ) -> CatchUp {
         self.persistent_watches(&persistent);
         self.recursive_watches(&recursive);
         let Self { inferred, recorded, history, .. } = self;
-        let (events, fits) = delivered.deduplicate(history, inferred, recorded);
+        let caught_up = delivered.deduplicate(history, inferred, recorded);
         let mut all = persistent.iter().chain(&recursive).peekable();
-        let is_complete = all.peek().is_none() || fits && all.all(|(_, since)| *since >= history.pruned_to());
+        let is_complete = all.peek().is_none()
+            || caught_up.is_complete && all.all(|(_, since)| *since >= history.pruned_to());
         delivered.delivered_since(persistent, recursive);
-        (events, is_complete)
+        CatchUp { is_complete, ..caught_up }
     }
 
     /// Whether a transaction is after `since` and older than the history.

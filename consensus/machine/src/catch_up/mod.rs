@@ -21,7 +21,7 @@ use crate::watch::{ArmedWatch, FiredEvent};
 use event_search::EventSearch;
 use one_shot::FirstEvent;
 
-pub use delivered::DeliveredEvents;
+pub use delivered::{DeliveredEvents, EventId};
 
 /// The events and the remaining watches of a reconnecting client.
 #[derive(Debug, Default)]
@@ -29,6 +29,8 @@ pub struct CatchUp {
     /// Missed events that this connection has not received yet. Events inferred from the tree come
     /// first and have no zxid. Events from the history follow, ordered by zxid.
     pub events: Vec<Event>,
+    /// The ids of the events from the history, up to [`proto::limits::SENT_EVENTS_REMEMBERED_MAX`].
+    pub first_ids: Vec<EventId>,
     /// Watches that are still waiting: the lists of the request without the one-shot watches that
     /// fired. Their zxid has no meaning.
     pub waiting: SetWatches,
@@ -58,14 +60,12 @@ pub(crate) fn catch_up(
     let child = search.one_shot_watches(WatchKind::Child, &watches.child, delivered);
     let (persistent, recursive) = (distinct(&watches.persistent), distinct(&watches.recursive));
     let received = since.max(received);
-    let (events, is_complete) =
-        search.finish(parse(&persistent, received), parse(&recursive, received), delivered);
+    let caught_up = search.finish(parse(&persistent, received), parse(&recursive, received), delivered);
     let (persistent, recursive) =
         [persistent, recursive].map(|list| list.into_iter().cloned().collect()).into();
     CatchUp {
-        events,
         waiting: SetWatches { relative_zxid: since, data, exist, child, persistent, recursive },
-        is_complete,
+        ..caught_up
     }
 }
 
@@ -110,8 +110,7 @@ pub(crate) fn missed_events<'a>(
             watch.kind.list(&mut waiting).push(Text::from(path.as_str()));
         }
     }
-    let (events, is_complete) = search.finish(persistent, recursive, delivered);
-    CatchUp { events, waiting, is_complete }
+    CatchUp { waiting, ..search.finish(persistent, recursive, delivered) }
 }
 
 /// Returns the first event of a one-shot watch since it was set.

@@ -192,6 +192,9 @@ pub(super) fn restore_watches(
     }
     let kinds = ListedKinds::of(op);
     client.catch_up.listed_kinds = client.catch_up.listed_kinds.max(kinds);
+    if kinds == ListedKinds::All {
+        client.watcher.expect_late_watches(false);
+    }
     let mut events = Vec::new();
     match &mut client.catch_up.phase {
         Phase::LoggingIn => {
@@ -212,7 +215,7 @@ pub(super) fn restore_watches(
     let identities = Identities { address: &client.address, authenticated: &client.identities };
     let delivered = client.catch_up.delivered_to(watches);
     let caught_up = machine.catch_up_after(watches, received, identities, delivered);
-    count(machine, client, &caught_up, CatchUpCause::SetWatches, watches.relative_zxid.max(received));
+    record(machine, client, &caught_up, CatchUpCause::SetWatches, watches.relative_zxid.max(received));
     events.extend(caught_up.events);
     events.sort_by_key(|event| event.zxid);
     out.extend(Delivery::missed_events(events));
@@ -254,7 +257,7 @@ fn events_of_known_watches(
     };
     let identities = Identities { address: &client.address, authenticated: &client.identities };
     let caught_up = machine.missed_events(client.session, seen, identities, &mut client.catch_up.delivered);
-    count(machine, client, &caught_up, CatchUpCause::Attach, received);
+    record(machine, client, &caught_up, CatchUpCause::Attach, received);
     // These watches are replicated already.
     client.watcher.register_all(&caught_up.waiting, |_, _| {});
     caught_up.events
@@ -289,14 +292,20 @@ fn send_events_of_late_watches(machine: &Machine, client: &mut ClientState, out:
         }
         let identities = Identities { address: &client.address, authenticated: &client.identities };
         let delivered = state.delivered_to_old_watches();
+        // Other watches, or the same ones set again, have fired since the reconnect.
+        for event in client.watcher.sent_events() {
+            delivered.insert(event);
+        }
         let caught_up = machine.missed_by_late_watches(client.session, &late, identities, delivered);
-        count(machine, client, &caught_up, CatchUpCause::Late, late.relative_zxid);
+        record(machine, client, &caught_up, CatchUpCause::Late, late.relative_zxid);
         out.extend(Delivery::missed_events(caught_up.events));
         client.watcher.register_all(&caught_up.waiting, |_, _| {});
     }
 }
 
-fn count(machine: &Machine, client: &ClientState, caught_up: &CatchUp, cause: CatchUpCause, since: Zxid) {
+/// Records the events of a step as sent, and counts them.
+fn record(machine: &Machine, client: &ClientState, caught_up: &CatchUp, cause: CatchUpCause, since: Zxid) {
+    client.watcher.record_sent(&caught_up.first_ids);
     let metrics = &client.metrics.watches;
     metrics.replayed(cause).inc_by(caught_up.events.len() as u64);
     if !caught_up.is_complete {
