@@ -35,7 +35,8 @@ struct Arguments {
     /// The ZooKeeper version to compare with.
     #[arg(long, value_enum, default_value_t = Reference::Apache39)]
     server: Reference,
-    /// Number of members of Corral. The clients are spread over them.
+    /// Number of members of Corral. The clients are spread over them. With more than one, requests
+    /// about the list of members are left out.
     #[arg(long, default_value_t = 1)]
     members: usize,
     /// Number of server pairs that run in parallel.

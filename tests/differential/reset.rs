@@ -8,9 +8,13 @@ use proto::Stat;
 
 use super::values::SUPER_USER;
 
+/// The list of members. An ensemble has other data there than a single server, and rejects changes
+/// of it, so it is compared between single servers only.
+pub(super) const CONFIG_ZNODE: &str = "/zookeeper/config";
+
 /// The reserved znodes, and the permissions of all clients on them.
 const RESERVED: [(&str, i32); 4] =
-    [("/", 31), ("/zookeeper", 31), ("/zookeeper/quota", 31), ("/zookeeper/config", 1)];
+    [("/", 31), ("/zookeeper", 31), ("/zookeeper/quota", 31), (CONFIG_ZNODE, 1)];
 
 /// Number of requests in flight.
 const IN_FLIGHT_MAX: usize = 200;
@@ -20,14 +24,18 @@ const IN_FLIGHT_MAX: usize = 200;
 pub(super) struct SuperUser {
     connection: Connection,
     _session: ConnectResponse,
+    /// The reserved znodes that it resets.
+    compared: &'static [(&'static str, i32)],
 }
 
 impl SuperUser {
-    pub(super) fn new(address: std::net::SocketAddr) -> Self {
+    pub(super) fn new(address: std::net::SocketAddr, compares_config: bool) -> Self {
         let (mut connection, response) = Connection::open(address, 60_000);
         let reply = connection.call(&Op::auth("digest", SUPER_USER.as_bytes()));
         assert_eq!(reply.err, 0, "authentication of the super user failed: {reply:?}");
-        Self { connection, _session: response }
+        let [without_config @ .., _] = &RESERVED;
+        let compared: &[_] = if compares_config { &RESERVED } else { without_config };
+        Self { connection, _session: response, compared }
     }
 
     /// Deletes all other znodes, and resets data and ACL of the reserved ones.
@@ -47,7 +55,8 @@ impl SuperUser {
         }
         let ops: Vec<Op> = all.iter().rev().map(|path| Op::delete(path)).collect();
         self.call_all_successfully(&ops);
-        let ops: Vec<Op> = RESERVED
+        let ops: Vec<Op> = self
+            .compared
             .iter()
             .flat_map(|(path, perms)| {
                 [Op::set_acl(path, *perms, "world", "anyone"), Op::set_data(path, b"", -1)]
@@ -57,7 +66,7 @@ impl SuperUser {
     }
 
     fn stats(&mut self) -> Vec<Stat> {
-        let ops: Vec<Op> = RESERVED.iter().map(|(path, _)| Op::exists(path, false)).collect();
+        let ops: Vec<Op> = self.compared.iter().map(|(path, _)| Op::exists(path, false)).collect();
         self.call_all(&ops).iter().map(Reply::stat).collect()
     }
 

@@ -110,6 +110,21 @@ pub enum Step {
     },
 }
 
+impl Step {
+    /// Returns the requests that the step carries.
+    pub(super) fn requests(&self) -> &[Request] {
+        match self {
+            Self::Requests { requests, .. } => requests,
+            Self::SetWatches { request, .. } | Self::Unauthenticated(request) => {
+                std::slice::from_ref(request)
+            }
+            Self::Disconnect(_) | Self::Reconnect(..) | Self::OpenAndClose(_) | Self::InvalidBytes { .. } => {
+                &[]
+            }
+        }
+    }
+}
+
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", schema::operation_name(self.op))?;

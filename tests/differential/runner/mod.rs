@@ -85,7 +85,8 @@ impl ServerPair {
         let ensembles = options.each_ref().map(Ensemble::start);
         std::thread::sleep(if requires_auth { SETTLE_TIME_WITH_AUTH } else { SETTLE_TIME });
         let servers = ensembles.each_ref().map(|ensemble| ServerClients::new(ensemble.addresses()));
-        let super_users = servers.each_ref().map(|server| SuperUser::new(server.address()));
+        let compares_config = !has_ensemble(&servers);
+        let super_users = servers.each_ref().map(|server| SuperUser::new(server.address(), compares_config));
         Self {
             _ensembles: ensembles,
             servers,
@@ -114,6 +115,9 @@ impl ServerPair {
                 self.super_users.iter_mut().for_each(|super_user| {
                     super_user.ping();
                 });
+            }
+            if has_ensemble(&self.servers) && step.requests().iter().any(concerns_members) {
+                continue;
             }
             let exchanges = self.run_step(step);
             if let Some(log) = &mut log {
@@ -281,7 +285,7 @@ impl ServerPair {
     }
 
     fn barrier_request(&self) -> Request {
-        let is_single_member = self.servers.iter().all(|server| server.members() == 1);
+        let is_single_member = !has_ensemble(&self.servers);
         let builder = RequestBuilder::default();
         // A single member sends events in order, so a ping suffices. Other members must apply the
         // change first, so use a sync.
@@ -376,4 +380,14 @@ fn sort_events(messages: &mut [Message]) {
     for group in messages.chunk_by_mut(is_same_transaction) {
         group.sort_by(|a, b| a.fields.cmp(&b.fields));
     }
+}
+
+fn has_ensemble(servers: &[ServerClients]) -> bool {
+    servers.iter().any(|server| server.members() > 1)
+}
+
+/// Whether the reply depends on the list of members, which a single server does not have.
+fn concerns_members(request: &Request) -> bool {
+    let path = reset::CONFIG_ZNODE.as_bytes();
+    request.op == proto::OpCode::Reconfig as i32 || request.body.windows(path.len()).any(|part| part == path)
 }
