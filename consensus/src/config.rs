@@ -43,6 +43,8 @@ pub struct Config {
     pub retention: LogRetention,
     /// Delay after each sync of the log, to simulate a slower disk in benchmarks. Otherwise zero.
     pub sync_delay: Duration,
+    /// Whether a sync of the log may begin before earlier ones have ended.
+    pub overlaps_syncs: bool,
     /// Settings that this member stamps into log entries while it leads. They should be the same on
     /// all members.
     pub entry_flags: EntryFlags,
@@ -290,6 +292,7 @@ mod tests {
             sync_limit: Duration::from_secs(10),
             retention: LogRetention::default(),
             sync_delay: Duration::ZERO,
+            overlaps_syncs: false,
             entry_flags: EntryFlags::default(),
             container_cleanup: ContainerCleanup::default(),
             state_bytes_max: None,

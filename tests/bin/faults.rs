@@ -48,7 +48,7 @@ struct Arguments {
     #[arg(long, default_value_t = 4)]
     rounds: u64,
     /// Number of the first ensemble. It decides the number of members, the length of their logs,
-    /// and whether members are reconfigured.
+    /// whether their syncs overlap, and whether members are reconfigured.
     #[arg(long, default_value_t = 0)]
     first_ensemble: u64,
     /// Print each fault.
@@ -140,7 +140,7 @@ fn kinds_for_ensemble(kinds: &[FaultKind], ensemble_number: u64) -> Vec<FaultKin
 }
 
 /// Returns the options of an ensemble. The log is compacted every few seconds, or several times a
-/// second.
+/// second. Syncs overlap in one ensemble of three.
 fn ensemble_options(members: usize, kinds: &[FaultKind], ensemble_number: u64) -> EnsembleOptions {
     let mut options = EnsembleOptions::members(members)
         .on_disk()
@@ -149,6 +149,7 @@ fn ensemble_options(members: usize, kinds: &[FaultKind], ensemble_number: u64) -
         .with_clock_shifts()
         .with_disk_faults();
     options = options.with_config_line("znode.container.checkIntervalMs=1000");
+    options = options.with_config_line(&format!("corral.overlapSyncs={}", ensemble_number % 3 == 1));
     // Keep enough log for the observer, even on a busy machine.
     let retention = if ensemble_number % 4 < 2 { [1_000, 2_000, 1_024] } else { [300, 1_000, 64] };
     for (key, bound) in ["snapshotEvery", "logKeep", "logMaxMiB"].into_iter().zip(retention) {

@@ -12,6 +12,8 @@ pub(crate) const SOURCE: &str = "disk_faults.c";
 pub enum DiskFault {
     /// Writes fail with "no space left on device".
     NoSpace,
+    /// Syncs fail with "no space left on device", as on a copy-on-write file system.
+    NoSpaceAtSync,
     /// Writes fail with an I/O error.
     WriteError,
     /// Syncs fail with an I/O error.
@@ -26,6 +28,7 @@ impl DiskFault {
     fn script_line(self, part_of_path: &str) -> String {
         let (operation, number) = match self {
             Self::NoSpace => ("write", 28),
+            Self::NoSpaceAtSync => ("sync", 28),
             Self::WriteError => ("write", 5),
             Self::SyncError => ("sync", 5),
             Self::SlowSync(delay) => ("slow", delay.as_micros()),

@@ -72,6 +72,8 @@ fn main() -> ExitCode {
 /// Starts members with the old binary. Under load, upgrades them, goes back, and upgrades again.
 fn upgrade_and_return(old: &PathBuf) -> (Ensemble, Load) {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
+    // The old binary ignores the key, and must read the frames that the new one writes with it.
+    ensemble.append_config_line(2, "corral.overlapSyncs=true");
     for id in ensemble.ids() {
         ensemble.set_binary(id, Some(old.clone()));
         ensemble.start_member(id);

@@ -17,8 +17,8 @@ use futures_util::stream::FuturesUnordered;
 use machine::EntryFlags;
 use openraft::impls::OneshotResponder;
 use proto::limits::{
-    BATCH_BYTES_MAX, BATCH_TRANSACTIONS_MAX, LARGE_TRANSACTION_BYTES, SEQUENCER_QUEUE_BYTES_MAX,
-    SEQUENCER_QUEUE_MAX,
+    BATCH_BYTES_MAX, BATCH_TRANSACTIONS_MAX, BATCHES_IN_FLIGHT_MAX, LARGE_TRANSACTION_BYTES,
+    SEQUENCER_QUEUE_BYTES_MAX, SEQUENCER_QUEUE_MAX,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::debug;
@@ -108,6 +108,7 @@ impl Sequencer {
         log: impl RaftLog,
         leadership: watch_channel::Receiver<Leadership>,
         flags: EntryFlags,
+        overlaps_syncs: bool,
         memory_limit: Arc<MemoryLimit>,
         disk_limit: Arc<DiskLimit>,
     ) -> Self {
@@ -119,6 +120,7 @@ impl Sequencer {
             generation_sender,
             queue: receiver,
             flags,
+            entries_under_load: if overlaps_syncs { BATCHES_IN_FLIGHT_MAX } else { 2 },
             memory_limit,
             disk_limit,
             generation: 0,
@@ -222,6 +224,9 @@ struct SequencerTask<L> {
     generation_sender: watch_channel::Sender<Option<u64>>,
     queue: mpsc::Receiver<QueuedTransaction>,
     flags: EntryFlags,
+    /// The number of entries in flight to aim at. More than two gain nothing if each must wait for
+    /// the sync before it.
+    entries_under_load: usize,
     memory_limit: Arc<MemoryLimit>,
     disk_limit: Arc<DiskLimit>,
     generation: u64,
@@ -264,7 +269,7 @@ impl<L: RaftLog> SequencerTask<L> {
         loop {
             while in_flight.len() < self.memory_limit.entries_in_flight_max() {
                 self.drain_queue(&mut waiting);
-                if !waiting.should_propose(transactions_in_flight) {
+                if !waiting.should_propose(transactions_in_flight, self.entries_under_load) {
                     break;
                 }
                 self.log.batched(waiting.since.map_or(Duration::ZERO, |since| since.elapsed()));
@@ -327,11 +332,12 @@ impl PendingTransactions {
     /// Whether to propose an entry now, with `in_flight` transactions proposed and not yet applied.
     ///
     /// The cost of an entry hardly depends on its size, so few large entries are faster than many
-    /// small ones. Transactions therefore wait until they are as many as those in flight, or until
-    /// these are applied. A single transaction never waits. Under load there are mostly two entries
-    /// in flight, each with half of the transactions.
-    fn should_propose(&self, in_flight: usize) -> bool {
-        !self.transactions.is_empty() && (self.transactions.len() >= in_flight || self.fills_entry())
+    /// small ones. Transactions therefore wait until they are `1 / entries` of all, or until those
+    /// in flight are applied. A single transaction never waits. Under load there are mostly that
+    /// many `entries` in flight, of equal size.
+    fn should_propose(&self, in_flight: usize, entries: usize) -> bool {
+        let waiting = self.transactions.len();
+        waiting > 0 && (waiting * entries >= waiting + in_flight || self.fills_entry())
     }
 
     /// Takes as many as one entry may carry, but at least one if there is any.
@@ -410,7 +416,6 @@ mod tests {
     use futures_util::FutureExt;
     use machine::Machine;
     use parking_lot::Mutex;
-    use proto::limits::BATCHES_IN_FLIGHT_MAX;
     use proto::{Attachment, MemberId, SessionId};
     use tokio::sync::oneshot;
 
@@ -484,7 +489,8 @@ mod tests {
         let (sender, receiver) = watch_channel::channel(leadership);
         let flags = EntryFlags::QUOTA_ENFORCED;
         let disk_limit = Arc::new(DiskLimit::new(Arc::default(), Duration::from_secs(1)));
-        let sequencer = Sequencer::start(&tasks, log.clone(), receiver, flags, memory_limit, disk_limit);
+        let sequencer =
+            Sequencer::start(&tasks, log.clone(), receiver, flags, false, memory_limit, disk_limit);
         (sequencer, log, sender, tasks)
     }
 
@@ -508,12 +514,13 @@ mod tests {
     #[test]
     fn transactions_wait_until_they_equal_those_in_flight() {
         let mut waiting = PendingTransactions::default();
-        assert!(!waiting.should_propose(0), "nothing waits");
+        assert!(!waiting.should_propose(0, 2), "nothing waits");
         waiting.push(Bytes::new());
-        assert!(waiting.should_propose(0) && waiting.should_propose(1));
-        assert!(!waiting.should_propose(2));
+        assert!(waiting.should_propose(0, 2) && waiting.should_propose(1, 2));
+        assert!(!waiting.should_propose(2, 2));
+        assert!(waiting.should_propose(3, 4) && !waiting.should_propose(4, 4), "a third, for four entries");
         waiting.push(vec![0; BATCH_BYTES_MAX].into());
-        assert!(waiting.should_propose(1_000), "the entry is full, so waiting gains nothing");
+        assert!(waiting.should_propose(1_000, 2), "the entry is full, so waiting gains nothing");
     }
 
     #[tokio::test(start_paused = true)]

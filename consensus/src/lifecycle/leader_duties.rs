@@ -72,6 +72,7 @@ impl LeaderDuties {
             metered,
             leadership.clone(),
             config.entry_flags,
+            config.overlaps_syncs,
             memory_limit,
             disk_limit.clone(),
         );

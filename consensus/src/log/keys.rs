@@ -36,3 +36,7 @@ pub(super) const CLUSTER_KEY: [u8; 1] = [7];
 
 /// `tag` → pairs of member id and incarnation: u64be each; absent while all have the first one
 pub(super) const INCARNATIONS_KEY: [u8; 1] = [8];
+
+/// Never stored. A frame "deletes" a key with this tag to say that it overlaps earlier frames, see
+/// `journal::frame`.
+pub(super) const OVERLAP_TAG: u8 = 9;

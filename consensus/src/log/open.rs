@@ -43,12 +43,19 @@ impl Log {
         dir: &Path,
         member: MemberId,
         sync_delay: Duration,
+        overlaps_syncs: bool,
         bytes_max: u64,
         guard: Arc<SpaceGuard>,
     ) -> Result<Self, Fault> {
-        let (mut writer, contents) =
+        let (mut writer, mut contents) =
             guard.retry(|| open_journal(dir, member, sync_delay, LogLimits::for_log(bytes_max)))?;
         writer.set_guard(guard);
+        if overlaps_syncs {
+            writer
+                .overlap_syncs()
+                .map_err(|error| Fault::Other(format!("start the sync threads: {error}")))?;
+            contents.cache.set_padding(journal::PAGE_BYTES as u64);
+        }
         let sync_time = measure_sync(&mut writer, member)?;
         // After the measurement, which it would delay.
         writer.prepare_next_segment();

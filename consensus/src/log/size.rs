@@ -21,6 +21,8 @@ const GROUP_ENTRIES: u64 = 64;
 pub(super) struct LogSize {
     groups: VecDeque<EntryGroup>,
     bytes: u64,
+    /// Bytes that each entry may take on disk in addition.
+    padding: u64,
 }
 
 #[derive(Debug)]
@@ -31,6 +33,11 @@ struct EntryGroup {
 }
 
 impl LogSize {
+    /// Counts this many more bytes for each entry, present or future.
+    pub(super) fn set_padding(&mut self, bytes: u64) {
+        self.padding = bytes;
+    }
+
     /// Adds the next entry. Tells whether it starts a new group.
     pub(super) fn add(&mut self, entry: &Entry) -> bool {
         let bytes = record::size(entry) as u64;
@@ -68,13 +75,14 @@ impl LogSize {
     /// The position up to which entries must be purged to keep at most half of `bytes_max`;
     /// `None` if all entries together have no more than `bytes_max`.
     pub(super) fn purge_target(&self, bytes_max: u64) -> Option<LogId> {
-        if self.bytes <= bytes_max {
+        let padding = |first: u64, last: LogId| self.padding * (last.index() + 1 - first);
+        let mut left = self.bytes + padding(self.groups.front()?.first, self.groups.back()?.last);
+        if left <= bytes_max {
             return None;
         }
-        let mut left = self.bytes;
         let mut purged = self.groups.iter().take_while(|group| {
             let is_purged = left > bytes_max / 2;
-            left -= group.bytes;
+            left -= group.bytes + padding(group.first, group.last);
             is_purged
         });
         purged.by_ref().last().map(|group| group.last)
@@ -113,6 +121,15 @@ mod tests {
         // Of 20 MiB and a little, 5 MiB may stay. The rest is 16 groups of two entries each.
         assert_eq!(size.purge_target(10 << 20), Some(id(1, 31)));
         assert_eq!(size.purge_target(0), Some(id(1, 39)));
+    }
+
+    #[test]
+    fn padding_counts_towards_the_limit() {
+        let mut size = log_size_of((0..640).map(|index| RaftEntry::new(id(1, index), EntryPayload::Blank)));
+        assert_eq!(size.purge_target(2 << 20), None);
+        size.set_padding(4_096);
+        // Three of the ten groups fit into 1 MiB.
+        assert_eq!(size.purge_target(2 << 20), Some(id(1, 7 * 64 - 1)));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tracing::error;
 
-use super::disk::Disk;
+use super::disk::{Disk, complete};
 use super::entry_cache::Ticket;
 use super::keys;
 use super::record;
@@ -74,7 +74,7 @@ pub(super) trait WriteProgress: Send + 'static {
 pub(super) fn start<D: Disk>(
     disk: D,
     jobs: mpsc::Receiver<LogJob>,
-    progress: impl WriteProgress,
+    progress: impl WriteProgress + Clone,
 ) -> io::Result<JoinHandle<()>> {
     // A queue of tokio has no receive with a time limit outside of a runtime.
     let timer = runtime::Builder::new_current_thread().enable_time().build()?;
@@ -100,6 +100,7 @@ pub(super) struct PendingWrite {
     pub(super) batch: LogBatch,
     waiters: Vec<Waiter>,
     jobs: usize,
+    appends: usize,
     bytes: usize,
     entries: usize,
     /// The last append among them.
@@ -117,7 +118,7 @@ impl PendingWrite {
     }
 }
 
-impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
+impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
     fn run(mut self, timer: &Runtime) {
         if let Err(fault) = self.write_until_stopped(timer) {
             error!(%fault, "the log cannot be written: stopping this member");
@@ -128,6 +129,8 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
     fn write_until_stopped(&mut self, timer: &Runtime) -> Result<(), Fault> {
         let mut next = self.jobs.blocking_recv();
         while let Some(first) = next {
+            // Jobs that arrive during this wait share the write.
+            self.disk.wait_until_ready();
             let pending = self.collect(first);
             let stop = pending.stop;
             self.write(pending)?;
@@ -168,6 +171,7 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
         pending.jobs += 1;
         match job {
             LogJob::Append { entries, committed, ticket, flushed } => {
+                pending.appends += 1;
                 pending.appended = Some(ticket);
                 pending.set_committed(committed);
                 pending.batch.put_entries(&entries);
@@ -219,23 +223,24 @@ impl<D: Disk, S: WriteProgress> LogWriter<D, S> {
 
     /// Writes the jobs and notifies their callers.
     pub(super) fn write(&mut self, pending: PendingWrite) -> Result<(), Fault> {
-        let PendingWrite { batch, waiters, appended, sync, purged, entries, .. } = pending;
+        let PendingWrite { batch, waiters, jobs, appends, appended, sync, purged, entries, .. } = pending;
         let started = Instant::now();
-        if let Err(fault) = self.disk.write(batch, sync) {
-            for waiter in waiters {
-                waiter.notify(Err(io::Error::other(fault.to_string())));
+        let progress = self.progress.clone();
+        let done = move |result: &Result<(), Fault>| {
+            if result.is_ok() && entries > 0 {
+                progress.synced(started.elapsed(), entries);
             }
-            return Err(fault);
+            if let (Ok(()), Some(ticket)) = (result, appended) {
+                progress.saved(ticket);
+            }
+            for waiter in waiters {
+                waiter.notify(result.as_ref().copied().map_err(|fault| io::Error::other(fault.to_string())));
+            }
+        };
+        if appends == jobs {
+            return self.disk.append(batch, done);
         }
-        if entries > 0 {
-            self.progress.synced(started.elapsed(), entries);
-        }
-        if let Some(ticket) = appended {
-            self.progress.saved(ticket);
-        }
-        for waiter in waiters {
-            waiter.notify(Ok(()));
-        }
+        complete(self.disk.write(batch, sync), done)?;
         if purged { self.disk.free() } else { Ok(()) }
     }
 

@@ -232,6 +232,7 @@ impl SimCluster {
             sync_limit: SYNC_LIMIT,
             retention: self.retention,
             sync_delay: Duration::ZERO,
+            overlaps_syncs: false,
             feature_levels: self.builds.config(build),
             entry_flags: EntryFlags::RECONFIG_ENABLED,
             container_cleanup: ContainerCleanup {

@@ -16,6 +16,10 @@ pub const LOG_JOBS_PER_SYNC_MAX: usize = 4_096;
 /// At the limit: the rest waits for the next write.
 pub const LOG_BYTES_PER_SYNC_MAX: usize = 8 << 20;
 
+/// Syncs of the log that run at the same time with `corral.overlapSyncs`.
+/// At the limit: new entries wait, and share the next sync.
+pub const LOG_SYNCS_IN_FLIGHT_MAX: usize = 4;
+
 /// Time without a write after which the log writer adds an empty frame. Only a frame that follows
 /// distinguishes a damaged frame from an interrupted write.
 /// On timeout: the frame is written, which costs one sync after each burst of writes.

@@ -21,6 +21,8 @@ pub(crate) fn ensemble_options(server: ServerKind, members: usize, delay: Durati
     let options = EnsembleOptions { tick_ms: 2_000, server, ..EnsembleOptions::members(members).on_disk() };
     let options =
         options.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag(HEAP);
+    let is_slow_corral = !server.is_apache() && !delay.is_zero();
+    let options = if is_slow_corral { options.with_config_line("corral.overlapSyncs=true") } else { options };
     // The delay applies to all syncs of a member, not only to those of its log, as on a slow disk.
     options.with_sync_delay(delay)
 }

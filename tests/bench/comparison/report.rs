@@ -19,6 +19,9 @@ pub(crate) fn report(results: &Results, charts: &[(String, String)]) -> String {
         let mut summaries = summarize(results, delay_ms);
         summaries.retain(|it| it.scenario.figures.contains(&it.figure));
         let _written = write!(out, "\n## {}\n\n", delay_heading(delay_ms));
+        if delay_ms > 0.0 {
+            out.push_str("Corral runs with `corral.overlapSyncs=true`.\n\n");
+        }
         out.push_str("Medians of all runs, with minimum and maximum if there were several.\n\n");
         out.push_str(&table(&summaries));
         out.push_str(&resource_table::table(results, delay_ms));

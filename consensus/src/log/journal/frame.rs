@@ -7,11 +7,16 @@
 //! Both checksums start with the salt of the file, which is secret. So neither data of a client nor
 //! old content of a recycled file is taken for a frame. The checksum of the header also avoids
 //! reading a long invalid frame to its end.
+//!
+//! A frame proves that all frames before it are durable, unless it ends with an [`Overlap`]. That
+//! is encoded as the deletion of the key `OVERLAP_TAG unsynced:u8 padding`. No record has such a
+//! key, so builds that know no overlap read the frame alike.
 
 use std::ops::Range;
 
 use bytes::{Buf, BufMut};
 
+use crate::log::keys::OVERLAP_TAG;
 use crate::log::write_batch;
 use crate::log::write_batch::LogBatch;
 
@@ -20,6 +25,8 @@ const CHECKED_HEADER: usize = 8 + 8;
 const HEADER: usize = CHECKED_HEADER + 4 + 4;
 /// Alignment of frames, for the search after damage.
 const ALIGNMENT: usize = 8;
+/// A frame with an [`Overlap`] ends at a multiple of this offset.
+pub(in crate::log) const PAGE_BYTES: usize = 4_096;
 
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
@@ -42,6 +49,25 @@ impl Frame<'_> {
     pub(super) fn size(&self) -> usize {
         (HEADER + self.changes.len()).next_multiple_of(ALIGNMENT)
     }
+
+    /// The first frame that may not have been durable when this frame was written.
+    pub(super) fn first_unsynced(&self) -> u64 {
+        match changes(self.changes).last().flatten() {
+            Some(DecodedChange::Delete { key: [OVERLAP_TAG, unsynced, ..] }) => {
+                self.number.saturating_sub(u64::from(*unsynced))
+            }
+            _ => self.number,
+        }
+    }
+}
+
+/// Describes a frame whose sync may overlap those of its neighbours.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Overlap {
+    /// The number of frames directly before it that are not durable yet.
+    pub(super) unsynced: u8,
+    /// Its offset in the segment.
+    pub(super) at: usize,
 }
 
 /// A decoded change.
@@ -74,6 +100,7 @@ pub(super) fn encode<'a>(
     number: u64,
     metadata: impl IntoIterator<Item = (&'a Vec<u8>, &'a Vec<u8>)>,
     changes: &LogBatch,
+    overlap: Option<Overlap>,
     out: &mut Vec<u8>,
 ) -> Range<usize> {
     out.clear();
@@ -103,6 +130,9 @@ pub(super) fn encode<'a>(
             }
         }
     }
+    if let Some(overlap) = overlap {
+        put_overlap(overlap, out);
+    }
     let written = HEADER..out.len();
     let length = written.len() as u64;
     out[..8].copy_from_slice(&number.to_le_bytes());
@@ -119,6 +149,16 @@ fn put(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     out.put_u8(PUT);
     put_bytes(key, out);
     put_bytes(value, out);
+}
+
+fn put_overlap(Overlap { unsynced, at }: Overlap, out: &mut Vec<u8>) {
+    let key = [OVERLAP_TAG, unsynced];
+    out.put_u8(DELETE);
+    let key_start = out.len() + size_of::<u64>();
+    let end = (at + key_start + key.len()).next_multiple_of(PAGE_BYTES) - at;
+    out.put_u64_le((end - key_start) as u64);
+    out.extend_from_slice(&key);
+    out.resize(end, 0);
 }
 
 fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
@@ -139,12 +179,11 @@ pub(super) fn read(salt: u32, bytes: &[u8]) -> Option<Frame<'_>> {
     (check == checksum(front, changes)).then_some(Frame { number, changes })
 }
 
-/// Tells whether `bytes` contains a frame with a higher number than `next`. A frame is written only
-/// after all frames before it are durable, so this proves that frame `next` once existed.
-pub(super) fn has_later_frame(salt: u32, bytes: &[u8], next: u64) -> bool {
-    (0..bytes.len()).step_by(ALIGNMENT).any(|at| {
-        let number = bytes[at..].first_chunk().map(|number| u64::from_le_bytes(*number));
-        number.is_some_and(|number| number > next) && read(salt, &bytes[at..]).is_some()
+/// Searches `bytes` for frames with a higher number than `next`. Returns each with its offset.
+pub(super) fn later_frames(salt: u32, bytes: &[u8], next: u64) -> impl Iterator<Item = (usize, Frame<'_>)> {
+    (0..bytes.len()).step_by(ALIGNMENT).filter_map(move |at| {
+        bytes[at..].first_chunk().filter(|number| u64::from_le_bytes(**number) > next)?;
+        Some((at, read(salt, &bytes[at..])?))
     })
 }
 
@@ -207,7 +246,7 @@ mod tests {
         batch.purge(3);
         let (key, value) = (keys::MEMBER_KEY.to_vec(), vec![9]);
         let mut out = b"what was here before".to_vec();
-        let written = encode(SALT, number, [(&key, &value)], &batch, &mut out);
+        let written = encode(SALT, number, [(&key, &value)], &batch, None, &mut out);
         assert_eq!(read(SALT, &out).unwrap().changes, &out[written]);
         out
     }
@@ -254,9 +293,23 @@ mod tests {
         bytes[160..].fill(0);
         let frame = encoded(6);
         bytes[240..240 + frame.len()].copy_from_slice(&frame);
-        assert!(has_later_frame(SALT, &bytes, 5));
-        assert!(!has_later_frame(SALT, &bytes, 6), "frame 6 is not later than itself");
-        assert!(!has_later_frame(SALT + 1, &bytes, 5));
+        let offsets = |salt, next| later_frames(salt, &bytes, next).map(|(at, _)| at).collect::<Vec<_>>();
+        assert_eq!(offsets(SALT, 5), [240]);
+        assert!(offsets(SALT, 6).is_empty(), "frame 6 is not later than itself");
+        assert!(offsets(SALT + 1, 5).is_empty());
+    }
+
+    #[test]
+    fn overlapping_frame_ends_with_its_page_and_names_the_unsynced_frames() {
+        assert_eq!(read(SALT, &encoded(5)).unwrap().first_unsynced(), 5);
+        let mut out = Vec::new();
+        for at in (0..=PAGE_BYTES).step_by(ALIGNMENT) {
+            encode(SALT, 5, [], &LogBatch::default(), Some(Overlap { unsynced: 2, at }), &mut out);
+            let frame = read(SALT, &out).unwrap();
+            assert_eq!((frame.first_unsynced(), (at + frame.size()) % PAGE_BYTES), (3, 0), "offset {at}");
+        }
+        // These bytes are permanent.
+        assert_eq!(out[HEADER..HEADER + 12], [2, 0xdf, 0x0f, 0, 0, 0, 0, 0, 0, 9, 2, 0]);
     }
 
     #[test]

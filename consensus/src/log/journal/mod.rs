@@ -3,14 +3,23 @@
 //! Each batch is one frame, written with one call and synced before the next frame. A segment
 //! starts with all metadata records, so the segments before it can be deleted. An index in memory
 //! maps each entry to its position in a file.
+//!
+//! With [`overlap`], frames of entries do not wait for the syncs before them. A power loss can then
+//! leave a torn frame before complete ones. None of them was acknowledged, because [`sync_queue`]
+//! reports in order. Each [`frame`] says which frames were durable when it was written, so the
+//! [`reader`] can tell such a hole from damage.
 
 mod frame;
 mod index;
+mod overlap;
 mod reader;
 mod segment;
 mod segment_pool;
+mod sync_queue;
 mod writer;
 
+#[cfg(test)]
+mod overlap_tests;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +33,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
+pub(super) use self::frame::PAGE_BYTES;
 use self::index::JournalIndex;
 use self::reader::ReadBuffer;
 use self::segment::JournalDir;

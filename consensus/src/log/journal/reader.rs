@@ -26,8 +26,8 @@ pub(super) struct JournalEnd {
 }
 
 /// Reads all frames in `dir`. An incomplete frame at the end is ignored, because it was never
-/// acknowledged. Anything else that is missing or invalid is damage. If `writable` is set, the
-/// result is durable on return, so that new frames can follow.
+/// acknowledged, and so are the frames that overlapped it. Anything else that is missing or invalid
+/// is damage. If `writable` is set, the result is durable on return, so that new frames can follow.
 pub(super) fn read_all(dir: &Path, writable: bool) -> Result<(JournalIndex, JournalEnd), Fault> {
     let read_error = |error: io::Error| Fault::disk(format!("read the log in {}", dir.display()), error);
     let (mut journal_index, mut end) =
@@ -50,33 +50,49 @@ pub(super) fn read_all(dir: &Path, writable: bool) -> Result<(JournalIndex, Jour
         let segment = Arc::new(segment);
         journal_index.add_segment(segment.clone());
         end = JournalEnd { next: number, at: HEADER_SIZE, capacity: bytes.len() };
+        let mut offsets = Vec::new();
         let mut last = None;
         while let Some(frame) = bytes.get(end.at..).and_then(|rest| frame::read(salt, rest)) {
             if frame.number != end.next {
                 break;
             }
             journal_index.add_frame(frame.changes, end.at + Frame::HEADER_SIZE)?;
-            last = Some(end.at);
+            offsets.push(end.at);
             end = JournalEnd { next: end.next + 1, at: end.at + frame.size(), ..end };
+            last = Some(frame);
         }
-        if frame::has_later_frame(salt, bytes.get(end.at..).unwrap_or_default(), end.next) {
-            return Err(damaged(&format!("invalid frame at byte {}", end.at)));
+        let mut orphans = Vec::new();
+        for (at, later) in frame::later_frames(salt, bytes.get(end.at..).unwrap_or_default(), end.next) {
+            if later.first_unsynced() > end.next {
+                return Err(damaged(&format!("invalid frame at byte {}", end.at)));
+            }
+            orphans.push(end.at + at);
         }
         // The segments before it were deleted only after its first frame was durable.
         if last.is_none() && number > 1 && journal_index.metadata().is_empty() {
             return Err(damaged("invalid first frame"));
         }
-        // After a failed sync, the last frame may be in the page cache only. Write it again.
-        if writable
-            && position + 1 == segment_count
-            && let Some(last) = last
-        {
-            let frame = &bytes[last..end.at.min(bytes.len())];
-            segment.file.write_all_at(frame, last as u64).map_err(read_error)?;
-            segment.file.sync_data().map_err(read_error)?;
+        if writable && position + 1 == segment_count {
+            let unsynced = last.map(|last| offsets[last.first_unsynced().saturating_sub(number) as usize]);
+            settle_end(&segment, &bytes[..end.at.min(bytes.len())], unsynced, &orphans)
+                .map_err(read_error)?;
         }
     }
     Ok((journal_index, end))
+}
+
+/// Makes the `valid` bytes of the last segment durable from the offset `unsynced` on, and erases
+/// the frames at the offsets `orphans`, which follow a hole.
+fn settle_end(segment: &Segment, valid: &[u8], unsynced: Option<usize>, orphans: &[usize]) -> io::Result<()> {
+    // After a failed sync, these frames may be in the page cache only, and count as clean there.
+    if let Some(at) = unsynced {
+        segment.file.write_all_at(&valid[at..], at as u64)?;
+    }
+    // A new frame that fills the hole would make them a part of the log.
+    for at in orphans {
+        segment.file.write_all_at(&[0; Frame::HEADER_SIZE], *at as u64)?;
+    }
+    segment.file.sync_data()
 }
 
 /// A part of a segment that was read at once.

@@ -55,6 +55,11 @@ impl Segment {
         Ok((salt.map(|salt| Self { salt, file, path: path.to_owned() }), bytes))
     }
 
+    /// Opens the file once more, for writing.
+    pub(super) fn reopen(&self) -> io::Result<File> {
+        File::options().write(true).open(&self.path)
+    }
+
     /// Tells whether the file has been recycled, because the member has deleted the segment.
     pub(super) fn is_recycled(&self) -> bool {
         let mut bytes = [0; HEADER_SIZE];

@@ -16,18 +16,18 @@ use crate::Fault;
 use crate::log::disk::{Disk, LogLimits};
 use crate::log::keys;
 use crate::log::recovery::LogReader;
-use crate::log::write_batch::LogBatch;
+use crate::log::write_batch::{LogBatch, LogChange};
 use crate::raft::types::{Batch, Entry, LogId};
 
 /// Bytes that a disk writes atomically.
 const SECTOR: usize = 512;
 
-fn entry(index: u64, bytes: usize) -> Entry {
+pub(super) fn entry(index: u64, bytes: usize) -> Entry {
     let body = format!("entry {index} ").into_bytes().into_iter().cycle().take(bytes).collect::<Bytes>();
     RaftEntry::new(LogId::new_term_index(1, index), EntryPayload::Normal(Batch(body)))
 }
 
-fn open(dir: &Path) -> Result<JournalWriter, Fault> {
+pub(super) fn open(dir: &Path) -> Result<JournalWriter, Fault> {
     Journal::open(dir, super::lock(dir)?, Duration::ZERO, LogLimits { memory: 0, segment: 1 << 20 })
 }
 
@@ -37,11 +37,11 @@ fn append(writer: &mut JournalWriter, entries: &[Entry]) {
     writer.write(batch, true).unwrap();
 }
 
-fn entries(journal: &Journal) -> Vec<Entry> {
+pub(super) fn entries(journal: &Journal) -> Vec<Entry> {
     journal.entries(0).map(Result::unwrap).collect()
 }
 
-fn files(dir: &Path) -> Vec<PathBuf> {
+pub(super) fn files(dir: &Path) -> Vec<PathBuf> {
     segment::Segment::list(dir).unwrap().into_iter().map(|(_, path)| path).collect()
 }
 
@@ -142,7 +142,7 @@ fn frame_of_another_file_is_ignored() {
     drop(open(dir.path()).unwrap());
     // A valid frame of another file, with a high number, after the end.
     let mut frame = Vec::new();
-    super::frame::encode(77, 1 << 40, [], &LogBatch::default(), &mut frame);
+    super::frame::encode(77, 1 << 40, [], &LogBatch::default(), None, &mut frame);
     let mut forged = before.clone();
     let end = after.iter().rposition(|byte| *byte != 0).unwrap().next_multiple_of(8);
     forged[end..end + frame.len()].copy_from_slice(&frame);
@@ -198,6 +198,9 @@ fn journal_matches_a_model_across_restarts() {
             0 => {
                 drop(writer);
                 writer = open(dir.path()).unwrap();
+                if random.random() {
+                    writer.overlap_syncs().unwrap();
+                }
             }
             1 if !model.entries.is_empty() => {
                 let from = random.random_range(model.next.saturating_sub(5)..=model.next);
@@ -223,8 +226,12 @@ fn journal_matches_a_model_across_restarts() {
                 model.entries.extend(new.into_iter().map(|entry| (entry.index(), entry)));
             }
         }
-        writer.write(batch, round % 3 > 0).unwrap();
-        writer.free().unwrap();
+        if matches!(batch.changes(), [LogChange::Entry { .. }, ..]) {
+            writer.append(batch, |result: &Result<(), Fault>| assert!(result.is_ok())).unwrap();
+        } else {
+            writer.write(batch, round % 3 > 0).unwrap();
+            writer.free().unwrap();
+        }
         let journal = writer.journal();
         assert!(entries(journal).iter().eq(model.entries.values()), "round {round}");
         assert_eq!(

@@ -10,17 +10,20 @@ use proto::limits::{DIRTY_BYTES_MAX, LOG_SEGMENT_BYTES_MIN};
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::Journal;
-use super::frame;
+use super::frame::{self, Overlap};
+use super::overlap::OverlappingSyncs;
 use super::reader::JournalEnd;
 use super::segment::{HEADER_SIZE, JournalDir, Segment, SpareFile};
 use super::segment_pool::SegmentPool;
 use crate::Fault;
 use crate::disk_space::SpaceGuard;
-use crate::log::disk::Disk;
+use crate::log::disk::{Completion, Disk, complete};
 use crate::log::write_batch::LogBatch;
 
 /// The only writer of a journal.
 pub(in crate::log) struct JournalWriter {
+    /// Dropped first, so that no sync outlives the lock of the journal.
+    syncs: Option<OverlappingSyncs>,
     journal: Journal,
     segment: Arc<Segment>,
     /// Position of the next frame.
@@ -53,12 +56,28 @@ impl JournalWriter {
             }
         };
         let (frame, guard) = (Vec::new(), Arc::default());
-        Ok(Self { journal, segment, end, segment_pool, segment_bytes_max, sync_delay, frame, guard })
+        Ok(Self {
+            syncs: None,
+            journal,
+            segment,
+            end,
+            segment_pool,
+            segment_bytes_max,
+            sync_delay,
+            frame,
+            guard,
+        })
     }
 
     /// Lets writes wait while the disk is full.
     pub(in crate::log) fn set_guard(&mut self, guard: Arc<SpaceGuard>) {
         self.guard = guard;
+    }
+
+    /// Lets the syncs of [`Disk::append`] overlap, with the guard that is set by now.
+    pub(in crate::log) fn overlap_syncs(&mut self) -> io::Result<()> {
+        self.syncs = Some(OverlappingSyncs::new(self.guard.clone(), self.sync_delay)?);
+        Ok(())
     }
 
     /// A reader of the same journal.
@@ -67,12 +86,12 @@ impl JournalWriter {
     }
 
     /// Encodes the changes as the next frame. Returns their range in the buffer.
-    fn encode(&mut self, changes: &LogBatch) -> Range<usize> {
+    fn encode(&mut self, changes: &LogBatch, overlap: Option<Overlap>) -> Range<usize> {
         let journal_index = self.journal.0.index.lock();
         // The first frame of a segment repeats the metadata records, because earlier segments can
         // be deleted.
         let metadata = (self.end.at == HEADER_SIZE).then(|| journal_index.metadata()).into_iter().flatten();
-        frame::encode(self.segment.salt, self.end.next, metadata, changes, &mut self.frame)
+        frame::encode(self.segment.salt, self.end.next, metadata, changes, overlap, &mut self.frame)
     }
 
     /// Prepares the file of the next segment in the background. So the log can go on for a while
@@ -83,6 +102,9 @@ impl JournalWriter {
 
     /// Starts the next segment.
     fn start_segment(&mut self) -> io::Result<()> {
+        if let Some(syncs) = &mut self.syncs {
+            syncs.close_segment();
+        }
         let (spare, capacity) = match self.segment_pool.take() {
             Some(spare) => {
                 let capacity = spare.capacity;
@@ -104,11 +126,11 @@ impl JournalWriter {
     /// Writes and syncs the changes as the next frame. Returns their range in the buffer. After an
     /// error it can be called again, and then overwrites the incomplete frame.
     fn write_frame(&mut self, batch: &LogBatch) -> io::Result<Range<usize>> {
-        let mut changes = self.encode(batch);
+        let mut changes = self.encode(batch, None);
         // A segment has at least one frame, of any size.
         if self.end.at + self.frame.len() > self.end.capacity && self.end.at > HEADER_SIZE {
             self.start_segment()?;
-            changes = self.encode(batch);
+            changes = self.encode(batch, None);
         }
         self.segment.file.write_all_at(&self.frame, self.end.at as u64)?;
         self.segment.file.sync_data()?;
@@ -116,6 +138,31 @@ impl JournalWriter {
             std::thread::sleep(self.sync_delay);
         }
         Ok(changes)
+    }
+
+    /// Writes the changes as the next frame, without a sync. Returns their range in the buffer.
+    /// Returns `None` at the end of a segment and after any error: [`Disk::write`] handles these.
+    fn write_overlapping_frame(&mut self, batch: &LogBatch) -> Option<Range<usize>> {
+        let syncs = self.syncs.as_mut()?;
+        let unsynced = syncs.wait_for_thread()?;
+        syncs.open_segment(&self.segment).ok()?;
+        let changes = self.encode(batch, Some(Overlap { unsynced, at: self.end.at }));
+        if self.end.at + self.frame.len() > self.end.capacity {
+            return None;
+        }
+        // This thread writes all frames in order, so a killed process leaves no hole.
+        self.segment.file.write_all_at(&self.frame, self.end.at as u64).ok()?;
+        Some(changes)
+    }
+
+    /// Moves the end behind the frame in the buffer, and adds its `changes` to the index.
+    fn advance(&mut self, changes: Range<usize>) -> Result<(), Fault> {
+        self.guard.record_write(self.frame.len() as u64);
+        let at = self.end.at + changes.start;
+        self.journal.0.index.lock().add_frame(&self.frame[changes], at)?;
+        self.end.next += 1;
+        self.end.at += self.frame.len();
+        Ok(())
     }
 }
 
@@ -134,8 +181,11 @@ fn continue_in(
 }
 
 impl Disk for JournalWriter {
-    /// Syncs every write: a frame proves that all frames before it are durable.
+    /// Syncs every write: its frame proves that all frames before it are durable.
     fn write(&mut self, batch: LogBatch, _sync: bool) -> Result<(), Fault> {
+        if let Some(syncs) = &self.syncs {
+            syncs.wait_for_all()?;
+        }
         let guard = self.guard.clone();
         let mut attempts = 0;
         let changes = guard.retry(|| {
@@ -147,12 +197,26 @@ impl Disk for JournalWriter {
             let ahead = (self.end.capacity.saturating_sub(self.end.at) as u64).min(DIRTY_BYTES_MAX / 2);
             let _full = fallocate(&self.segment.file, FallocateFlags::empty(), self.end.at as u64, ahead);
         }
-        guard.record_write(self.frame.len() as u64);
-        let at = self.end.at + changes.start;
-        self.journal.0.index.lock().add_frame(&self.frame[changes], at)?;
-        self.end.next += 1;
-        self.end.at += self.frame.len();
+        self.advance(changes)
+    }
+
+    fn append(&mut self, batch: LogBatch, done: impl Completion) -> Result<(), Fault> {
+        let Some(changes) = self.write_overlapping_frame(&batch) else {
+            return complete(self.write(batch, true), done);
+        };
+        let at = self.end.at;
+        if let Err(fault) = self.advance(changes) {
+            return complete(Err(fault), done);
+        }
+        let syncs = self.syncs.as_mut().expect("the frame overlaps");
+        syncs.start(self.frame.clone(), at, done);
         Ok(())
+    }
+
+    fn wait_until_ready(&self) {
+        if let Some(syncs) = &self.syncs {
+            syncs.wait_for_thread();
+        }
     }
 
     fn free(&mut self) -> Result<(), Fault> {

@@ -89,6 +89,9 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
     fact("connection throttle", &throttle.connections);
     fact("request throttle", &throttle.requests);
     fact("large requests", &throttle.large);
+    if consensus.overlaps_syncs {
+        fact("overlaps syncs", &true);
+    }
     if !consensus.sync_delay.is_zero() {
         fact("sync delay", &consensus.sync_delay);
     }
@@ -328,6 +331,7 @@ fn reads_admin_server_and_metrics_addresses() {
         "admin.forceHttps=true",
         "TLS needs `ssl.quorum.keyStore.location`, the file with this member's key and certificates",
     );
+    check("corral.overlapSyncs=true", "overlaps syncs: true");
     check("corral.inferDelivery=false", "infers delivery: false");
     check("", "metrics address: None");
     check("corral.metricsTotalSuffix=true", "metrics total suffix: true");

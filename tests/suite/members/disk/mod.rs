@@ -12,6 +12,7 @@ use harness::{
 };
 
 mod data_formats;
+mod overlapping_syncs;
 
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 20_000;

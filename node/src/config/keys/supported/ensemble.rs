@@ -153,6 +153,12 @@ pub(super) const STORAGE: Topic = Topic {
              limit](operations.md#memory-limit)",
         ),
         row(
+            &["corral.overlapSyncs"],
+            "`false`",
+            "whether up to four syncs of the log run at the same time. For [network \
+             volumes](operations.md#slow-disks)",
+        ),
+        row(
             &["corral.syncDelayMs"],
             "0",
             "delay that is added to each sync of the log, such as 0.5. For \

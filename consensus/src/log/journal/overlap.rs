@@ -1,0 +1,92 @@
+//! Syncs a frame while the syncs of earlier frames are still running (`corral.overlapSyncs`).
+//!
+//! A network volume takes a millisecond or more for a write, but serves many at once. Linux lets
+//! syncs of one file overlap, and reports their errors, only under three conditions:
+//!
+//! * **Frames share no page.** A sync waits until a page is written before it writes that page
+//!   again. So each frame is padded to the end of its page.
+//! * **Frames share no folio**, for the same reason. Filling or reading a segment leaves folios of
+//!   many pages in the page cache. So the segment is evicted, and read-ahead is turned off.
+//! * **Syncs share no open file.** A write error is reported once for each. Otherwise the sync of
+//!   one frame could take the error of another, whose own sync would then succeed.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::limits::LOG_SYNCS_IN_FLIGHT_MAX;
+use rustix::fs::{Advice, fadvise};
+
+use super::segment::Segment;
+use super::sync_queue::SyncQueue;
+use crate::Fault;
+use crate::disk_space::SpaceGuard;
+use crate::log::disk::Completion;
+
+/// The syncs in flight. All belong to the last segment.
+pub(super) struct OverlappingSyncs {
+    queue: SyncQueue,
+    /// The last segment, opened once for each thread of the queue. Empty until it is needed.
+    files: Vec<Arc<File>>,
+    guard: Arc<SpaceGuard>,
+    delay: Duration,
+}
+
+impl OverlappingSyncs {
+    /// Starts the threads. `delay` is added to each sync.
+    pub(super) fn new(guard: Arc<SpaceGuard>, delay: Duration) -> io::Result<Self> {
+        Ok(Self { queue: SyncQueue::new()?, files: Vec::new(), guard, delay })
+    }
+
+    /// Waits until another sync can start. Returns the number of syncs in flight, or `None` if one
+    /// has failed.
+    pub(super) fn wait_for_thread(&self) -> Option<u8> {
+        self.queue.wait_for_at_most(LOG_SYNCS_IN_FLIGHT_MAX - 1).ok()?.try_into().ok()
+    }
+
+    /// Waits until all frames are durable.
+    pub(super) fn wait_for_all(&self) -> Result<(), Fault> {
+        self.queue.wait_for_at_most(0).map(drop)
+    }
+
+    /// Opens the last segment, unless it is open. This must precede the write of a frame, because
+    /// a file can miss the errors from before it was opened.
+    pub(super) fn open_segment(&mut self, segment: &Segment) -> io::Result<()> {
+        if self.files.is_empty() {
+            let files = (0..LOG_SYNCS_IN_FLIGHT_MAX).map(|_| segment.reopen().map(Arc::new));
+            self.files = files.collect::<io::Result<_>>()?;
+            for advice in [Advice::Random, Advice::DontNeed] {
+                let _only_slower = fadvise(&segment.file, 0, None, advice);
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes the files of a segment that is full.
+    pub(super) fn close_segment(&mut self) {
+        self.files.clear();
+    }
+
+    /// Syncs `frame`, which was written to the open segment at offset `at`.
+    pub(super) fn start(&mut self, frame: Vec<u8>, at: usize, done: impl Completion) {
+        let file = self.files[self.queue.next_thread()].clone();
+        let mut is_repeated = false;
+        let mut attempt = move || {
+            // Some file systems find the disk full only at the sync, and then discard the data.
+            if std::mem::replace(&mut is_repeated, true) {
+                file.write_all_at(&frame, at as u64)?;
+            }
+            file.sync_data()
+        };
+        let guard = self.guard.clone();
+        let delay = self.delay;
+        let sync = move || {
+            guard.retry(|| attempt().map_err(|error| Fault::disk("write the log", error)))?;
+            std::thread::sleep(delay);
+            Ok(())
+        };
+        self.queue.start(sync, done);
+    }
+}
