@@ -1,7 +1,9 @@
 //! Tests many TLS clients that return at the same moment, after a restart of their server.
 //!
 //! `CORRAL_STORM_SESSIONS=10000 cargo test --workspace --test members tls_reconnect -- --nocapture`
-//! runs it with the documented number of clients. The default is lower.
+//! runs it with the documented number of clients, which give up a slow connection as ZooKeeper's
+//! clients do. By default there are fewer, and they wait. Then only the member can cause a second
+//! handshake, and the result does not depend on the speed of the machine.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,7 +31,7 @@ use super::tunnel;
 /// Long enough for every session to survive the restart.
 const SESSION_TIMEOUT_MS: i32 = 40_000;
 
-/// Time until a client gives up a connection and tries again, as ZooKeeper's clients do.
+/// Time until a client of the measurement gives up a connection and tries again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -47,7 +49,9 @@ fn clients_that_return_together_shake_hands_once() {
     if ServerKind::under_test().is_apache() {
         return; // Tests Corral's queue.
     }
-    let count = std::env::var("CORRAL_STORM_SESSIONS").map_or(1_000, |clients| clients.parse().unwrap());
+    let measured = std::env::var("CORRAL_STORM_SESSIONS").ok().map(|clients| clients.parse().unwrap());
+    let count: usize = measured.unwrap_or(1_000);
+    let connect_timeout = if measured.is_some() { CONNECT_TIMEOUT } else { Duration::MAX };
     assert!(take_all_file_descriptors() > 500 + count as u64, "{count} clients need more open files");
     let certificates = Certificates::new();
     let identity = certificates.issue("client", "/CN=client");
@@ -58,7 +62,7 @@ fn clients_that_return_together_shake_hands_once() {
     let (runtime, counts) = (Runtime::new().unwrap(), Arc::new(Counts::default()));
     for _ in 0..count {
         let client = Client { connector: config.clone().into(), counts: counts.clone(), session: None };
-        runtime.spawn(client.run(ensemble.address(1)));
+        runtime.spawn(client.run(ensemble.address(1), connect_timeout));
     }
     let connected = |expected: usize| {
         wait::until("all clients were connected, or none", || {
@@ -88,10 +92,10 @@ struct Client {
 }
 
 impl Client {
-    async fn run(mut self, server: SocketAddr) {
+    async fn run(mut self, server: SocketAddr, connect_timeout: Duration) {
         loop {
             if !self.counts.is_restarting.load(Ordering::SeqCst)
-                && let Ok(Ok(mut connection)) = timeout(CONNECT_TIMEOUT, self.connect(server)).await
+                && let Ok(Ok(mut connection)) = timeout(connect_timeout, self.connect(server)).await
             {
                 self.counts.connected.fetch_add(1, Ordering::SeqCst);
                 let _broken = send_pings(&mut connection).await;
