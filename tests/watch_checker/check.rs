@@ -1,6 +1,6 @@
 //! Compares the received events of every session with the expected ones. This is a pure function.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use proto::limits::SENT_EVENTS_REMEMBERED_MAX;
 use proto::{EventKind, OpCode};
@@ -103,6 +103,9 @@ struct SessionCheck<'a> {
     connection: u32,
     /// Number of events with a zxid on this connection.
     connection_events: usize,
+    /// Znodes with an event that came out of order on this connection. Their newer events may follow
+    /// again.
+    rewound: HashSet<PathId>,
     /// Last zxid in the connect request of this connection.
     connect_zxid: i64,
     /// Highest zxid in a reply, over all connections.
@@ -157,6 +160,7 @@ impl<'a> SessionCheck<'a> {
             by_path,
             connection: 0,
             connection_events: 0,
+            rewound: HashSet::new(),
             connect_zxid: 0,
             highest_zxid: 0,
             last_event: 0,
@@ -173,6 +177,7 @@ impl<'a> SessionCheck<'a> {
                 Observation::Connected { last_zxid, at, .. } => {
                     self.connection += 1;
                     self.connection_events = 0;
+                    self.rewound.clear();
                     self.connected_at = Some(at);
                     self.connect_zxid = last_zxid;
                     self.last_event = 0;
@@ -222,7 +227,11 @@ impl<'a> SessionCheck<'a> {
         state.received_on = (connection, received_here);
         if received_here <= state.count {
             state.is_remembered = self.connection_events <= SENT_EVENTS_REMEMBERED_MAX;
+            if zxid <= last_event && kind != EventKind::ChildrenChanged {
+                self.rewound.insert(path);
+            }
         }
+        let is_rewound = kind != EventKind::ChildrenChanged && self.rewound.contains(&path);
         let is_new = received_here > state.received && received_here <= state.count;
         let requirement = state.expected.requirement;
         state.received = state.received.max(received_here).min(state.count);
@@ -235,7 +244,7 @@ impl<'a> SessionCheck<'a> {
                 self.counts.repeated += 1;
             } else if state.received_late < state.expected.late_replicated_watches
                 && connection >= state.expected.late_from_connection
-                && (received_here <= state.count || !state.is_remembered)
+                && (received_here <= state.count || !state.is_remembered || is_rewound)
             {
                 state.received_late += 1;
                 state.is_late = true;

@@ -48,7 +48,7 @@ pub struct ExpectedEvent {
     pub requirement: Requirement,
     /// Number of these watches that may have been replicated late. For each of them the event may
     /// come once more, after it came for another watch or because the client resent the watch.
-    /// A member does not repeat the events that it remembers of its own connection.
+    /// A member repeats an event that it remembers as sent only after an older one of its znode.
     pub late_replicated_watches: u32,
     /// First connection on which that may happen.
     pub late_from_connection: u32,

@@ -352,7 +352,7 @@ impl Watcher {
         self.with_state(|watcher| watcher.sent.record(events));
     }
 
-    /// Returns the events that a late watch must not send again.
+    /// Returns the events that a late watch need not send again.
     pub(crate) fn sent_events(&self) -> Vec<EventId> {
         self.with_state(|watcher| watcher.sent.to_vec()).unwrap_or_default()
     }

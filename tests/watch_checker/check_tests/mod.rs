@@ -303,6 +303,22 @@ fn late_replicated_watch_repeats_no_event_on_the_same_connection() {
 }
 
 #[test]
+fn late_replicated_watch_may_repeat_an_event_after_an_older_one_of_its_znode() {
+    HistoryBuilder::new(ReconnectBehavior::Nothing)
+        .write(6, "/a")
+        .write(7, "/a")
+        .set_watch(5, Watch::Persistent, "/a")
+        .disconnect()
+        .connect(5)
+        .set_watch(6, Watch::Data, "/a")
+        .receive(7, DataChanged, "/a")
+        .receive(6, DataChanged, "/a")
+        .receive(7, DataChanged, "/a")
+        .reply(9)
+        .check(2, NO_VIOLATIONS);
+}
+
+#[test]
 fn watch_that_was_set_again_may_repeat_its_event_on_a_later_connection() {
     let history = || {
         HistoryBuilder::new(ReconnectBehavior::Nothing)

@@ -17,8 +17,10 @@ use crate::history::{ChangePosition, History};
 pub struct DeliveredEvents {
     /// Events inferred from the tree.
     inferred: HashSet<(EventKind, ZnodePath), RandomState>,
-    /// Events of one-shot watches from the history, and those that the caller has added.
-    single: HashSet<EventId, RandomState>,
+    /// Events of one-shot watches from the history.
+    one_shot: HashSet<EventId, RandomState>,
+    /// Events that the caller has sent by other ways.
+    sent: HashSet<EventId, RandomState>,
     /// Persistent watches, each with the zxid since which it has received all events, missed and
     /// live ones.
     persistent: HashMap<ZnodePath, Zxid, RandomState>,
@@ -82,7 +84,8 @@ impl DeliveredEvents {
     /// Whether no event was received and no watch left waiting.
     pub fn is_empty(&self) -> bool {
         self.inferred.is_empty()
-            && self.single.is_empty()
+            && self.one_shot.is_empty()
+            && self.sent.is_empty()
             && self.persistent.is_empty()
             && self.recursive.is_empty()
             && self.waiting.is_empty()
@@ -93,9 +96,10 @@ impl DeliveredEvents {
         self.bytes
     }
 
-    /// Records that the connection has received this event.
+    /// Records that the connection has received this event. It comes again only after an older event
+    /// of its znode.
     pub fn insert(&mut self, event: EventId) {
-        if self.single.insert(event) {
+        if self.sent.insert(event) {
             self.bytes += ENTRY_BYTES;
         }
     }
@@ -112,10 +116,13 @@ impl DeliveredEvents {
         // below.
         recorded.sort_unstable_by_key(|recorded| (recorded.dedup_key(), !recorded.is_one_shot));
         recorded.dedup_by_key(|recorded| recorded.dedup_key());
-        if !self.single.is_empty() {
-            recorded.retain(|recorded| !self.single.contains(&recorded.id(history)));
+        if !self.one_shot.is_empty() {
+            recorded.retain(|recorded| !self.one_shot.contains(&recorded.id(history)));
         }
         recorded.retain(|recorded| !self.is_received_by_persistent_watch(recorded));
+        if !self.sent.is_empty() {
+            self.remove_sent(history, &mut recorded);
+        }
         let fits = recorded.len() <= limits::CATCH_UP_EVENTS_MAX;
         if !fits {
             keep_last_per_znode(&mut recorded);
@@ -127,11 +134,29 @@ impl DeliveredEvents {
         let first_ids = first.map(|recorded| recorded.id(history)).collect();
         for recorded in recorded {
             if recorded.is_one_shot {
-                self.insert(recorded.id(history));
+                self.one_shot.insert(recorded.id(history));
+                self.bytes += ENTRY_BYTES;
             }
             events.push(recorded.event);
         }
         CatchUp { events, first_ids, is_complete: fits, ..CatchUp::default() }
+    }
+
+    /// Removes the events that the caller has sent, unless an older event of their znode remains.
+    /// Otherwise the last word on a znode that exists again could be "deleted".
+    fn remove_sent(&self, history: &History, recorded: &mut Vec<RecordedEvent>) {
+        let mut rewound: HashSet<ZnodePath, RandomState> = HashSet::default();
+        recorded.retain(|recorded| {
+            let is_new = !self.sent.contains(&recorded.id(history));
+            // These all say the same, so their order does not matter.
+            if recorded.event.kind == EventKind::ChildrenChanged {
+                return is_new;
+            }
+            if is_new {
+                rewound.insert(recorded.event.path.clone());
+            }
+            rewound.contains(&recorded.event.path)
+        });
     }
 
     /// Records that these watches have received all events since their zxids, and receive later
