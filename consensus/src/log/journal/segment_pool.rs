@@ -1,6 +1,7 @@
 //! Prepares segment files in the background, before the journal needs them.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -43,14 +44,14 @@ impl SegmentPool {
         self.run_in_background(1, move || SpareFile::create(&dir, capacity));
     }
 
-    /// Recycles a purged segment. Deletes it if there are enough files, or if it has less than
-    /// `capacity` bytes.
-    pub(super) fn recycle(&self, segment: &Segment, capacity: usize) -> io::Result<()> {
+    /// Recycles a purged segment. Deletes it if there are enough files, or if its size is not among
+    /// the `useful` ones.
+    pub(super) fn recycle(&self, segment: &Segment, useful: &RangeInclusive<u64>) -> io::Result<()> {
         let path = segment.retire(&self.dir)?;
         let (dir, spare_path) = (self.dir.clone(), path.clone());
-        let is_small = segment.file.metadata()?.len() < capacity as u64;
+        let is_useful = useful.contains(&segment.file.metadata()?.len());
         let prepare = move || SpareFile::prepare(&dir, &spare_path);
-        if !is_small && self.run_in_background(LOG_SPARE_SEGMENTS_MAX, prepare) {
+        if is_useful && self.run_in_background(LOG_SPARE_SEGMENTS_MAX, prepare) {
             return Ok(());
         }
         std::fs::remove_file(path)

@@ -178,6 +178,20 @@ fn segment_deleted_during_a_read_is_not_damage() {
     assert!(matches!(fault, Fault::Other(_)), "{fault}");
 }
 
+#[test]
+fn segment_above_the_size_limit_is_not_recycled() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut writer = open(dir.path()).unwrap();
+    append(&mut writer, &[entry(0, 3 << 20)]);
+    let mut batch = LogBatch::default();
+    batch.purge(1);
+    writer.write(batch, true).unwrap();
+    writer.free().unwrap();
+    for file in fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
+        assert!(file.metadata().unwrap().len() <= 1 << 20, "{file:?}");
+    }
+}
+
 /// The expected content of a journal.
 #[derive(Default)]
 struct Model {

@@ -220,10 +220,12 @@ impl Disk for JournalWriter {
     }
 
     fn free(&mut self) -> Result<(), Fault> {
+        // Larger segments are left from a higher `corral.logMaxMiB`, or from a single large frame.
+        let useful = self.end.capacity as u64..=self.segment_bytes_max as u64;
         loop {
             let Some(segment) = self.journal.0.index.lock().remove_unused_segment() else { return Ok(()) };
             let failed = |error| Fault::disk("delete a segment of the log", error);
-            self.guard.retry(|| self.segment_pool.recycle(&segment, self.end.capacity).map_err(failed))?;
+            self.guard.retry(|| self.segment_pool.recycle(&segment, &useful).map_err(failed))?;
         }
     }
 }
