@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use proto::MemberId;
+use proto::limits::LOG_SYNCS_IN_FLIGHT_MAX;
 
 use super::disk::{Disk, LogLimits, initial_records};
 use super::journal::{self, Journal, JournalWriter};
@@ -55,6 +56,7 @@ impl Log {
                 .overlap_syncs()
                 .map_err(|error| Fault::Other(format!("start the sync threads: {error}")))?;
             contents.cache.set_padding(journal::PAGE_BYTES as u64);
+            tracing::info!(in_flight_max = LOG_SYNCS_IN_FLIGHT_MAX, "syncs of the log overlap");
         }
         let sync_time = measure_sync(&mut writer, member)?;
         // After the measurement, which it would delay.

@@ -15,6 +15,7 @@ fn start_under_load() -> (Ensemble, Load) {
         .with_config_line("corral.overlapSyncs=true")
         .with_config_line("corral.syncDelayMs=5");
     let (ensemble, _) = start_with_znodes(options, 0);
+    ensemble.wait_for_line(1, &["syncs of the log overlap"]);
     ensemble.wait_until_recovered();
     let load = Load::start(&ensemble.addresses(), 9);
     load.wait_for_progress(WRITES_PER_STEP);
