@@ -5,7 +5,9 @@ use harness::{Connection, Op, wait};
 
 use super::{TIMEOUT_MS, assert_says, create, open, start, succeed};
 
-const SHORT_MS: i32 = 6_000;
+/// A stall for a third of the timeout rightly counts as the cause of an expiry. The 2 s of
+/// `make test-stalled` must stay below that.
+const SHORT_MS: i32 = 10_000;
 
 #[test]
 fn each_end_of_a_session_has_its_verdict() {
