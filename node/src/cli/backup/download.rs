@@ -3,18 +3,30 @@ use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use consensus::offline::{self, BackupDescription};
 use http_body_util::BodyExt as _;
-use hyper::StatusCode;
+use hyper::body::Incoming;
+use hyper::{Response, StatusCode};
 use indicatif::{ProgressBar, ProgressStyle};
 use proto::limits::BACKUP_TIMEOUT;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::BackupOptions;
 use crate::cli::admin_client::{authorization, get};
+use crate::cli::output::print_error;
 use crate::cli::servers::first_admin_server;
+
+/// A part of the answer of a member without a leader.
+const NOT_SERVING: &str = "not currently serving";
+
+/// Longest wait for a leader. An election takes less, also between distant members.
+const ELECTION_WAIT: Duration = Duration::from_secs(10);
+
+const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Saves a backup as `draft`, and renames it to `file` when it is verified. So a file with the
 /// final name is a complete backup.
@@ -31,23 +43,42 @@ pub(super) async fn save(
     Ok(backup)
 }
 
-async fn download(options: &BackupOptions, draft: &Path) -> anyhow::Result<()> {
+/// Asks the members in turn for a backup. Asks again while they may be electing a leader.
+async fn request(options: &BackupOptions) -> anyhow::Result<Response<Incoming>> {
     let authorization = authorization(options.auth.as_deref())?;
     let stale = if options.stale { "&stale=true" } else { "" };
     let path = format!("{}/snapshot?streaming=true{stale}", options.url);
-    let response = first_admin_server(options.server.as_deref(), async |address| {
+    let lacks_leader = AtomicBool::new(false);
+    let ask = async |address: &str| {
         let response = get(address, &path, &authorization).await?;
         let (status, kind) = (response.status(), response.headers().get(hyper::header::CONTENT_TYPE));
         if status == StatusCode::OK && kind.is_some_and(|kind| kind == BACKUP_CONTENT_TYPE) {
             return Ok(Ok(response));
         }
         let why = refusal(status, &response.into_body().collect().await?.to_bytes());
+        lacks_leader.fetch_or(why.contains(NOT_SERVING), Relaxed);
         // An outer error tries the next member, which may have a leader. The inner error ends the
         // search, because a fault of the caller, such as wrong credentials, would only repeat.
         anyhow::ensure!(status.is_client_error(), why);
-        Ok(Err(anyhow::anyhow!("{address} answered {status}: {why}")))
-    })
-    .await??;
+        anyhow::Ok(Err(anyhow::anyhow!("{address} answered {status}: {why}")))
+    };
+    let mut deadline = None;
+    loop {
+        let answer = first_admin_server(options.server.as_deref(), &ask).await;
+        let is_too_late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        if answer.is_ok() || !lacks_leader.swap(false, Relaxed) || is_too_late {
+            return answer?;
+        }
+        if deadline.is_none() {
+            print_error(format_args!("no leader is known; waiting up to {ELECTION_WAIT:?} for an election"));
+            deadline = Some(Instant::now() + ELECTION_WAIT);
+        }
+        sleep(ELECTION_POLL_INTERVAL).await;
+    }
+}
+
+async fn download(options: &BackupOptions, draft: &Path) -> anyhow::Result<()> {
+    let response = request(options).await?;
     let length = response.headers().get(hyper::header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
     let mut body = response.into_body();
@@ -77,7 +108,7 @@ fn refusal(status: StatusCode, answer: &[u8]) -> String {
     let Some(why) = answer["error"].as_str() else { return format!("{status}, but no backup") };
     let advice = match status {
         StatusCode::TOO_MANY_REQUESTS => ". Another backup has just begun there: try again",
-        _ if why.contains("not currently serving") => ". Name a member that has a leader, or add --stale",
+        _ if why.contains(NOT_SERVING) => ". Name a member that has a leader, or add --stale",
         _ => "",
     };
     format!("{why}{advice}")

@@ -3,7 +3,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Stdio;
 
 use harness::certificates::Certificates;
-use harness::{Op, corral_command, output_text, run_corral};
+use harness::{Ensemble, EnsembleOptions, Op, corral_command, output_text, run_corral, wait};
 
 use super::{create, set, start, succeed};
 
@@ -93,7 +93,9 @@ fn commands_use_tls_with_the_stores_of_the_environment() {
 
 #[test]
 fn every_command_passes_over_a_frozen_member_of_its_connect_string() {
-    let mut ensemble = start(3, &[]);
+    // Some commands report an election as an error, and a stall of the machine would cause one.
+    let mut ensemble =
+        Ensemble::start_voting(&EnsembleOptions::members(3).with_admin().with_slow_elections());
     ensemble.pause(1);
     ensemble.wait_for_leader();
     ensemble.open(2);
@@ -108,5 +110,26 @@ fn every_command_passes_over_a_frozen_member_of_its_connect_string() {
     let (code, digests) = run(&["digest", "--json"]);
     assert_eq!((code, &digests["verdict"]), (Some(3), &"unknown".into()), "{digests:#}");
     let file = ensemble.directory(2).join("backup");
-    assert_eq!(run(&["backup", file.to_str().unwrap()]).0, Some(0));
+    let (code, text) = run(&["backup", file.to_str().unwrap()]);
+    assert_eq!(code, Some(0), "{text}");
+}
+
+#[test]
+fn backup_waits_for_an_election() {
+    let mut ensemble = start(3, &[]);
+    ensemble.pause(2);
+    ensemble.pause(3);
+    wait::until("the member had no leader", || {
+        ensemble.four_letter(1, "srvr").ok()?.contains("not currently serving").then_some(())
+    });
+    let file = ensemble.directory(1).join("backup");
+    let server = format!("http://{}", ensemble.admin_address(1).unwrap());
+    let mut backup =
+        corral_command(&["backup", "--server", &server, file.to_str().unwrap()]).spawn().unwrap();
+    let mut notes = BufReader::new(backup.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let first = notes.next().unwrap_or_default();
+    ensemble.resume(2);
+    ensemble.resume(3);
+    assert!(backup.wait().unwrap().success(), "{first} {:?}", Vec::from_iter(notes));
+    assert!(first.contains("for an election") && file.exists(), "{first}");
 }
