@@ -103,8 +103,8 @@ struct SessionCheck<'a> {
     connection: u32,
     /// Number of events with a zxid on this connection.
     connection_events: usize,
-    /// Znodes with an event that came out of order on this connection. Their newer events may follow
-    /// again.
+    /// Znodes with an event that came out of order on this connection. Their newer events may
+    /// follow again.
     rewound: HashSet<PathId>,
     /// Last zxid in the connect request of this connection.
     connect_zxid: i64,

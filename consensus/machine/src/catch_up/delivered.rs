@@ -96,8 +96,8 @@ impl DeliveredEvents {
         self.bytes
     }
 
-    /// Records that the connection has received this event. It comes again only after an older event
-    /// of its znode.
+    /// Records that the connection has received this event. It comes again only after an older
+    /// event of its znode.
     pub fn insert(&mut self, event: EventId) {
         if self.sent.insert(event) {
             self.bytes += ENTRY_BYTES;

@@ -84,7 +84,7 @@ fn hole_is_damage_if_any_later_frame_knew_it_as_durable() {
         let before = fs::read(&files(dir.path())[0]).unwrap();
         match open(dir.path()) {
             Err(Fault::Damaged(_)) if is_damage => {
-                assert!(fs::read(&files(dir.path())[0]).unwrap() == before)
+                assert!(fs::read(&files(dir.path())[0]).unwrap() == before);
             }
             Ok(writer) if !is_damage => assert_eq!(entries(writer.journal()).len(), index),
             other => panic!("entry {index}: {:?}", other.err()),
