@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use super::application::Application;
 use super::writer::{FOLDERS, LEAVES, Tree};
@@ -126,7 +126,7 @@ impl Program {
     }
 
     pub(super) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).expect("a child can be signalled");
+        crate::send_signal(&self.child, signal);
     }
 }
 

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::process::{Child, ExitStatus};
 
 use anyhow::Result;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 pub use metrics::parse_metric;
@@ -336,8 +336,7 @@ impl Ensemble {
     #[track_caller]
     fn signal(&self, id: usize, signal: Signal) {
         let child = self.members[id - 1].child.as_ref().unwrap_or_else(|| panic!("member {id} does not run"));
-        kill_process(Pid::from_child(child), signal)
-            .unwrap_or_else(|error| panic!("signal member {id}: {error}"));
+        crate::send_signal(child, signal);
     }
 
     /// Sends a four-letter word to a member and returns the answer.
