@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::stalls;
+
 /// Timeout for anything that a test waits for. It is long because the machine may be busy or its
 /// disk slow.
 pub const TIMEOUT: Duration = Duration::from_secs(180);
@@ -27,14 +29,16 @@ pub fn until<T>(condition: &str, probe: impl FnMut() -> Option<T>) -> T {
     within(TIMEOUT, probe).unwrap_or_else(|| panic!("timed out after {TIMEOUT:?} waiting until {condition}"))
 }
 
-/// Calls `probe` repeatedly until it returns a value or the timeout ends.
+/// Calls `probe` repeatedly until it returns a value or the timeout ends. A stall of the machine
+/// does not count towards the timeout.
 pub fn within<T>(timeout: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {
     let end = Instant::now() + timeout;
+    let stalled_before = stalls::total();
     loop {
         if let Some(value) = probe() {
             return Some(value);
         }
-        if Instant::now() >= end {
+        if Instant::now() >= end + stalls::total().saturating_sub(stalled_before) {
             return None;
         }
         std::thread::sleep(Duration::from_millis(20));
