@@ -109,6 +109,12 @@ pub const INTENDED: &[IntendedDifference] = &[
         remove: container_with_ephemeral_flags,
     },
     IntendedDifference {
+        name: "one deletion for two changes",
+        section: "14.3 L3 and L4",
+        reason: "the deletion came first for the data watch and the child watch, and one event ends both",
+        remove: reconnect::one_deletion_for_two_changes,
+    },
+    IntendedDifference {
         name: "first event of a one-shot watch",
         section: "14.3 L3 and L4",
         reason: "a one-shot watch receives the event that came first",

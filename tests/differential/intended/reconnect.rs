@@ -170,6 +170,28 @@ pub(super) fn first_one_shot_event(exchange: &mut Exchange) -> Option<Repair> {
     found
 }
 
+/// A znode with a data and a child watch was deleted and created again. Corral sends one deletion
+/// for both watches, and ZooKeeper a change to each. This removes the change of the children, and
+/// leaves the other one to [`first_one_shot_event`].
+pub(super) fn one_deletion_for_two_changes(exchange: &mut Exchange) -> Option<Repair> {
+    for events in events_before_replies(exchange) {
+        let (extra, left) = unmatched_events(exchange, &events);
+        let [theirs, ours] = &mut exchange.messages;
+        for deletion in extra.into_iter().map(|at| &ours[at]).filter(|event| event.is_event(2)) {
+            let change = |kind| {
+                let is_change =
+                    |event: &Message| event.is_event(kind) && event.field("path") == deletion.field("path");
+                left.iter().copied().find(|at| is_change(&theirs[*at]))
+            };
+            if let (Some(_), Some(of_children)) = (change(3), change(4)) {
+                theirs.remove(of_children);
+                return Some(Repair::Nothing);
+            }
+        }
+    }
+    None
+}
+
 /// Corral reports an awaited znode that was created and deleted.
 pub(super) fn created_and_deleted(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
