@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
-use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, output_text, run_corral};
 
-use super::{digest, znode_data};
+use super::znode_data;
 
 /// Zxid and digest of a state of format 1, beside a log of format 2.
 const DATA_FORMAT_1: (&str, &str) = ("0x14", "59da99eb161de997");
@@ -101,4 +101,14 @@ fn write(fixture: &Path) {
         copy(&ensemble.directory(1).join("data").join(folder), &fixture.join(folder));
     }
     eprintln!("{:?}", digest(&ensemble, 1));
+}
+
+/// Returns zxid and digest of the state of a stopped member.
+fn digest(ensemble: &Ensemble, member: usize) -> (String, String) {
+    let state = ensemble.directory(member).join("data/state");
+    let output = run_corral(&["inspect", "state", "--summary", "--json", state.to_str().unwrap()]);
+    let summary: serde_json::Value =
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", output_text(&output)));
+    let text = |key: &str| summary[key].as_str().unwrap().to_owned();
+    (text("zxid"), text("digest"))
 }

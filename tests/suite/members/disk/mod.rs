@@ -83,18 +83,7 @@ fn log_dir(ensemble: &Ensemble, member: usize) -> PathBuf {
     ensemble.directory(member).join("data/log")
 }
 
-/// Returns zxid and digest of the state of a stopped member.
-fn digest(ensemble: &Ensemble, member: usize) -> (String, String) {
-    let state = ensemble.directory(member).join("data/state");
-    let output = run_corral(&["inspect", "state", "--summary", "--json", state.to_str().unwrap()]);
-    let summary: serde_json::Value =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", output_text(&output)));
-    let text = |key: &str| summary[key].as_str().unwrap().to_owned();
-    (text("zxid"), text("digest"))
-}
-
-/// Stops all members and checks that their states are identical. A stopping member waits only for
-/// its own proposals, so first wait until all have applied the same zxid.
+/// Waits until all members have caught up, stops them, and checks that their states are identical.
 #[track_caller]
 fn stop_and_compare(ensemble: &mut Ensemble) {
     let zxid = |id: usize| {
@@ -106,8 +95,10 @@ fn stop_and_compare(ensemble: &mut Ensemble) {
         zxids.filter(|zxids| zxids.iter().all(|zxid| *zxid == zxids[0])).map(drop)
     });
     ensemble.stop_all();
-    let digests: Vec<_> = ensemble.ids().map(|id| digest(ensemble, id)).collect();
-    assert!(digests.iter().all(|found| *found == digests[0]), "the states differ: {digests:?}");
+    // Entries without a zxid change the digest too. This command compares at one log position.
+    let directories = ensemble.ids().map(|id| ensemble.directory(id).join("data"));
+    let output = corral_command(&["digest"]).args(directories).output().unwrap();
+    assert!(output.status.success(), "{}", output_text(&output));
 }
 
 /// Flips one bit of `needle` in a file below `dir` whose name has this ending.
