@@ -8,6 +8,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// A shorter delay is no stall: it ends none of the time limits of a member or a command.
 const STALL_MIN: Duration = Duration::from_millis(500);
 
+/// The election after a stall is over by then, also with slow disks.
+const RECOVERY_TIME: Duration = Duration::from_secs(5);
+
 /// `None` until the measurement has begun.
 static STALLS: Mutex<Option<Stalls>> = Mutex::new(None);
 
@@ -16,6 +19,7 @@ struct Stalls {
     measured_at: Instant,
     longest: Duration,
     total: Duration,
+    last_ended_at: Option<Instant>,
 }
 
 /// Starts a thread that measures at intervals, so that a longer gap shows a stall.
@@ -36,13 +40,18 @@ fn measure() -> Stalls {
     start_measuring();
     let mut stalls = STALLS.lock().unwrap_or_else(PoisonError::into_inner);
     let now = Instant::now();
-    let stalls =
-        stalls.get_or_insert(Stalls { measured_at: now, longest: Duration::ZERO, total: Duration::ZERO });
+    let stalls = stalls.get_or_insert(Stalls {
+        measured_at: now,
+        longest: Duration::ZERO,
+        total: Duration::ZERO,
+        last_ended_at: None,
+    });
     let late = (now - stalls.measured_at).saturating_sub(INTERVAL);
     stalls.measured_at = now;
     stalls.longest = stalls.longest.max(late);
     if late >= STALL_MIN {
         stalls.total += late;
+        stalls.last_ended_at = Some(now);
     }
     *stalls
 }
@@ -55,6 +64,11 @@ pub(crate) fn longest() -> Duration {
 /// The sum of the stalls of this process so far.
 pub(crate) fn total() -> Duration {
     measure().total
+}
+
+/// Whether the members may still be electing a leader because of a stall.
+pub(crate) fn is_recent() -> bool {
+    measure().last_ended_at.is_some_and(|at| at.elapsed() < RECOVERY_TIME)
 }
 
 /// Runs `work`, and returns its result unless the machine stalled meanwhile.

@@ -34,8 +34,8 @@ impl TreeSnapshot {
     /// # Errors
     /// If the connection breaks, or the member rejects the session.
     pub fn read(address: SocketAddr, root: &str) -> io::Result<Self> {
-        let mut connection = Connection::dial(address)?;
-        let response = connection.handshake(&ConnectRequest::new(30_000))?;
+        let (mut connection, response) =
+            Connection::connect_despite_stall(address, &ConnectRequest::new(30_000))?;
         if response.session == 0 {
             return Err(io::Error::other("the member rejected a new session"));
         }

@@ -63,11 +63,20 @@ impl Connection {
     /// If there is no answer.
     #[track_caller]
     pub fn connect(address: SocketAddr, request: &ConnectRequest) -> (Self, ConnectResponse) {
-        let mut connection = Self::dial(address).unwrap_or_else(|error| panic!("dial {address}: {error}"));
-        let response = connection
-            .handshake(request)
-            .unwrap_or_else(|error| panic!("send a connect request to {address}: {error}"));
-        (connection, response)
+        Self::connect_despite_stall(address, request)
+            .unwrap_or_else(|error| panic!("send a connect request to {address}: {error}"))
+    }
+
+    /// Connects again if a stall of the machine explains the failure. A member without a leader and
+    /// without sessions holds a connect request for only a third of `minSessionTimeout`.
+    pub(crate) fn connect_despite_stall(
+        address: SocketAddr,
+        request: &ConnectRequest,
+    ) -> io::Result<(Self, ConnectResponse)> {
+        crate::wait::until("the machine ran without a stall", || {
+            let result = Self::try_connect(address, request, crate::wait::TIMEOUT);
+            (result.is_ok() || !crate::stalls::is_recent()).then_some(result)
+        })
     }
 
     /// Like [`Self::connect`], without a panic.

@@ -1,19 +1,22 @@
 //! Reads metrics of the members.
 
 use super::Ensemble;
-use crate::wait;
+use crate::{stalls, wait};
 
 /// Answer of a member that does not serve clients.
 const NOT_SERVING: &str = "not currently serving requests";
 
 impl Ensemble {
-    /// Value of a metric in the member's `mntr` answer.
+    /// Value of a metric in the member's `mntr` answer. Waits for the election after a stall.
     ///
     /// # Panics
     /// If the member does not answer, or the metric is missing.
     #[track_caller]
     pub fn metric(&self, id: usize, name: &str) -> i64 {
-        parse_metric(&self.mntr(id), name)
+        let answer = wait::until("the machine ran without a stall", || {
+            Some(self.mntr(id)).filter(|answer| !(answer.contains(NOT_SERVING) && stalls::is_recent()))
+        });
+        parse_metric(&answer, name)
     }
 
     /// Waits until a metric has the value `expected`. A member may count an event after its client
