@@ -85,7 +85,7 @@ pub(super) async fn first_admin_server<T>(
 pub(super) fn no_answer(failures: Vec<(&str, anyhow::Error)>) -> anyhow::Error {
     let lines =
         Vec::from_iter(failures.into_iter().map(|(server, error)| format!("\n  {server}: {error:#}")));
-    anyhow!("no server answers. Name others with --server.{}", lines.concat())
+    anyhow!("no server answers, or each refuses. Name others with --server.{}", lines.concat())
 }
 
 /// The chroot at the end of the connect string; empty if there is none.

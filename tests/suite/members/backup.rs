@@ -1,6 +1,8 @@
 //! Tests backups and the ensembles that are restored from them.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -279,6 +281,41 @@ fn member_without_a_leader_gives_only_backups_marked_as_stale() {
     assert!(value_after(&taken, "STALE").contains("may be missing"), "{}", output_text(&taken));
     let checked = run_corral(&["restore", "--check", stale.to_str().unwrap()]);
     assert_eq!(output_text(&checked), output_text(&taken));
+}
+
+/// Runs a backup that fails, against a server that gives these answers in turn. Returns the output.
+fn backup_with_answers(answers: &'static [&str]) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for answer in answers {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
+            stream.write_all(answer.as_bytes()).unwrap();
+        }
+    });
+    let scratch = tempfile::tempdir().unwrap();
+    let file = scratch.path().join("backup");
+    let output = run_corral(&["backup", "--server", &server, file.to_str().unwrap()]);
+    assert!(!output.status.success() && !file.exists(), "{}", output_text(&output));
+    output_text(&output)
+}
+
+#[test]
+fn backup_asks_again_if_the_member_loses_its_leader_meanwhile() {
+    let text = backup_with_answers(&[
+        "HTTP/1.1 503 Service Unavailable\r\n\r\n{\"error\": \"no leader\"}",
+        "HTTP/1.1 403 Forbidden\r\n\r\n{\"error\": \"second answer\"}",
+    ]);
+    assert!(text.contains("for an election") && text.contains("second answer"), "{text}");
+}
+
+#[test]
+fn broken_transfer_names_the_member() {
+    let text = backup_with_answers(&[
+        "HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream\r\nContent-Length: 99\r\n\r\nstart",
+    ]);
+    assert!(text.contains("no backup was saved: the transfer from 127.0.0.1:"), "{text}");
 }
 
 fn file_names(folder: &Path) -> Vec<String> {

@@ -36,15 +36,20 @@ pub(super) async fn save(
     file: &Path,
 ) -> anyhow::Result<BackupDescription> {
     anyhow::ensure!(!file.exists(), "{} already exists", file.display());
-    timeout(BACKUP_TIMEOUT, download(options, draft)).await.context("the member stopped sending")??;
+    let downloaded = timeout(BACKUP_TIMEOUT, download(options, draft)).await;
+    downloaded
+        .context("the member stopped sending")
+        .and_then(|result| result)
+        .context("no backup was saved")?;
     let backup = offline::check_backup(draft)?;
     fs::rename(draft, file)?;
     sync_parent(file)?;
     Ok(backup)
 }
 
-/// Asks the members in turn for a backup. Asks again while they may be electing a leader.
-async fn request(options: &BackupOptions) -> anyhow::Result<Response<Incoming>> {
+/// Asks the members in turn for a backup. Asks again while they may be electing a leader. Returns
+/// the address of the member that sends it, and its response.
+async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<Incoming>)> {
     let authorization = authorization(options.auth.as_deref())?;
     let stale = if options.stale { "&stale=true" } else { "" };
     let path = format!("{}/snapshot?streaming=true{stale}", options.url);
@@ -53,10 +58,12 @@ async fn request(options: &BackupOptions) -> anyhow::Result<Response<Incoming>> 
         let response = get(address, &path, &authorization).await?;
         let (status, kind) = (response.status(), response.headers().get(hyper::header::CONTENT_TYPE));
         if status == StatusCode::OK && kind.is_some_and(|kind| kind == BACKUP_CONTENT_TYPE) {
-            return Ok(Ok(response));
+            return Ok(Ok((address.to_owned(), response)));
         }
         let why = refusal(status, &response.into_body().collect().await?.to_bytes());
-        lacks_leader.fetch_or(why.contains(NOT_SERVING), Relaxed);
+        // The status comes from a member that lost its leader while it prepared the backup.
+        lacks_leader
+            .fetch_or(status == StatusCode::SERVICE_UNAVAILABLE || why.contains(NOT_SERVING), Relaxed);
         // An outer error tries the next member, which may have a leader. The inner error ends the
         // search, because a fault of the caller, such as wrong credentials, would only repeat.
         anyhow::ensure!(status.is_client_error(), why);
@@ -78,7 +85,7 @@ async fn request(options: &BackupOptions) -> anyhow::Result<Response<Incoming>> 
 }
 
 async fn download(options: &BackupOptions, draft: &Path) -> anyhow::Result<()> {
-    let response = request(options).await?;
+    let (address, response) = request(options).await?;
     let length = response.headers().get(hyper::header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
     let mut body = response.into_body();
@@ -93,7 +100,8 @@ async fn download(options: &BackupOptions, draft: &Path) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {}", draft.display()))?;
     let bar = ProgressBar::new(length.unwrap_or_default()).with_style(progress_style());
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame?.into_data() else { continue };
+        let frame = frame.with_context(|| format!("the transfer from {address} broke off, so try again"))?;
+        let Ok(data) = frame.into_data() else { continue };
         file.write_all(&data).with_context(|| format!("cannot write {}", draft.display()))?;
         bar.inc(data.len() as u64);
     }
