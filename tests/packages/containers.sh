@@ -12,14 +12,15 @@ packages=$(dirname "$binary")/packages
 {
     docker version >/dev/null
     deploy/build/prerequisites.sh packages installation
+    rm -rf "$packages"
+    # The second revision is for the tests of upgrades.
+    for revision in 1 2; do deploy/packages/build.sh "$binary" "$packages" $revision >/dev/null; done &
+    packing=$!
     deploy/docker/context.sh "$binary"
     docker build --quiet --tag corral:under-test deploy/docker/context
     deploy/docker/add-zkcli.sh
     docker build --quiet --tag corral:zkcli-under-test deploy/docker/context
-    # The second revision is for the tests of upgrades.
-    rm -rf "$packages"
-    deploy/packages/build.sh "$binary" "$packages" 1 >/dev/null
-    deploy/packages/build.sh "$binary" "$packages" 2 >/dev/null
+    wait $packing
     tests/packages/render-chart.sh >/dev/null
 } >&2
 debian=$(tests/packages/debian-image.sh)
