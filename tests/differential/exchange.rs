@@ -4,13 +4,15 @@ use std::fmt;
 
 use super::normalized::{Message, MessageKind};
 use super::schema;
-use super::step::Request;
+use super::step::{ReconnectMode, Request};
 
 /// Messages of both servers to one client in one step.
 #[derive(Clone, Debug)]
 pub struct Exchange {
     /// Number of the client.
     pub client: usize,
+    /// The kind of its connect request, if the messages answer one.
+    pub connect: Option<ReconnectMode>,
     /// Its requests. Empty if it only received events.
     pub requests: Vec<Request>,
     /// Replies and events of ZooKeeper, then those of Corral.

@@ -12,7 +12,7 @@ use super::exchange::Exchange;
 use super::normalized::{Message, MessageKind};
 use super::schema;
 use super::schema::FieldValue;
-use super::step::{Request, is_client_operation};
+use super::step::{ReconnectMode, Request, is_client_operation};
 use crate::codes::{
     BAD_VERSION, INVALID_ACL, MALFORMED, NO_CHILDREN_FOR_EPHEMERALS, QUOTA_EXCEEDED, UNIMPLEMENTED,
 };
@@ -53,6 +53,12 @@ pub const INTENDED: &[IntendedDifference] = &[
         section: "4.5",
         reason: "the rejection is in the log like any other; ZooKeeper 3.9 assigns a zxid to some of them only",
         remove: zxid_of_malformed_request,
+    },
+    IntendedDifference {
+        name: "zxid of another ensemble",
+        section: "2",
+        reason: "a client whose zxid the ensemble never had learns that its session has expired",
+        remove: foreign_zxid,
     },
     IntendedDifference {
         name: "unknown operation",
@@ -338,6 +344,19 @@ fn unknown_operation(exchange: &mut Exchange) -> Option<Repair> {
     matches.then(|| {
         ours.clone_from(theirs);
         Repair::Disconnect
+    })
+}
+
+/// Neither server attaches the session. ZooKeeper closes the connection without a response.
+fn foreign_zxid(exchange: &mut Exchange) -> Option<Repair> {
+    let [theirs, ours] = &mut exchange.messages;
+    let ([end], [response]) = (&theirs[..], &ours[..]) else { return None };
+    let matches = exchange.connect == Some(ReconnectMode::FutureZxid)
+        && end.kind == MessageKind::Disconnected
+        && (response.field("timeout"), response.field("session")) == ("0", "none");
+    matches.then(|| {
+        ours.clone_from(theirs);
+        Repair::Nothing
     })
 }
 

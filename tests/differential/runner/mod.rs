@@ -239,7 +239,7 @@ impl ServerPair {
         let barrier = (!may_end).then_some(&barrier);
         self.servers.iter_mut().for_each(|server| server.send(client, requests, barrier));
         let messages = self.servers.each_mut().map(|server| server.receive(client, requests, barrier));
-        let mut exchange = Exchange { client, requests: requests.to_vec(), messages };
+        let mut exchange = Exchange { client, connect: None, requests: requests.to_vec(), messages };
         let rest = self.barrier(barrier.map(|_| client));
         for mut further in rest {
             if further.client == client {
@@ -279,7 +279,7 @@ impl ServerPair {
         }
         let receive = |client: usize| {
             let messages = self.servers.each_mut().map(|server| server.receive(client, &[], Some(&request)));
-            Exchange { client, requests: Vec::new(), messages }
+            Exchange { client, connect: None, requests: Vec::new(), messages }
         };
         others.into_iter().map(receive).collect()
     }
@@ -320,7 +320,7 @@ impl ServerPair {
             let requests = vec![credentials()];
             self.servers.iter_mut().for_each(|server| server.send(client, &requests, None));
             let messages = self.servers.each_mut().map(|server| server.receive(client, &requests, None));
-            exchanges.push(Exchange { client, requests, messages });
+            exchanges.push(Exchange { client, connect: None, requests, messages });
         }
         if self.is_connected(client)
             && let Some(request) = self.watches[client].set_watches_request()
@@ -347,7 +347,7 @@ impl ServerPair {
                 }
             }
         }
-        vec![Exchange { client, requests: Vec::new(), messages }]
+        vec![Exchange { client, connect: Some(mode), requests: Vec::new(), messages }]
     }
 }
 
