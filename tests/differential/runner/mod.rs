@@ -116,10 +116,8 @@ impl ServerPair {
                     super_user.ping();
                 });
             }
-            if has_ensemble(&self.servers) && step.requests().iter().any(concerns_members) {
-                continue;
-            }
-            let exchanges = self.run_step(step);
+            let is_left_out = has_ensemble(&self.servers) && step.requests().iter().any(concerns_members);
+            let exchanges = if is_left_out { Vec::new() } else { self.run_step(step) };
             if let Some(log) = &mut log {
                 log.push(exchanges.clone());
             }
