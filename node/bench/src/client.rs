@@ -71,7 +71,11 @@ pub(crate) struct Client {
 impl Client {
     /// Connects to a server and opens a session.
     pub(crate) fn open(number: u32, server: SocketAddr, seed: u64) -> io::Result<Self> {
-        let stream = connection::open(server, SESSION_TIMEOUT)?;
+        Self::new(number, connection::open(server, SESSION_TIMEOUT)?, seed)
+    }
+
+    /// Creates the client of a connection whose session is open.
+    pub(crate) fn new(number: u32, stream: TcpStream, seed: u64) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
         Ok(Self {
             number,

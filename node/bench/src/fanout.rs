@@ -13,6 +13,7 @@ use rustix::time::Timespec;
 use crate::client::{Client, ClientSettings, chunk};
 use crate::measurements::Measurements;
 use crate::mix::SampleKind;
+use crate::open;
 use crate::options::BenchOptions;
 
 /// Time until all watchers must have received the event.
@@ -26,11 +27,9 @@ pub(crate) fn run(
     settings: &ClientSettings,
     done: &AtomicU64,
 ) -> io::Result<Measurements> {
-    let server = |number: u32| servers[number as usize % servers.len()];
-    let watchers =
-        (0..options.connections()).map(|number| Client::open(number, server(number), settings.seed));
-    let mut watchers = ClientGroup::new(watchers.collect::<io::Result<_>>()?)?;
-    let mut writer = ClientGroup::new(vec![Client::open(options.connections(), server(0), settings.seed)?])?;
+    let watchers = open::clients(servers, options.connections(), options.threads, settings.seed)?;
+    let mut watchers = ClientGroup::new(watchers)?;
+    let mut writer = ClientGroup::new(vec![Client::open(options.connections(), servers[0], settings.seed)?])?;
     let path = settings.znodes.znode(0);
     let (read, write) = (Op::get_data(&path, true), Op::set_data(&path, &settings.data, -1));
 

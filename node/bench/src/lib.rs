@@ -9,6 +9,7 @@ mod fanout;
 mod load;
 mod measurements;
 mod mix;
+mod open;
 mod options;
 mod plot;
 mod run;

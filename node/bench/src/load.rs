@@ -3,8 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
-use std::sync::Barrier;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::event::epoll::{self, EventData, EventFlags};
@@ -12,6 +11,7 @@ use rustix::time::Timespec;
 
 use crate::client::{Client, ClientSettings, chunk};
 use crate::measurements::Measurements;
+use crate::open::{self, server};
 use crate::options::BenchOptions;
 
 /// Requests in flight on one connection at a fixed rate. When the server is that far behind,
@@ -68,26 +68,14 @@ pub(crate) fn run(
     settings: &ClientSettings,
     done: &AtomicU64,
 ) -> io::Result<LoadResult> {
-    let numbers =
-        |thread: u32| (0..parameters.connections).filter(move |it| it % parameters.threads == thread);
-    let open = |number: u32| Client::open(number, server(servers, number), settings.seed);
-    let (ready, failed) = (Barrier::new(parameters.threads as usize), AtomicBool::new(false));
-    let outcomes: Vec<io::Result<Option<LoadResult>>> = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..parameters.threads)
-            .map(|thread| {
-                let (ready, failed) = (&ready, &failed);
-                scope.spawn(move || {
-                    let clients = numbers(thread).map(open).collect::<io::Result<Vec<_>>>();
-                    failed.fetch_or(clients.is_err(), Ordering::SeqCst);
-                    ready.wait();
-                    if failed.load(Ordering::SeqCst) {
-                        return clients.map(|_| None);
-                    }
-                    let start = Instant::now() + parameters.warmup;
-                    Driver::new(servers, parameters, settings, clients?, start)?.run(done).map(Some)
-                })
-            })
-            .collect();
+    let mut groups: Vec<Vec<Client>> = (0..parameters.threads).map(|_| Vec::new()).collect();
+    for client in open::clients(servers, parameters.connections, parameters.threads, settings.seed)? {
+        groups[(client.number() % parameters.threads) as usize].push(client);
+    }
+    let start = Instant::now() + parameters.warmup;
+    let drive = |clients| Driver::new(servers, parameters, settings, clients, start)?.run(done);
+    let outcomes: Vec<io::Result<LoadResult>> = std::thread::scope(|scope| {
+        let threads: Vec<_> = groups.into_iter().map(|clients| scope.spawn(move || drive(clients))).collect();
         threads
             .into_iter()
             .map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
@@ -95,7 +83,7 @@ pub(crate) fn run(
     });
     let mut all: Option<LoadResult> = None;
     for outcome in outcomes {
-        let Some(outcome) = outcome? else { continue };
+        let outcome = outcome?;
         match &mut all {
             None => all = Some(outcome),
             Some(all) => {
@@ -105,10 +93,6 @@ pub(crate) fn run(
         }
     }
     all.ok_or_else(|| io::Error::other("the number of connections is 0"))
-}
-
-fn server(servers: &[SocketAddr], number: u32) -> SocketAddr {
-    servers[number as usize % servers.len()]
 }
 
 /// One thread and its connections.

@@ -11,6 +11,7 @@ use crate::client::SESSION_TIMEOUT;
 use crate::connection;
 use crate::measurements::Measurements;
 use crate::mix::SampleKind;
+use crate::open::server;
 use crate::options::BenchOptions;
 
 /// Opens and closes sessions repeatedly, on one thread for each connection.
@@ -26,7 +27,7 @@ pub(crate) fn run(
             .map(|number| {
                 scope.spawn(move || {
                     let mut measurements = Measurements::new(start);
-                    let server = servers[number as usize % servers.len()];
+                    let server = server(servers, number);
                     while Instant::now() < end {
                         open_and_close(server, &mut measurements)?;
                         done.fetch_add(2, Ordering::Relaxed);
