@@ -324,7 +324,7 @@ fn null_in_acl(exchange: &mut Exchange) -> Option<Repair> {
     }
     // If there are other identities, Corral ignores an `auth` entry without an id, as ZooKeeper
     // does with a single one.
-    Some(if is_refused { Repair::Nothing } else { Repair::EndSequence })
+    Some(if is_refused { Repair::Nothing } else { end_sequence(exchange) })
 }
 
 /// Both servers reject the request and close the connection. ZooKeeper replies with the zxid -1.
