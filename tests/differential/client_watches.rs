@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use proto::EventKind;
 use proto::jute::read::Reader;
 
 use super::encode::set_watches;
@@ -17,32 +18,27 @@ pub(super) struct ClientWatches(BTreeSet<(Watch, String)>);
 impl ClientWatches {
     /// Updates the lists from requests and what the server sent.
     pub(super) fn update(&mut self, requests: &[Request], messages: &[Message]) {
-        let mut events = Vec::new();
-        for message in messages {
-            match message.kind {
-                MessageKind::Event => {
-                    self.fire(message);
-                    events.push(message);
-                }
-                MessageKind::Reply(index) => {
-                    if let Some(request) = requests.get(index) {
-                        self.apply_reply(request, message);
-                    }
-                    // The events that a setWatches request caused precede its reply, but fire the
-                    // watches in it.
-                    if requests.get(index).is_some_and(|request| matches!(request.op, 101 | 105)) {
-                        events.iter().for_each(|message| self.fire(message));
-                    }
-                    events.clear();
-                }
-                _ => {}
+        for group in messages.split_inclusive(|message| message.kind != MessageKind::Event) {
+            let events = group.iter().filter(|message| message.kind == MessageKind::Event);
+            let reply = group.last().and_then(|message| match message.kind {
+                MessageKind::Reply(index) => Some((requests.get(index)?, message)),
+                _ => None,
+            });
+            // The events that a setWatches request caused precede its reply, but fire the watches
+            // in it.
+            if let Some((request @ Request { op: 101 | 105, .. }, reply)) = reply {
+                self.apply_reply(request, reply);
+                events.for_each(|event| self.fire(event, is_cause_of_missed_event));
+            } else {
+                events.for_each(|event| self.fire(event, Watch::is_fired_by));
+                reply.into_iter().for_each(|(request, reply)| self.apply_reply(request, reply));
             }
         }
     }
 
-    fn fire(&mut self, message: &Message) {
+    fn fire(&mut self, message: &Message, is_fired: fn(Watch, EventKind) -> bool) {
         let Some(event) = message.field("type").parse().ok().and_then(event_kind) else { return };
-        self.remove(message.field("path"), |watch| watch.is_one_shot() && watch.is_fired_by(event));
+        self.remove(message.field("path"), |watch| watch.is_one_shot() && is_fired(watch, event));
     }
 
     fn apply_reply(&mut self, request: &Request, message: &Message) {
@@ -104,4 +100,14 @@ impl ClientWatches {
         let op = if self.0.iter().all(|(watch, _)| watch.is_one_shot()) { 101 } else { 105 };
         (!self.0.is_empty()).then(|| set_watches(op, ZxidRef::Last(0), &lists))
     }
+}
+
+/// Whether ZooKeeper answers a listed watch with this event, and so does not set it again.
+///
+/// A client can list an exists watch and another one on the same path, if an ACL has hidden an event
+/// from it. Libraries drop both at the event for one, but both servers keep the other. This client
+/// keeps it too, because Corral differs on purpose for watches that a client drops in silence
+/// (`docs/protocol.md`, "What Corral does instead").
+fn is_cause_of_missed_event(watch: Watch, event: EventKind) -> bool {
+    watch.is_fired_by(event) && (watch == Watch::Exists) == (event == EventKind::Created)
 }

@@ -52,6 +52,21 @@ fn unlisted_watches_of_all_kinds_send_no_events_and_do_not_return() {
 }
 
 #[test]
+fn reply_has_a_newer_zxid_only_if_the_list_has_all_replicated_watches() {
+    let ensemble = start("");
+    let watches = [(Watch::Exists, "/first"), (Watch::Exists, "/second")];
+    for (listed, is_newer) in [(&watches[..], true), (&watches[..1], false)] {
+        let mut client = Client::watching(&ensemble, TIMEOUT_MS, &watches);
+        client.reconnect(&ensemble);
+        let seen = client.last_zxid;
+        set_data(&ensemble, &["/"]);
+
+        assert_eq!(client.call(&list(&client, listed)), NONE);
+        assert_eq!(client.last_zxid > seen, is_newer, "{listed:?}");
+    }
+}
+
+#[test]
 fn list_of_one_shot_watches_leaves_persistent_watches() {
     let ensemble = start("");
     let watches = [(Watch::Exists, "/kept"), (Watch::Exists, "/given-up"), (Watch::Recursive, "/tree")];
