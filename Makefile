@@ -155,7 +155,7 @@ bench: ## benchmark single functions in one process, and count system calls (BEN
 failover: build test-packages ## measure how long clients cannot write when the leader fails (FAILOVER="--fault freeze --times 50")
 	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin failover-gap -- $(FAILOVER)
 
-compare: build test-packages ## measure ZooKeeper 3.9.5, etcd, Corral and the floor of the machine: 80 minutes (COMPARE="--rows set-32,get-32 --turns 1")
+compare: build test-packages ## measure ZooKeeper 3.9.5, etcd, Corral and the floor of the machine: an hour (COMPARE="--rows set-32,get-32 --turns 1")
 	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin comparison -- $(COMPARE)
 
 check-watches: audit-clients ## also check each event of all kinds of watches, with our own client: 30 minutes more (ARGS="--seconds 60")
