@@ -104,10 +104,10 @@ impl ClientWatches {
 
 /// Whether ZooKeeper answers a listed watch with this event, and so does not set it again.
 ///
-/// A client can list an exists watch and another one on the same path, if an ACL has hidden an event
-/// from it. Libraries drop both at the event for one, but both servers keep the other. This client
-/// keeps it too, because Corral differs on purpose for watches that a client drops in silence
-/// (`docs/protocol.md`, "What Corral does instead").
+/// A client can list an exists watch and another one on the same path, if an ACL has hidden an
+/// event from it. Libraries drop both at the event for one, but both servers keep the other. This
+/// client keeps it too, because Corral differs on purpose for watches that a client drops in
+/// silence (`docs/protocol.md`, "What Corral does instead").
 fn is_cause_of_missed_event(watch: Watch, event: EventKind) -> bool {
     watch.is_fired_by(event) && (watch == Watch::Exists) == (event == EventKind::Created)
 }

@@ -79,7 +79,7 @@ fn header(environment: &Environment) -> String {
     );
     line(format!(
         "* Runs of each load: up to {} with each server, in turn, with new members and empty disks; {} s measured \
-         after a warm-up, {} s for ZooKeeper",
+         after a warm-up, which takes {} s for ZooKeeper",
         environment.turns, environment.seconds, environment.warmup
     ));
     line(format!(
