@@ -218,7 +218,7 @@ impl Client {
         let (mut replies, mut events) = (0, 0);
         loop {
             let count = match self.stream.read(chunk) {
-                Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+                Ok(0) => return Err(connection::closed(&self.stream)),
                 Ok(count) => count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok((replies, events)),
                 Err(error) => return Err(error),

@@ -9,6 +9,7 @@ use indicatif::ProgressBar;
 use proto::jute::{Malformed, connect, frame, reply};
 use proto::request::ConnectRequest;
 use proto::{Op, SessionId, Xid, Zxid, op};
+use rustix::io::Errno;
 
 /// Timeout for connecting, and for the connect response.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,6 +50,9 @@ pub(crate) fn open(server: SocketAddr, timeout: Duration) -> io::Result<TcpStrea
                 "the server closed the connection. It may have no leader, or allow fewer connections \
                  from one host (maxClientCnxns)"
                     .to_owned()
+            }
+            _ if Errno::from_io_error(&error) == Some(Errno::MFILE) => {
+                "this program may open no more files. Raise `ulimit -n`, or use fewer connections".to_owned()
             }
             _ => error.to_string(),
         };
@@ -101,10 +105,19 @@ pub(crate) fn call(stream: &mut TcpStream, request: &Op) -> io::Result<i32> {
 }
 
 /// Receives more bytes. The socket must be in blocking mode.
+/// Returns the error for a connection that the server has closed.
+pub(crate) fn closed(stream: &TcpStream) -> io::Error {
+    let server = stream.peer_addr().map_or_else(|_| "the server".to_owned(), |address| address.to_string());
+    io::Error::new(
+        ErrorKind::UnexpectedEof,
+        format!("{server} closed the connection. It may have stopped, or lost its leader"),
+    )
+}
+
 fn receive(stream: &mut TcpStream, received: &mut BytesMut) -> io::Result<()> {
     let mut chunk = [0; 4 << 10];
     match stream.read(&mut chunk)? {
-        0 => Err(ErrorKind::UnexpectedEof.into()),
+        0 => Err(closed(stream)),
         count => {
             received.extend_from_slice(&chunk[..count]);
             Ok(())

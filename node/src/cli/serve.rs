@@ -110,7 +110,7 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
 /// Raises the soft limit of open files to the hard limit, because every client takes a file
 /// descriptor. The soft limit is usually 1,024, for the sake of programs that use `select`. The
 /// operator sets the hard limit.
-fn raise_file_limit() {
+pub(super) fn raise_file_limit() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current == maximum {
         return;
