@@ -7,7 +7,9 @@ auth.py SERVERS PATH tls CA_CERTIFICATE CERTIFICATE_AND_KEY
 import sys
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import AuthFailedError
+from kazoo.exceptions import KazooException
+from kazoo.handlers.threading import KazooTimeoutError
+from kazoo.protocol.states import KeeperState
 from kazoo.security import CREATOR_ALL_ACL
 
 servers, path, method, *credentials = sys.argv[1:]
@@ -18,6 +20,8 @@ if method == "sasl":
 else:
     options = {"use_ssl": True, "ca": credentials[0], "certfile": credentials[1], "keyfile": credentials[1]}
 client = KazooClient(servers, connection_retry={"max_tries": 0}, **options)
+states = []
+client.add_listener(lambda _: states.append(client.client_state))
 try:
     client.start(timeout=20)
     client.create(path, b"mine", acl=CREATOR_ALL_ACL)
@@ -25,6 +29,11 @@ try:
     print("owned by", *(f"{line.id.scheme}:{line.id.id}" for line in acl))
     data, _ = client.get(path)
     assert data == b"mine", data
-except AuthFailedError:
+except (KazooException, KazooTimeoutError):
+    # kazoo reports a connection before it logs in, so the exception depends on when the refusal
+    # arrives. The state does not. `stop` waits for the thread that records it.
+    client.stop()
+    if KeeperState.AUTH_FAILED not in states:
+        raise
     print("refused")
 client.stop()
