@@ -104,7 +104,6 @@ pub(crate) fn call(stream: &mut TcpStream, request: &Op) -> io::Result<i32> {
     }
 }
 
-/// Receives more bytes. The socket must be in blocking mode.
 /// Returns the error for a connection that the server has closed.
 pub(crate) fn closed(stream: &TcpStream) -> io::Error {
     let server = stream.peer_addr().map_or_else(|_| "the server".to_owned(), |address| address.to_string());
@@ -114,6 +113,7 @@ pub(crate) fn closed(stream: &TcpStream) -> io::Error {
     )
 }
 
+/// Receives more bytes. The socket must be in blocking mode.
 fn receive(stream: &mut TcpStream, received: &mut BytesMut) -> io::Result<()> {
     let mut chunk = [0; 4 << 10];
     match stream.read(&mut chunk)? {
@@ -159,4 +159,20 @@ pub(crate) fn exchange(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closed_connection_names_its_server() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = listener.local_addr().unwrap();
+        let mut stream = TcpStream::connect(server).unwrap();
+        drop(listener.accept().unwrap());
+
+        let error = receive(&mut stream, &mut BytesMut::new()).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{server} closed the connection")), "{error}");
+    }
 }

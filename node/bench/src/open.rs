@@ -22,6 +22,7 @@ pub(crate) fn clients(
     threads: u32,
     seed: u64,
 ) -> io::Result<Vec<Client>> {
+    // Holds at most `count` clients. After an error its receiver is gone, which ends all threads.
     let (sender, opened) = mpsc::channel();
     let mut clients = std::thread::scope(|scope| {
         for (first, sender) in (0..).zip(std::iter::repeat_n(sender, threads as usize)) {
