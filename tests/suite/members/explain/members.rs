@@ -82,8 +82,10 @@ fn limit_that_rejects_writes_is_named() {
 
 #[test]
 fn many_writes_in_flight_wait_behind_each_other() {
-    let ensemble = start(1, &[]);
-    let mut clients = Vec::from_iter((0..8).map(|_| open(&ensemble, 1, TIMEOUT_MS).0));
+    // The mean wait is `outstanding / rate`, and it must exceed 10 ms. With the default limit of
+    // 1,000, that holds only below 100,000 writes a second. 32 connections have 1,000 each.
+    let ensemble = start(1, &["globalOutstandingLimit=32000"]);
+    let mut clients = Vec::from_iter((0..32).map(|_| open(&ensemble, 1, TIMEOUT_MS).0));
     succeed(&mut clients[0], &[create("/a")]);
     let burst = encode_request(1, &set("/a")).repeat(5_000);
     repeat_until(&ensemble, 1, "queued", || {
