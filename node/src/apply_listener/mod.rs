@@ -123,7 +123,7 @@ impl consensus::ApplyListener for ApplyListener {
 
     fn measured(&self, measurement: Measurement) {
         let Metrics { counts, summaries, .. } = &*self.metrics;
-        let stages = &self.recorder.stages;
+        let Recorder { stages, pauses, .. } = &*self.recorder;
         match measurement {
             Measurement::Opened(took) => {
                 summaries.dbinittime.record_duration(took);
@@ -131,7 +131,7 @@ impl consensus::ApplyListener for ApplyListener {
             }
             Measurement::LogSynced { took, entries } => {
                 summaries.fsynctime.record_duration(took);
-                stages.add(WriteStage::Sync, took);
+                stages.add(WriteStage::Sync, pauses.without_pause(took));
                 if took > self.slow_sync_threshold {
                     self.stats.record_slow_sync();
                     self.recorder.member_event(MemberEventKind::SlowSync { millis: took.as_millis() as i64 });
@@ -160,7 +160,7 @@ impl consensus::ApplyListener for ApplyListener {
             }
             Measurement::Applied { took, zxid } => {
                 self.metrics.record_apply(took);
-                stages.add(WriteStage::Apply, took);
+                stages.add(WriteStage::Apply, pauses.without_pause(took));
                 if took > APPLY_WARNING_THRESHOLD {
                     self.recorder
                         .member_event(MemberEventKind::SlowApply { millis: took.as_millis() as i64 });

@@ -22,6 +22,9 @@ const STALE_CLIENT_CHECK_SECONDS: u64 = 5;
 pub(crate) async fn run(context: Arc<ServerContext>) {
     if context.recorder.is_on() {
         context.recorder.member_event(MemberEventKind::Started);
+        let _detector = context.recorder.pauses.start().inspect_err(|error| {
+            tracing::warn!(%error, "cannot start a thread; `corral explain writes` will not see pauses");
+        });
         tokio::join!(
             sample_seconds(&context),
             record_leaders(&context),
@@ -46,7 +49,7 @@ async fn sample_seconds(context: &ServerContext) {
             rejected: rejected as f32 / seconds,
             memory: context.consensus.read(Machine::state_bytes) as f32,
             stages: context.recorder.stages.take_means(),
-            timer_delay: delay.as_micros() as f32,
+            timer_delay: context.recorder.pauses.take_longest_delay().as_micros() as f32,
             ..context.stats.take_second(seconds)
         };
         context.recorder.series().seconds.push(second);

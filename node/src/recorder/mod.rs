@@ -14,11 +14,13 @@
 //! | [`sessions`]: opened, moved and ended, and their watches | apply | all members |
 //! | [`connections`]: their events, their traffic and their end | the connection | its member |
 //! | [`series`]: one row of figures a second, and events of the member | a timer | this member |
+//! | [`pauses`] of the process | a thread | this member |
 //!
 //! [`Recorder::applied`] runs under the replica's write lock, so it only appends.
 
 pub(crate) mod authors;
 pub(crate) mod connections;
+mod pauses;
 mod ring;
 pub(crate) mod series;
 pub(crate) mod sessions;
@@ -30,6 +32,7 @@ use serde::{Deserialize, Serialize};
 
 use authors::Authors;
 use connections::{ConnectionRecords, EventRingPermits};
+use pauses::PauseDetector;
 use series::{MemberEventKind, Series, StageTimes};
 use sessions::SessionRecords;
 
@@ -46,6 +49,7 @@ pub(crate) struct Recorder {
     series: Mutex<Series>,
     /// Durations of the stages of writes in the present second.
     pub(crate) stages: StageTimes,
+    pub(crate) pauses: PauseDetector,
 }
 
 /// The records that apply fills.
@@ -82,6 +86,7 @@ impl Recorder {
             event_rings: EventRingPermits::new(share),
             series: Mutex::new(Series::new(share)),
             stages: StageTimes::default(),
+            pauses: PauseDetector::default(),
         }
     }
 

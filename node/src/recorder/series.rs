@@ -30,7 +30,7 @@ pub(crate) struct Second {
     pub(crate) write_mean: f32,
     /// The mean duration of each [`WriteStage`], or 0 if there was none.
     pub(crate) stages: [f32; WriteStage::COUNT],
-    /// How late the timer was that took these figures.
+    /// The longest delay of the timer that detects pauses of the process.
     pub(crate) timer_delay: f32,
 }
 
@@ -43,9 +43,9 @@ pub(crate) enum WriteStage {
     Batch,
     /// On the leader, until that entry is committed and applied.
     Commit,
-    /// One sync of the log.
+    /// One sync of the log, without a pause of the process.
     Sync,
-    /// One apply of committed entries.
+    /// One apply of committed entries, without a pause of the process.
     Apply,
 }
 

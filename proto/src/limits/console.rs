@@ -28,6 +28,13 @@ pub const PLOT_POINTS: i64 = 180;
 /// Delay of a member's timer from which it counts as a stall.
 pub const STALL_MIN: Duration = Duration::from_millis(500);
 
+/// Period of the timer that detects pauses of the process.
+pub const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Delay of that timer above which the process was paused. A pause that is shorter than the period
+/// and this delay together may count as time of the sync or the apply that it interrupts.
+pub const PAUSE_MIN: Duration = Duration::from_millis(100);
+
 /// Events of members that the overview shows.
 pub const MEMBER_EVENTS_SHOWN: usize = 12;
 

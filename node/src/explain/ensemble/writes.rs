@@ -4,6 +4,7 @@
 //! round trip delays all writes only if the quorum needs that member. No rule compares the clocks
 //! of two members.
 use proto::MemberId;
+use proto::limits::PAUSE_MIN;
 
 use super::state::RECENT_SECONDS;
 use super::{MemberState, Roster};
@@ -17,7 +18,7 @@ const SLOW_MICROS: f32 = 10_000.0;
 const NOTICEABLE_MICROS: f32 = 3_000.0;
 
 /// A timer that is this many microseconds late shows that its member gets too little CPU time.
-const STARVED_MICROS: f32 = 100_000.0;
+const STARVED_MICROS: f32 = PAUSE_MIN.as_micros() as f32;
 
 /// Judges the writes of the last seconds.
 pub(super) fn judge(roster: &Roster) -> Conclusion {

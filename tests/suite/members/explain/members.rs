@@ -132,3 +132,23 @@ fn member_that_gets_no_cpu_is_named() {
     assert_eq!(last["verdict"], "starved", "{last:#}");
     assert_says(&last, &[&cause]);
 }
+
+#[test]
+fn pause_is_not_blamed_on_the_sync_that_it_interrupts() {
+    let mut ensemble = start(1, &["corral.syncDelayMs=100"]);
+    let mut client = open(&ensemble, 1, TIMEOUT_MS).0;
+    let write = encode_request(1, &Op::create("/n", b"", SEQUENTIAL));
+    let mut last = serde_json::Value::Null;
+    wait::within(wait::TIMEOUT / 2, || {
+        client.write(&write).unwrap();
+        std::thread::sleep(Duration::from_millis(50));
+        ensemble.pause(1);
+        std::thread::sleep(Duration::from_secs(2));
+        ensemble.resume(1);
+        assert_eq!(client.expect_reply().err, 0);
+        last = ensemble.ask(1, &["explain", "writes"]);
+        // The figures of a write appear with the next sample.
+        (last["stages_of_a_write"][0]["total_ms"].as_f64() > Some(1_500.0)).then_some(())
+    });
+    assert_eq!(last["verdict"], "starved", "{last:#}");
+}
