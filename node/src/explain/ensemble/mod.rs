@@ -33,6 +33,10 @@ impl Roster {
         Self { states: ask.gather(&Question::State), members: ask.members(), missing: ask.missing.clone() }
     }
 
+    fn voters(&self) -> Vec<MemberId> {
+        self.members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| *id).collect()
+    }
+
     /// The leader of the newest term that any member follows.
     fn leader(&self) -> Option<MemberId> {
         self.states.values().filter_map(|state| Some((state.term, state.leader?))).max().map(|(_, id)| id)
@@ -91,7 +95,8 @@ pub(super) fn status(ask: &mut Inquiry<'_>) -> Answer {
 /// Answers `corral explain writes`.
 pub(super) fn writes(ask: &mut Inquiry<'_>) -> Answer {
     let roster = Roster::gather(ask);
-    let busiest = ask.viewer.is_operator.then(|| top::busiest_writer(ask)).flatten();
+    let shows_sessions = ask.viewer.is_operator && roster.states.values().all(|state| state.is_recording);
+    let busiest = shows_sessions.then(|| top::busiest_writer(ask)).flatten();
     let conclusion = Some(writes::judge(&roster).because(busiest));
     let mut answer = Answer { conclusion, ..Answer::new("Writes", &["explain", "writes"]) };
     writes::add_stages(&mut answer, &roster);

@@ -22,13 +22,26 @@ const STARVED_MICROS: f32 = PAUSE_MIN.as_micros() as f32;
 
 /// Judges the writes of the last seconds.
 pub(super) fn judge(roster: &Roster) -> Conclusion {
+    let pauses = roster.states.iter().filter(|(_, state)| was_paused(state)).map(|(id, state)| {
+        let pause = format::micros(state.recent.timer_delay);
+        Evidence::recorded(None, format!("Member {id} did not run for at least {pause}."))
+    });
+    find_cause(roster).because(pauses)
+}
+
+fn find_cause(roster: &Roster) -> Conclusion {
     let Some(leader_id) = roster.leader() else {
         return Conclusion::new("no_leader", Tone::Bad, "There is no leader, so all writes wait.")
             .advise("`corral status` shows which members are missing.");
     };
-    let Some(leader) = roster.states.get(&leader_id).filter(|state| state.is_recording) else {
+    let Some(leader) = roster.states.get(&leader_id) else {
         return Conclusion::unknown(format_args!("the leader, member {leader_id}, has sent no figures"));
     };
+    if !leader.is_recording {
+        return Conclusion::unknown(format_args!(
+            "`corral.recorderMiB` is 0 on the leader, member {leader_id}"
+        ));
+    }
     if leader.recent.rejected > 0.0 {
         return rejected(roster, leader);
     }
@@ -43,9 +56,12 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
     let measured = [change(&format!("A write through member {id}"), latency, usual)];
     if latency < SLOW_MICROS && (latency < NOTICEABLE_MICROS || usual == 0.0 || latency < 3.0 * usual) {
         let text = format!("Writes are not slow: they take {took} on average through the slowest member.");
-        return Conclusion::new("normal", Tone::Good, text).because(measured).advise(
-            "If a client waits longer, the time passes in its own process or on its way to the member.",
-        );
+        let advice = if roster.states.values().any(was_paused) {
+            "Clients may have waited longer, because a member reads no request while it does not run."
+        } else {
+            "If a client waits longer, the time passes in its own process or on its way to the member."
+        };
+        return Conclusion::new("normal", Tone::Good, text).because(measured).advise(advice);
     }
 
     // A member applies a committed entry without waiting for its own sync.
@@ -69,9 +85,13 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
     }
     let (needed_id, needed) = last_of_quorum(roster, leader_id, leader);
     let (sync, round_trip) = (needed.stage(Sync), needed.round_trip(leader_id).unwrap_or(0.0));
-    let starved =
-        [(leader_id, leader), (id, worst)].into_iter().find(|(_, it)| it.recent.timer_delay > STARVED_MICROS);
-    let explains = |micros: f32| micros > latency / 6.0;
+    let starved = [(leader_id, leader), (id, worst)]
+        .into_iter()
+        .find(|(_, it)| was_paused(it))
+        .or_else(|| paused_in_quorum(roster));
+    // Beside a pause, a stage is the cause only if it alone makes writes slow. A write waits for
+    // the stage in progress, and then for its own.
+    let explains = |micros: f32| micros > latency / 6.0 && (starved.is_none() || 2.0 * micros > SLOW_MICROS);
     let conclusion = if explains(sync) && sync >= round_trip && sync >= leader.stage(Apply) {
         let cause = format!("a sync of the log takes {} on member {needed_id}", format::micros(sync));
         let slow = roster.states.values().filter(|it| it.stage(Sync) > sync / 2.0).count();
@@ -162,13 +182,25 @@ fn rejected(roster: &Roster, leader: &MemberState) -> Conclusion {
     Conclusion::new("rejected", Tone::Bad, text).because(low).advise(advice)
 }
 
+fn was_paused(state: &MemberState) -> bool {
+    state.recent.timer_delay > STARVED_MICROS
+}
+
+/// A voter that was paused, if those that kept running are no majority.
+fn paused_in_quorum(roster: &Roster) -> Option<(MemberId, &MemberState)> {
+    let voters = roster.voters();
+    let answering = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?)));
+    let (paused, running): (Vec<_>, Vec<_>) = answering.partition(|(_, state)| was_paused(state));
+    paused.first().copied().filter(|_| running.len() <= voters.len() / 2)
+}
+
 /// The slowest member that a commit waits for.
 fn last_of_quorum<'a>(
     roster: &'a Roster,
     leader_id: MemberId,
     leader: &'a MemberState,
 ) -> (MemberId, &'a MemberState) {
-    let voters = Vec::from_iter(roster.members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| *id));
+    let voters = roster.voters();
     let cost = |state: &MemberState| state.stage(Sync) + state.round_trip(leader_id).unwrap_or(0.0);
     let mut answering: Vec<_> = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?))).collect();
     answering.retain(|(_, state)| state.stage(Sync) > 0.0);
@@ -193,4 +225,59 @@ fn change(what: &str, now: f32, usual: f32) -> Evidence {
         String::new()
     };
     Evidence::recorded(None, format!("{what} takes {}{before}.", format::micros(now)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    /// Three voters. Member 1 leads and has the only writers.
+    fn roster(write_ms: f32, sync_ms: f32, paused: &[usize]) -> Roster {
+        let ids = [1, 2, 3].map(MemberId::new);
+        let mut states =
+            ids.map(|_| MemberState { leader: Some(ids[0]), is_recording: true, ..MemberState::default() });
+        states[0].recent.write_mean = write_ms * 1e3;
+        for (number, state) in (1..).zip(&mut states) {
+            state.recent.stages[Sync as usize] = sync_ms * 1e3;
+            state.recent.timer_delay = if paused.contains(&number) { 2e6 } else { 0.0 };
+        }
+        Roster {
+            members: ids.map(|id| (id, (String::new(), true))).into(),
+            states: ids.into_iter().zip(states).collect(),
+            missing: BTreeMap::new(),
+        }
+    }
+
+    #[test]
+    fn pause_is_always_listed_and_blamed_only_if_writes_waited_for_it() {
+        for (case, write_ms, sync_ms, paused, verdict) in [
+            ("both followers", 95.0, 1.0, &[2, 3][..], "starved"),
+            ("a follower that the quorum does not need", 95.0, 1.0, &[3], "queued"),
+            ("the leader, with an ordinary disk", 11.0, 2.1, &[1], "starved"),
+            ("the leader, with a slow disk", 43.0, 20.0, &[1], "slow_disk"),
+            ("the leader, between fast writes", 5.5, 1.0, &[1], "normal"),
+            ("nobody", 11.0, 4.0, &[], "slow_disk"),
+        ] {
+            let conclusion = judge(&roster(write_ms, sync_ms, paused));
+            assert_eq!(conclusion.verdict, verdict, "{case}");
+            let listed = conclusion.evidence.iter().filter(|it| it.text.contains("did not run"));
+            assert_eq!(listed.count(), paused.len(), "{case}");
+        }
+    }
+
+    #[test]
+    fn client_is_not_blamed_after_a_pause() {
+        let blames_client = |paused| judge(&roster(5.5, 1.0, paused)).advice[0].contains("its own process");
+        assert!(blames_client(&[]));
+        assert!(!blames_client(&[1]));
+    }
+
+    #[test]
+    fn disabled_recorder_is_named() {
+        let mut roster = roster(0.0, 0.0, &[]);
+        roster.states.values_mut().for_each(|state| state.is_recording = false);
+        assert!(judge(&roster).text.contains("`corral.recorderMiB` is 0"));
+    }
 }
