@@ -49,6 +49,7 @@ pub(crate) struct Recorder {
     series: Mutex<Series>,
     /// Durations of the stages of writes in the present second.
     pub(crate) stages: StageTimes,
+    /// Keeps pauses of the process out of the durations of syncs and applies.
     pub(crate) pauses: PauseDetector,
 }
 

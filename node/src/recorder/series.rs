@@ -96,7 +96,7 @@ pub(crate) enum MemberEventKind {
     SlowApply {
         millis: i64,
     },
-    /// The process did not run.
+    /// The threads for clients did not run, because they were blocked or the process was paused.
     Stalled {
         millis: i64,
     },

@@ -25,7 +25,8 @@ pub const SERIES_SECONDS_MAX: usize = 3_600;
 /// Points of a line in a plot, roughly. Longer spans have more seconds in each point.
 pub const PLOT_POINTS: i64 = 180;
 
-/// Delay of a member's timer from which it counts as a stall.
+/// Delay of a timer on the threads for clients from which it counts as a stall. The cause is a
+/// pause of the process, or anything that blocks these threads.
 pub const STALL_MIN: Duration = Duration::from_millis(500);
 
 /// Period of the timer that detects pauses of the process.

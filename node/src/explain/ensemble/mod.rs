@@ -95,6 +95,7 @@ pub(super) fn status(ask: &mut Inquiry<'_>) -> Answer {
 /// Answers `corral explain writes`.
 pub(super) fn writes(ask: &mut Inquiry<'_>) -> Answer {
     let roster = Roster::gather(ask);
+    // The rates of a session are wrong if its member does not record.
     let shows_sessions = ask.viewer.is_operator && roster.states.values().all(|state| state.is_recording);
     let busiest = shows_sessions.then(|| top::busiest_writer(ask)).flatten();
     let conclusion = Some(writes::judge(&roster).because(busiest));
