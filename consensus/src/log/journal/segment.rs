@@ -21,6 +21,10 @@ pub(super) const HEADER_SIZE: usize = 8 + 4 + 4;
 const SEGMENT: &str = "journal-";
 const SPARE: &str = "spare-";
 
+/// Bytes of one write of zeros. Linux caches a file in units as large as the writes that created
+/// it (large folios), and each later write and sync of a frame visits all blocks of its unit.
+const FILL_WRITE_BYTES: usize = 64 << 10;
+
 /// A file with frames.
 #[derive(Debug)]
 pub(super) struct Segment {
@@ -94,10 +98,13 @@ impl SpareFile {
 
     fn fill(path: &Path, capacity: usize) -> io::Result<Self> {
         let file = File::options().read(true).write(true).create_new(true).open(path)?;
-        let zeros = vec![0; capacity.min(DIRTY_BYTES_MAX as usize)];
-        // Writes in small steps, because the syncs of the log wait for each of them.
-        for at in (0..capacity).step_by(zeros.len().max(1)) {
-            file.write_all_at(&zeros[..zeros.len().min(capacity - at)], at as u64)?;
+        let zeros = vec![0; FILL_WRITE_BYTES];
+        // Syncs in small steps, because the syncs of the log wait for each of them.
+        for start in (0..capacity).step_by(DIRTY_BYTES_MAX as usize) {
+            let end = capacity.min(start + DIRTY_BYTES_MAX as usize);
+            for at in (start..end).step_by(zeros.len()) {
+                file.write_all_at(&zeros[..zeros.len().min(end - at)], at as u64)?;
+            }
             file.sync_data()?;
         }
         Self::write_header(file, path.to_owned(), capacity)

@@ -192,6 +192,17 @@ fn segment_above_the_size_limit_is_not_recycled() {
     }
 }
 
+#[test]
+fn spare_file_has_exactly_its_capacity() {
+    for capacity in [100, 64 << 10, (64 << 10) + 1, 1 << 20, (2 << 20) + 70_000] {
+        let dir = tempfile::tempdir().unwrap();
+        let journal_dir = segment::JournalDir::open(dir.path()).unwrap();
+        let spare = segment::SpareFile::create(&journal_dir, capacity).unwrap();
+        let file = spare.install(&journal_dir, 0).unwrap().file;
+        assert_eq!(file.metadata().unwrap().len(), capacity as u64);
+    }
+}
+
 /// The expected content of a journal.
 #[derive(Default)]
 struct Model {
