@@ -5,6 +5,7 @@
 //! and ratios. `--report-from` recreates the report from a results file.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
+mod conntrack;
 mod crowd;
 mod ensemble;
 mod environment;

@@ -12,7 +12,9 @@ use crate::load::{self, LoadOptions};
 use crate::resource_usage::{largest_memory, total_cpu_s};
 use crate::results::{Measured, Side};
 use crate::scenarios::{Figure, Scenario, Workload};
-use crate::{crowd, ensemble, etcd, floor, large_tree, many_watches, member_join, noisy_neighbor, slow_disk};
+use crate::{
+    conntrack, crowd, ensemble, etcd, floor, large_tree, many_watches, member_join, noisy_neighbor, slow_disk,
+};
 
 /// Longest warm-up of the servers that compile no code while they run.
 const NATIVE_WARMUP_MAX: Duration = Duration::from_secs(3);
@@ -64,6 +66,9 @@ pub(crate) fn measure(
         Side::ZooKeeper => scale,
         _ => Scale { warmup: scale.warmup.min(NATIVE_WARMUP_MAX), ..scale },
     };
+    if !scale.small && matches!(work, Workload::Bench { workload: "sessions", .. }) {
+        conntrack::wait_for_room();
+    }
     let server = match side {
         Side::ZooKeeper => ServerKind::Apache39,
         Side::Corral => ServerKind::Corral,
