@@ -51,6 +51,7 @@ build: ## build the server, target/release/corral
 packages: ## build a .deb, an .rpm and a .tar.gz in target/packages
 	@deploy/build/prerequisites.sh build packages
 	@$(DATED) deploy/build/static.sh $(OPTIMIZED)
+	@deploy/build/profile_age.sh
 	@deploy/packages/build.sh $(TARGET)/static/corral $(TARGET)/packages
 
 test-programs:
@@ -156,6 +157,7 @@ failover: build test-packages ## measure how long clients cannot write when the 
 	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin failover-gap -- $(FAILOVER)
 
 compare: build test-packages ## measure ZooKeeper 3.9.5, etcd, Corral and the floor of the machine: an hour (COMPARE="--rows set-32,get-32 --turns 1")
+	@deploy/build/profile_age.sh
 	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin comparison -- $(COMPARE)
 
 check-watches: audit-clients ## also check each event of all kinds of watches, with our own client: 30 minutes more (ARGS="--seconds 60")
@@ -183,7 +185,7 @@ simulate-sessions: ## simulate ensembles with client sessions and watches (optio
 		$(if $(FOR),CORRAL_SECONDS=$(FOR)) $(if $(VERBOSE),CORRAL_VERBOSE=1) && \
 		cargo test $(ALL) $(SIMULATED) --profile simulation -- --nocapture no_fault_loses_watch_events
 
-profile: ## renew the PGO profile before a release
+profile: ## renew the PGO profile, before a release or a comparison
 	@deploy/build/profile.sh
 
 fuzz: ## fuzz all decoders of external input: 10 minutes each (FUZZ=60 DECODERS="multi config")

@@ -8,7 +8,7 @@ compiler="$(rustc --version) $(rustc --print host-tuple)"
 if [ "${1:-}" = --record ]; then
     echo "$compiler" >"$profile.compiler"
 elif [ "$compiler" = "$(<"$profile.compiler")" ]; then
-    # The profile also fits functions that have changed a little, so the compiler need not warn.
+    # The compiler would warn about each changed function. profile_age.sh warns once instead.
     echo "'-Cprofile-use=$profile', '-Cllvm-args=-no-pgo-warn-mismatch',"
 else
     echo "building without PGO: the profile is for $(<"$profile.compiler"), and this is $compiler" >&2

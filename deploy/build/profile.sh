@@ -3,9 +3,8 @@
 # code that members run most.
 #
 # An instrumented build runs the loads of `corral bench` and counts what is executed. An outdated
-# profile still works, but not for code that has changed. Create a new one before a release and
-# after large changes. Cargo then rebuilds this project by itself, and other packages only after
-# `cargo clean`.
+# profile still works, but not for code that has changed. Create a new one before a release or a
+# comparison, and after large changes. The next build compiles all packages again.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
