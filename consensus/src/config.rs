@@ -34,10 +34,11 @@ pub struct Config {
     pub log_dir: PathBuf,
     /// Heartbeat and election timeouts.
     pub timeouts: ElectionTimeouts,
-    /// Granularity of session deadlines. In each tick a member sends its session heartbeats to the
-    /// leader eight times, and the leader looks twice for sessions to expire.
+    /// Granularity of session deadlines.
     pub tick: Duration,
-    /// How long this member may lack committed entries and still serve: `syncLimit` ticks.
+    /// The shortest session timeout that this member grants.
+    pub session_timeout_min: Duration,
+    /// The time that slow work gets, such as an fsync or a catch-up: `syncLimit` ticks.
     pub sync_limit: Duration,
     /// How much of the log is kept.
     pub retention: LogRetention,
@@ -118,28 +119,12 @@ impl Default for ElectionTimeouts {
 }
 
 impl ElectionTimeouts {
-    /// Extends the timeouts if syncs are slow, and logs that.
-    pub(crate) fn for_disk(self, sync_time: Duration) -> Self {
-        let extended = self.fit(sync_time, Duration::ZERO);
-        if extended.election_min > self.election_min {
-            tracing::warn!(
-                ?sync_time,
-                election_min = ?extended.election_min,
-                election_max = ?extended.election_max,
-                "slow disk: election timeouts extended, so a failed leader is replaced later"
-            );
-        }
-        extended
-    }
-
-    /// Extends the timeouts if syncs or messages are slow. A vote takes one sync on the candidate's
-    /// disk and one on the voter's, and each may have to wait for another sync first. An election
-    /// takes a round trip for the pre-vote and one for the vote, and half of one until the voters
-    /// receive the first heartbeat. A candidate that has not won within `election_min` starts
-    /// again, so with shorter timeouts no candidate would ever win.
-    pub(crate) fn fit(self, sync_time: Duration, round_trip: Duration) -> Self {
-        let needed = sync_time * SYNCS_PER_ELECTION + round_trip * ROUND_TRIPS_PER_ELECTION;
-        let election_min = self.election_min.max(needed);
+    /// Extends the timeouts if messages are slow. An election takes a round trip for the pre-vote
+    /// and one for the vote, and half of one until the voters receive the first heartbeat. A
+    /// candidate that has not won within `election_min` starts again, so with shorter timeouts no
+    /// candidate would ever win.
+    pub(crate) fn fit(self, round_trip: Duration) -> Self {
+        let election_min = self.election_min.max(round_trip * ROUND_TRIPS_PER_ELECTION);
         // The random spread between candidates must grow too.
         let spread = self.election_max.saturating_sub(self.election_min);
         let election_max = self.election_max.max(election_min + spread.max(election_min / 2));
@@ -197,7 +182,7 @@ impl Config {
             election_timeout_min: millis(election_min),
             // A leader accepts no writes if the last answer of its quorum is older than this. The
             // elections of `ElectionTimer` use the configured timeout.
-            election_timeout_max: millis(election_max.max(LEADER_LEASE_MIN)),
+            election_timeout_max: millis(election_max.max(LEADER_LEASE_MIN).max(self.sync_limit)),
             // A member that was cut off must not depose a healthy leader when it returns.
             enable_pre_vote: Some(true),
             // The leader sends entries before it has synced them itself, so a quorum may consist of
@@ -227,14 +212,11 @@ impl Config {
     }
 }
 
-/// Number of disk syncs that an election must have time for.
-const SYNCS_PER_ELECTION: u32 = 5;
-
 /// Number of round trips that an election must have time for.
 const ROUND_TRIPS_PER_ELECTION: u32 = 3;
 
-/// openraft's lease for a leader. The answer to a heartbeat is as old as a round trip when it
-/// arrives, and the next one arrives a round trip later.
+/// openraft's shortest lease for a leader. The answer to a heartbeat is as old as a round trip when
+/// it arrives, and the next one arrives a round trip later.
 const LEADER_LEASE_MIN: Duration = Duration::from_secs(3);
 
 /// Time limit for receiving a snapshot of any size; openraft reserves a quarter of it. After this
@@ -251,30 +233,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn election_timeouts_grow_with_sync_time() {
-        let of = |sync| {
-            let ElectionTimeouts { heartbeat, election_min, election_max } =
-                ElectionTimeouts::default().for_disk(Duration::from_millis(sync));
-            [heartbeat, election_min, election_max].map(|time| time.as_millis())
-        };
-        assert_eq!(of(0), [60, 120, 200]);
-        assert_eq!(of(20), [60, 120, 200]);
-        assert_eq!(of(30), [60, 150, 230]);
-        assert_eq!(of(100), [60, 500, 750]);
-    }
-
-    #[test]
     fn election_timeouts_grow_with_round_trip() {
-        let of = |sync, round_trip| {
-            let ElectionTimeouts { heartbeat, election_min, election_max } = ElectionTimeouts::default()
-                .fit(Duration::from_millis(sync), Duration::from_millis(round_trip));
+        let of = |round_trip| {
+            let ElectionTimeouts { heartbeat, election_min, election_max } =
+                ElectionTimeouts::default().fit(Duration::from_millis(round_trip));
             [heartbeat, election_min, election_max].map(|time| time.as_millis())
         };
-        assert_eq!(of(1, 1), [60, 120, 200]);
-        assert_eq!(of(1, 35), [60, 120, 200]);
-        assert_eq!(of(0, 50), [60, 150, 230]);
-        assert_eq!(of(0, 200), [60, 600, 900]);
-        assert_eq!(of(100, 200), [60, 1_100, 1_650]);
+        assert_eq!(of(1), [60, 120, 200]);
+        assert_eq!(of(35), [60, 120, 200]);
+        assert_eq!(of(50), [60, 150, 230]);
+        assert_eq!(of(200), [60, 600, 900]);
     }
 
     fn config(members: u64) -> Config {
@@ -289,6 +257,7 @@ mod tests {
             log_dir: PathBuf::new(),
             timeouts: ElectionTimeouts::default(),
             tick: Duration::from_secs(2),
+            session_timeout_min: Duration::from_secs(4),
             sync_limit: Duration::from_secs(10),
             retention: LogRetention::default(),
             sync_delay: Duration::ZERO,

@@ -36,11 +36,13 @@ use lifecycle::Member;
 use machine::{ConnectionId, Machine};
 use proto::peer::FeatureLevelsReply;
 use proto::{MemberId, SessionId};
+use tokio::time::Instant;
 
 pub use config::{
     Config, ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention, PublishedMembers,
 };
 pub use disk_space::DiskStatus;
+pub use election::stall::{UnfinishedWork, Work};
 pub use entry::Proposal;
 pub use error::{Fault, LeaderRequestError, Unavailable};
 #[doc(hidden)]
@@ -54,6 +56,7 @@ pub use runtime::clock::wall;
 pub use runtime::log_limiter::LogLimiter;
 pub use runtime::socket::listen;
 pub use runtime::watch_channel;
+pub use runtime::work_clock::{RunningWork, WorkClock};
 pub use snapshot::backup::{Backup, BackupError, StaleBackup};
 pub use state::digest::StateDigest;
 pub use status::{Role, Status};
@@ -136,6 +139,9 @@ impl Consensus {
     /// # Errors
     /// The reason why a rolling restart must wait.
     pub async fn check_in_sync(&self, scope: SyncScope) -> Result<(), NotInSync> {
+        if let Some((work, age)) = self.unfinished_work().overdue() {
+            return Err(NotInSync::Overdue(work, age));
+        }
         self.member.sync_check.run(&self.member.read_index, scope).await
     }
 
@@ -150,10 +156,28 @@ impl Consensus {
         self.member.session_touches.touch(session);
     }
 
-    /// For how long no leader has confirmed the heartbeats of this member's sessions. The leader
-    /// may count all of this time against them.
-    pub fn touches_unconfirmed_for(&self) -> Duration {
-        self.member.session_touches.unconfirmed_for()
+    /// The time up to which a leader with a quorum has confirmed the heartbeats of this member's
+    /// sessions. It may count all later time against them. The caller compares this with its own
+    /// clock, so the answer stays true when the tasks of this crate are blocked.
+    pub fn sessions_confirmed_at(&self) -> Instant {
+        self.member.session_touches.confirmed_at()
+    }
+
+    /// The age of this member's unfinished work, by the caller's clock. The age of a client's write
+    /// counts from the first call that has seen it.
+    pub fn unfinished_work(&self) -> UnfinishedWork {
+        let detector = &self.member.election.stall_detector;
+        UnfinishedWork {
+            log_sync: detector.log_sync_age(),
+            state_write: self.member.store.unfinished_for(),
+            raft_thread: detector.thread_blocked_for(),
+            client_write: self.member.pending.oldest_age(),
+        }
+    }
+
+    /// The members that call this one but cannot be called, each with the time since when.
+    pub fn one_way_links(&self) -> BTreeMap<MemberId, Duration> {
+        self.member.sync_check.peers.one_way_links()
     }
 
     /// Time left until each session expires if its client stays silent, in no particular order.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use machine::{Applied, Command, Machine};
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use proto::Zxid;
+use proto::limits::APPLY_LOCK_WAIT;
 
 use crate::runtime::beside_other_tasks;
 
@@ -116,17 +117,23 @@ impl Replica {
     /// Applies `commands` under one write lock, then calls `after` on the state before it unlocks.
     ///
     /// All members apply an entry at about the same time. If a long apply stopped their heartbeats,
-    /// they would elect a new leader, so Raft's other tasks go on beside it.
+    /// they would elect a new leader, so Raft's other tasks go on beside it. They also go on while
+    /// the apply waits for a long read.
     pub(crate) fn apply<T>(&self, commands: &[Command], after: impl FnOnce(&mut Machine) -> T) -> T {
-        if self.read(|machine| machine.is_bulk(commands)) {
-            beside_other_tasks(|| self.apply_locked(commands, after))
-        } else {
-            self.apply_locked(commands, after)
+        match self.machine.try_write_for(APPLY_LOCK_WAIT) {
+            Some(machine) if !machine.is_bulk(commands) => self.apply_locked(machine, commands, after),
+            locked => beside_other_tasks(|| {
+                self.apply_locked(locked.unwrap_or_else(|| self.machine.write()), commands, after)
+            }),
         }
     }
 
-    fn apply_locked<T>(&self, commands: &[Command], after: impl FnOnce(&mut Machine) -> T) -> T {
-        let mut machine = self.machine.write();
+    fn apply_locked<T>(
+        &self,
+        mut machine: RwLockWriteGuard<'_, Machine>,
+        commands: &[Command],
+        after: impl FnOnce(&mut Machine) -> T,
+    ) -> T {
         let started = Instant::now();
         for command in commands {
             #[cfg(any(test, feature = "simulation"))]
@@ -222,5 +229,26 @@ mod tests {
 
         runtime.block_on(apply).unwrap();
         runtime.block_on(read).unwrap();
+    }
+
+    #[test]
+    fn tasks_of_raft_go_on_while_an_apply_waits_for_a_long_read() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let (signal, signals) = mpsc::channel();
+        let listener = HeldApply { begun: signal.clone(), release: Mutex::new(mpsc::channel().1) };
+        let replica = Arc::new(Replica::new(Machine::new(), Vec::new(), Arc::new(listener)));
+
+        let apply = replica.read_blocking(|_| {
+            let (writer, begun) = (replica.clone(), signal.clone());
+            let apply = runtime.spawn(async move {
+                begun.send(()).unwrap();
+                writer.apply(&[], |_| ());
+            });
+            signals.recv().unwrap();
+            runtime.spawn(async move { signal.send(()) });
+            signals.recv_timeout(WAIT_MAX).expect("no other task ran during the read");
+            apply
+        });
+        runtime.block_on(apply).unwrap();
     }
 }

@@ -54,6 +54,8 @@ pub(crate) struct ServerContext {
     pub(crate) last_backup: Mutex<Option<Instant>>,
     /// Limits the lines about logins that the AdminServer rejects, by address.
     pub(crate) rejected_login_log: consensus::LogLimiter<std::net::IpAddr>,
+    /// Limits the lines about connections that close because no leader confirms their sessions.
+    pub(crate) lost_lease_log: consensus::LogLimiter<()>,
     /// The permit to compare the state digests of all members.
     pub(crate) digest_permit: Semaphore,
     /// How long this member has been the leader.

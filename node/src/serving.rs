@@ -1,16 +1,18 @@
 //! Decides whether this member serves clients.
 //!
-//! It serves while it knows a leader and keeps up with the leader's commit index. A leader change
-//! is only a pause for connected clients: they are disconnected after a long time without service.
+//! It serves while it knows a leader, keeps up with the leader's commit index and is not stalled. A
+//! leader change is only a pause for connected clients: they are disconnected after a long time
+//! without service.
+//!
 //! If the operator allows read-only mode, a member without a leader serves reads of its own state
 //! to clients that accept it.
 use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::watch_channel::error::RecvError;
-use consensus::{Status, watch_channel};
-use proto::limits::READ_ONLY_MODE_DELAY;
-use tokio::time::{Instant, sleep_until};
+use consensus::{Status, Work, watch_channel};
+use proto::limits::{READ_ONLY_MODE_DELAY, STALL_TIMEOUT};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::session::Registry;
 use crate::session::mailbox::CloseReason;
@@ -31,6 +33,9 @@ fn obstacle(status: &Status) -> Option<&'static str> {
     match status {
         Status { stopped: true, .. } => Some("this member has stopped"),
         Status { excluded: true, .. } => Some("this member is not part of the ensemble"),
+        Status { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked"),
+        Status { stall: Some(Work::LogSync), .. } => Some("the disk of the log hangs"),
+        Status { stall: Some(Work::StateWrite), .. } => Some("the disk of the state hangs"),
         Status { leader: None, .. } => Some("no leader"),
         Status { lagging: true, .. } => {
             Some("committed entries have not arrived or not been applied within syncLimit")
@@ -71,8 +76,17 @@ pub(crate) struct ServingMonitor {
 }
 
 impl ServingMonitor {
-    /// Runs until consensus stops.
-    pub(crate) async fn run(self, mut status: watch_channel::Receiver<Status>) {
+    /// Runs until consensus stops. `raft_blocked_for` tells how old the status may be.
+    pub(crate) async fn run(
+        self,
+        status: watch_channel::Receiver<Status>,
+        raft_blocked_for: impl Fn() -> Duration,
+    ) {
+        let (sender, checked) = watch_channel::channel(Status::default());
+        tokio::join!(age_status(status, raft_blocked_for, sender), self.follow(checked));
+    }
+
+    async fn follow(&self, mut status: watch_channel::Receiver<Status>) {
         let mut since = Instant::now();
         while self.wait_until_serving(&mut status).await.is_ok() {
             self.serving.send_replace(Serving::ReadWrite);
@@ -82,7 +96,7 @@ impl ServingMonitor {
             };
             self.serving.send_replace(Serving::No);
             since = Instant::now();
-            if ended.lagging {
+            if ended.lagging || ended.stall.is_some() {
                 tracing::warn!(cause = obstacle(&ended), "not serving clients");
             } else {
                 tracing::info!(cause = obstacle(&ended), "not serving clients");
@@ -109,8 +123,9 @@ impl ServingMonitor {
             if serves(&current) {
                 return Ok(());
             }
-            if current.excluded {
-                // The ensemble has removed this member, so waiting for a leader is useless.
+            // The ensemble has removed this member, or goes on without it, so waiting is useless. A
+            // blocked thread may be a short pause of the whole machine.
+            if current.excluded || matches!(current.stall, Some(Work::LogSync | Work::StateWrite)) {
                 disconnect_at = disconnect_at.map(|_| Instant::now());
             }
             let since = current
@@ -160,6 +175,27 @@ impl ServingMonitor {
     }
 }
 
+/// Passes the status on, and marks it as stalled while the thread that publishes it is blocked.
+async fn age_status(
+    mut status: watch_channel::Receiver<Status>,
+    raft_blocked_for: impl Fn() -> Duration,
+    checked: watch_channel::Sender<Status>,
+) {
+    loop {
+        let mut current = status.borrow_and_update().clone();
+        let time_left = STALL_TIMEOUT.saturating_sub(raft_blocked_for());
+        if time_left.is_zero() {
+            current.stall.get_or_insert(Work::Raft);
+        }
+        checked.send_if_modified(|known| std::mem::replace(known, current.clone()) != current);
+        tokio::select! {
+            biased;
+            changed = status.changed() => if changed.is_err() { return },
+            () = sleep(time_left.max(STALL_TIMEOUT / 20)) => {}
+        }
+    }
+}
+
 /// Waits until `deadline`. Returns at once if there is none.
 async fn sleep_until_some(deadline: Option<Instant>) {
     if let Some(deadline) = deadline {
@@ -172,6 +208,7 @@ mod tests {
     use std::collections::VecDeque;
 
     use consensus::Role;
+    use parking_lot::Mutex;
     use proto::{ClusterId, MemberId, SessionId};
 
     use super::*;
@@ -200,6 +237,7 @@ mod tests {
         registry: Arc<Registry>,
         status: watch_channel::Sender<Status>,
         serving: watch_channel::Receiver<Serving>,
+        raft_blocked_for: Arc<Mutex<Duration>>,
     }
 
     impl Fixture {
@@ -213,14 +251,16 @@ mod tests {
                 read_only_mode,
                 serving: serving_sender,
             };
-            tokio::spawn(monitor.run(status));
-            let fixture = Self { registry, status: status_sender, serving };
+            let raft_blocked_for = Arc::<Mutex<Duration>>::default();
+            let blocked_for = raft_blocked_for.clone();
+            tokio::spawn(monitor.run(status, move || *blocked_for.lock()));
+            let fixture = Self { registry, status: status_sender, serving, raft_blocked_for };
             fixture.expect_after(MARGIN, Serving::ReadWrite).await;
             fixture
         }
 
         async fn expect_after(&self, time: Duration, serving: Serving) {
-            tokio::time::sleep(time).await;
+            sleep(time).await;
             assert_eq!(*self.serving.borrow(), serving);
         }
     }
@@ -308,6 +348,25 @@ mod tests {
         fixture.expect_after(MARGIN, Serving::No).await;
         assert_eq!(close_reason(&mailbox), Some(CloseReason::NoLeader));
         fixture.expect_after(READ_ONLY_MODE_DELAY + MARGIN, Serving::No).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn status_of_a_blocked_thread_ends_the_service() {
+        let fixture = Fixture::new(false).await;
+        *fixture.raft_blocked_for.lock() = STALL_TIMEOUT;
+        fixture.expect_after(STALL_TIMEOUT, Serving::No).await;
+        *fixture.raft_blocked_for.lock() = Duration::ZERO;
+        fixture.expect_after(STALL_TIMEOUT / 10, Serving::ReadWrite).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn member_with_a_hung_disk_disconnects_its_clients_at_once() {
+        let fixture = Fixture::new(false).await;
+        let mailbox = Arc::new(Mailbox::default());
+        let _slot = fixture.registry.add_connection(mailbox.clone(), true);
+        fixture.status.send_replace(Status { stall: Some(Work::LogSync), ..status(true) });
+        fixture.expect_after(MARGIN, Serving::No).await;
+        assert_eq!(close_reason(&mailbox), Some(CloseReason::NoLeader));
     }
 
     #[tokio::test(start_paused = true)]

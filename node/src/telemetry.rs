@@ -1,6 +1,7 @@
 //! Configures the log output.
 use std::io::IsTerminal as _;
 
+use node::log_output::{self, LogOutput};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
@@ -22,9 +23,9 @@ pub(crate) fn start() -> Result<(), String> {
     let (filter, unknown_words) = without_unknown_words(requested.as_deref().unwrap_or(DEFAULT_LEVEL));
     let filter =
         EnvFilter::try_new(without_openraft(&filter)).map_err(|error| format!("CORRAL_LOG: {error}"))?;
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    // A line that cannot be written, as on a full disk, would be reported by `eprintln!`, which
-    // panics.
+    log_output::start().map_err(|error| format!("cannot start the thread of the log output: {error}"))?;
+    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogOutput);
+    // These errors would be reported by `eprintln!`, which may block or panic.
     let lines = lines.log_internal_errors(false);
     match variable("CORRAL_LOG_FORMAT").as_deref() {
         None | Some("text") => lines.with_ansi(std::io::stderr().is_terminal()).init(),

@@ -19,6 +19,9 @@ pub struct AppendRequest {
     /// it as their leader. Set in heartbeats only.
     #[prost(bool, tag = "6")]
     pub alone: bool,
+    /// Whether a majority without the receiver has much faster disks. Set in heartbeats only.
+    #[prost(bool, tag = "7")]
+    pub spare: bool,
 }
 /// A log entry. One without a payload is the blank entry at the beginning of a term.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -41,6 +44,12 @@ pub mod entry {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
+    /// How long the follower's disks make it wait. Set for heartbeats only, and not by older builds.
+    #[prost(uint32, tag = "4")]
+    pub disk_wait_ms: u32,
+    /// Whether the follower's calls to the leader get no answer. Set like `disk_wait_ms`.
+    #[prost(bool, tag = "5")]
+    pub cannot_call: bool,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<append_reply::Result>,
 }
@@ -83,7 +92,8 @@ pub struct VoteReply {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last: ::core::option::Option<super::state::Position>,
-    /// Time that an election must allow for this member, because of its disk.
+    /// Time that an election must allow for this member, because of its disk. Only older builds read
+    /// it.
     #[prost(uint64, tag = "4")]
     pub needs_ms: u64,
 }
@@ -187,9 +197,16 @@ pub struct Touches {
     /// Whether the sender has too little free disk space. Older builds do not report it.
     #[prost(bool, tag = "3")]
     pub low_disk: bool,
+    /// The interval between two calls. Older builds do not report it, and call at least once a tick.
+    #[prost(uint32, tag = "4")]
+    pub interval_ms: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TouchesNoted {}
+pub struct TouchesNoted {
+    /// The age of the newest heartbeat that a quorum has answered. Older builds do not report it.
+    #[prost(uint32, tag = "1")]
+    pub quorum_age_ms: u32,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -223,6 +240,17 @@ pub struct StandingReply {
     /// The latest membership in its log. Older builds do not report it.
     #[prost(message, optional, tag = "7")]
     pub membership: ::core::option::Option<super::state::StoredMembership>,
+    /// Its oldest work, if that has been unfinished for too long. Older builds do not report it.
+    #[prost(message, optional, tag = "8")]
+    pub overdue: ::core::option::Option<OverdueWork>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OverdueWork {
+    /// 1 for an fsync of the log, 2 for a write of the state, anything else for a step of Raft.
+    #[prost(uint32, tag = "1")]
+    pub kind: u32,
+    #[prost(uint32, tag = "2")]
+    pub age_ms: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Announcement {
@@ -442,7 +470,7 @@ pub mod raft_client {
             self.inner.streaming(req, path, codec).await
         }
         /// An append request without entries. It has its own call, so that it never waits behind log
-        /// entries.
+        /// entries. The reply waits for no disk.
         pub async fn heartbeat(
             &mut self,
             request: impl tonic::IntoRequest<super::AppendRequest>,
@@ -573,7 +601,7 @@ pub mod raft_server {
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
         ) -> std::result::Result<tonic::Response<Self::AppendStream>, tonic::Status>;
         /// An append request without entries. It has its own call, so that it never waits behind log
-        /// entries.
+        /// entries. The reply waits for no disk.
         async fn heartbeat(
             &self,
             request: tonic::Request<super::AppendRequest>,

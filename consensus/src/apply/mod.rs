@@ -15,6 +15,7 @@ use proto::limits;
 use crate::raft::types::{Batch, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::replica::Replica;
 use crate::runtime::clock;
+use crate::runtime::work_clock::WorkClock;
 use crate::runtime::{blocking, run_low_priority};
 use crate::snapshot::{Snapshot, SnapshotHandle, SnapshotReceiver};
 use crate::state::digest::MarkerDigests;
@@ -36,6 +37,7 @@ pub(crate) struct Applier {
     /// The newest feature level that this build supports.
     newest_level: FeatureLevel,
     failure: ApplyFailure,
+    store_waits: WorkClock,
 }
 
 /// Why the state machine has stopped. openraft may report only that its worker is gone.
@@ -51,7 +53,13 @@ impl Applier {
         newest_level: FeatureLevel,
     ) -> Self {
         let durable = DurablePosition::new(progress.applied);
-        Self { replica, store, progress, durable, digests, newest_level, failure: Arc::default() }
+        let (failure, store_waits) = Default::default();
+        Self { replica, store, progress, durable, digests, newest_level, failure, store_waits }
+    }
+
+    /// Shows on `store_waits` for how long apply has been waiting for the state store.
+    pub(crate) fn with_store_waits(self, store_waits: WorkClock) -> Self {
+        Self { store_waits, ..self }
     }
 
     /// Receives the error with which an apply or the installation of a snapshot fails.
@@ -142,6 +150,7 @@ impl Applier {
             responder.send(());
         }
         self.progress = progress;
+        let _waiting = self.store_waits.begin();
         self.store.write(changes, self.progress.clone()).await?;
         match marker.zip(self.progress.applied) {
             Some((marker, applied)) => {

@@ -9,6 +9,7 @@ use tracing::{error, info};
 
 use super::ballast::Ballast;
 use crate::Fault;
+use crate::runtime::work_clock::WorkClock;
 
 /// Bytes of ballast that are freed for each attempt. A program that keeps filling the disk takes
 /// what the write leaves.
@@ -24,6 +25,7 @@ pub(crate) struct SpaceGuard {
     waiting_writes: AtomicUsize,
     written_bytes: AtomicU64,
     growth: Notify,
+    writes: WorkClock,
 }
 
 impl Default for SpaceGuard {
@@ -35,6 +37,7 @@ impl Default for SpaceGuard {
             waiting_writes: AtomicUsize::default(),
             written_bytes: AtomicU64::default(),
             growth: Notify::new(),
+            writes: WorkClock::default(),
         }
     }
 }
@@ -54,6 +57,7 @@ impl SpaceGuard {
     /// then at intervals. `write` must write and sync all its data again each time, because a
     /// failed sync leaves that data undefined.
     pub(crate) fn retry<T>(&self, mut write: impl FnMut() -> Result<T, Fault>) -> Result<T, Fault> {
+        let _running = self.writes.begin();
         let mut result = write();
         while is_disk_full(&result) && self.ballast.release(RELEASE_BYTES) {
             result = write();
@@ -73,6 +77,11 @@ impl SpaceGuard {
             info!("disk no longer full: this member continues");
         }
         result
+    }
+
+    /// The writes that [`retry`](Self::retry) runs.
+    pub(crate) fn writes(&self) -> &WorkClock {
+        &self.writes
     }
 
     /// Counts bytes that were written.

@@ -1,32 +1,32 @@
-//! Adapts the election timeouts to the measured round trips.
+//! Adapts the timeouts between members to the measured round trips and delays.
 //!
-//! openraft fixes its timeouts when it starts, and this member has not called any other by then. So
-//! elections do not use openraft's timers: [`ElectionTimer`](super::timer::ElectionTimer) starts
-//! them, [`VoteTimeout`](super::vote_timeout::VoteTimeout) waits for votes, and
-//! [`LeaderLease`](super::leader_lease::LeaderLease) protects a leader.
+//! No timeout here depends on a disk. Heartbeats wait for no disk, and an election waits for the
+//! syncs themselves, however long they take.
 
 use std::time::Duration;
 
 use proto::MemberId;
+use proto::limits::PEER_REPLY_TIMEOUT;
 
 use crate::ElectionTimeouts;
+use crate::election::recent_delays::RecentDelays;
 use crate::election::round_trips::RoundTrips;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
-/// Election timeouts that follow the round trips. Clones share the measurements.
+/// Timeouts that follow the network. Clones share the measurements.
 #[derive(Clone, Debug)]
 pub(crate) struct AdaptiveTimeouts {
     near: ElectionTimeouts,
-    /// The time that a sync of this member's log takes.
-    sync_time: Duration,
+    sync_limit: Duration,
     round_trips: RoundTrips,
+    delays: RecentDelays,
 }
 
 impl AdaptiveTimeouts {
     /// Creates the timeouts of a member that uses `near` as long as no member is distant.
-    pub(crate) fn new(near: ElectionTimeouts, sync_time: Duration) -> Self {
-        Self { near, sync_time, round_trips: RoundTrips::default() }
+    pub(crate) fn new(near: ElectionTimeouts, sync_limit: Duration) -> Self {
+        Self { near, sync_limit, round_trips: RoundTrips::default(), delays: RecentDelays::default() }
     }
 
     /// The timeouts for near members.
@@ -34,39 +34,68 @@ impl AdaptiveTimeouts {
         self.near
     }
 
+    /// The time that slow work gets: `syncLimit`, but no less than any call.
+    pub(crate) fn patience(&self) -> Duration {
+        self.sync_limit.max(PEER_REPLY_TIMEOUT)
+    }
+
     /// The measured round trips.
     pub(crate) fn round_trips(&self) -> &RoundTrips {
         &self.round_trips
     }
 
+    /// Records how long a member took to answer a call.
+    pub(crate) fn record_reply(&self, member: MemberId, time: Duration) {
+        self.round_trips.record(member, time);
+        self.delays.record(member, time);
+    }
+
+    /// Records the time between two heartbeats of a leader.
+    pub(crate) fn record_heartbeat_gap(&self, leader: MemberId, gap: Duration) {
+        self.delays.record(leader, gap.saturating_sub(self.near.heartbeat));
+    }
+
     /// The timeouts for messages between this member and another one. A follower uses those for its
     /// leader, so a distant voter does not delay the replacement of a near leader.
     pub(crate) fn for_member(&self, member: MemberId) -> ElectionTimeouts {
-        self.fit(self.round_trips.get(member).unwrap_or_default())
+        self.fit(self.round_trips.get(member).unwrap_or_default(), Duration::ZERO).0
     }
 
     /// The timeouts for everything that needs a quorum. The farthest voter counts, because a quorum
     /// needs it when others have failed.
     pub(crate) fn for_quorum(&self) -> ElectionTimeouts {
-        self.fit(self.round_trips.to_farthest_voter())
+        self.fit(self.round_trips.to_farthest_voter(), Duration::ZERO).0
+    }
+
+    /// How long a member counts as alive after its last message.
+    pub(crate) fn lease(&self, member: MemberId) -> Duration {
+        self.fit(self.round_trips.get(member).unwrap_or_default(), self.delays.of(member)).1
+    }
+
+    /// The same for a quorum.
+    pub(crate) fn quorum_lease(&self) -> Duration {
+        let delay = self.delays.longest(|member| self.round_trips.is_voter(member));
+        self.fit(self.round_trips.to_farthest_voter(), delay).1
     }
 
     /// How long a quorum may be silent before this member reports that there is no leader. By then
     /// an election has usually replaced it.
     pub(crate) fn quorum_silence_max(&self) -> Duration {
-        2 * self.for_quorum().election_max
+        2 * self.quorum_lease()
     }
 
     /// The same for a single member, such as the leader.
     pub(crate) fn silence_max(&self, member: MemberId) -> Duration {
-        2 * self.for_member(member).election_max
+        2 * self.lease(member)
     }
 
-    fn fit(&self, round_trip: Duration) -> ElectionTimeouts {
+    /// The election timeouts and the lease.
+    fn fit(&self, round_trip: Duration, delay: Duration) -> (ElectionTimeouts, Duration) {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::RoundTripsIgnored) {
-            return self.near;
+            return (self.near, self.near.election_max);
         }
-        self.near.fit(self.sync_time, round_trip)
+        let timeouts = self.near.fit(round_trip);
+        (timeouts, timeouts.election_max.max(2 * delay))
     }
 }

@@ -26,14 +26,14 @@ pub(crate) struct Eligibility(Arc<Mutex<Reasons>>);
 struct Reasons {
     /// The peers have a leader and do not know this member.
     excluded: bool,
-    /// The last vote may still elect a leader.
-    votes_pending: bool,
+    /// This member has just handed its leadership over, because it could not do its work.
+    has_handed_over: bool,
     log_completeness: LogCompleteness,
 }
 
 impl Reasons {
     fn may_stand(self) -> bool {
-        !self.excluded && !self.votes_pending && self.log_completeness != LogCompleteness::Incomplete
+        !self.excluded && !self.has_handed_over && self.log_completeness != LogCompleteness::Incomplete
     }
 }
 
@@ -45,7 +45,7 @@ impl Eligibility {
             if is_injected(Bug::EmptyDiskCampaigns) { LogCompleteness::Complete } else { completeness };
         Self(Arc::new(Mutex::new(Reasons {
             excluded: false,
-            votes_pending: false,
+            has_handed_over: false,
             log_completeness: completeness,
         })))
     }
@@ -69,10 +69,10 @@ impl Eligibility {
         raft.runtime_config().elect(reasons.may_stand());
     }
 
-    /// Records whether the last requested votes may still elect a leader.
-    pub(crate) fn set_votes_pending(&self, raft: &Raft, votes_pending: bool) {
+    /// Records whether this member has just handed its leadership over.
+    pub(crate) fn set_handed_over(&self, raft: &Raft, has_handed_over: bool) {
         let mut reasons = self.0.lock();
-        reasons.votes_pending = votes_pending;
+        reasons.has_handed_over = has_handed_over;
         raft.runtime_config().elect(reasons.may_stand());
     }
 

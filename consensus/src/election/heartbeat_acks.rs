@@ -1,68 +1,96 @@
-//! Records which heartbeats the followers have answered, as the proof for a read index.
+//! Records which heartbeats the followers have answered, and when.
 //!
 //! A reply on the log stream names only a log position. openraft 0.10.0-alpha.37 takes it for the
 //! answer to every request that ends at this position, also to one that it sent later and that
 //! never arrived. So old replies can make a deposed leader believe in a fresh quorum. A heartbeat
 //! is a call of its own, and its reply belongs to no other request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use tokio::time::Instant;
+
+use crate::election::quorum_view::{Answer, MemberHealth};
+use crate::raft::quorum::VoterSets;
 use crate::runtime::watch_channel;
 
-/// The position of a heartbeat among all that this process has sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct HeartbeatNumber(u64);
+/// A heartbeat that this process has sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SentHeartbeat {
+    number: u64,
+    at: Instant,
+}
 
-/// For each member, the term and number of the newest heartbeat that it has accepted.
-type Acks = BTreeMap<u64, (u64, HeartbeatNumber)>;
+/// The newest heartbeat that a member has accepted.
+#[derive(Clone, Copy, Debug)]
+struct Ack {
+    term: u64,
+    number: u64,
+    answer: Answer,
+}
 
 /// The heartbeats that this member has sent as a leader, and their answers. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct HeartbeatAcks {
     last_sent: Arc<AtomicU64>,
-    acks: watch_channel::Sender<Acks>,
+    acks: watch_channel::Sender<BTreeMap<u64, Ack>>,
 }
 
 impl Default for HeartbeatAcks {
     fn default() -> Self {
-        Self { last_sent: Arc::default(), acks: watch_channel::Sender::new(Acks::new()) }
+        Self { last_sent: Arc::default(), acks: watch_channel::Sender::new(BTreeMap::new()) }
     }
 }
 
 impl HeartbeatAcks {
-    /// Numbers a heartbeat. The caller must not have begun to send it.
-    pub(crate) fn next_number(&self) -> HeartbeatNumber {
-        HeartbeatNumber(self.last_sent.fetch_add(1, Ordering::SeqCst) + 1)
+    /// Numbers and dates a heartbeat. The caller must not have begun to send it.
+    pub(crate) fn next_heartbeat(&self) -> SentHeartbeat {
+        SentHeartbeat { number: self.last_sent.fetch_add(1, Ordering::SeqCst) + 1, at: Instant::now() }
     }
 
     /// Each heartbeat with a higher number than this is sent after the call.
-    pub(super) fn last_sent(&self) -> HeartbeatNumber {
-        HeartbeatNumber(self.last_sent.load(Ordering::SeqCst))
+    pub(super) fn last_sent(&self) -> u64 {
+        self.last_sent.load(Ordering::SeqCst)
     }
 
-    /// Records that `member` was still in `term` when it received this heartbeat.
-    pub(crate) fn record(&self, member: u64, term: u64, number: HeartbeatNumber) {
+    /// Records that `member` had not voted in a later term than `term` when it received this
+    /// heartbeat.
+    pub(crate) fn record(&self, member: u64, term: u64, sent: SentHeartbeat, health: MemberHealth) {
+        let answer = Answer { sent_at: sent.at, received_at: Instant::now(), health, stream_broke_at: None };
+        let ack = Ack { term, number: sent.number, answer };
         self.acks.send_modify(|acks| {
-            let newest = acks.entry(member).or_insert((term, number));
-            *newest = (term, number).max(*newest);
+            let newest = acks.entry(member).or_insert(ack);
+            if (ack.term, ack.number) > (newest.term, newest.number) {
+                let stream_broke_at = newest.answer.stream_broke_at;
+                *newest = Ack { answer: Answer { stream_broke_at, ..answer }, ..ack };
+            }
         });
     }
 
-    /// Returns when a majority of each set of voters has accepted a heartbeat of `term` that was
-    /// sent after `after`. The leader counts as one of them if it is a voter.
-    pub(super) async fn wait_for_quorum(
-        &self,
-        leader: u64,
-        voter_sets: &[BTreeSet<u64>],
-        term: u64,
-        after: HeartbeatNumber,
-    ) {
-        let has_quorum = |acks: &Acks| {
-            let is_proof = |(ack_term, number): &(u64, HeartbeatNumber)| *ack_term == term && *number > after;
-            let confirms = |voter: &&u64| **voter == leader || acks.get(voter).is_some_and(is_proof);
-            voter_sets.iter().all(|voters| 2 * voters.iter().filter(confirms).count() > voters.len())
+    /// Records that the stream of entries to `member` has broken. That says nothing new if the
+    /// member has not answered a heartbeat within `lease` either.
+    pub(crate) fn record_broken_stream(&self, member: u64, lease: Duration) {
+        self.acks.send_modify(|acks| {
+            if let Some(ack) = acks.get_mut(&member).filter(|ack| ack.answer.received_at.elapsed() < lease) {
+                ack.answer.stream_broke_at = Some(Instant::now());
+            }
+        });
+    }
+
+    /// The newest answer of each member in `term`.
+    pub(super) fn answers(&self, term: u64) -> BTreeMap<u64, Answer> {
+        let acks = self.acks.borrow();
+        acks.iter().filter(|(_, ack)| ack.term == term).map(|(member, ack)| (*member, ack.answer)).collect()
+    }
+
+    /// Returns when a quorum has accepted a heartbeat of `term` with a higher number than `after`.
+    /// The leader counts as one of them if it is a voter.
+    pub(super) async fn wait_for_quorum(&self, leader: u64, voters: &VoterSets, term: u64, after: u64) {
+        let has_quorum = |acks: &BTreeMap<u64, Ack>| {
+            let is_proof = |ack: &Ack| ack.term == term && ack.number > after;
+            voters.is_quorum(|voter| voter == leader || acks.get(&voter).is_some_and(is_proof))
         };
         // This cannot fail, because `self` holds the sender.
         let _ = self.acks.subscribe().wait_for(has_quorum).await;
@@ -80,14 +108,13 @@ mod tests {
     /// Whether member 1 has a quorum. Each answer is (member, term, sent after the question).
     fn is_confirmed(voter_sets: &[&[u64]], answers: &[(u64, u64, bool)]) -> bool {
         let acks = HeartbeatAcks::default();
-        let old = acks.next_number();
+        let old = acks.next_heartbeat();
         let question = acks.last_sent();
-        let new = acks.next_number();
+        let new = acks.next_heartbeat();
         for (member, term, is_new) in answers {
-            acks.record(*member, *term, if *is_new { new } else { old });
+            acks.record(*member, *term, if *is_new { new } else { old }, MemberHealth::default());
         }
-        let voter_sets: Vec<_> = voter_sets.iter().map(|voters| voters.iter().copied().collect()).collect();
-        acks.wait_for_quorum(1, &voter_sets, TERM, question).now_or_never().is_some()
+        acks.wait_for_quorum(1, &VoterSets::from_ids(voter_sets), TERM, question).now_or_never().is_some()
     }
 
     #[test]

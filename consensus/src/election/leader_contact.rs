@@ -4,7 +4,7 @@
 //! their connections and believe in their sessions, while the majority has long expired them. So a
 //! leader without a quorum says so in each heartbeat. A member whose calls to the leader fail
 //! reports no leader, even if it receives heartbeats: name resolution and firewalls may work in one
-//! direction only.
+//! direction only. It says so in its answers, and the leader hands over if no quorum can call it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +12,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use proto::MemberId;
 use tokio::time::Instant;
-
-/// Number of consecutive failed calls after which the leader counts as unreachable. A single one
-/// may fail because a process was paused.
-const FAILED_CALLS_MIN: u32 = 2;
 
 /// Number of terms whose last heartbeat is remembered: the current one, and the one that it ended.
 const TERMS_REMEMBERED: usize = 2;
@@ -31,22 +28,24 @@ struct ContactState {
     quorum_lost_since: Mutex<Option<Instant>>,
     /// Whether this member, as the leader, reports in its heartbeats that it has no quorum.
     reports_no_quorum: AtomicBool,
-    /// Whether this member's leader reported that in its last heartbeat.
-    leader_has_no_quorum: AtomicBool,
-    failed_calls: Mutex<FailedCalls>,
-    /// When the last heartbeat arrived in each of the newest terms.
-    heartbeats: Mutex<BTreeMap<u64, Instant>>,
+    /// A term, and for how long its leader has not answered this member's calls.
+    unanswered: Mutex<(u64, Duration)>,
+    /// The last heartbeat in each of the newest terms.
+    heartbeats: Mutex<BTreeMap<u64, ReceivedHeartbeat>>,
     /// The newest term whose leader has begun to transfer its leadership.
     transferred_term: AtomicU64,
 }
 
-/// Consecutive unanswered calls to the leader of one term.
-#[derive(Clone, Copy, Debug, Default)]
-struct FailedCalls {
-    term: u64,
-    count: u32,
-    /// When the first of them failed.
-    since: Option<Instant>,
+/// A leader's heartbeat, as this member has received it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReceivedHeartbeat {
+    pub(crate) leader: MemberId,
+    pub(crate) term: u64,
+    pub(crate) at: Instant,
+    /// Whether the leader reports that it has no quorum.
+    pub(crate) has_no_quorum: bool,
+    /// Whether the leader reports that a quorum without this member has much faster disks.
+    pub(crate) is_spare: bool,
 }
 
 impl LeaderContact {
@@ -64,19 +63,24 @@ impl LeaderContact {
         self.0.reports_no_quorum.load(Ordering::Relaxed)
     }
 
-    /// Records a heartbeat of the leader of `term`, and what the leader reported in it.
-    pub(super) fn record_heartbeat(&self, term: u64, received_at: Instant, no_quorum: bool) {
-        self.0.leader_has_no_quorum.store(no_quorum, Ordering::Relaxed);
+    /// Records a heartbeat. Returns the one before it in the same term.
+    pub(super) fn record_heartbeat(&self, heartbeat: ReceivedHeartbeat) -> Option<ReceivedHeartbeat> {
         let mut heartbeats = self.0.heartbeats.lock();
-        heartbeats.insert(term, received_at);
+        let previous = heartbeats.insert(heartbeat.term, heartbeat);
         if heartbeats.len() > TERMS_REMEMBERED {
             heartbeats.pop_first();
         }
+        previous
     }
 
-    /// When the last heartbeat of the leader of `term` arrived.
-    pub(crate) fn last_heartbeat(&self, term: u64) -> Option<Instant> {
+    /// The last heartbeat of the leader of `term`.
+    pub(crate) fn last_heartbeat(&self, term: u64) -> Option<ReceivedHeartbeat> {
         self.0.heartbeats.lock().get(&term).copied()
+    }
+
+    /// The last heartbeat of the newest leader.
+    pub(super) fn newest_heartbeat(&self) -> Option<ReceivedHeartbeat> {
+        self.0.heartbeats.lock().values().next_back().copied()
     }
 
     /// Records that the leader of `term`, which may be this member, transfers its leadership.
@@ -89,31 +93,23 @@ impl LeaderContact {
         self.0.transferred_term.load(Ordering::Relaxed) == term
     }
 
-    /// Whether the leader reported in its last heartbeat that it has no quorum.
-    pub(crate) fn leader_has_no_quorum(&self) -> bool {
-        self.0.leader_has_no_quorum.load(Ordering::Relaxed)
+    /// Records that the leader of this term has answered a call.
+    pub(crate) fn record_answer(&self, term: u64) {
+        *self.0.unanswered.lock() = (term, Duration::ZERO);
     }
 
-    /// Records whether the leader of this term answered a call.
-    pub(crate) fn record_call(&self, term: u64, has_answered: bool) {
-        let mut failed = self.0.failed_calls.lock();
-        if has_answered || failed.term != term {
-            *failed = FailedCalls { term, ..FailedCalls::default() };
-        }
-        if !has_answered {
-            failed.count = failed.count.saturating_add(1);
-            failed.since.get_or_insert_with(Instant::now);
-        }
+    /// Records that this member has waited some more `time` for an answer of that leader. The
+    /// caller counts in steps, so that a pause of this process is not held against the leader.
+    pub(crate) fn record_wait(&self, term: u64, time: Duration) {
+        let mut unanswered = self.0.unanswered.lock();
+        let before = if unanswered.0 == term { unanswered.1 } else { Duration::ZERO };
+        *unanswered = (term, before + time);
     }
 
-    /// Whether the leader of this term has not answered this member's calls for `silence_max`. This
-    /// does not find a failed leader: that one is detected earlier by its missing heartbeats, and
-    /// clients need not reconnect for it.
-    pub(crate) fn is_unreachable(&self, term: u64, silence_max: Duration) -> bool {
-        let FailedCalls { term: failed_term, count, since } = *self.0.failed_calls.lock();
-        failed_term == term
-            && count >= FAILED_CALLS_MIN
-            && since.is_some_and(|since| since.elapsed() >= silence_max)
+    /// For how long the leader of this term has not answered this member's calls.
+    pub(super) fn unanswered_for(&self, term: u64) -> Duration {
+        let (unanswered_term, time) = *self.0.unanswered.lock();
+        if unanswered_term == term { time } else { Duration::ZERO }
     }
 }
 
@@ -138,23 +134,16 @@ mod tests {
         assert!(!reports(true), "the quorum answered in between");
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn leader_is_unreachable_after_repeated_failures() {
-        let silence_max = Duration::from_millis(400);
-        let leader_contact = LeaderContact::default();
-        let is_reachable_after = |term, has_answered| {
-            leader_contact.record_call(term, has_answered);
-            !leader_contact.is_unreachable(term, silence_max)
-        };
-        assert!(is_reachable_after(3, false));
-        assert!(is_reachable_after(3, false), "the leader may have failed and be replaced soon");
-        tokio::time::advance(silence_max).await;
-        assert!(leader_contact.is_unreachable(3, silence_max));
-        assert!(!leader_contact.is_unreachable(4, silence_max), "the next leader was not called yet");
-        assert!(is_reachable_after(4, false));
-        tokio::time::advance(silence_max).await;
-        assert!(!leader_contact.is_unreachable(4, silence_max), "a single failed call is not enough");
-        assert!(is_reachable_after(4, true));
-        assert!(is_reachable_after(4, false), "the leader answered in between");
+    #[test]
+    fn waits_add_up_until_the_leader_answers_or_changes() {
+        let step = Duration::from_millis(250);
+        let contact = LeaderContact::default();
+        contact.record_wait(3, step);
+        contact.record_wait(3, step);
+        assert_eq!([3, 4].map(|term| contact.unanswered_for(term)), [2 * step, Duration::ZERO]);
+        contact.record_wait(4, step);
+        assert_eq!(contact.unanswered_for(4), step);
+        contact.record_answer(4);
+        assert_eq!(contact.unanswered_for(4), Duration::ZERO);
     }
 }

@@ -1,4 +1,4 @@
-//! Fits the leader's lease to the measured round trips.
+//! Decides for how long a leader without a quorum holds other candidates back.
 //!
 //! A leader has a lease while a quorum answers: no other candidate is supported. openraft has one
 //! lease for all leaders, which fits the most distant members. This one ends earlier for near ones,
@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver;
-use openraft::{Instant as _, LinearizerOption, ServerState};
+use openraft::LinearizerOption;
 use tokio::time::Instant;
 
-use crate::apply::Raft;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
+use crate::election::quorum_view::QuorumView;
 
 /// The lease of this member when it leads. Clones share it.
 #[derive(Clone, Debug)]
@@ -27,13 +26,9 @@ impl LeaderLease {
         Self { timeouts, heartbeats_paused: Arc::default() }
     }
 
-    /// Whether this member leads and a quorum has answered recently.
-    pub(crate) fn is_valid(&self, raft: &Raft) -> bool {
-        let lease = self.timeouts.for_quorum().election_max;
-        let metrics = raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.state == ServerState::Leader
-            && metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < lease)
+    /// Whether a quorum has answered recently.
+    pub(super) fn is_valid(&self, quorum: &QuorumView) -> bool {
+        quorum.heard_at().is_some_and(|at| at.elapsed() < self.timeouts.quorum_lease())
     }
 
     /// Whether a member that has led since `leads_since` may send heartbeats now. Without a quorum
@@ -41,17 +36,9 @@ impl LeaderLease {
     ///
     /// In an ensemble of five, a partial partition can leave a leader that reaches one follower,
     /// and a quorum without the leader that is connected only through that follower.
-    pub(crate) fn may_send_heartbeat(&self, raft: &Raft, leads_since: Instant) -> bool {
-        let silence = {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let is_alone = metrics.membership_config.membership().voter_ids().count() == 1;
-            let acked = metrics.last_quorum_acked.map(|acked| acked.elapsed());
-            // The acknowledgements of an earlier term do not count.
-            let led_for = leads_since.elapsed();
-            if is_alone { Duration::ZERO } else { acked.map_or(led_for, |acked| acked.min(led_for)) }
-        };
-        let may_send = !is_pause(silence, self.timeouts.for_quorum().election_max);
+    pub(crate) fn may_send_heartbeat(&self, quorum: &QuorumView, leads_since: Instant) -> bool {
+        let silence = quorum.heard_at().unwrap_or(leads_since).elapsed();
+        let may_send = !is_pause(silence, self.timeouts.quorum_silence_max());
         self.heartbeats_paused.store(!may_send, Ordering::Relaxed);
         may_send
     }
@@ -63,14 +50,14 @@ impl LeaderLease {
         // During a pause the reads of one follower's clients must not keep that follower.
         let sends_heartbeat = !self.heartbeats_paused.load(Ordering::Relaxed);
         LinearizerOption::new(Some(Duration::ZERO), sends_heartbeat)
-            .with_wait_timeout(self.timeouts.for_quorum().election_max)
+            .with_wait_timeout(self.timeouts.quorum_lease())
     }
 }
 
-/// Whether a leader pauses its heartbeats when its quorum has been silent for this long. Each pause
-/// lasts for two leases, and so does the time between two pauses.
-fn is_pause(silence: Duration, lease: Duration) -> bool {
-    silence >= lease && ((silence - lease).as_nanos() / (2 * lease).as_nanos().max(1)).is_multiple_of(2)
+/// Whether a leader pauses its heartbeats when its quorum has been silent for this long. The first
+/// pause begins after `silence_max`. Each pause lasts as long, and so does the time between two.
+fn is_pause(silence: Duration, silence_max: Duration) -> bool {
+    !(silence.as_nanos() / silence_max.as_nanos().max(1)).is_multiple_of(2)
 }
 
 #[cfg(test)]
@@ -79,8 +66,8 @@ mod tests {
 
     #[test]
     fn leader_without_quorum_pauses_its_heartbeats() {
-        let pauses = |silence| is_pause(Duration::from_millis(silence), Duration::from_millis(200));
-        assert!([0, 199, 600, 999, 1_400].iter().all(|silence| !pauses(*silence)));
-        assert!([200, 599, 1_000, 1_399].iter().all(|silence| pauses(*silence)));
+        let pauses = |silence| is_pause(Duration::from_millis(silence), Duration::from_millis(400));
+        assert!([0, 399, 800, 1_199, 1_600].iter().all(|silence| !pauses(*silence)));
+        assert!([400, 799, 1_200, 1_599].iter().all(|silence| pauses(*silence)));
     }
 }

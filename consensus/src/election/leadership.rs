@@ -5,6 +5,7 @@ use openraft::async_runtime::WatchReceiver;
 use proto::MemberId;
 
 use crate::apply::Raft;
+use crate::raft::quorum::VoterSets;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 
@@ -19,8 +20,13 @@ pub(crate) struct Leadership {
     pub(crate) is_self: bool,
 }
 
-/// Publishes changes of leadership for as long as the member runs.
-pub(crate) fn publish(tasks: &Tasks, raft: &Raft) -> watch_channel::Receiver<Leadership> {
+/// Publishes changes of leadership for as long as the member runs. `set_voters` receives the voters
+/// before each of them.
+pub(crate) fn publish(
+    tasks: &Tasks,
+    raft: &Raft,
+    set_voters: impl Fn(VoterSets) + Send + 'static,
+) -> watch_channel::Receiver<Leadership> {
     let mut metrics = raft.server_metrics();
     let (sender, receiver) = watch_channel::channel(Leadership::default());
     tasks.spawn("watch leadership", async move {
@@ -28,6 +34,7 @@ pub(crate) fn publish(tasks: &Tasks, raft: &Raft) -> watch_channel::Receiver<Lea
             let now = {
                 // Copied at once, because Raft blocks while a reference to its metrics is held.
                 let metrics = metrics.borrow_watched();
+                set_voters(VoterSets::of(metrics.membership_config.membership()));
                 Leadership {
                     leader: metrics.current_leader.map(MemberId::new),
                     term: metrics.vote.leader_id.term,

@@ -7,33 +7,42 @@
 //!
 //! # One election
 //!
-//! 1. The leader sends a heartbeat every 60 ms, and each follower records it ([`timer`]).
+//! 1. The leader sends a heartbeat every 60 ms, and each follower records it ([`leader_contact`]).
 //! 2. The leader dies. A follower waits for the leader's lease, and then for a random election
-//!    timeout: 320 to 400 ms together. Slow disks and long round trips extend both
-//!    ([`adaptive_timeouts`], [`round_trips`]).
-//! 3. The follower checks that it may stand: its log is complete, it was not removed, and no votes
-//!    of the last term may still arrive ([`eligibility`], [`vote_timeout`]).
+//!    timeout: 320 to 400 ms together ([`timer`]). Long round trips and recurring delays extend
+//!    that ([`adaptive_timeouts`], [`round_trips`], [`recent_delays`]).
+//! 3. The follower checks that it may stand: its log is complete, it was not removed, and it has
+//!    not just handed over ([`eligibility`]).
 //! 4. It asks for pre-votes, which change no term. A voter grants one unless it has an active
-//!    leader, has a longer log, or is a candidate with precedence itself ([`vote_rules`],
-//!    [`pre_vote_tiebreak`]). So a member that was cut off cannot depose a healthy leader.
-//! 5. With a majority of pre-votes, openraft starts the next term and asks for votes. A voter that
-//!    has lost its disk abstains until it knows what it may have promised ([`voter_recovery`]).
+//!    leader, has a longer log, is still voting, or is a candidate with precedence itself
+//!    ([`vote_rules`], [`pre_vote_tiebreak`]). So a member that was cut off cannot depose a healthy
+//!    leader, and no new term interrupts a slow disk that saves a vote.
+//! 5. With a majority of pre-votes, openraft starts the next term and asks for votes ([`ballot`]).
+//!    A voter that has lost its disk abstains until it knows what it may have promised
+//!    ([`voter_recovery`]).
 //! 6. The winner appends a blank entry and sends heartbeats. [`leadership`] publishes the result,
 //!    which starts the leader's duties and turns each member's proposals towards the new leader.
 //!
+//! # Slow is not dead
+//!
+//! openraft's task waits for the disk, so nothing that decides about life and death passes through
+//! it. Heartbeats and pre-votes are answered from the log's view in memory. A member that answers
+//! may therefore be unable to work, and [`stall`] finds that out by the age of its unfinished work.
+//!
 //! # A leader that may have been deposed
 //!
-//! No message tells a leader that it has been replaced. It has two ways to find out:
+//! No message tells a leader that it has been replaced. It knows only the answers to its heartbeats
+//! ([`heartbeat_acks`]), and draws two kinds of conclusions:
 //!
-//! * Its *lease* ([`leader_lease`]) and the *contact* with its quorum ([`leader_contact`]) rest on
-//!   time. They decide about availability only: whether to support a candidate, and whether to
-//!   keep clients.
+//! * Its *lease* ([`leader_lease`]) and the contact with its quorum ([`quorum_view`]) rest on time.
+//!   They decide whether to support a candidate, and whether to keep clients.
 //! * A *read index* ([`Election::confirm_leadership`]) rests on no clock. A quorum must answer
-//!   heartbeats that were sent after the question ([`heartbeat_acks`]).
+//!   heartbeats that were sent after the question.
 //!
 //! [`openraft_overrides`] lists each place where this module steers openraft against its defaults.
 
 pub(crate) mod adaptive_timeouts;
+mod ballot;
 pub(crate) mod eligibility;
 pub(crate) mod heartbeat_acks;
 pub(crate) mod leader_contact;
@@ -41,45 +50,54 @@ pub(crate) mod leader_lease;
 pub(crate) mod leadership;
 pub(crate) mod openraft_overrides;
 pub(crate) mod pre_vote_tiebreak;
+pub(crate) mod quorum_view;
+mod recent_delays;
 pub(crate) mod recovering_peers;
 pub(crate) mod round_trips;
-pub(crate) mod timer;
+pub(crate) mod stall;
+mod timer;
 pub(crate) mod vote_rules;
-pub(crate) mod vote_timeout;
 pub(crate) mod voter_recovery;
+
+use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
+use parking_lot::Mutex;
 use proto::MemberId;
-use proto::limits::LEADERSHIP_PROOF_TIMEOUT;
+use proto::limits::{LEADERSHIP_PROOF_TIMEOUT, STALL_TIMEOUT};
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use self::adaptive_timeouts::AdaptiveTimeouts;
+use self::ballot::Ballot;
 use self::eligibility::Eligibility;
 use self::heartbeat_acks::HeartbeatAcks;
-use self::leader_contact::LeaderContact;
+use self::leader_contact::{LeaderContact, ReceivedHeartbeat};
 use self::leader_lease::LeaderLease;
 use self::leadership::Leadership;
 use self::pre_vote_tiebreak::PreVoteTiebreak;
+use self::quorum_view::{Answer, MemberHealth, QuorumView};
 use self::recovering_peers::RecoveringPeers;
+use self::stall::{StallDetector, Work};
 use self::timer::ElectionTimer;
 use self::vote_rules::{Verdict, Voter};
-use self::vote_timeout::VoteTimeout;
 use self::voter_recovery::VoterRecovery;
 use crate::apply::Raft;
-use crate::log::LogStore;
-use crate::raft::types::{LogId, TypeConfig, term_of};
+use crate::log::{LogStore, LogView};
+use crate::raft::quorum::VoterSets;
+use crate::raft::types::{TypeConfig, Vote, term_of};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
+use crate::runtime::work_clock::WorkClock;
 
 /// Everything that this member knows and decides about elections. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Election {
     pub(crate) timeouts: AdaptiveTimeouts,
-    pub(crate) vote_timeout: VoteTimeout,
     pub(crate) eligibility: Eligibility,
     pub(crate) voter_recovery: VoterRecovery,
     pub(crate) recovering_peers: RecoveringPeers,
@@ -87,7 +105,15 @@ pub(crate) struct Election {
     pub(crate) leader_lease: LeaderLease,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) heartbeat_acks: HeartbeatAcks,
-    timer: ElectionTimer,
+    pub(crate) stall_detector: StallDetector,
+    pub(crate) log: LogView,
+    own: u64,
+    voters: Arc<Mutex<VoterSets>>,
+    ballot: Ballot,
+    /// Runs while a candidate waits for this member's answer.
+    vote_requests: WorkClock,
+    /// Wakes the timer when the leader steps down.
+    stepped_down: Arc<Notify>,
 }
 
 /// Why a candidate receives no answer.
@@ -106,58 +132,120 @@ pub(crate) struct Unconfirmed(String);
 
 impl Election {
     /// Creates the state of a member that starts with this log.
-    pub(crate) fn new(timeouts: AdaptiveTimeouts, log: &LogStore) -> Self {
+    pub(crate) fn new(own: MemberId, timeouts: AdaptiveTimeouts, log: &LogStore) -> Self {
         let eligibility = Eligibility::new(VoterRecovery::initial_completeness(log));
-        let leader_lease = LeaderLease::new(timeouts.clone());
         Self {
-            vote_timeout: VoteTimeout::new(timeouts.clone()),
             voter_recovery: VoterRecovery::new(log, eligibility.clone(), timeouts.clone()),
-            timer: ElectionTimer::new(timeouts.clone(), leader_lease.clone(), eligibility.clone()),
+            leader_lease: LeaderLease::new(timeouts.clone()),
+            stall_detector: StallDetector::new(log.view(), timeouts.patience()),
             timeouts,
             eligibility,
-            leader_lease,
             recovering_peers: RecoveringPeers::default(),
             tiebreak: PreVoteTiebreak::default(),
             leader_contact: LeaderContact::default(),
             heartbeat_acks: HeartbeatAcks::default(),
+            log: log.view(),
+            own: own.get(),
+            voters: Arc::default(),
+            ballot: Ballot::new(own.get()),
+            vote_requests: WorkClock::default(),
+            stepped_down: Arc::default(),
         }
     }
 
     /// Starts the timers. Returns the channel that shows who leads.
     pub(crate) fn start(&self, tasks: &Tasks, raft: &Raft) -> watch_channel::Receiver<Leadership> {
-        let leadership = leadership::publish(tasks, raft);
-        let adapt_timeout = self.vote_timeout.clone().run(raft.clone(), self.eligibility.clone());
-        tasks.spawn("adapt the vote timeout", adapt_timeout);
-        tasks
-            .spawn("time elections and heartbeats", self.timer.clone().run(raft.clone(), leadership.clone()));
+        let election = self.clone();
+        let leadership = leadership::publish(tasks, raft, move |voters| {
+            election.timeouts.round_trips().set_voters(voters.ids().map(MemberId::new).collect());
+            *election.voters.lock() = voters;
+        });
+        let timer = ElectionTimer { election: self.clone(), raft: raft.clone() };
+        tasks.spawn("time elections", timer.run(leadership.clone()));
+        tasks.spawn("probe Raft", self.stall_detector.clone().run(raft.clone()));
         leadership
     }
 
-    /// Records a heartbeat of the leader of `term`, which Raft has accepted.
-    pub(crate) fn heartbeat_accepted(&self, term: u64, received_at: Instant, leader_has_no_quorum: bool) {
-        self.leader_contact.record_heartbeat(term, received_at, leader_has_no_quorum);
-        self.timer.heartbeat_received(received_at);
+    /// The current voters.
+    pub(crate) fn voters(&self) -> VoterSets {
+        self.voters.lock().clone()
+    }
+
+    /// Whether this member is a quorum by itself.
+    pub(crate) fn is_only_voter(&self) -> bool {
+        self.voters().is_quorum(|voter| voter == self.own)
+    }
+
+    /// What this member knows about its quorum, as the leader of `term`.
+    pub(crate) fn quorum(&self, term: u64) -> QuorumView {
+        let voters = self.voters();
+        let mut answers = self.heartbeat_acks.answers(term);
+        if self.log.vote().leader_id.term == term
+            && (self.is_only_voter() || !self.stall_detector.log_hangs())
+        {
+            let now = Instant::now();
+            let health = MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call: false };
+            answers
+                .insert(self.own, Answer { sent_at: now, received_at: now, health, stream_broke_at: None });
+        }
+        QuorumView { leader: self.own, voters, answers, silence_max: self.timeouts.quorum_silence_max() }
+    }
+
+    /// The work that keeps this member from serving. A single voter never gives up, because its
+    /// clients have no other member.
+    pub(crate) fn stall(&self) -> Option<Work> {
+        if self.is_only_voter() {
+            return None;
+        }
+        let is_spare = match self.led_term() {
+            Some(term) => self.quorum(term).is_spare(self.own),
+            None => self.active_leader().is_some_and(|heartbeat| heartbeat.is_spare),
+        };
+        self.stall_detector.stall(is_spare)
+    }
+
+    /// Records a heartbeat of a leader that may be the newest. Returns what to tell that leader.
+    pub(crate) fn heartbeat_accepted(&self, heartbeat: ReceivedHeartbeat) -> MemberHealth {
+        let previous = self.leader_contact.record_heartbeat(heartbeat);
+        // A leader without a quorum pauses on purpose, to be replaced.
+        if let Some(previous) = previous.filter(|_| !heartbeat.has_no_quorum) {
+            self.timeouts.record_heartbeat_gap(heartbeat.leader, heartbeat.at - previous.at);
+        }
+        let cannot_call = self.cannot_call(heartbeat.leader, heartbeat.term);
+        MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call }
+    }
+
+    /// Whether this member's calls to a leader stay unanswered. A dead leader is noticed earlier,
+    /// by its missing heartbeats.
+    pub(crate) fn cannot_call(&self, leader: MemberId, term: u64) -> bool {
+        self.leader_contact.unanswered_for(term) >= STALL_TIMEOUT.max(self.timeouts.silence_max(leader))
     }
 
     /// Records that the leader of `term` transfers its leadership.
     pub(crate) fn leader_steps_down(&self, term: u64) {
         self.leader_contact.record_transfer(term);
-        self.timer.leader_steps_down();
+        self.stepped_down.notify_one();
     }
 
-    /// Answers a pre-vote request. `last_log_id` is the end of this member's log.
+    /// Records a vote that this member has requested at `asked_at` and received. Returns whether
+    /// it may be counted; otherwise it must be requested again.
+    pub(crate) async fn count_vote(&self, voter: MemberId, term: u64, asked_at: Instant) -> bool {
+        self.ballot.count(&self.voters(), voter.get(), term, asked_at).await
+    }
+
+    /// Answers a pre-vote request.
     pub(crate) async fn answer_pre_vote(
         &self,
         raft: &Raft,
-        last_log_id: Option<LogId>,
         request: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, NoVote> {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::OpenraftAnswersPreVotes) {
             return Ok(raft.pre_vote(request).await?);
         }
-        let vote = raft.with_raft_state(|state| *state.vote_ref()).await.map_err(RaftError::Fatal)?;
-        match vote_rules::judge_pre_vote(self.voter(raft, &request), vote, last_log_id, &request) {
+        raft.metrics().borrow_watched().running_state.clone().map_err(RaftError::Fatal)?;
+        let (vote, last_log_id) = (self.log.vote(), self.log.last());
+        match vote_rules::judge_pre_vote(self.voter(&request), vote, last_log_id, &request) {
             Verdict::Abstain => Err(NoVote::Recovering),
             verdict => Ok(VoteResponse::new(vote, last_log_id, verdict == Verdict::Support)),
         }
@@ -169,22 +257,64 @@ impl Election {
         raft: &Raft,
         request: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, NoVote> {
-        match vote_rules::judge_vote(self.voter(raft, &request), &request) {
+        match vote_rules::judge_vote(self.voter(&request), &request) {
             Verdict::Abstain => Err(NoVote::Recovering),
-            // openraft's own lease is longer than the leader's, so it rejects the request too.
-            Verdict::Reject => Ok(raft.vote(request).await?),
-            Verdict::Support => Ok(openraft_overrides::vote_despite_lease(raft, request).await?),
+            Verdict::Reject => Ok(VoteResponse::new(self.log.vote(), self.log.last(), false)),
+            Verdict::Support => {
+                let _running = self.vote_requests.begin();
+                Ok(openraft_overrides::vote_despite_lease(raft, request).await?)
+            }
         }
     }
 
-    fn voter(&self, raft: &Raft, request: &VoteRequest<TypeConfig>) -> Voter {
-        let own = MemberId::new(*raft.node_id());
+    fn voter(&self, request: &VoteRequest<TypeConfig>) -> Voter {
         let candidate = MemberId::new(request.vote.leader_id.voted_for);
+        let has_active_leader = match self.led_term() {
+            Some(term) => {
+                !self.leader_contact.is_transferred(term) && self.leader_lease.is_valid(&self.quorum(term))
+            }
+            None => self.active_leader().is_some(),
+        };
         Voter {
             may_vote: self.voter_recovery.may_vote_for(request.last_log_id),
-            has_active_leader: self.timer.has_active_leader(raft),
-            takes_precedence: self.tiebreak.takes_precedence(own, candidate, request.last_log_id),
+            has_active_leader,
+            is_voting: self.is_voting(),
+            takes_precedence: self.tiebreak.takes_precedence(
+                MemberId::new(self.own),
+                candidate,
+                request.last_log_id,
+            ),
         }
+    }
+
+    /// Whether this member's last vote is being saved, or is still on its way to the candidate.
+    fn is_voting(&self) -> bool {
+        #[cfg(any(test, feature = "simulation"))]
+        if is_injected(Bug::VotesInterrupted) {
+            return false;
+        }
+        let is_recent = |at: Instant| at.elapsed() < self.timeouts.for_quorum().election_min;
+        self.vote_requests.is_running()
+            || (!self.log.vote().committed && self.log.voted_at().is_some_and(is_recent))
+    }
+
+    /// The term that this member has won, unless it has voted in a later one since.
+    fn led_term(&self) -> Option<u64> {
+        let vote = self.log.vote();
+        (vote == Vote::new_committed(vote.leader_id.term, self.own)).then_some(vote.leader_id.term)
+    }
+
+    /// The last heartbeat of the newest leader, unless it has stepped down or its term has ended.
+    fn followed_leader(&self) -> Option<ReceivedHeartbeat> {
+        let last = self.leader_contact.newest_heartbeat()?;
+        let has_ended =
+            self.leader_contact.is_transferred(last.term) || last.term < self.log.vote().leader_id.term;
+        (!has_ended).then_some(last)
+    }
+
+    /// The same while the lease of that heartbeat lasts.
+    fn active_leader(&self) -> Option<ReceivedHeartbeat> {
+        self.followed_leader().filter(|last| last.at.elapsed() < self.timeouts.lease(last.leader))
     }
 
     /// Proves that no other leader had been elected at the time of the call. Returns the read
@@ -201,8 +331,8 @@ impl Election {
         // The read index is never before the leader's blank entry, so its term is the leader's.
         let term = term_of(Some(read_log_id));
         let members = raft.metrics().borrow_watched().membership_config.clone();
-        let voter_sets = members.membership().get_joint_config();
-        let proof = self.heartbeat_acks.wait_for_quorum(*raft.node_id(), voter_sets, term, asked_after);
+        let voters = VoterSets::of(members.membership());
+        let proof = self.heartbeat_acks.wait_for_quorum(self.own, &voters, term, asked_after);
         match timeout(LEADERSHIP_PROOF_TIMEOUT, proof).await {
             Ok(()) => Ok(read_log_id.index()),
             Err(_) => Err(Unconfirmed("no quorum has answered a new heartbeat".to_owned())),

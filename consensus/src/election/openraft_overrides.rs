@@ -1,8 +1,8 @@
 //! Steers openraft's elections against its defaults. Check each item when openraft is upgraded.
 //!
-//! openraft has one lease for all leaders, fixed at its start. Corral sets it to three seconds for
-//! the most distant members, and keeps a shorter lease of its own. Three overrides get past the
-//! long lease, and without any of them a failover can take three seconds:
+//! openraft has one lease for all leaders, fixed at its start. Corral sets it to `syncLimit` for
+//! the slowest links, and keeps a shorter lease of its own. Three overrides get past the long
+//! lease, and without any of them a failover can take that long:
 //!
 //! * [`Election::answer_pre_vote`](super::Election::answer_pre_vote) answers pre-votes without
 //!   openraft. It relies on a pre-vote changing nothing at the voter.
@@ -12,6 +12,11 @@
 //! limits for calls. It relies on openraft using `timeout` for calls only, and not as a timer.
 //!
 //! `simulation/tests/overrides.rs` has a scenario that fails without each of the four.
+//!
+//! Three more keep a slow disk out of elections and heartbeats, and
+//! `simulation/tests/slow_disks.rs` shows them. `peer/heartbeats.rs` sends heartbeats while
+//! openraft waits, and the peer service answers them in its place. `peer/append_pipeline.rs`
+//! replaces its pipeline of 64 requests. And the log saves a vote once, where openraft asks twice.
 
 use openraft::errors::RaftError;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};

@@ -60,10 +60,13 @@ impl RoundTrips {
     /// The longest round trip to a voter, or zero if none has answered.
     pub(crate) fn to_farthest_voter(&self) -> Duration {
         let measurements = self.0.lock();
-        let votes =
-            |member: &MemberId| measurements.voters.is_empty() || measurements.voters.contains(member);
-        let voters = measurements.shortest.iter().filter(|(member, _)| votes(member));
+        let voters = measurements.shortest.iter().filter(|(member, _)| measurements.is_voter(**member));
         voters.map(|(_, shortest)| shortest.get()).max().unwrap_or_default()
+    }
+
+    /// Whether this member's distance counts for a quorum.
+    pub(super) fn is_voter(&self, member: MemberId) -> bool {
+        self.0.lock().is_voter(member)
     }
 
     /// Records which members vote.
@@ -74,6 +77,12 @@ impl RoundTrips {
     /// Whether a member has answered so recently that no measurement is needed.
     pub(crate) fn is_recent(&self, member: MemberId) -> bool {
         self.0.lock().shortest.get(&member).is_some_and(|it| it.last_sample.elapsed() < PERIOD / 2)
+    }
+}
+
+impl Measurements {
+    fn is_voter(&self, member: MemberId) -> bool {
+        self.voters.is_empty() || self.voters.contains(&member)
     }
 }
 

@@ -11,6 +11,8 @@ pub(super) struct Voter {
     pub(super) may_vote: bool,
     /// Whether the voter leads with a quorum, or its leader has called recently.
     pub(super) has_active_leader: bool,
+    /// Whether the voter's last vote may still elect a leader: it is being saved, or on its way.
+    pub(super) is_voting: bool,
     /// Whether the voter asks the candidate for a pre-vote at the same time, and wins the tie.
     pub(super) takes_precedence: bool,
 }
@@ -32,7 +34,7 @@ pub(super) fn judge_pre_vote(
     request: &VoteRequest<TypeConfig>,
 ) -> Verdict {
     let could_win = request.last_log_id >= last_log_id && request.vote >= vote;
-    verdict(voter, could_win && !voter.has_active_leader && !voter.takes_precedence)
+    verdict(voter, could_win && !voter.has_active_leader && !voter.is_voting && !voter.takes_precedence)
 }
 
 /// Judges a vote request. openraft then compares terms and logs, in one step with saving the vote.
@@ -53,8 +55,10 @@ mod tests {
     use super::Verdict::{Abstain, Reject, Support};
     use super::*;
 
-    const FREE: Voter = Voter { may_vote: true, has_active_leader: false, takes_precedence: false };
+    const FREE: Voter =
+        Voter { may_vote: true, has_active_leader: false, is_voting: false, takes_precedence: false };
     const LED: Voter = Voter { has_active_leader: true, ..FREE };
+    const VOTING: Voter = Voter { is_voting: true, ..FREE };
     const RIVAL: Voter = Voter { takes_precedence: true, ..FREE };
     const RECOVERING: Voter = Voter { may_vote: false, ..FREE };
 
@@ -77,6 +81,7 @@ mod tests {
             (FREE, 6, (4, 30), Reject),
             (FREE, 5, (5, 20), Reject),
             (LED, 6, (5, 20), Reject),
+            (VOTING, 6, (5, 20), Reject),
             (RIVAL, 6, (5, 20), Reject),
             (RECOVERING, 6, (5, 20), Abstain),
         ];
@@ -92,6 +97,7 @@ mod tests {
     fn vote_against_an_active_leader_needs_its_transfer() {
         let rows = [
             (FREE, false, Support),
+            (VOTING, false, Support),
             (RIVAL, false, Support),
             (LED, false, Reject),
             (LED, true, Support),

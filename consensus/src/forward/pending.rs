@@ -3,12 +3,14 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use machine::{Action, Applied, Command, ConnectionId, Machine, Outcome};
 use parking_lot::Mutex;
 use proto::{Attachment, Seq, SessionId};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tracing::error;
 
 use crate::entry::{self, Proposal};
@@ -97,6 +99,11 @@ impl PendingProposals {
     /// Number of proposals that were not seen applied.
     pub(crate) fn len(&self) -> usize {
         self.len.load(Ordering::Acquire)
+    }
+
+    /// For how long the oldest proposal has been the oldest; zero if there is none.
+    pub(crate) fn oldest_age(&self) -> Duration {
+        self.queue.lock().oldest_age()
     }
 
     /// Returns when all proposals of this member were seen applied.
@@ -203,9 +210,19 @@ struct Queue {
     items: VecDeque<Option<(Key, Bytes)>>,
     first: u64,
     positions: HashMap<Key, u64>,
+    /// The position of the oldest item at the last question for its age, and when it was first
+    /// seen there. A timestamp for each item would slow every write.
+    oldest_seen: Option<(u64, Instant)>,
 }
 
 impl Queue {
+    fn oldest_age(&mut self) -> Duration {
+        let unchanged = self.oldest_seen.filter(|(position, _)| *position == self.first);
+        self.oldest_seen =
+            (!self.items.is_empty()).then(|| unchanged.unwrap_or((self.first, Instant::now())));
+        self.oldest_seen.map_or(Duration::ZERO, |(_, since)| since.elapsed())
+    }
+
     fn len(&self) -> usize {
         self.positions.len()
     }

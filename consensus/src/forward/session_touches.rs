@@ -1,20 +1,25 @@
-//! Batches session heartbeats and sends them to the leader, with a report about the disk space.
+//! Reports the active sessions to the leader, whose answer renews the right to serve them.
+//!
+//! The report also says whether this member's disk is low.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto::SessionId;
-use proto::peer;
-use tokio::time::{Instant, MissedTickBehavior};
-use tonic::Code;
+use proto::{MemberId, SessionId, peer};
+use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
+use tonic::{Code, Status};
 use tracing::debug;
 
 use crate::disk_space::DiskSpace;
 use crate::election::leadership::Leadership;
 use crate::leader::SessionTracker;
 use crate::peer::Peers;
+use crate::raft::convert::encode_millis;
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 
@@ -22,17 +27,13 @@ use crate::runtime::watch_channel;
 /// rarely contend for a lock.
 const SHARDS: usize = 64;
 
-/// Number of periods after which the leader is called even without heartbeats to send. This member
-/// must know whether the leader can be reached before clients connect. After a failed call the
-/// leader is called in every period.
-const IDLE_PERIODS_MAX: u32 = 8;
-
 /// The sessions with a client request since the last report to the leader.
 #[derive(Debug)]
 pub(crate) struct SessionTouches {
     shards: Box<[Mutex<HashMap<SessionId, Instant>>]>,
-    /// When the oldest report was sent that no leader has confirmed.
-    unconfirmed_since: Mutex<Option<Instant>>,
+    created_at: Instant,
+    /// Microseconds from `created_at` to [`Self::confirmed_at`]. Each request reads it.
+    confirmed_after: AtomicU64,
 }
 
 impl SessionTouches {
@@ -52,12 +53,21 @@ impl SessionTouches {
     }
 
     fn new() -> Self {
-        Self { shards: (0..SHARDS).map(|_| Mutex::default()).collect(), unconfirmed_since: Mutex::new(None) }
+        let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
+        Self { shards, created_at: Instant::now(), confirmed_after: AtomicU64::new(0) }
     }
 
-    /// For how long this member has tried in vain to report to a leader.
-    pub(crate) fn unconfirmed_for(&self) -> Duration {
-        self.unconfirmed_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
+    /// The time up to which a leader with a quorum knows all requests of this member's clients. It
+    /// only moves when a report is answered, so it grows old if anything on the way is blocked.
+    pub(crate) fn confirmed_at(&self) -> Instant {
+        self.created_at + Duration::from_micros(self.confirmed_after.load(Ordering::Relaxed))
+    }
+
+    fn confirm(&self, at: Instant) {
+        #[cfg(any(test, feature = "simulation"))]
+        let at = if is_injected(Bug::ConfirmationNeverAges) { at + Duration::from_secs(3_600) } else { at };
+        let micros = at.saturating_duration_since(self.created_at).as_micros();
+        self.confirmed_after.fetch_max(u64::try_from(micros).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Records a heartbeat of the session's client.
@@ -110,89 +120,84 @@ impl TouchSender {
     async fn run(self) {
         let mut ticks = tokio::time::interval(self.period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut idle_periods = 0;
-        let (mut own_disk, mut leadership) = (self.disk_space.watch_low(), self.leadership.clone());
+        let mut own_disk = self.disk_space.watch_low();
+        let mut leadership = self.leadership.clone();
         loop {
-            // The leader must learn of a low disk at once, before the reserve is used up.
-            idle_periods = tokio::select! {
+            // Also without sessions, because the answer renews the right to serve. The leader must
+            // learn of a low disk at once, before the reserve is used up.
+            tokio::select! {
                 biased;
-                _ = ticks.tick() => idle_periods + 1,
-                Ok(()) = own_disk.changed() => IDLE_PERIODS_MAX,
-                Ok(()) = leadership.changed(), if self.disk_space.is_low() => IDLE_PERIODS_MAX,
-            };
-            let taken = self.touches.take();
-            if taken.is_empty() && idle_periods < IDLE_PERIODS_MAX {
-                continue;
+                _ = ticks.tick() => {}
+                Ok(()) = own_disk.changed() => {}
+                Ok(()) = leadership.changed() => {}
             }
-            idle_periods = if self.send_or_keep(taken).await { 0 } else { IDLE_PERIODS_MAX };
+            self.report().await;
         }
     }
 
-    /// Sends everything recorded so far, without waiting for the next period.
-    pub(crate) async fn flush(&self) {
-        let taken = self.touches.take();
-        if !taken.is_empty() {
-            self.send_or_keep(taken).await;
+    /// Sends everything recorded so far. What no leader confirms is kept for the next report.
+    pub(crate) async fn report(&self) {
+        let taken_at = Instant::now();
+        let touches = self.touches.take();
+        match self.send(&touches).await {
+            Ok(quorum_age) => {
+                // A later leader gives each session its full timeout from its election on. A report
+                // is worth less: the client's last request may be a third of the timeout older.
+                let discount = quorum_age.saturating_sub(self.expiry.timeout_min() / 3);
+                taken_at.checked_sub(discount).inspect(|at| self.touches.confirm(*at));
+            }
+            Err(reason) => {
+                debug!(reason, sessions = touches.len(), "session heartbeats not sent; trying again");
+                self.touches.restore(touches);
+            }
         }
     }
 
-    /// Returns whether the leader has received the heartbeats. If not, they are kept for the next
-    /// attempt.
-    async fn send_or_keep(&self, touches: TouchedSessions) -> bool {
-        self.touches.unconfirmed_since.lock().get_or_insert_with(Instant::now);
-        let Err((unsent, reason)) = self.send(touches).await else {
-            *self.touches.unconfirmed_since.lock() = None;
-            return true;
-        };
-        debug!(reason, sessions = unsent.len(), "session heartbeats not sent; trying again");
-        // They go to the leader of the next attempt, which may be another one.
-        self.touches.restore(unsent);
-        false
-    }
-
-    async fn send(&self, touches: TouchedSessions) -> Result<(), (TouchedSessions, String)> {
+    /// Returns the age of the leader's evidence that it leads.
+    async fn send(&self, touches: &[(SessionId, Instant)]) -> Result<Duration, String> {
         let leadership = *self.leadership.borrow();
-        let Some(leader) = leadership.leader else { return Err((touches, "no leader is known".to_owned())) };
+        let leader = leadership.leader.ok_or("no leader is known")?;
         if leadership.is_self {
-            let accepted = self.expiry.touch(touches.iter().map(|(session, at)| (*session, at.elapsed())));
-            return if accepted {
-                Ok(())
-            } else {
-                Err((touches, "the new leader does not track sessions yet".to_owned()))
-            };
+            let sessions = touches.iter().map(|(session, at)| (*session, at.elapsed()));
+            let quorum_age = self.expiry.report(leader.get(), Some(self.period), sessions);
+            return quorum_age.ok_or_else(|| "no quorum has confirmed this leader".to_owned());
         }
-        let record_call =
-            |has_answered| self.peers.election().leader_contact.record_call(leadership.term, has_answered);
-        let Some(mut peer) = self.peers.ensemble_client(leader) else {
-            record_call(false);
-            return Err((touches, "the leader has no usable address".to_owned()));
+        let contact = &self.peers.election().leader_contact;
+        let count_wait = async {
+            loop {
+                sleep(self.period).await;
+                contact.record_wait(leadership.term, self.period);
+            }
         };
-        let ago_ms = |at: &Instant| u32::try_from(at.elapsed().as_millis()).unwrap_or(u32::MAX);
-        let message = peer::Touches {
-            sessions: touches.iter().map(|(session, _)| session.to_wire()).collect(),
-            ago_ms: touches.iter().map(|(_, at)| ago_ms(at)).collect(),
-            low_disk: self.disk_space.is_low(),
-        };
-        let wait = self.expiry.touch_timeout(leader);
         let mut leadership_change = self.leadership.clone();
         let answer = tokio::select! {
             biased;
-            answer = tokio::time::timeout(wait, peer.touch(message)) => answer,
-            _ = leadership_change.wait_for(|now| *now != leadership) => {
-                return Err((touches, "the leader changed".to_owned()));
-            }
+            answer = self.call(leader, touches) => answer,
+            _ = leadership_change.wait_for(|now| *now != leadership) => return Err("the leader changed".to_owned()),
+            never = count_wait => never,
         };
-        record_call(match &answer {
-            Ok(Ok(_)) => true,
-            // The member can be reached, but it does not lead yet or any more.
-            Ok(Err(status)) => status.code() == Code::FailedPrecondition,
-            Err(_) => false,
-        });
-        match answer {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(status)) => Err((touches, status.to_string())),
-            Err(_) => Err((touches, format!("no answer within {wait:?}"))),
+        match &answer {
+            // With this code the member can be reached, but it does not lead yet or any more.
+            Err(status) if status.code() != Code::FailedPrecondition => {
+                contact.record_wait(leadership.term, self.period);
+            }
+            _ => contact.record_answer(leadership.term),
         }
+        answer.map_err(|status| status.to_string())
+    }
+
+    async fn call(&self, leader: MemberId, touches: &[(SessionId, Instant)]) -> Result<Duration, Status> {
+        let peer = self.peers.ensemble_client(leader);
+        let mut peer = peer.ok_or_else(|| Status::unavailable("the leader has no usable address"))?;
+        let message = peer::Touches {
+            sessions: touches.iter().map(|(session, _)| session.to_wire()).collect(),
+            ago_ms: touches.iter().map(|(_, at)| encode_millis(at.elapsed())).collect(),
+            low_disk: self.disk_space.is_low(),
+            interval_ms: encode_millis(self.period),
+        };
+        let answer = timeout(self.peers.timeouts().patience(), peer.touch(message)).await;
+        let noted = answer.map_err(|_| Status::deadline_exceeded("no answer within syncLimit"))??;
+        Ok(Duration::from_millis(noted.get_ref().quorum_age_ms.into()))
     }
 }
 

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(crate) struct ExpiryQueue {
     tick: Duration,
-    /// The expected interval between calls of [`take_expired`](Self::take_expired).
+    /// The longest expected interval between calls of [`take_expired`](Self::take_expired).
     period: Duration,
     /// The greatest age of a heartbeat that the leader has not received yet.
     touch_delay_max: Duration,
@@ -41,8 +41,8 @@ struct TrackedSession {
 }
 
 impl ExpiryQueue {
-    /// Creates an empty queue. Call [`take_expired`](Self::take_expired) once in each `period`. A
-    /// heartbeat arrives here at most `touch_delay_max` late, or is lost.
+    /// Creates an empty queue. Call [`take_expired`](Self::take_expired) at least once in each
+    /// `period`. A heartbeat arrives here at most `touch_delay_max` late, or is lost.
     pub(crate) fn new(tick: Duration, period: Duration, touch_delay_max: Duration, now: Instant) -> Self {
         // Divisor below, so it must not be zero.
         let tick = tick.max(Duration::from_millis(1));

@@ -4,25 +4,25 @@
 //! disks is decided by one member, the leader, and reaches the others as part of the log. Every
 //! member runs the tasks of this module. They wait until
 //! [`Leadership`](crate::election::leadership::Leadership) names this member, and wait again when
-//! its term ends. No leader hands anything over: the next one starts from the replicated state.
+//! its term ends. No leader passes any state on: the next one starts from the replicated state.
 //!
 //! | duty | files |
 //! |---|---|
 //! | pack proposals into entries, with timestamp and flags | [`sequencer`], [`log_clock`] |
 //! | reject writes that add data | [`memory_limit`], [`disk_limit`] |
-//! | expire silent sessions | [`session_expiry`], [`expiry_queue`] |
+//! | expire silent sessions | [`session_expiry`], [`expiry_queue`], [`outages`] |
 //! | delete empty containers and expired TTL znodes | [`reaper`] |
 //! | assign the cluster id, change the membership | [`reconfigure`], [`reconfig_requested`] |
 //! | raise the feature level | [`feature_level`] |
 //! | mark a log position at which members are compared | [`digest_marker`] |
-//! | pass the leadership to another voter | [`transfer`] |
+//! | pass the leadership to another voter | [`transfer`], [`handover`], [`backlog`] |
 //!
 //! # One session expires
 //!
 //! 1. This member is elected. The [`SessionTracker`] gives each session its full timeout, because
 //!    it cannot know when the last leader heard from the client.
 //! 2. Members report the heartbeats of their clients, and each report moves a deadline. Time in
-//!    which the leader has no quorum does not count, because reports could not arrive.
+//!    which clients cannot be served does not count, and after an outage all timeouts begin anew.
 //! 3. A deadline passes. The tracker pushes an expiry into the [`Sequencer`], where it waits in one
 //!    queue with the writes of all clients.
 //! 4. The sequencer packs the waiting transactions into an entry. It adds the time and the leader's
@@ -33,12 +33,15 @@
 //! A queued transaction is not yet safe. If Raft rejects an entry or the term ends, the sequencer's
 //! *generation* ends, and it drops its queue. Each sender is responsible for proposing again.
 
+mod backlog;
 mod digest_marker;
 pub(crate) mod disk_limit;
 mod expiry_queue;
 mod feature_level;
+mod handover;
 pub(crate) mod log_clock;
 pub(crate) mod memory_limit;
+mod outages;
 mod reaper;
 mod reconfig_requested;
 mod reconfigure;
@@ -49,6 +52,7 @@ mod transfer;
 pub(crate) use digest_marker::append_digest_marker;
 pub(crate) use disk_limit::DiskLimit;
 pub(crate) use feature_level::FeatureLevelRaise;
+pub(crate) use handover::Handover;
 pub(crate) use reaper::Reaper;
 pub(crate) use reconfig_requested::ReconfigRequested;
 pub(crate) use reconfigure::Reconfigurer;

@@ -17,7 +17,7 @@ use futures_util::stream::FuturesUnordered;
 use machine::EntryFlags;
 use openraft::impls::OneshotResponder;
 use proto::limits::{
-    BATCH_BYTES_MAX, BATCH_TRANSACTIONS_MAX, BATCHES_IN_FLIGHT_MAX, LARGE_TRANSACTION_BYTES,
+    BATCH_BYTES_MAX, BATCH_HOLD_MAX, BATCH_TRANSACTIONS_MAX, BATCHES_IN_FLIGHT_MAX, LARGE_TRANSACTION_BYTES,
     SEQUENCER_QUEUE_BYTES_MAX, SEQUENCER_QUEUE_MAX,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -262,14 +262,17 @@ impl<L: RaftLog> SequencerTask<L> {
 
     async fn propose_entries(&mut self, term: u64) -> Result<(), AppendError> {
         let mut in_flight = FuturesUnordered::new();
-        // Number of transactions in these entries.
-        let mut transactions_in_flight = 0;
+        let (mut transactions_in_flight, mut bytes_in_flight) = (0, 0);
         let mut waiting = PendingTransactions::default();
         let mut leadership = self.leadership.clone();
+        // Whether the newest entry has been in flight for `BATCH_HOLD_MAX`.
+        let mut is_slow = false;
+        let mut hold = std::pin::pin!(tokio::time::sleep(BATCH_HOLD_MAX));
         loop {
-            while in_flight.len() < self.memory_limit.entries_in_flight_max() {
+            while self.has_room(in_flight.len(), bytes_in_flight, is_slow) {
                 self.drain_queue(&mut waiting);
-                if !waiting.should_propose(transactions_in_flight, self.entries_under_load) {
+                let competing = if is_slow { 0 } else { transactions_in_flight };
+                if !waiting.should_propose(competing, self.entries_under_load) {
                     break;
                 }
                 self.log.batched(waiting.since.map_or(Duration::ZERO, |since| since.elapsed()));
@@ -278,19 +281,35 @@ impl<L: RaftLog> SequencerTask<L> {
                 let is_full = self.memory_limit.is_full() || self.disk_limit.is_full();
                 let flags = self.flags | EntryFlags::MEMORY_FULL.when(is_full);
                 let batch = entry::encode_batch(clock::wall(), flags, transactions);
+                let bytes = batch.len();
                 let applied = self.log.append(term, batch).await;
                 transactions_in_flight += count;
-                in_flight.push(async move { applied.await.map(|()| count) });
+                bytes_in_flight += bytes;
+                in_flight.push(async move { applied.await.map(|()| (count, bytes)) });
+                is_slow = false;
+                hold.as_mut().reset(tokio::time::Instant::now() + BATCH_HOLD_MAX);
             }
             tokio::select! {
                 biased;
                 _ = leadership.wait_for(|now| !now.is_self || now.term != term) => return Ok(()),
-                Some(applied) = in_flight.next() => transactions_in_flight -= applied?,
-                Some(item) = self.queue.recv(), if in_flight.len() < self.memory_limit.entries_in_flight_max() => {
+                Some(applied) = in_flight.next() => {
+                    let (count, bytes) = applied?;
+                    transactions_in_flight -= count;
+                    bytes_in_flight -= bytes;
+                }
+                Some(item) = self.queue.recv(), if self.has_room(in_flight.len(), bytes_in_flight, is_slow) => {
                     self.accept(item, &mut waiting);
                 }
+                () = &mut hold, if !is_slow && !in_flight.is_empty() => is_slow = true,
             }
         }
+    }
+
+    /// Whether another entry may join those in flight. While commits are slow, many small entries
+    /// count like few large ones. A held transaction would miss the next fsync, and wait for three.
+    fn has_room(&self, entries: usize, bytes: usize, is_slow: bool) -> bool {
+        let counted = if is_slow { bytes.div_ceil(BATCH_BYTES_MAX).min(entries) } else { entries };
+        counted < self.memory_limit.entries_in_flight_max()
     }
 
     /// Moves queued transactions into `waiting`, as many as one entry may carry.

@@ -1,5 +1,4 @@
-//! Transfers leadership before this member stops, so that the others need not wait for an election
-//! timeout.
+//! Transfers leadership, so that the others need not wait for an election timeout.
 
 use std::time::Duration;
 

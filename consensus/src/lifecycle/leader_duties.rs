@@ -6,7 +6,7 @@ use machine::Machine;
 use proto::ClusterId;
 
 use crate::disk_space::DiskSpace;
-use crate::election::adaptive_timeouts::AdaptiveTimeouts;
+use crate::election::Election;
 use crate::leader::disk_limit::{DiskLimit, DiskLimitTask};
 use crate::leader::log_clock::LogClock;
 use crate::leader::memory_limit::MemoryLimit;
@@ -36,12 +36,12 @@ impl LeaderDuties {
     /// Creates the duties of a member that starts with this state and these disks.
     pub(super) fn new(
         config: &Config,
-        timeouts: AdaptiveTimeouts,
+        election: Election,
         machine: &Machine,
         disk_space: Arc<DiskSpace>,
     ) -> Self {
         Self {
-            expiry: Arc::new(SessionTracker::new(config.tick, timeouts)),
+            expiry: Arc::new(SessionTracker::new(config, election)),
             reconfig_requested: Arc::default(),
             memory_limit: Arc::new(MemoryLimit::new(config.state_bytes_max, machine)),
             clock: Arc::new(LogClock::new(machine)),

@@ -9,8 +9,8 @@
 //! 3. Raft starts, with the election timer and the compaction of the log ([`raft_node`]).
 //! 4. The [`leader_duties`] start and wait for this member to lead. The [`follower_duties`] start
 //!    and wait for any leader.
-//! 5. The status is published. Three tasks follow it: [`membership_probe`], [`announce`] and
-//!    [`missing_leader`].
+//! 5. The status is published. Four tasks follow it: [`membership_probe`], [`announce`],
+//!    [`missing_leader`] and the leader's [`Handover`].
 //! 6. The member listens for its peers. It does so only now, because their calls need all of the
 //!    above.
 //! 7. In the background, a member with a new log founds an ensemble or waits for its leader
@@ -60,7 +60,7 @@ use crate::forward::PendingProposals;
 use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::SessionTouches;
 use crate::leader::disk_limit::DiskLimit;
-use crate::leader::{self, FeatureLevelRaise, Sequencer, SessionTracker};
+use crate::leader::{self, FeatureLevelRaise, Handover, Sequencer, SessionTracker};
 use crate::lifecycle::announce::Announcer;
 use crate::lifecycle::bootstrap::Bootstrap;
 use crate::lifecycle::follower_duties::FollowerDuties;
@@ -134,7 +134,6 @@ impl Member {
         runtime::spawn_on(&handle, async move {
             let started_at = Instant::now();
             let resources = first_id::open_or_renumber(&config, &network, in_memory).await?;
-            let config = Config { timeouts: config.timeouts.for_disk(resources.sync_time), ..config };
             listener.measured(Measurement::Opened(started_at.elapsed()));
             build_or_close(config, listener, resources, runtime).await
         })
@@ -200,9 +199,10 @@ async fn build(
     let last_at_open = resources.log.last();
     let tasks = Tasks::default();
     let pending = Arc::new(PendingProposals::default());
-    let timeouts = AdaptiveTimeouts::new(config.timeouts, resources.sync_time);
+    let timeouts = AdaptiveTimeouts::new(config.timeouts, config.sync_limit);
+    let election = Election::new(config.member, timeouts, &resources.log);
     let disk_space = resources.disk_space.clone();
-    let leader_duties = LeaderDuties::new(&config, timeouts.clone(), &resources.machine, disk_space.clone());
+    let leader_duties = LeaderDuties::new(&config, election.clone(), &resources.machine, disk_space.clone());
     let disk_limit = leader_duties.disk_limit.clone();
     let feature_levels = FeatureLevels::new(config.feature_levels, &resources.machine);
     let mut hooks: Vec<Arc<dyn ApplyHook>> = vec![
@@ -212,7 +212,7 @@ async fn build(
     ];
     hooks.extend(leader_duties.hooks());
 
-    let node = RaftNode::start(&config, timeouts, &tasks, resources, feature_levels, hooks, listener.clone())
+    let node = RaftNode::start(&config, election, &tasks, resources, feature_levels, hooks, listener.clone())
         .await?;
     let (sequencer, expiry, feature_level_raise) =
         leader_duties.start(&config, &tasks, &node, listener.clone());
@@ -368,6 +368,10 @@ fn start_status(
         peers: node.peers.clone(),
     };
     tasks.spawn("report a missing leader", report.run(status.clone()));
+    let own_status = status.clone();
+    let is_lagging = move || own_status.borrow().lagging;
+    let handover = Handover { raft: node.raft.clone(), election: node.election.clone(), is_lagging };
+    tasks.spawn("hand over", handover.run(node.leadership.clone()));
     (sender, status)
 }
 
@@ -382,6 +386,7 @@ fn peer_service(
     PeerServiceParts {
         raft: node.raft.clone(),
         addresses: node.addresses.clone(),
+        peers: node.peers.clone(),
         identity: node.peers.identity().clone(),
         log: node.log.clone(),
         election: node.election.clone(),

@@ -9,7 +9,6 @@ use crate::apply::{Applier, ApplyFailure, Raft};
 use crate::compaction::LogCompaction;
 use crate::disk_space::{DiskSpace, StateSize};
 use crate::election::Election;
-use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::election::leadership::Leadership;
 use crate::lifecycle::membership_probe::MembershipProbe;
 use crate::lifecycle::resources::Resources;
@@ -50,17 +49,15 @@ impl RaftNode {
     /// Starts Raft on the current runtime. `hooks` are called after each apply, before `listener`.
     pub(super) async fn start(
         config: &Config,
-        timeouts: AdaptiveTimeouts,
+        election: Election,
         tasks: &Tasks,
         resources: Resources,
         feature_levels: FeatureLevels,
         hooks: Vec<Arc<dyn ApplyHook>>,
         listener: Arc<dyn ApplyListener>,
     ) -> Result<Self, Fault> {
-        let Resources { log, store, machine, progress, network, disk_space, sync_time: _, close: _ } =
-            resources;
+        let Resources { log, store, machine, progress, network, disk_space, close: _ } = resources;
         log.set_listener(listener.clone());
-        let election = Election::new(timeouts, &log);
         let configured = config.members.iter().chain(&config.observers);
         let addresses = PeerAddresses::new(configured.map(|(id, address)| (*id, address.clone())).collect());
         addresses.adopt(&progress.membership);
@@ -74,7 +71,8 @@ impl RaftNode {
             progress,
             digests.clone(),
             config.feature_levels.newest,
-        );
+        )
+        .with_store_waits(election.stall_detector.store_waits.clone());
         let durable = applier.durable().clone();
         let apply_failure = applier.failure();
         let raft_config = Arc::new(raft_config(config, &election)?);
@@ -111,6 +109,8 @@ impl RaftNode {
         let Self { raft, log, .. } = self;
         let measuring = peer::measure_round_trips(self.member, self.addresses.clone(), self.peers.clone());
         tasks.spawn("measure round trips", measuring);
+        let heartbeats = peer::send_heartbeats(raft.clone(), self.peers.clone(), self.leadership.clone());
+        tasks.spawn("send heartbeats", heartbeats);
         let compaction = LogCompaction {
             raft: raft.clone(),
             durable,

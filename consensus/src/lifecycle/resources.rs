@@ -5,7 +5,6 @@ use std::future::Future;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
@@ -29,8 +28,6 @@ pub(crate) struct Resources {
     pub(crate) progress: AppliedPosition,
     pub(crate) network: Arc<dyn Transport>,
     pub(crate) disk_space: Arc<DiskSpace>,
-    /// The time that a sync of the log takes.
-    pub(crate) sync_time: Duration,
     pub(crate) close: CloseFuture,
 }
 
@@ -140,7 +137,7 @@ pub(crate) fn open(
         log.close();
         return Err(fault);
     }
-    let (log_store, state, sync_time) = (log.store(), store.clone(), log.sync_time());
+    let (log_store, state) = (log.store(), store.clone());
     let last_at_open = log_store.last();
     let space = disk_space.clone();
     let close = close_future(async move {
@@ -162,5 +159,5 @@ pub(crate) fn open(
     disk_space
         .measure(StateSize { bytes: machine.state_bytes(), compaction_bytes: store.compaction_bytes() });
     let network = Arc::new(network);
-    Ok(Resources { log: log_store, store, machine, progress, network, disk_space, sync_time, close })
+    Ok(Resources { log: log_store, store, machine, progress, network, disk_space, close })
 }

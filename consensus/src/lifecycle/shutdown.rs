@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::limits::DRAIN_TIMEOUT;
+use proto::limits::{DRAIN_TIMEOUT, PEER_REPLY_TIMEOUT};
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -72,7 +72,7 @@ impl Engine {
             }
             // The leader then counts the full session timeout from the client's last request here,
             // which leaves the client time to reconnect elsewhere.
-            self.touch_sender.flush().await;
+            let _elapsed = timeout(PEER_REPLY_TIMEOUT, self.touch_sender.report()).await;
             leader::transfer_leadership(&self.raft, &self.election).await;
         };
         tokio::select! {

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use proto::MemberId;
 use proto::limits::LOG_SYNCS_IN_FLIGHT_MAX;
@@ -26,7 +26,6 @@ pub(crate) struct Log {
     store: LogStore,
     in_use: Weak<()>,
     thread: JoinHandle<()>,
-    sync_time: Duration,
 }
 
 impl Log {
@@ -58,20 +57,15 @@ impl Log {
             contents.cache.set_padding(journal::PAGE_BYTES as u64);
             tracing::info!(in_flight_max = LOG_SYNCS_IN_FLIGHT_MAX, "syncs of the log overlap");
         }
-        let sync_time = measure_sync(&mut writer, member)?;
-        // After the measurement, which it would delay.
+        // A killed process may have left its last frame unsynced, and Raft takes it for durable.
+        writer.write(initial_records(member), true)?;
         writer.prepare_next_segment();
         let journal = writer.journal().clone();
         let in_use = journal.in_use();
         let (store, jobs) = LogStore::new(contents, Arc::new(journal));
-        let thread = writer::start(writer, jobs, store.cache())
+        let thread = writer::start(writer, jobs, store.cache(), store.view().syncs().clone())
             .map_err(|error| Fault::Other(format!("start the log thread: {error}")))?;
-        Ok(Self { store, in_use, thread, sync_time })
-    }
-
-    /// Duration of a sync, measured when the log was opened.
-    pub(crate) fn sync_time(&self) -> Duration {
-        self.sync_time
+        Ok(Self { store, in_use, thread })
     }
 
     /// The storage that openraft uses.
@@ -86,7 +80,7 @@ impl Log {
     /// for which openraft does not wait. Otherwise the state on disk could lack the cluster id, and
     /// a log of any ensemble would be accepted beside it.
     pub(crate) fn close(self) {
-        let Self { store, in_use, thread, .. } = self;
+        let Self { store, in_use, thread } = self;
         // The thread stops by itself after an error, which it has logged.
         store.stop_blocking();
         drop(store);
@@ -198,16 +192,4 @@ pub(super) fn unmarked_log(dir: &Path) -> Fault {
         "the log in {} names neither its format nor its member. {RECOVERY_HINT}",
         dir.display()
     ))
-}
-
-/// Measures the duration of a sync: the median of three writes that change nothing.
-fn measure_sync(writer: &mut JournalWriter, member: MemberId) -> Result<Duration, Fault> {
-    let mut times = [Duration::ZERO; 3];
-    for time in &mut times {
-        let started = Instant::now();
-        writer.write(initial_records(member), true)?;
-        *time = started.elapsed();
-    }
-    times.sort_unstable();
-    Ok(times[1])
 }

@@ -10,11 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt, StreamExt};
 use openraft::entry::RaftEntry;
 use parking_lot::Mutex;
 use prost::Message;
+use proto::limits::LOG_SYNCS_IN_FLIGHT_MAX;
 use proto::state;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::disk::{Disk, EntryReader};
 use super::keys;
@@ -23,7 +27,7 @@ use super::recovery;
 use super::recovery::LogReader;
 use super::store::LogStore;
 use super::write_batch::{LogBatch, LogChange};
-use super::writer::LogWriter;
+use super::writer::{LogWriter, PendingWrite};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId};
 use crate::runtime::injected_bugs::Bug;
@@ -35,6 +39,9 @@ use crate::{Fault, runtime};
 /// Bytes of entries in memory: few, so that some reads go to the disk.
 const MEMORY: usize = 2_000;
 
+/// How often a hung write checks whether the disk works again.
+const HANG_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// The content of a log, which survives restarts of its member. Clones share it.
 #[derive(Clone)]
 pub(crate) struct SimLogDisk(Arc<Mutex<LogDiskContent>>);
@@ -42,6 +49,7 @@ pub(crate) struct SimLogDisk(Arc<Mutex<LogDiskContent>>);
 struct LogDiskContent {
     /// Milliseconds that a write takes.
     write_millis: Range<u64>,
+    hangs: bool,
     /// The disk reports writes as durable that are only cached.
     ignores_sync: bool,
     health: LogDiskHealth,
@@ -76,6 +84,7 @@ impl SimLogDisk {
         let (durable, cached, health) = (image.clone(), Vec::new(), LogDiskHealth::Healthy);
         Self(Arc::new(Mutex::new(LogDiskContent {
             write_millis: 0..1,
+            hangs: false,
             ignores_sync,
             health,
             current: image,
@@ -119,10 +128,22 @@ impl SimLogDisk {
         self.0.lock().write_millis = write_millis;
     }
 
-    /// The median duration of a write, as a member measures it at its start.
-    pub(crate) fn sync_time(&self) -> Duration {
-        let write_millis = self.0.lock().write_millis.clone();
-        Duration::from_millis(write_millis.start.midpoint(write_millis.end))
+    /// Lets all writes wait until this is called with `false`.
+    pub(crate) fn set_hangs(&self, hangs: bool) {
+        self.0.lock().hangs = hangs;
+    }
+
+    /// Returns when a write that begins now is durable.
+    fn sync(&self, rng: &SimRng) -> impl Future<Output = ()> + use<> {
+        let disk = self.clone();
+        let time = rng.millis(self.0.lock().write_millis.clone());
+        let done_at = Instant::now() + time;
+        async move {
+            sleep_unless_zero(done_at.saturating_duration_since(Instant::now())).await;
+            while disk.0.lock().hangs {
+                sleep_unless_zero(HANG_POLL_INTERVAL).await;
+            }
+        }
     }
 
     /// Cuts the power. Any number of the cached changes survives, in order and without a gap.
@@ -217,6 +238,7 @@ impl SimLogDisk {
     pub(crate) fn open(
         &self,
         process: &Arc<SimProcess>,
+        overlaps_syncs: bool,
     ) -> Result<(LogStore, BoxFuture<'static, ()>), Fault> {
         let contents = {
             let mut disk = self.0.lock();
@@ -229,10 +251,16 @@ impl SimLogDisk {
             recovery::load(&disk.current, MEMORY)?
         };
         let (store, jobs) = LogStore::new(contents, Arc::new(self.clone()));
-        let disk_writer = SimLogWriter { disk: self.clone(), process: process.clone(), is_cached: false };
-        let writer = LogWriter { disk: disk_writer, jobs, progress: store.cache() };
+        let disk_writer = SimLogWriter { disk: self.clone(), process: process.clone(), writes_in_flight: 0 };
+        let writer = LogWriter {
+            disk: disk_writer,
+            jobs,
+            progress: store.cache(),
+            syncs: store.view().syncs().clone(),
+        };
         let (ended, end) = oneshot::channel::<()>();
-        runtime::spawn(run(writer, self.clone(), process.rng.clone(), ended));
+        let syncs_max = if overlaps_syncs { LOG_SYNCS_IN_FLIGHT_MAX } else { 1 };
+        runtime::spawn(run(writer, syncs_max, process.rng.clone(), ended));
         let closing = store.clone();
         let close = Box::pin(async move {
             closing.stop().await;
@@ -243,21 +271,38 @@ impl SimLogDisk {
     }
 }
 
-/// Does the work of the log thread in simulated time.
+/// Does the work of the log thread in simulated time. Up to `syncs_max` writes of entries run at
+/// once, and they end in order.
 async fn run(
     mut writer: LogWriter<SimLogWriter, Arc<super::store::SharedEntryCache>>,
-    disk: SimLogDisk,
+    syncs_max: usize,
     rng: SimRng,
     ended: oneshot::Sender<()>,
 ) {
-    while let Some(first) = writer.jobs.recv().await {
-        let pending = writer.collect(first);
+    let disk = writer.disk.disk.clone();
+    let mut syncs = FuturesOrdered::new();
+    let mut may_overlap = true;
+    loop {
+        let takes_jobs = syncs.is_empty() || (may_overlap && syncs.len() < syncs_max);
+        let pending: PendingWrite = tokio::select! {
+            biased;
+            Some(pending) = syncs.next() => pending,
+            Some(first) = writer.jobs.recv(), if takes_jobs => {
+                let pending = writer.collect(first);
+                may_overlap = pending.may_overlap();
+                disk.0.lock().cached.push(pending.batch.clone());
+                writer.disk.writes_in_flight += 1;
+                syncs.push_back(disk.sync(&rng).map(|()| pending));
+                continue;
+            }
+            else => break,
+        };
         let stop = pending.stop;
-        writer.disk.add_to_cache(&pending.batch);
-        let write_millis = disk.0.lock().write_millis.clone();
-        let time: Duration = rng.millis(write_millis);
-        sleep_unless_zero(time).await;
         if let Err(fault) = writer.write(pending) {
+            // The disk fails these too.
+            while let Some(pending) = syncs.next().await {
+                let _ = writer.write(pending);
+            }
             writer.jobs.close();
             while let Some(job) = writer.jobs.recv().await {
                 job.fail(&fault);
@@ -275,41 +320,32 @@ async fn run(
 struct SimLogWriter {
     disk: SimLogDisk,
     process: Arc<SimProcess>,
-    /// The next changes are already in the cache.
-    is_cached: bool,
-}
-
-impl SimLogWriter {
-    /// Puts the changes into the cache, so that they may survive a crash during the write.
-    fn add_to_cache(&mut self, changes: &LogBatch) {
-        self.disk.0.lock().cached.push(changes.clone());
-        self.is_cached = true;
-    }
+    /// The writes that have begun. Their changes are the last ones in the cache, so that they may
+    /// survive a crash during the write.
+    writes_in_flight: usize,
 }
 
 impl Disk for SimLogWriter {
+    /// Ends the oldest write in flight.
     fn write(&mut self, changes: LogBatch, sync: bool) -> Result<(), Fault> {
         let mut disk = self.disk.0.lock();
         let disk = &mut *disk;
-        let is_cached = std::mem::take(&mut self.is_cached);
+        self.writes_in_flight -= 1;
         if disk.health != LogDiskHealth::Healthy {
             disk.health = LogDiskHealth::Failed;
             if self.process.bug == Some(Bug::FailedWriteAcknowledged) {
-                disk.cached.pop_if(|_| is_cached);
+                disk.cached.remove(disk.cached.len() - 1 - self.writes_in_flight);
                 return Ok(());
             }
             // Part of the write may be on disk nevertheless.
             return Err(Fault::disk("write the log", "the simulated disk is broken"));
         }
         disk.current.report_entries(self.process.member, &changes, &self.process.checker);
-        if !is_cached {
-            disk.cached.push(changes.clone());
-        }
         disk.current.apply(&changes);
         let is_vote = |change: &LogChange| matches!(change, LogChange::Put { key, .. } if *key == keys::VOTE_KEY.as_slice());
         let skips_sync =
             self.process.bug == Some(Bug::VoteNotFlushed) && changes.changes().iter().all(is_vote);
-        let unsynced = if disk.ignores_sync { 8 } else { 0 };
+        let unsynced = self.writes_in_flight + if disk.ignores_sync { 8 } else { 0 };
         if sync && !skips_sync && disk.cached.len() > unsynced {
             let durable = disk.cached.len() - unsynced;
             for changes in disk.cached.drain(..durable) {

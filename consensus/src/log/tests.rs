@@ -413,13 +413,14 @@ impl ControlledThread {
         let writes = Arc::new(Mutex::new(Vec::new()));
         let disk = ControlledDisk { reached: reached_sender, permission, writes: writes.clone(), fails_from };
         let saved_tickets = Arc::new(SavedTickets::default());
-        let thread = writer::start(disk, receiver, saved_tickets.clone()).unwrap();
+        let thread = writer::start(disk, receiver, saved_tickets.clone(), Default::default()).unwrap();
         Self { _dir: dir, jobs, reached, permit, writes, saved: saved_tickets, thread }
     }
 
     fn append(&self, index: u64) -> impl Future<Output = Result<(), std::io::Error>> + use<> {
         let (flushed, done) = TypeConfig::oneshot();
         let job = LogJob::Append {
+            won_vote: None,
             entries: vec![entry(1, index)],
             committed: None,
             ticket: index + 1,

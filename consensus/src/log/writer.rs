@@ -22,15 +22,18 @@ use crate::Fault;
 use crate::membership::incarnations::IncarnationTable;
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
+use crate::runtime::work_clock::{RunningWork, WorkClock};
 
 /// Changes of the log. They reach the disk in the order of the queue: a vote before the entries of
 /// its term, a truncation before the entries that replace the old ones, entries before the commit
 /// index that covers them.
 pub(super) enum LogJob {
     /// `committed` is the commit index at the time of the append. It causes no write of its own: if
-    /// the newest value is lost, the leader sends it again.
+    /// the newest value is lost, the leader sends it again. The same holds for `won_vote`, a saved
+    /// vote whose candidate has won since.
     Append {
         entries: Vec<Entry>,
+        won_vote: Option<Vote>,
         committed: Option<LogId>,
         ticket: Ticket,
         flushed: IOFlushed<TypeConfig>,
@@ -75,10 +78,11 @@ pub(super) fn start<D: Disk>(
     disk: D,
     jobs: mpsc::Receiver<LogJob>,
     progress: impl WriteProgress + Clone,
+    syncs: WorkClock,
 ) -> io::Result<JoinHandle<()>> {
     // A queue of tokio has no receive with a time limit outside of a runtime.
     let timer = runtime::Builder::new_current_thread().enable_time().build()?;
-    let writer = LogWriter { disk, jobs, progress };
+    let writer = LogWriter { disk, jobs, progress, syncs };
     std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.run(&timer))
 }
 
@@ -86,6 +90,8 @@ pub(super) struct LogWriter<D, S> {
     pub(super) disk: D,
     pub(super) jobs: mpsc::Receiver<LogJob>,
     pub(super) progress: S,
+    /// Times each write, including its sync.
+    pub(super) syncs: WorkClock,
 }
 
 /// A caller that waits for a write.
@@ -108,9 +114,19 @@ pub(super) struct PendingWrite {
     sync: bool,
     purged: bool,
     pub(super) stop: bool,
+    running: Option<RunningWork>,
 }
 
 impl PendingWrite {
+    /// Whether the write has nothing but entries, so that its sync may overlap with others.
+    pub(super) fn may_overlap(&self) -> bool {
+        self.appends == self.jobs
+    }
+
+    fn set_vote(&mut self, vote: &Vote) {
+        self.batch.put(&keys::VOTE_KEY, convert::encode_vote(vote).encode_to_vec());
+    }
+
     fn set_committed(&mut self, committed: Option<LogId>) {
         if let Some(committed) = committed {
             self.batch.put(&keys::COMMITTED_KEY, convert::encode_log_id(&committed).encode_to_vec());
@@ -145,18 +161,20 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
     /// Waits for a job after a write. If none comes for a while, an empty write follows the last
     /// one, so that damage of the last one is detected.
     fn next_job(&mut self, timer: &Runtime) -> Result<Option<LogJob>, Fault> {
-        let received =
-            timer.block_on(async { timeout(limits::LOG_IDLE_FRAME_DELAY, self.jobs.recv()).await });
+        let delay = limits::LOG_IDLE_FRAME_DELAY + 4 * self.syncs.duration();
+        let received = timer.block_on(async { timeout(delay, self.jobs.recv()).await });
         if let Ok(job) = received {
             return Ok(job);
         }
+        let running = self.syncs.begin();
         self.disk.write(LogBatch::default(), true)?;
+        drop(running);
         Ok(self.jobs.blocking_recv())
     }
 
     /// Takes `first` and the jobs that wait after it, up to the limits of one write.
     pub(super) fn collect(&mut self, first: LogJob) -> PendingWrite {
-        let mut pending = PendingWrite::default();
+        let mut pending = PendingWrite { running: Some(self.syncs.begin()), ..PendingWrite::default() };
         let mut next = Some(first);
         while let Some(job) = next {
             Self::add(job, &mut pending);
@@ -170,7 +188,8 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
     fn add(job: LogJob, pending: &mut PendingWrite) {
         pending.jobs += 1;
         match job {
-            LogJob::Append { entries, committed, ticket, flushed } => {
+            LogJob::Append { entries, won_vote, committed, ticket, flushed } => {
+                won_vote.inspect(|vote| pending.set_vote(vote));
                 pending.appends += 1;
                 pending.appended = Some(ticket);
                 pending.set_committed(committed);
@@ -181,7 +200,7 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
                 pending.sync = true;
             }
             LogJob::Vote { vote, saved } => {
-                pending.batch.put(&keys::VOTE_KEY, convert::encode_vote(&vote).encode_to_vec());
+                pending.set_vote(&vote);
                 pending.waiters.push(Waiter::Record(saved));
                 pending.sync = true;
             }
@@ -223,10 +242,12 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
 
     /// Writes the jobs and notifies their callers.
     pub(super) fn write(&mut self, pending: PendingWrite) -> Result<(), Fault> {
-        let PendingWrite { batch, waiters, jobs, appends, appended, sync, purged, entries, .. } = pending;
+        let may_overlap = pending.may_overlap();
+        let PendingWrite { batch, waiters, appended, sync, purged, entries, running, .. } = pending;
         let started = Instant::now();
         let progress = self.progress.clone();
         let done = move |result: &Result<(), Fault>| {
+            drop(running);
             if result.is_ok() && entries > 0 {
                 progress.synced(started.elapsed(), entries);
             }
@@ -237,11 +258,15 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
                 waiter.notify(result.as_ref().copied().map_err(|fault| io::Error::other(fault.to_string())));
             }
         };
-        if appends == jobs {
+        if may_overlap {
             return self.disk.append(batch, done);
         }
         complete(self.disk.write(batch, sync), done)?;
-        if purged { self.disk.free() } else { Ok(()) }
+        if !purged {
+            return Ok(());
+        }
+        let _running = self.syncs.begin();
+        self.disk.free()
     }
 
     /// Fails all later jobs.

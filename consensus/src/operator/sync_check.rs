@@ -8,10 +8,10 @@ use proto::peer::StandingRequest;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::Status;
 use crate::forward::read_index::ReadIndex;
-use crate::peer::Peers;
+use crate::peer::{Peers, decode_overdue};
 use crate::runtime::watch_channel;
+use crate::{Status, Work};
 
 /// Longest wait for the leader's commit index, and then for the peers.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -33,6 +33,15 @@ pub enum NotInSync {
     /// This member knows no leader.
     #[error("this member has no leader")]
     NoLeader,
+    /// A disk of this member hangs or is very slow, or its thread is blocked.
+    #[error("{0} has not ended for {seconds} s", seconds = .1.as_secs())]
+    Overdue(Work, Duration),
+    /// The same for another member.
+    #[error("on member {0}, {1} has not ended for {seconds} s", seconds = .2.as_secs())]
+    PeerOverdue(MemberId, Work, Duration),
+    /// Another member calls this one, but cannot be called.
+    #[error("the link to member {0} works in one direction only: it calls, but cannot be called")]
+    OneWayLink(MemberId),
     /// This member has a new log, and counts for no majority yet.
     #[error("this member is recovering its vote")]
     NoVote,
@@ -60,6 +69,10 @@ pub(crate) struct SyncCheck {
 impl SyncCheck {
     pub(crate) async fn run(&self, read_index: &ReadIndex, scope: SyncScope) -> Result<(), NotInSync> {
         let status = self.status.borrow().clone();
+        // First, because it explains a missing leader.
+        if let Some(peer) = self.peers.one_way_links().into_keys().find(|_| status.leader.is_none()) {
+            return Err(NotInSync::OneWayLink(peer));
+        }
         status.leader.ok_or(NotInSync::NoLeader)?;
         if !status.vote_recovered {
             return Err(NotInSync::NoVote);
@@ -76,12 +89,16 @@ impl SyncCheck {
     async fn check_peer(&self, peer: MemberId, must_answer: bool) -> Result<(), NotInSync> {
         let reply = async { Some(self.peers.ensemble_client(peer)?.standing(StandingRequest {}).await) };
         let is_recovering = match timeout(ANSWER_WAIT_MAX, reply).await {
-            Ok(Some(Ok(reply))) => reply.get_ref().recovering,
+            Ok(Some(Ok(reply))) => match reply.get_ref().overdue.map(decode_overdue) {
+                Some((work, age)) => return Err(NotInSync::PeerOverdue(peer, work, age)),
+                None => reply.get_ref().recovering,
+            },
             Ok(Some(Err(status))) if status.code() == Code::ResourceExhausted => {
                 return Err(NotInSync::PeerDiskFull(peer));
             }
             // A peer with a new log may reject the call, but it sends recovery requests.
             _ if self.peers.election().recovering_peers.contains(peer.get()) => true,
+            _ if self.peers.one_way_links().contains_key(&peer) => return Err(NotInSync::OneWayLink(peer)),
             _ if must_answer => return Err(NotInSync::PeerSilent(peer)),
             _ => false,
         };

@@ -1,9 +1,8 @@
 //! Merges append requests that have queued up, and omits repeated replies.
 //!
 //! A leader that gets its replies at once sends small requests, and half of them carry nothing but
-//! a newer commit index. openraft accepts 64 requests before the first must be on disk. With a slow
-//! disk that is little data for each sync, and the queued requests stay as small as they were sent.
-//! So everything that has arrived is passed to openraft as one request.
+//! a newer commit index. Each request costs a step of Raft, so everything that has arrived is
+//! passed to openraft as one request.
 
 use futures_util::future::FutureExt;
 use futures_util::stream::{self, Stream, StreamExt};

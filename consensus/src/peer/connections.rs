@@ -1,6 +1,6 @@
 //! Keeps the connections to the other members.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +21,14 @@ use crate::membership::addresses::PeerAddresses;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::incarnations::Incarnation;
+use crate::peer::failed_calls::FailedCalls;
 use crate::peer::fence::IncarnationFence;
+use crate::peer::heartbeats::HeartbeatTimes;
 use crate::peer::identity::{CallIdentity, MemberIdentity};
 use crate::peer::log_holds::LogHolds;
 use crate::peer::reopen::ReopeningConnection;
-use crate::peer::round_trip::{FailedCalls, MeasuredConnection};
-use crate::peer::transport::{KEEP_ALIVE, PeerChannel, SNAPSHOT_KEEP_ALIVE_TIMEOUT, Transport};
+use crate::peer::round_trip::MeasuredConnection;
+use crate::peer::transport::{PeerChannel, Transport};
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::watch_channel;
 
@@ -54,6 +56,7 @@ struct PeersInner {
     runtime: Handle,
     log_limiter: LogLimiter<MemberId>,
     failed_calls: FailedCalls,
+    heartbeat_times: HeartbeatTimes,
     /// Entries before this index are about to be purged; 0 if none are.
     replication_floor: watch_channel::Sender<u64>,
     holds: LogHolds,
@@ -103,6 +106,7 @@ impl Peers {
             runtime: Handle::current(),
             log_limiter: LogLimiter::default(),
             failed_calls: FailedCalls::default(),
+            heartbeat_times: HeartbeatTimes::default(),
             replication_floor: watch_channel::Sender::new(0),
             holds: LogHolds::default(),
         };
@@ -122,6 +126,21 @@ impl Peers {
     /// Why the last call to this member failed. `None` if it has answered since.
     pub(crate) fn failure(&self, peer: MemberId) -> Option<String> {
         self.shared.failed_calls.reason(peer)
+    }
+
+    /// The members that call this one but cannot be called, each with the time since when.
+    pub(crate) fn one_way_links(&self) -> BTreeMap<MemberId, Duration> {
+        self.shared.failed_calls.one_way_links()
+    }
+
+    /// Records a call from this member.
+    pub(super) fn record_call_from(&self, peer: MemberId) {
+        self.shared.failed_calls.record_call_from(peer);
+    }
+
+    /// When openraft has sent its heartbeats.
+    pub(super) fn heartbeat_times(&self) -> &HeartbeatTimes {
+        &self.shared.heartbeat_times
     }
 
     /// The members' addresses.
@@ -194,7 +213,7 @@ impl Peers {
         address: &str,
     ) -> Option<EnsembleClient<IdentifiedChannel>> {
         let _guard = self.shared.runtime.enter();
-        self.connect(peer, address, KEEP_ALIVE).map(new_ensemble_client)
+        self.connect(peer, address).map(new_ensemble_client)
     }
 
     /// A client for the calls that need no cluster id. `None` if the member's address is unknown.
@@ -205,7 +224,7 @@ impl Peers {
     /// A client for proposals. It has a connection of its own, which belongs to the runtime of the
     /// first caller. `None` if the member's address is unknown.
     pub(crate) fn proposal_client(&self, peer: MemberId) -> Option<EnsembleClient<IdentifiedChannel>> {
-        let make = |address: &str| self.connect(peer, address, KEEP_ALIVE);
+        let make = |address: &str| self.connect(peer, address);
         self.get_or_connect(&self.shared.proposal_connections, peer, make).map(new_ensemble_client)
     }
 
@@ -236,15 +255,15 @@ impl Peers {
         self.get_or_connect(&self.shared.connections, peer, |address| {
             let _guard = self.shared.runtime.enter();
             let urgent = MeasuredConnection {
-                connection: self.open(peer, address, KEEP_ALIVE)?,
+                connection: self.open(peer, address)?,
                 member: peer,
-                round_trips: self.timeouts().round_trips().clone(),
+                timeouts: self.timeouts().clone(),
                 failed_calls: self.shared.failed_calls.clone(),
             };
             Some(MemberConnections {
                 urgent: self.identify(peer, PeerChannel(Arc::new(urgent))),
-                log: self.connect(peer, address, KEEP_ALIVE)?,
-                snapshot: self.connect(peer, address, SNAPSHOT_KEEP_ALIVE_TIMEOUT)?,
+                log: self.connect(peer, address)?,
+                snapshot: self.connect(peer, address)?,
             })
         })
     }
@@ -270,20 +289,14 @@ impl Peers {
         Some(connection)
     }
 
-    fn connect(
-        &self,
-        peer: MemberId,
-        address: &str,
-        keep_alive_timeout: Duration,
-    ) -> Option<IdentifiedChannel> {
-        Some(self.identify(peer, self.open(peer, address, keep_alive_timeout)?))
+    fn connect(&self, peer: MemberId, address: &str) -> Option<IdentifiedChannel> {
+        Some(self.identify(peer, self.open(peer, address)?))
     }
 
-    fn open(&self, peer: MemberId, address: &str, keep_alive_timeout: Duration) -> Option<PeerChannel> {
+    fn open(&self, peer: MemberId, address: &str) -> Option<PeerChannel> {
         let network = self.shared.network.clone();
         let address = address.to_owned();
-        let connection =
-            ReopeningConnection::new(move || network.connect(peer, &address, keep_alive_timeout))?;
+        let connection = ReopeningConnection::new(move || network.connect(peer, &address))?;
         Some(PeerChannel(Arc::new(connection)))
     }
 

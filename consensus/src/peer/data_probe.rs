@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 
 use super::PeerHandshake;
 use super::identity::{CallIdentity, MemberIdentity, cluster_id_of};
-use super::transport::{KEEP_ALIVE, TcpTransport, Transport};
+use super::transport::{TcpTransport, Transport};
 use crate::Config;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
@@ -71,7 +71,7 @@ async fn ask_standing(
         feature_levels: FeatureLevels::new(config.feature_levels, &Machine::new()),
         incarnations: Incarnations::new(IncarnationTable::new()),
     });
-    let channel = network.connect(peer, address, KEEP_ALIVE)?;
+    let channel = network.connect(peer, address)?;
     let mut client = EnsembleClient::with_interceptor(channel, CallIdentity { own, to: peer });
     let reply = timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await.ok()?;
     Some(reply.map(tonic::Response::into_inner))

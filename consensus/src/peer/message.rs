@@ -11,6 +11,8 @@ use openraft::raft::{
 use proto::{ClusterId, peer};
 use tonic::Status;
 
+use crate::election::quorum_view::MemberHealth;
+use crate::election::stall::Work;
 use crate::raft::convert;
 use crate::raft::types::{Batch, Entry, LogId, Payload, SnapshotMeta, TypeConfig, Vote};
 
@@ -28,6 +30,7 @@ pub(super) fn encode_append(
         committed: request.leader_commit.as_ref().map(convert::encode_log_id),
         cluster: cluster.map_or(0, ClusterId::get),
         alone: false,
+        spare: false,
     }
 }
 
@@ -95,7 +98,7 @@ pub(super) fn encode_append_reply(result: &StreamAppendResult<TypeConfig>) -> pe
         Err(StreamAppendError::Conflict(at)) => Reply::Conflict(convert::encode_log_id(at)),
         Err(StreamAppendError::HigherVote(vote)) => Reply::Higher(convert::encode_vote(vote)),
     };
-    peer::AppendReply { result: Some(result) }
+    peer::AppendReply { result: Some(result), ..peer::AppendReply::default() }
 }
 
 pub(super) fn decode_append_reply(
@@ -109,14 +112,13 @@ pub(super) fn decode_append_reply(
     })
 }
 
-/// Encodes the reply to a single append request, whose `previous` and `last` positions are
-/// given.
-pub(super) fn encode_heartbeat_reply(
+/// The result of a single append request, whose `previous` and `last` positions are given.
+pub(super) fn append_result(
     response: &AppendEntriesResponse<TypeConfig>,
     previous: Option<LogId>,
     last: Option<LogId>,
-) -> peer::AppendReply {
-    encode_append_reply(&match response {
+) -> StreamAppendResult<TypeConfig> {
+    match response {
         AppendEntriesResponse::Success => Ok(last),
         AppendEntriesResponse::PartialSuccess(upto) => Ok(*upto),
         // A request without a previous position cannot conflict with it.
@@ -125,19 +127,50 @@ pub(super) fn encode_heartbeat_reply(
             None => Ok(None),
         },
         AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(*vote)),
-    })
+    }
+}
+
+pub(super) fn encode_heartbeat_reply(
+    result: &StreamAppendResult<TypeConfig>,
+    MemberHealth { disk_wait, cannot_call }: MemberHealth,
+) -> peer::AppendReply {
+    peer::AppendReply {
+        disk_wait_ms: convert::encode_millis(disk_wait),
+        cannot_call,
+        ..encode_append_reply(result)
+    }
 }
 
 pub(super) fn decode_heartbeat_reply(
     reply: peer::AppendReply,
     last: Option<LogId>,
-) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
-    Ok(match decode_append_reply(reply)? {
+) -> Result<(AppendEntriesResponse<TypeConfig>, MemberHealth), Status> {
+    let disk_wait = Duration::from_millis(reply.disk_wait_ms.into());
+    let response = match decode_append_reply(reply)? {
         Ok(upto) if upto == last => AppendEntriesResponse::Success,
         Ok(upto) => AppendEntriesResponse::PartialSuccess(upto),
         Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
         Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-    })
+    };
+    Ok((response, MemberHealth { disk_wait, cannot_call: reply.cannot_call }))
+}
+
+pub(super) fn encode_overdue((work, age): (Work, Duration)) -> peer::OverdueWork {
+    let kind = match work {
+        Work::LogSync => 1,
+        Work::StateWrite => 2,
+        Work::Raft => 3,
+    };
+    peer::OverdueWork { kind, age_ms: convert::encode_millis(age) }
+}
+
+pub(crate) fn decode_overdue(overdue: peer::OverdueWork) -> (Work, Duration) {
+    let work = match overdue.kind {
+        1 => Work::LogSync,
+        2 => Work::StateWrite,
+        _ => Work::Raft,
+    };
+    (work, Duration::from_millis(overdue.age_ms.into()))
 }
 
 pub(super) fn encode_vote_request(request: &VoteRequest<TypeConfig>) -> peer::VoteRequest {
@@ -164,15 +197,8 @@ pub(super) fn encode_vote_reply(response: &VoteResponse<TypeConfig>, time: Durat
     }
 }
 
-/// Decodes a vote reply, and how long that member needs to vote.
-pub(super) fn decode_vote_reply(
-    reply: peer::VoteReply,
-) -> Result<(VoteResponse<TypeConfig>, Duration), Status> {
-    let time = Duration::from_millis(reply.needs_ms);
-    Ok((
-        VoteResponse::new(decode_vote(reply.vote)?, reply.last.map(convert::decode_log_id), reply.granted),
-        time,
-    ))
+pub(super) fn decode_vote_reply(reply: peer::VoteReply) -> Result<VoteResponse<TypeConfig>, Status> {
+    Ok(VoteResponse::new(decode_vote(reply.vote)?, reply.last.map(convert::decode_log_id), reply.granted))
 }
 
 pub(super) fn encode_snapshot_head(vote: &Vote, meta: &SnapshotMeta) -> peer::SnapshotHead {
@@ -368,8 +394,9 @@ mod tests {
             AppendEntriesResponse::Conflict,
             AppendEntriesResponse::HigherVote(Vote::new_committed(9, 3)),
         ] {
-            let reply = encode_heartbeat_reply(&response, Some(log_id(2, 5)), last);
-            assert_eq!(decode_heartbeat_reply(reply, last).unwrap(), response);
+            let health = MemberHealth { disk_wait: Duration::from_millis(400), cannot_call: true };
+            let reply = encode_heartbeat_reply(&append_result(&response, Some(log_id(2, 5)), last), health);
+            assert_eq!(decode_heartbeat_reply(reply, last).unwrap(), (response, health));
         }
     }
 
@@ -380,7 +407,7 @@ mod tests {
         assert_eq!(decode_vote_request(encode_vote_request(&request)).unwrap(), request);
         let response = VoteResponse::new(Vote::new(3, 1), None, true);
         let time = Duration::from_millis(120);
-        assert_eq!(decode_vote_reply(encode_vote_reply(&response, time)).unwrap(), (response, time));
+        assert_eq!(decode_vote_reply(encode_vote_reply(&response, time)).unwrap(), response);
         assert!(
             decode_vote_reply(peer::VoteReply::default()).is_err(),
             "a missing vote must not be read as an empty one"

@@ -19,7 +19,7 @@
 //! 3. [`message`] encodes each append request. The leader sends it without waiting for the replies
 //!    to earlier ones.
 //! 4. The follower merges the requests that have queued up ([`coalesce`]) and passes them to
-//!    openraft, which answers when the entries are on disk.
+//!    openraft ([`append_pipeline`]), which answers when the entries are on disk.
 //! 5. The leader notes the reply in [`replication_progress`] and passes it to openraft.
 //!
 //! If the follower needs entries that are purged, the stream ends with an error, and openraft sends
@@ -32,14 +32,20 @@
 //! feature level and incarnations. [`reopen`] replaces a connection that has led to the wrong
 //! party, and [`fence`] ends calls in flight when another machine takes the id of the peer.
 //!
-//! [`round_trip`] measures the distance to each peer, from which the election timeouts follow.
+//! # Signs of life
+//!
+//! [`heartbeats`] wait for no disk on either side. [`round_trip`] measures the distance to each
+//! peer, from which the election timeouts follow, and [`failed_calls`] finds one-way links.
 
+mod append_pipeline;
 mod client;
 mod coalesce;
 mod connections;
 mod data_probe;
+mod failed_calls;
 mod fence;
 mod handshake;
+mod heartbeats;
 mod identity;
 pub(crate) mod inspect;
 mod log_holds;
@@ -60,6 +66,8 @@ pub(crate) use connections::Peers;
 pub use data_probe::ClusterProbe;
 pub(crate) use data_probe::has_data;
 pub use handshake::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
+pub(crate) use heartbeats::send as send_heartbeats;
+pub(crate) use message::decode_overdue;
 pub(crate) use round_trip::measure as measure_round_trips;
 pub(crate) use server::{PeerServiceParts, services};
 pub(crate) use transport::{TcpTransport, Transport};

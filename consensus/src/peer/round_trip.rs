@@ -1,12 +1,9 @@
-//! Measures the round trips to the other members, and keeps the reason of each failed call.
+//! Measures the round trips to the other members, and records each failed call.
 
-use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use parking_lot::Mutex;
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::StandingRequest;
@@ -14,9 +11,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::codegen::StdError;
 use tonic::{Code, Status};
 
-use crate::election::round_trips::RoundTrips;
+use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::membership::addresses::PeerAddresses;
 use crate::peer::connections::Peers;
+use crate::peer::failed_calls::FailedCalls;
 use crate::peer::transport::{PeerChannel, PeerConnection, Request, Response};
 
 /// Calls that a member answers at once, without waiting for a disk or for other members.
@@ -28,32 +26,12 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest time limit of a prompt call.
 const TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
-/// Why the last call to each member failed. Members that have answered since are missing. Clones
-/// share the reasons.
-#[derive(Clone, Debug, Default)]
-pub(super) struct FailedCalls(Arc<Mutex<BTreeMap<MemberId, String>>>);
-
-impl FailedCalls {
-    /// Why the last call to this member failed, if it did.
-    pub(super) fn reason(&self, member: MemberId) -> Option<String> {
-        self.0.lock().get(&member).cloned()
-    }
-
-    fn set_reason(&self, member: MemberId, reason: Option<String>) {
-        let mut reasons = self.0.lock();
-        match reason {
-            Some(reason) => drop(reasons.insert(member, reason)),
-            None => drop(reasons.remove(&member)),
-        }
-    }
-}
-
 /// A connection that measures the round trip of each prompt call.
 #[derive(Debug)]
 pub(super) struct MeasuredConnection {
     pub(super) connection: PeerChannel,
     pub(super) member: MemberId,
-    pub(super) round_trips: RoundTrips,
+    pub(super) timeouts: AdaptiveTimeouts,
     pub(super) failed_calls: FailedCalls,
 }
 
@@ -64,7 +42,7 @@ impl PeerConnection for MeasuredConnection {
         if !is_prompt {
             return sending;
         }
-        let (member, round_trips) = (self.member, self.round_trips.clone());
+        let (member, timeouts) = (self.member, self.timeouts.clone());
         let mut call = UnansweredCall {
             member,
             failed_calls: self.failed_calls.clone(),
@@ -74,17 +52,15 @@ impl PeerConnection for MeasuredConnection {
         Box::pin(async move {
             let answer = sending.await;
             call.has_ended = true;
-            let reason = match &answer {
+            match &answer {
                 Ok(response) => {
-                    round_trips.record(member, call.started_at.elapsed());
+                    timeouts.record_reply(member, call.started_at.elapsed());
                     let status = Status::from_header_map(response.headers());
-                    status
-                        .filter(|status| status.code() != Code::Ok)
-                        .map(|status| status.message().to_owned())
+                    let rejection = status.filter(|status| status.code() != Code::Ok);
+                    call.failed_calls.record_answer(member, rejection.map(|it| it.message().to_owned()));
                 }
-                Err(error) => Some(with_causes(&**error)),
-            };
-            call.failed_calls.set_reason(member, reason);
+                Err(error) => call.failed_calls.record_silence(member, with_causes(&**error)),
+            }
             answer
         })
     }
@@ -104,7 +80,7 @@ impl Drop for UnansweredCall {
         // A shorter call was cancelled for another reason, such as the end of a term.
         if !self.has_ended && waited >= TIMEOUT_MIN {
             self.failed_calls
-                .set_reason(self.member, Some(format!("no answer within {} ms", waited.as_millis())));
+                .record_silence(self.member, format!("no answer within {} ms", waited.as_millis()));
         }
     }
 }

@@ -8,28 +8,57 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
-use tokio::net::lookup_host;
-use tonic::codegen::Service;
+use hyper_util::rt::TokioIo;
+use proto::limits::{PEER_PROGRESS_TIMEOUT, PEER_UNSENT_BYTES_MAX};
+use socket2::SockRef;
+use tokio::net::{TcpStream, lookup_host};
+use tonic::codegen::{Service, StdError};
+use tonic::transport::Uri;
 
 use crate::peer::resolver::Resolver;
 
 /// Time limit for opening a connection. Linux repeats a lost request after a second.
 pub(super) const CONNECT_WAIT_MAX: Duration = Duration::from_millis(1_200);
 
-/// Tries each address of a host until one accepts.
-pub(super) type TcpConnector = HttpConnector<SystemNames>;
+/// Tries each address of a host until one accepts. Its connections last while their bytes move,
+/// however slowly.
+#[derive(Clone, Debug)]
+pub(crate) struct TcpConnector(HttpConnector<SystemNames>);
 
-/// Creates a connector that keeps the last known addresses in `resolver`.
-pub(super) fn tcp_connector(resolver: Resolver) -> TcpConnector {
-    let mut connector = HttpConnector::new_with_resolver(SystemNames(resolver));
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(CONNECT_WAIT_MAX));
-    connector
+impl TcpConnector {
+    /// Creates a connector that keeps the last known addresses in `resolver`.
+    pub(super) fn new(resolver: Resolver) -> Self {
+        let mut connector = HttpConnector::new_with_resolver(SystemNames(resolver));
+        connector.set_nodelay(true);
+        connector.set_connect_timeout(Some(CONNECT_WAIT_MAX));
+        connector.set_tcp_user_timeout(Some(PEER_PROGRESS_TIMEOUT));
+        Self(connector)
+    }
+}
+
+impl Service<Uri> for TcpConnector {
+    type Response = TokioIo<TcpStream>;
+    type Error = StdError;
+    type Future = BoxFuture<'static, Result<Self::Response, StdError>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StdError>> {
+        self.0.poll_ready(cx).map_err(StdError::from)
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let connecting = self.0.call(uri);
+        Box::pin(async move {
+            let stream = connecting.await?;
+            // A sandbox may lack the option. A slow link then only needs more bandwidth.
+            let _ = SockRef::from(stream.inner()).set_tcp_notsent_lowat(PEER_UNSENT_BYTES_MAX);
+            Ok(stream)
+        })
+    }
 }
 
 /// Looks names up through the C library.
 #[derive(Clone, Debug)]
-pub(crate) struct SystemNames(Resolver);
+struct SystemNames(Resolver);
 
 impl Service<Name> for SystemNames {
     type Response = std::vec::IntoIter<SocketAddr>;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use proto::MemberId;
-use proto::limits::{LISTEN_BACKLOG, PEER_RESET_STREAMS_MAX};
+use proto::limits::{LISTEN_BACKLOG, PEER_KEEP_ALIVE_TIMEOUT, PEER_RESET_STREAMS_MAX};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,20 +21,14 @@ use tracing::error;
 use crate::Fault;
 use crate::peer::handshake::{Connector, PeerHandshake, accept_all};
 use crate::peer::resolver::Resolver;
-use crate::peer::tcp_connector::{TcpConnector, tcp_connector};
+use crate::peer::tcp_connector::TcpConnector;
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::socket;
 use crate::runtime::tasks::Tasks;
 
-/// Interval of the keep-alive requests on an outgoing connection, and the usual time limit for
-/// their replies. A member that has lost its power sends no reset, and the operating system would
-/// wait for minutes.
-pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// The same time limit while a snapshot is sent. The request is queued after the data.
-pub(super) const SNAPSHOT_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval and time limit for incoming connections. They only free the resources of dead ones, so
-/// they may be long.
-const KEEP_ALIVE_INCOMING: Duration = Duration::from_secs(10);
+/// Interval of the keep-alive requests on an outgoing connection. A member that has lost its power
+/// sends no reset, and the operating system notices that only while it has bytes to deliver.
+const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// Flow control windows for one call and for one connection. HTTP/2 starts with 64 KiB, which would
 /// slow down a member that has to catch up.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
@@ -49,9 +43,8 @@ pub(crate) type Response = http::Response<Body>;
 /// The transport between members.
 pub(crate) trait Transport: fmt::Debug + Send + Sync + 'static {
     /// A connection to `peer` at `address` (`host:port`). It is opened on first use and reopened
-    /// after a failure, or if the peer does not answer a keep-alive request in time. `None` if the
-    /// address is invalid.
-    fn connect(&self, peer: MemberId, address: &str, keep_alive_timeout: Duration) -> Option<PeerChannel>;
+    /// after a failure, or when no bytes move any more. `None` if the address is invalid.
+    fn connect(&self, peer: MemberId, address: &str) -> Option<PeerChannel>;
 
     /// Serves `routes` at the address `listen` until the tasks are shut down.
     fn listen<'a>(
@@ -97,16 +90,16 @@ pub(crate) struct TcpTransport {
 impl TcpTransport {
     /// Without a handshake, connections are plain text and open to every caller.
     pub(crate) fn new(handshake: Option<Arc<dyn PeerHandshake>>) -> Self {
-        Self { tcp: tcp_connector(Resolver::default()), handshake, log_limiter: LogLimiter::default() }
+        Self { tcp: TcpConnector::new(Resolver::default()), handshake, log_limiter: LogLimiter::default() }
     }
 }
 
 impl Transport for TcpTransport {
-    fn connect(&self, peer: MemberId, address: &str, keep_alive_timeout: Duration) -> Option<PeerChannel> {
+    fn connect(&self, peer: MemberId, address: &str) -> Option<PeerChannel> {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
         let endpoint = endpoint
             .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(keep_alive_timeout)
+            .keep_alive_timeout(PEER_KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
@@ -136,8 +129,8 @@ impl Transport for TcpTransport {
                 .await
                 .map_err(|error| Fault::Other(format!("listen for peers on {listen}: {error}")))?;
             let server = Server::builder()
-                .http2_keepalive_interval(Some(KEEP_ALIVE_INCOMING))
-                .http2_keepalive_timeout(Some(KEEP_ALIVE_INCOMING))
+                .http2_keepalive_interval(Some(PEER_KEEP_ALIVE_TIMEOUT))
+                .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE_TIMEOUT))
                 .http2_max_pending_accept_reset_streams(Some(PEER_RESET_STREAMS_MAX))
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -201,8 +194,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         // Linux queues one connection more than the backlog.
         let _queued = [address; 2].map(|address| std::net::TcpStream::connect(address).unwrap());
-        let channel =
-            TcpTransport::new(None).connect(MemberId::new(2), &address.to_string(), KEEP_ALIVE).unwrap();
+        let channel = TcpTransport::new(None).connect(MemberId::new(2), &address.to_string()).unwrap();
         let call =
             tokio::spawn(async move { EnsembleClient::new(channel).standing(StandingRequest {}).await });
         sleep(BUSY_TIME).await;

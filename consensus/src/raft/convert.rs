@@ -1,5 +1,7 @@
 //! Converts openraft types to protobuf and back, for the disk and for messages between members.
 
+use std::time::Duration;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::BasicNode;
@@ -68,4 +70,9 @@ pub(crate) fn encode_stored_membership(stored: &StoredMembership) -> state::Stor
 pub(crate) fn decode_stored_membership(stored: state::StoredMembership) -> Result<StoredMembership, Fault> {
     let decided = stored.decided.map(decode_log_id);
     Ok(StoredMembership::new(decided, decode_membership(stored.membership.unwrap_or_default())?))
+}
+
+/// A duration in whole milliseconds, at most 49 days.
+pub(crate) fn encode_millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }

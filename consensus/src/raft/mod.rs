@@ -2,4 +2,5 @@
 
 pub(crate) mod convert;
 pub(crate) mod progress;
+pub(crate) mod quorum;
 pub(crate) mod types;

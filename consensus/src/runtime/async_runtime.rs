@@ -8,12 +8,14 @@ use std::time::Duration;
 use openraft::OptionalSend;
 use openraft::async_runtime::AsyncRuntime;
 use openraft_rt_tokio::TokioRuntime;
-use proto::limits::VOTE_TIMEOUT_MAX;
 #[cfg(any(test, feature = "simulation"))]
 use rand::{Rng, SeedableRng};
 
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
+
+/// The shortest time limit that openraft may set for a call.
+const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(300);
 
 /// The tokio runtime as openraft uses it.
 pub(crate) struct Runtime(TokioRuntime);
@@ -63,9 +65,9 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::sleep_until(deadline)
     }
 
-    /// Extends all timeouts to at least `VOTE_TIMEOUT_MAX`. openraft limits a vote request by
-    /// `election_timeout_min`, however slow the disk is that saves the vote. The calls of `Peer`
-    /// have limits of their own, so this one only catches mistakes.
+    /// Extends all timeouts to at least `CALL_TIMEOUT_MIN`. openraft limits a vote request by
+    /// `election_timeout_min`, however slow the disk is that saves the vote. The calls of
+    /// `PeerClient` have limits of their own, so this one only catches mistakes.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
         duration: Duration,
         future: F,
@@ -74,7 +76,7 @@ impl AsyncRuntime for Runtime {
         if is_injected(Bug::OpenraftLimitsCalls) {
             return TokioRuntime::timeout(duration, future);
         }
-        TokioRuntime::timeout(duration.max(VOTE_TIMEOUT_MAX), future)
+        TokioRuntime::timeout(duration.max(CALL_TIMEOUT_MIN), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

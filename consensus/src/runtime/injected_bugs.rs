@@ -60,8 +60,16 @@ pub(crate) enum Bug {
     /// A new leader reconciles the membership with the published members before it has applied the
     /// entries committed earlier.
     ReconcilesBeforeApply,
-    /// A candidate waits for votes only as long as its own disk needs.
-    ShortVoteTimeout,
+    /// A voter supports a new election while it still saves its vote in the last one.
+    VotesInterrupted,
+    /// Evidence does not age: a member takes its sessions for confirmed for ever.
+    ConfirmationNeverAges,
+    /// Slow counts as dead: the reply to a heartbeat waits for the follower's disk.
+    HeartbeatWaitsForDisk,
+    /// A leader that cannot do its work stays in office.
+    NoHandover,
+    /// Sessions age whenever a quorum answers heartbeats, and keep their age through an outage.
+    SessionsAgeInOutage,
     /// Elections and leases ignore the round trips between the members.
     RoundTripsIgnored,
     /// Two members that pre-vote at the same time both grant each other's request.

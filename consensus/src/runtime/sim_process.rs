@@ -30,6 +30,15 @@ pub(crate) fn with_current<T>(read: impl FnOnce(Option<&Arc<SimProcess>>) -> T) 
     CURRENT.with_borrow(|process| read(process.as_ref()))
 }
 
+/// The tasks of a process that share their threads, and so are blocked together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TaskGroup {
+    /// The tasks of this crate.
+    Raft,
+    /// The tasks of a workload, which serve clients.
+    Clients,
+}
+
 /// One run of a simulated member, from its start to its crash or shutdown.
 pub(crate) struct SimProcess {
     /// The member's id.
@@ -48,6 +57,8 @@ struct ProcessState {
     clock_offset: i64,
     /// While it is paused, the tasks to wake on resume.
     paused: Option<Vec<Waker>>,
+    /// A group that goes on running during the pause.
+    exempt: Option<TaskGroup>,
     resumed_at: Option<Instant>,
     tasks: Vec<AbortHandle>,
     prune_at: usize,
@@ -61,6 +72,7 @@ impl SimProcess {
             panicked: false,
             clock_offset: 0,
             paused: None,
+            exempt: None,
             resumed_at: None,
             tasks: Vec::new(),
             prune_at: 64,
@@ -69,13 +81,23 @@ impl SimProcess {
         Arc::new(Self { member, checker, rng, bug, wakeups, inner: Mutex::new(inner) })
     }
 
-    /// Starts a task that ends with this process.
+    /// Starts a task of this crate that ends with this process.
     pub(crate) fn spawn<F>(self: &Arc<Self>, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let task = tokio::spawn(self.clone().run_within(future));
+        self.spawn_in(TaskGroup::Raft, future)
+    }
+
+    /// The same for any group.
+    pub(crate) fn spawn_in<F>(self: &Arc<Self>, group: TaskGroup, future: F) -> JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        let task =
+            tokio::spawn(ProcessFuture { process: self.clone(), group, future: Some(Box::pin(future)) });
         let mut inner = self.inner.lock();
         if inner.killed {
             task.abort();
@@ -87,11 +109,6 @@ impl SimProcess {
             inner.prune_at = 64.max(2 * inner.tasks.len());
         }
         task
-    }
-
-    /// Runs `future` as part of this process.
-    pub(crate) fn run_within<F: Future>(self: Arc<Self>, future: F) -> ProcessFuture<F> {
-        ProcessFuture { process: self, future: Some(Box::pin(future)) }
     }
 
     /// Kills the process: none of its tasks runs again.
@@ -125,9 +142,12 @@ impl SimProcess {
         self.inner.lock().clock_offset = ahead;
     }
 
-    /// Suspends all its tasks while time passes.
-    pub(crate) fn pause(&self) {
-        self.inner.lock().paused.get_or_insert_default();
+    /// Suspends its tasks while time passes. One group may be exempt, as when only the thread of
+    /// the other group is blocked.
+    pub(crate) fn pause_except(&self, exempt: Option<TaskGroup>) {
+        let mut inner = self.inner.lock();
+        inner.exempt = exempt.filter(|_| inner.paused.is_none() || inner.exempt == exempt);
+        inner.paused.get_or_insert_default();
     }
 
     /// Resumes its tasks, each up to 3 ms late. A real process does not run them all at one instant
@@ -152,8 +172,9 @@ impl SimProcess {
 }
 
 /// A future that runs as part of a process.
-pub(crate) struct ProcessFuture<F> {
+struct ProcessFuture<F> {
     process: Arc<SimProcess>,
+    group: TaskGroup,
     future: Option<Pin<Box<F>>>,
 }
 
@@ -161,7 +182,9 @@ impl<F: Future> Future for ProcessFuture<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        if let Some(paused) = &mut self.process.inner.lock().paused {
+        if let ProcessState { paused: Some(paused), exempt, .. } = &mut *self.process.inner.lock()
+            && *exempt != Some(self.group)
+        {
             paused.push(cx.waker().clone());
             return Poll::Pending;
         }

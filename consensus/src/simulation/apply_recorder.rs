@@ -1,6 +1,6 @@
 //! Passes the commands that a simulated member applies to the invariant checker and to its clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 
 use machine::{Applied, Machine, Outcome};
@@ -38,6 +38,7 @@ pub(crate) struct ApplyRecorder {
     /// The listener of the workload on top of this member.
     workload: Arc<dyn ApplyListener>,
     subscribers: Mutex<BTreeMap<Recipient, mpsc::UnboundedSender<(Zxid, Outcome)>>>,
+    closed_sessions: Mutex<BTreeSet<SessionId>>,
 }
 
 impl ApplyRecorder {
@@ -46,7 +47,13 @@ impl ApplyRecorder {
         checker: Arc<InvariantChecker>,
         workload: Arc<dyn ApplyListener>,
     ) -> Arc<Self> {
-        Arc::new(Self { member, checker, workload, subscribers: Mutex::default() })
+        Arc::new(Self {
+            member,
+            checker,
+            workload,
+            subscribers: Mutex::default(),
+            closed_sessions: Mutex::default(),
+        })
     }
 
     /// Subscribes to the outcomes for `recipient`.
@@ -54,6 +61,11 @@ impl ApplyRecorder {
         let (sender, receiver) = mpsc::unbounded_channel();
         self.subscribers.lock().insert(recipient, sender);
         receiver
+    }
+
+    /// Whether this member has applied the end of a session.
+    pub(crate) fn has_closed(&self, session: SessionId) -> bool {
+        self.closed_sessions.lock().contains(&session)
     }
 
     fn send(&self, recipient: Recipient, zxid: Zxid, outcome: &Outcome) {
@@ -76,6 +88,9 @@ impl ApplyListener for ApplyRecorder {
                 | Outcome::ZnodeExpired
         ) {
             self.checker.check_outcome(self.member, applied);
+        }
+        if let Outcome::Closed { session, .. } = outcome {
+            self.closed_sessions.lock().insert(*session);
         }
         match outcome {
             Outcome::FeatureLevelRaised => self.checker.record(LEVELS_RAISED, &[self.member]),

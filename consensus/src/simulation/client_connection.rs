@@ -26,6 +26,8 @@ pub(super) struct SessionClient {
     connections: u64,
     /// The newest zxid that the client has received.
     pub(super) last_zxid: Zxid,
+    /// How long it waits for a connect response.
+    patience: Duration,
 }
 
 /// An open connection with an attached session.
@@ -40,7 +42,20 @@ pub(super) struct ClientConnection {
 
 impl SessionClient {
     pub(super) const fn new(number: u64, timeout_ms: u64) -> Self {
-        Self { number, timeout_ms, session: None, connected_at: 0, connections: 0, last_zxid: Zxid::ZERO }
+        Self {
+            number,
+            timeout_ms,
+            session: None,
+            connected_at: 0,
+            connections: 0,
+            last_zxid: Zxid::ZERO,
+            patience: REPLY_TIMEOUT,
+        }
+    }
+
+    /// Lets it wait this long for a connect response.
+    pub(super) const fn with_patience(self, patience: Duration) -> Self {
+        Self { patience, ..self }
     }
 
     /// Opens a session, or attaches the existing one. Returns `None` if the member does not
@@ -70,7 +85,7 @@ impl SessionClient {
                 address,
             },
         });
-        let Ok(Some((zxid, outcome))) = timeout(REPLY_TIMEOUT, outcomes.recv()).await else {
+        let Ok(Some((zxid, outcome))) = timeout(self.patience, outcomes.recv()).await else {
             running.consensus.withdraw(connection_id);
             return Ok(None);
         };

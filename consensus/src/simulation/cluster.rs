@@ -29,14 +29,14 @@ use crate::runtime::rng::SimRng;
 use crate::runtime::sim_process::SimProcess;
 use crate::{Config, Consensus, ContainerCleanup, ElectionTimeouts, Fault, LogRetention, Role, log, state};
 
-/// Election timeouts for fast disks.
+/// The election timeouts of most seeds.
 const TIMING: ElectionTimeouts = ElectionTimeouts {
     heartbeat: Duration::from_millis(100),
     election_min: Duration::from_millis(300),
     election_max: Duration::from_millis(600),
 };
 
-/// How long a member may lack committed entries and still serve.
+/// The `syncLimit` of most seeds.
 pub(super) const SYNC_LIMIT: Duration = Duration::from_secs(1);
 
 /// A simulated ensemble with its network and disks.
@@ -53,6 +53,8 @@ pub(crate) struct SimCluster {
     pub(crate) size: u64,
     pub(super) retention: LogRetention,
     pub(super) timeouts: ElectionTimeouts,
+    pub(super) sync_limit: Duration,
+    pub(super) overlaps_syncs: bool,
     pub(super) workload: Arc<dyn Workload>,
     pub(super) sim_members: Mutex<BTreeMap<u64, SimMember>>,
     pub(super) builds: BuildSchedule,
@@ -106,6 +108,8 @@ impl SimCluster {
             size,
             retention,
             timeouts: TIMING,
+            sync_limit: SYNC_LIMIT,
+            overlaps_syncs: false,
             workload,
             sim_members: Mutex::new(sim_members),
             builds: BuildSchedule::default(),
@@ -139,8 +143,7 @@ impl SimCluster {
             async move {
                 let own = Arc::new(OnceLock::new());
                 let checksum_listener = state_check(member, own.clone(), checker);
-                let sync_time = log.sync_time();
-                let (log, close_log) = log.open(&process)?;
+                let (log, close_log) = log.open(&process, config.overlaps_syncs)?;
                 let (store, machine, progress) = state.open(&process, checksum_listener)?;
                 crate::membership::cluster_id::check_same_cluster(log.known_cluster_id(), &machine)?;
                 let (store_to_close, disk_space) = (store.clone(), Arc::default());
@@ -148,8 +151,7 @@ impl SimCluster {
                     close_log.await;
                     store_to_close.close();
                 });
-                let resources =
-                    Resources { log, store, machine, progress, network, disk_space, sync_time, close };
+                let resources = Resources { log, store, machine, progress, network, disk_space, close };
                 let started = Arc::new(Member::start_with(resources, config, recorder).await?);
                 let _ = own.set(Arc::downgrade(&started));
                 Ok(Consensus { member: started })
@@ -207,9 +209,9 @@ impl SimCluster {
     }
 
     fn config(&self, machine: u64, boot: u64) -> Config {
-        let (member, edited_file, sync_time, build) = {
+        let (member, edited_file, build) = {
             let member = &self.sim_members.lock()[&machine];
-            (member.id, member.edited_file.clone(), member.log.sync_time(), member.build)
+            (member.id, member.edited_file.clone(), member.build)
         };
         let address = |member: u64| (MemberId::new(member), format!("member{member}:1"));
         let file = edited_file.unwrap_or_else(|| self.first_members());
@@ -227,12 +229,13 @@ impl SimCluster {
             listen: Some(format!("member{member}:1")),
             data_dir: PathBuf::new(),
             log_dir: PathBuf::new(),
-            timeouts: self.timeouts.for_disk(sync_time),
+            timeouts: self.timeouts,
             tick: Duration::from_millis(500),
-            sync_limit: SYNC_LIMIT,
+            session_timeout_min: Duration::from_secs(1),
+            sync_limit: self.sync_limit,
             retention: self.retention,
             sync_delay: Duration::ZERO,
-            overlaps_syncs: false,
+            overlaps_syncs: self.overlaps_syncs,
             feature_levels: self.builds.config(build),
             entry_flags: EntryFlags::RECONFIG_ENABLED,
             container_cleanup: ContainerCleanup {

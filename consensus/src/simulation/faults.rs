@@ -10,6 +10,7 @@ use super::cluster::SimCluster;
 use super::link_faults;
 use crate::peer::simulated::NetworkFaults;
 use crate::runtime::rng::SimRng;
+use crate::runtime::sim_process::TaskGroup;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ enum FaultKind {
     TransferLeadership,
     ShutDown,
     Pause,
+    /// Only the tasks of Raft stand still, or only those that serve clients.
+    BlockThread,
     SetClock,
     /// The leader's disk hangs, and the leader crashes and restarts at once. The entries that it
     /// sent but did not write are then only on other members.
@@ -50,7 +53,7 @@ enum FaultKind {
 }
 
 /// The relative frequency of each fault, in a seed with all of them.
-const FAULT_WEIGHTS: [(FaultKind, u64); 22] = [
+const FAULT_WEIGHTS: [(FaultKind, u64); 23] = [
     (FaultKind::Crash, 25),
     (FaultKind::CrashAll, 3),
     (FaultKind::LoseDisk, 5),
@@ -63,6 +66,7 @@ const FAULT_WEIGHTS: [(FaultKind, u64); 22] = [
     (FaultKind::TransferLeadership, 6),
     (FaultKind::ShutDown, 4),
     (FaultKind::Pause, 6),
+    (FaultKind::BlockThread, 4),
     (FaultKind::SetClock, 3),
     (FaultKind::StallLeader, 4),
     (FaultKind::LoseQuorumMember, 4),
@@ -161,9 +165,11 @@ async fn inject_fault(cluster: &Arc<SimCluster>, kind: FaultKind, member: u64) {
                 cluster.start_later(member);
             });
         }
-        FaultKind::Pause => {
+        FaultKind::Pause | FaultKind::BlockThread => {
             let leader = cluster.leader().filter(|_| cluster.rng.chance(500));
-            pause(cluster, leader.unwrap_or(member));
+            let groups = [TaskGroup::Clients, TaskGroup::Clients, TaskGroup::Raft];
+            let exempt = (kind == FaultKind::BlockThread).then(|| cluster.rng.choose(&groups));
+            pause(cluster, leader.unwrap_or(member), exempt);
         }
         FaultKind::SetClock => {
             let ahead = i64::try_from(cluster.rng.in_range(0..7_200_000)).unwrap_or(0) - 3_600_000;
@@ -188,10 +194,14 @@ async fn inject_fault(cluster: &Arc<SimCluster>, kind: FaultKind, member: u64) {
 pub(crate) fn end_faults(cluster: &Arc<SimCluster>) {
     cluster.checker.record("fault phases ended", &[]);
     cluster.network.partition([]);
+    cluster.network.close_ports([]);
+    cluster.network.stall_large_messages([]);
+    cluster.network.limit_bandwidth([], 1);
     cluster.links().for_each(|(one, other)| cluster.network.set_round_trip(one, other, Duration::ZERO));
     cluster.network.set_faults(NetworkFaults { delay: 0..3, late: 0, lost: 0, duplicated: 0 });
     for member in 1..=cluster.size {
         cluster.set_disk_latency(member, 0..2, 0..2);
+        cluster.log(member).set_hangs(false);
         if cluster.has_failed(member) {
             cluster.crash(member);
         }
@@ -305,10 +315,10 @@ fn transfer_leadership(cluster: &SimCluster) {
     drop(running.process.spawn(async move { consensus.transfer_leadership().await }));
 }
 
-fn pause(cluster: &SimCluster, member: u64) {
+fn pause(cluster: &SimCluster, member: u64, exempt: Option<TaskGroup>) {
     let Some(running) = cluster.running(member) else { return };
-    cluster.checker.record_fault("pauses", &[member]);
-    running.process.pause();
+    cluster.checker.record_fault(if exempt.is_some() { "threads blocked" } else { "pauses" }, &[member]);
+    running.process.pause_except(exempt);
     let time = cluster.rng.millis(20..4_000);
     tokio::spawn(async move {
         sleep(time).await;

@@ -42,7 +42,11 @@ impl RunningMember {
     pub(crate) fn serves(&self) -> bool {
         let status = self.consensus.status();
         let status = status.borrow();
-        status.recovered && status.leader.is_some() && !status.stopped && !status.excluded
+        status.recovered
+            && status.leader.is_some()
+            && status.stall.is_none()
+            && !status.stopped
+            && !status.excluded
     }
 
     /// Whether it is paused, or has had no time to notice what happened during a pause.

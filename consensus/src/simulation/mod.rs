@@ -6,8 +6,9 @@
 //! clients write. For up to four seconds faults are injected every few hundred milliseconds, of the
 //! kinds that the seed selects. In three of ten seeds members are also added, removed, promoted and
 //! demoted. Some members may first run a build from before feature levels, and be upgraded at a
-//! restart. Then all faults end, every member must serve within a time limit, and all states are
-//! compared. A run takes some six simulated seconds, and the same seed repeats it exactly.
+//! restart. Then all faults end, and every member must serve within a time limit. In half of the
+//! seeds one fault follows that lasts, and a majority must serve meanwhile. At last all states are
+//! compared. A run takes some ten simulated seconds, and the same seed repeats it exactly.
 //!
 //! An invariant checker observes every write and apply, and each client checks the results of its
 //! own requests. Bugs can be injected, and the tests check that the simulation finds them: most
@@ -22,7 +23,9 @@ mod cluster;
 mod disks;
 mod edited_files;
 mod faults;
+mod lasting_faults;
 mod link_faults;
+mod lock_holders;
 mod member;
 mod membership_changes;
 mod requests;

@@ -13,9 +13,11 @@ use super::cluster::{RunningMember, SimCluster};
 use super::edited_files;
 use super::faults;
 use super::faults::FaultSchedule;
+use super::lasting_faults;
 use super::membership_changes;
 use super::view_oracles;
 use super::workload::{NoWorkload, SimContext, Workload};
+use crate::ElectionTimeouts;
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::{EventCounts, InvariantChecker};
 use crate::runtime::rng::SimRng;
@@ -81,7 +83,15 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     let rng = SimRng::new(seed);
     let with_reconfig = rng.chance(300);
     let faults = FaultSchedule::new(&rng, with_reconfig);
-    let cluster = SimCluster::new(rng.clone(), checker.clone(), bug, with_reconfig, workload);
+    let mut cluster = SimCluster::new(rng.clone(), checker.clone(), bug, with_reconfig, workload);
+    let unstarted = Arc::get_mut(&mut cluster).expect("no task has the cluster yet");
+    unstarted.overlaps_syncs = rng.chance(250);
+    let has_defaults = rng.chance(250);
+    if has_defaults {
+        // As with the defaults, a sync may take much longer than an election.
+        unstarted.timeouts = ElectionTimeouts::default();
+        unstarted.sync_limit = Duration::from_secs(4);
+    }
     cluster.builds.draw(&rng);
     supervise(cluster.clone());
     for member in 1..=cluster.size {
@@ -105,6 +115,10 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
         cluster.checker.report_violation(&format!("the edited files have no effect; Raft's view: {views:?}"));
     }
     wait_until_recovered(&cluster, &clients).await;
+    if (has_defaults || rng.chance(400)) && !cluster.checker.has_violation() {
+        lasting_faults::run(&cluster).await;
+        wait_until_recovered(&cluster, &clients).await;
+    }
     cluster.finish();
     if timeout(RECOVERY_MAX, cluster.workload.finish()).await.is_err() {
         cluster.checker.report_violation(&format!(

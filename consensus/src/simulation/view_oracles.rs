@@ -7,7 +7,7 @@ use std::time::Duration;
 use machine::Machine;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{RunningMember, SYNC_LIMIT, SimCluster};
+use super::cluster::{RunningMember, SimCluster};
 
 /// The interval at which the state of serving members is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,7 +53,7 @@ pub(super) async fn check_serving_members_are_current(cluster: Arc<SimCluster>) 
             if !running.serves() || running.has_just_resumed() {
                 continue;
             }
-            let age_max = staleness_max(&running);
+            let age_max = staleness_max(&cluster, &running);
             let Some((_, due)) = history.iter().find(|(at, _)| at.elapsed() > age_max) else { continue };
             let applied = running.consensus.read(Machine::last_zxid).get();
             if applied < *due {
@@ -68,6 +68,6 @@ pub(super) async fn check_serving_members_are_current(cluster: Arc<SimCluster>) 
 
 /// A follower learns within two periods of silence that its leader has no quorum, and within two
 /// sync limits that it lacks entries. Another period of silence covers the messages.
-fn staleness_max(running: &RunningMember) -> Duration {
-    3 * running.consensus.member.election.timeouts.quorum_silence_max() + 2 * SYNC_LIMIT
+fn staleness_max(cluster: &SimCluster, running: &RunningMember) -> Duration {
+    3 * running.consensus.member.election.timeouts.quorum_silence_max() + 2 * cluster.sync_limit
 }

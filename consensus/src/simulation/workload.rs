@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 use super::cluster::SimCluster;
 use crate::runtime::rng::SimRng;
-use crate::runtime::sim_process::SimProcess;
+use crate::runtime::sim_process::{SimProcess, TaskGroup};
 use crate::{ApplyListener, Consensus, Measurement};
 
 /// A workload on the members of one simulation.
@@ -61,13 +61,13 @@ impl MemberHandle {
         self.boot
     }
 
-    /// Starts a task that is suspended and killed with this process.
+    /// Starts a task that serves clients. It is suspended and killed with this process.
     pub fn spawn<F>(&self, task: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        self.process.spawn(task)
+        self.process.spawn_in(TaskGroup::Clients, task)
     }
 }
 
@@ -105,11 +105,6 @@ impl SimContext {
     /// The newest zxid that any client has received in an answer.
     pub fn acknowledged(&self) -> u64 {
         self.cluster.acknowledged()
-    }
-
-    /// Whether this member has had no time to notice what happened while it was paused.
-    pub fn has_just_resumed(&self, member: u64) -> bool {
-        self.cluster.running(member).is_none_or(|running| running.has_just_resumed())
     }
 
     /// Records an event, which must be the same for the same seed.

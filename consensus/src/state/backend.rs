@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -79,6 +80,11 @@ pub(crate) trait StateBackend: Send + Sync + 'static {
     /// `None` if the store has closed, or is simulated.
     fn written_database(&self) -> BoxFuture<'_, Option<Arc<Database>>> {
         Box::pin(async { None })
+    }
+
+    /// The age of the oldest running write or flush.
+    fn unfinished_for(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Bytes of disk space that the largest due compaction needs while it runs.

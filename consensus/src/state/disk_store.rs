@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use machine::{Machine, Record, RecordKey};
@@ -112,7 +113,9 @@ impl StateBackend for DiskStore {
             let mut buffer = self.shared.write_buffer.lock().await;
             *self.shared.added.lock() = progress.applied;
             buffer.add(changes, progress);
-            if buffer.is_due(self.shared.directory.guard.unit() as usize) {
+            let bytes_max = self.shared.directory.guard.unit() as usize;
+            // The age of the changes is no reason to let apply wait for a slow disk.
+            if buffer.is_full(bytes_max) || (buffer.is_due(bytes_max) && self.shared.jobs.capacity() > 0) {
                 self.shared.submit_buffer(&mut buffer).await?;
             }
             Ok(())
@@ -133,6 +136,10 @@ impl StateBackend for DiskStore {
             self.wait_until_written(added).await.ok()?;
             self.shared.current.read().clone()
         })
+    }
+
+    fn unfinished_for(&self) -> Duration {
+        self.shared.directory.guard.writes().age()
     }
 
     fn compaction_bytes(&self) -> u64 {

@@ -36,10 +36,14 @@ impl WriteBuffer {
         }
     }
 
+    /// Tells whether the changes are as large as one write may be.
+    pub(super) fn is_full(&self, bytes_max: usize) -> bool {
+        self.changes.len() >= PERSIST_RECORDS_PER_WRITE_MAX || self.bytes >= bytes_max
+    }
+
     /// Tells whether the changes are old or large enough to be written.
     pub(super) fn is_due(&self, bytes_max: usize) -> bool {
-        self.changes.len() >= PERSIST_RECORDS_PER_WRITE_MAX
-            || self.bytes >= bytes_max
+        self.is_full(bytes_max)
             || self.pending.as_ref().is_some_and(|(_, since)| since.elapsed() >= PERSIST_DELAY_MAX)
     }
 

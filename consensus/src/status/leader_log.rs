@@ -28,7 +28,7 @@ pub(super) enum NoLeader {
     Unreachable,
     #[error("no quorum answers this member")]
     NoQuorum,
-    #[error("this member was paused, or blocked by its disk")]
+    #[error("this member was paused")]
     Paused,
 }
 
@@ -53,7 +53,7 @@ impl LeaderLog {
     pub(super) fn update(&mut self, view: Result<KnownLeader, NoLeader>, quorum_acked_at: Option<Instant>) {
         if let Some(last) = self.last.filter(|_| !self.is_lost) {
             let contact = match view {
-                _ if last.role != Role::Leader => self.contact.last_heartbeat(last.term),
+                _ if last.role != Role::Leader => self.contact.last_heartbeat(last.term).map(|it| it.at),
                 Ok(now) if now != last => None,
                 _ => quorum_acked_at,
             };

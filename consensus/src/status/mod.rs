@@ -18,6 +18,8 @@ use std::time::Instant;
 use proto::server_line::ServerLine;
 use proto::{ClusterId, MemberId};
 
+use crate::election::stall::Work;
+
 pub(crate) use reporter::StatusReporter;
 
 /// This member's role in the ensemble.
@@ -55,6 +57,8 @@ pub struct Status {
     pub recovered: bool,
     /// Whether this member has lacked a committed entry for longer than the sync limit.
     pub lagging: bool,
+    /// The work that keeps this member from serving, because it does not end.
+    pub stall: Option<Work>,
     /// Whether this member has recovered its vote. Until then it votes only under the restrictions
     /// for a member with a new log.
     pub vote_recovered: bool,

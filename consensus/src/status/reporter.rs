@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
-use openraft::type_config::TypeConfigExt;
-use openraft::{Instant as _, RaftMetrics, ServerState};
+use openraft::{RaftMetrics, ServerState};
 use proto::MemberId;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::error;
@@ -19,6 +18,7 @@ use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
 use super::{Role, Status};
 use crate::apply::{ApplyFailure, Raft};
 use crate::election::Election;
+use crate::election::quorum_view::QuorumView;
 use crate::log::LogStore;
 use crate::membership::addresses::{self, PeerAddresses};
 use crate::raft::progress::{is_in_sync, is_responding};
@@ -26,10 +26,6 @@ use crate::raft::types::{LogId, StoredMembership, TypeConfig};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
-
-/// How long Raft may take to answer a request of this member. A longer time means that it is
-/// blocked.
-const RAFT_ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 type Metrics = RaftMetrics<TypeConfig>;
 
@@ -90,45 +86,32 @@ impl StatusReporter {
     }
 
     async fn report_until_stopped(&self, mut observations: Observations) -> Fatal<TypeConfig> {
-        // At start, Raft reports the leader that it followed before. Only heartbeats after this
-        // time count.
-        let started_at = TypeConfig::now();
         let mut metrics = self.raft.metrics();
         let mut leadership_changes = self.raft.server_metrics();
         let mut ticks = tokio::time::interval(self.period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut last_heartbeat = None;
         loop {
             // The log position changes several times with each write. It is published at once only
             // while this member is recovering or does not know its cluster id; otherwise the next
             // tick is soon enough.
             let is_settled =
                 observations.own_lag.pace() == Pace::InSync && self.log.known_cluster_id().get().is_some();
-            // Raft's answer changes the metrics. If each change of them led to a request, this
-            // would never end. A closed channel does, because the answer has the cause.
-            let asks_raft = tokio::select! {
+            let is_open = tokio::select! {
                 biased;
                 _ = ticks.tick() => true,
-                _ = leadership_changes.changed() => true,
-                changed = metrics.changed(), if !is_settled => changed.is_err(),
+                changed = leadership_changes.changed() => changed.is_ok(),
+                changed = metrics.changed(), if !is_settled => changed.is_ok(),
             };
-            if asks_raft {
-                let request = self.raft.with_raft_state(openraft::RaftState::vote_last_modified);
-                last_heartbeat = match tokio::time::timeout(RAFT_ANSWER_WAIT_MAX, request).await {
-                    Ok(Ok(at)) => at,
-                    Ok(Err(fatal)) => return fatal,
-                    // Raft is blocked by a hanging disk and does not process heartbeats either.
-                    Err(_) => None,
-                };
+            // Otherwise Raft is never asked, because it may wait for the disk.
+            if !is_open && let Err(fatal) = self.raft.with_raft_state(|_| ()).await {
+                return fatal;
             }
             // Copied at once: holding this reference would block Raft.
             let current = metrics.borrow_watched().clone();
             if let Err(fatal) = current.running_state {
                 return fatal;
             }
-            let silence_max = self.silence_max(&current);
-            let is_silent = last_heartbeat.is_none_or(|at| at <= started_at || at.elapsed() > silence_max);
-            self.report(&mut observations, &current, is_silent);
+            self.report(&mut observations, &current);
         }
     }
 
@@ -140,8 +123,10 @@ impl StatusReporter {
         }
     }
 
-    fn report(&self, observations: &mut Observations, metrics: &Metrics, is_silent: bool) {
-        let view = self.find_leader(metrics, is_silent);
+    fn report(&self, observations: &mut Observations, metrics: &Metrics) {
+        let quorum =
+            (metrics.state == ServerState::Leader).then(|| self.election.quorum(metrics.current_term));
+        let view = self.find_leader(metrics, quorum.as_ref());
         self.election
             .leader_contact
             .set_no_quorum(view == Err(NoLeader::NoQuorum), self.silence_max(metrics));
@@ -149,9 +134,7 @@ impl StatusReporter {
         let was_paused = observations.reported_at.elapsed() > self.silence_max(metrics);
         observations.reported_at = Instant::now();
         let explained = view.map_err(|cause| if was_paused { NoLeader::Paused } else { cause });
-        observations
-            .leader_log
-            .update(explained, metrics.last_quorum_acked.map(|at| Instant::now() - at.elapsed()));
+        observations.leader_log.update(explained, quorum.and_then(|quorum| quorum.heard_at()));
         match view {
             Ok(_) => self.update_own_lag(observations, metrics),
             // The ensemble may continue without this member, so it must catch up again.
@@ -167,6 +150,7 @@ impl StatusReporter {
             cluster_id: self.log.known_cluster_id().get(),
             recovered: observations.own_lag.pace() == Pace::InSync,
             lagging: observations.own_lag.pace() == Pace::Lagging,
+            stall: self.election.stall(),
             vote_recovered: !self.log.is_recovering(),
             excluded: self.excluded.load(Ordering::Acquire),
             ..Status::default()
@@ -195,20 +179,20 @@ impl StatusReporter {
 
     /// The leader, if this member is in contact with one that has a quorum. Raft keeps reporting a
     /// leader that has lost its quorum, on that leader and on its followers.
-    fn find_leader(&self, metrics: &Metrics, is_silent: bool) -> Result<KnownLeader, NoLeader> {
+    fn find_leader(&self, metrics: &Metrics, quorum: Option<&QuorumView>) -> Result<KnownLeader, NoLeader> {
         let leader = MemberId::new(metrics.current_leader.ok_or(NoLeader::Election)?);
         let term = metrics.vote.leader_id.term;
-        let silence_max = self.silence_max(metrics);
-        let contact = &self.election.leader_contact;
+        // At its start, Raft names the leader that it has followed before. Only heartbeats count.
+        let heartbeat = self.election.leader_contact.last_heartbeat(term);
+        let heartbeat = heartbeat.filter(|last| last.at.elapsed() <= self.silence_max(metrics));
         let role = match metrics.state {
-            ServerState::Leader => {
-                let is_alone = metrics.membership_config.membership().voter_ids().count() <= 1;
-                let has_quorum = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() <= silence_max);
-                (is_alone || has_quorum).then_some(Role::Leader).ok_or(NoLeader::NoQuorum)?
+            ServerState::Leader if quorum.is_some_and(QuorumView::has_quorum) => Role::Leader,
+            ServerState::Leader => return Err(NoLeader::NoQuorum),
+            _ if heartbeat.is_none() => return Err(NoLeader::Silent),
+            _ if heartbeat.is_some_and(|last| last.has_no_quorum) => {
+                return Err(NoLeader::LeaderWithoutQuorum);
             }
-            _ if is_silent => return Err(NoLeader::Silent),
-            _ if contact.leader_has_no_quorum() => return Err(NoLeader::LeaderWithoutQuorum),
-            _ if contact.is_unreachable(term, silence_max) => return Err(NoLeader::Unreachable),
+            _ if self.election.cannot_call(leader, term) => return Err(NoLeader::Unreachable),
             ServerState::Follower => Role::Follower,
             ServerState::Learner => Role::Observer,
             ServerState::Candidate | ServerState::Shutdown => return Err(NoLeader::Election),

@@ -49,6 +49,7 @@ impl Host {
             log_dir: dir.path().to_owned(),
             timeouts: ElectionTimeouts::default(),
             tick: Duration::from_secs(2),
+            session_timeout_min: Duration::from_secs(4),
             sync_limit: Duration::from_secs(10),
             retention: LogRetention::default(),
             sync_delay: Duration::ZERO,

@@ -14,6 +14,7 @@ use crate::context::ServerContext;
 use crate::metrics::{Sample, round_trips};
 use crate::serving::Serving;
 use crate::stats::{ConnectionStats, Flush, Sizes, quota};
+use crate::stuck_work;
 
 /// ZooKeeper's answer of a member that does not serve clients.
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -105,8 +106,12 @@ impl<'a> Report<'a> {
             local_sessions: context.registry.read_only_sessions(),
             watches: context.watches.len(),
             samples: [metrics.samples(), stats.samples(), quotas].concat(),
-            corral_samples: [metrics.corral_samples(), vec![round_trips(&context.consensus.round_trips())]]
-                .concat(),
+            corral_samples: [
+                metrics.corral_samples(),
+                vec![round_trips(&context.consensus.round_trips())],
+                stuck_work::samples(context),
+            ]
+            .concat(),
             connections: stats.connections(),
             packets_received,
             packets_sent,

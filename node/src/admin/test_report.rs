@@ -68,6 +68,7 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
         config,
         serving: Serving::ReadWrite,
         status: Status {
+            stall: None,
             role,
             leader: Some(MemberId::new(2)),
             leaderless_since: None,

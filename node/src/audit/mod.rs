@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use consensus::LogLimiter;
+use consensus::{LogLimiter, WorkClock};
 use machine::{Action, Applied, Command, Machine, Millis, Outcome};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
@@ -37,6 +37,7 @@ pub(crate) struct AuditLog {
     recorded_until: Millis,
     pending: Mutex<String>,
     file: Mutex<AuditFile>,
+    writes: WorkClock,
     lines_lost: Counter,
     log_limiter: LogLimiter<()>,
 }
@@ -54,6 +55,7 @@ impl AuditLog {
             recorded_until: file.modified().unwrap_or_else(consensus::wall) - CRASH_MARGIN,
             pending: Mutex::default(),
             file: Mutex::new(file),
+            writes: WorkClock::default(),
             lines_lost,
             log_limiter: LogLimiter::default(),
         })
@@ -63,6 +65,11 @@ impl AuditLog {
     pub(crate) fn check_writable(&self) -> anyhow::Result<()> {
         let file = self.file.lock();
         file.append("").with_context(|| format!("cannot write the audit log {}", file.0.file.display()))
+    }
+
+    /// The age of the running write.
+    pub(crate) fn unfinished_for(&self) -> Duration {
+        self.writes.age()
     }
 
     /// Records the start of the member.
@@ -153,6 +160,7 @@ impl AuditLog {
         let log = self.clone();
         // It fails only while the runtime shuts down.
         let _ = spawn_blocking(move || {
+            let _running = log.writes.begin();
             // The file first, so that two flushes keep the order of their lines.
             let file = log.file.lock();
             let lines = std::mem::take(&mut *log.pending.lock());

@@ -88,7 +88,12 @@ fn check(address: &str, in_sync: Option<Members>) -> ExitCode {
                 return ExitCode::SUCCESS;
             }
             Health::DoesNotServe(why) => {
-                print_error(format_args!("{address}: {why}"));
+                // The answers of ZooKeeper's words have no place for the cause.
+                let answer = runtime.block_on(send_word("iown", address, ANSWER_WAIT)).unwrap_or_default();
+                match answer.trim().strip_prefix("not in sync: ") {
+                    Some(cause) => print_error(format_args!("{address}: {why}: {cause}")),
+                    None => print_error(format_args!("{address}: {why}")),
+                }
                 return ExitCode::from(EXIT_FAILURE);
             }
             Health::Unknown => {}

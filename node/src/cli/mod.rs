@@ -169,7 +169,13 @@ variables. Without either, /etc/corral/zoo.cfg or /etc/zookeeper/conf/zoo.cfg is
 
 /// Runs the command that the command line names.
 pub(crate) fn run() -> ExitCode {
-    match Cli::parse().command {
+    let code = run_command(Cli::parse().command);
+    output::flush_log();
+    code
+}
+
+fn run_command(command: Command) -> ExitCode {
+    match command {
         Command::Serve { zoo_cfg, check: true, .. } => serve::check(zoo_cfg.as_deref()),
         Command::Serve { zoo_cfg, until_stdin_ends, .. } => serve::run(zoo_cfg.as_deref(), until_stdin_ends),
         Command::Ensemble(options) => ensemble::run(&options),

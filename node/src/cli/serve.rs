@@ -18,7 +18,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::data_dir::{PidFile, check_writable};
 use super::load_config::load_config;
 use super::migration::exit_code;
-use super::output::{print, print_error};
+use super::output::{flush_log, print, print_error};
 use super::{EXIT_FAILURE, EXIT_USAGE, server_lines};
 use crate::telemetry;
 
@@ -48,6 +48,7 @@ pub(super) fn check(zoo_cfg: Option<&Path>) -> ExitCode {
         print_error(message);
         return ExitCode::from(EXIT_USAGE);
     }
+    flush_log();
     print("the configuration is valid");
     ExitCode::SUCCESS
 }
@@ -122,6 +123,7 @@ pub(super) fn raise_file_limit() {
 
 /// Replaces the program of this process by a new start, so that its service manager sees no change.
 fn restart() -> ExitCode {
+    flush_log();
     let mut arguments = std::env::args_os();
     let error = Command::new(arguments.next().unwrap_or_default()).args(arguments).exec();
     print_failure(format_args!("cannot start anew ({error}): run the same command again"))

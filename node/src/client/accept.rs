@@ -139,7 +139,7 @@ async fn connect(
     let is_new = !names_session;
     traffic.other_packet_sent();
     traffic.session_opened(session.session, session.timeout_ms, is_new.then(|| (arrived.elapsed(), zxid)));
-    Ok(ConnectedClient { session, client, mailbox, taken, outbox, traffic, slot })
+    Ok(ConnectedClient { session, arrived, client, mailbox, taken, outbox, traffic, slot })
 }
 
 /// Reads the connect request. Returns it with its size in bytes.

@@ -19,7 +19,8 @@
 //!    with the identities and the watches of its client.
 //! 3. [`connection`] runs the loop. Each pass decodes the received frames into the pipeline, starts
 //!    the requests that the pipeline and the [`request_permits`] allow, and turns the mailbox into
-//!    frames ([`encode`]). Then it waits for the socket, the mailbox or a timer ([`wait`]).
+//!    frames ([`encode`]). Then it waits for the socket, the mailbox or a timer ([`wait`]). It
+//!    starts nothing unless the [`session_lease`] shows that the session lives.
 //! 4. The client sends `auth`, and [`authenticate`] adds the identities that it proves.
 //! 5. The client sends `setData` and `getData` together. The connection proposes the write with its
 //!    body unparsed, and the read stays in the pipeline.
@@ -59,6 +60,7 @@ mod pipeline;
 mod read;
 mod refusal_log;
 mod request_permits;
+mod session_lease;
 mod stream;
 mod tls_handshake;
 mod wait;

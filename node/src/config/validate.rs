@@ -80,6 +80,8 @@ pub(super) fn validate(
     let admin = admin(settings)?;
     // A single server ignores the key, as in ZooKeeper.
     let sync_limit = if standalone { None } else { settings.number("syncLimit", 1..=i32::MAX)? }.unwrap_or(5);
+    let session = session(settings, tick_ms)?;
+    let session_timeout_min = session.timeout_min;
     Ok(Config {
         text: String::new(),
         member,
@@ -97,7 +99,7 @@ pub(super) fn validate(
             AdminSecurity::default()
         },
         audit: security::audit::validate(settings, host, &data_dir)?,
-        session: session(settings, tick_ms)?,
+        session,
         migrate_from: settings.text("corral.migrateFrom").map(Into::into),
         zookeeper_passwords: zookeeper_passwords(settings)?,
         clients: clients(settings)?,
@@ -126,6 +128,7 @@ pub(super) fn validate(
             log_dir,
             timeouts: election_timeouts(settings)?,
             tick,
+            session_timeout_min,
             sync_limit: tick * sync_limit.unsigned_abs(),
             retention: retention(settings)?,
             sync_delay: settings.millis("corral.syncDelayMs", 10_000)?.unwrap_or_default(),

@@ -21,7 +21,6 @@ use crate::metrics::Metrics;
 use crate::recorder::Recorder;
 use crate::serving::{Serving, ServingMonitor};
 use crate::session::Registry;
-use crate::session::unconfirmed::disconnect_unconfirmed_sessions;
 use crate::stats::Stats;
 use crate::stats::leadership::LeadershipMetrics;
 use crate::stats::quota::QuotaLog;
@@ -98,17 +97,12 @@ impl ServerBuilder {
             read_only_mode: config.read_only_mode,
             serving: serving_sender,
         };
-        let monitoring = monitor.run(consensus.status());
+        let monitoring = monitor.run(consensus.status(), {
+            let consensus = consensus.clone();
+            move || consensus.unfinished_work().raft_thread
+        });
         let leadership = Arc::new(LeadershipMetrics::default());
         let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
-        let guarding_sessions = {
-            let (registry, consensus) = (registry.clone(), consensus.clone());
-            let timeout_min = config.session.timeout_min;
-            async move {
-                let unconfirmed_for = || consensus.touches_unconfirmed_for();
-                disconnect_unconfirmed_sessions(&registry, timeout_min, unconfirmed_for).await;
-            }
-        };
         let shutdown = CancellationToken::new();
         let context = Arc::new(ServerContext {
             throttle: Arc::new(RequestThrottle::new(config.throttle)),
@@ -129,6 +123,7 @@ impl ServerBuilder {
             connection_permits: Arc::new(Semaphore::new(connections_max())),
             last_backup: parking_lot::Mutex::default(),
             rejected_login_log: LogLimiter::default(),
+            lost_lease_log: LogLimiter::default(),
             digest_permit: Semaphore::new(1),
             shutdown: shutdown.clone(),
         });
@@ -138,7 +133,6 @@ impl ServerBuilder {
                 () = shutdown.cancelled() => {}
                 // Both run until consensus stops.
                 _ = async { tokio::join!(monitoring, measuring_leadership) } => {}
-                () = guarding_sessions => {}
             }
         };
         (context, background_tasks)

@@ -45,6 +45,7 @@ use crate::explain::{inspect::Inspector, sampler};
 use crate::server::builder::ServerBuilder;
 use crate::serving::Serving;
 use crate::session::mailbox::CloseReason;
+use crate::stuck_work;
 use crate::tls::{Audience, ClientTls, ReloadingTls};
 
 /// A running member.
@@ -102,6 +103,7 @@ impl Server {
         let (tasks, shutdown) = (TaskTracker::new(), &context.shutdown);
         tasks.spawn(background_tasks);
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(sampler::run(context.clone())));
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(stuck_work::log_changes(context.clone())));
         context.consensus.set_inspector(Box::new(Inspector::new(&context)));
         for tls in [client_tls, peer_tls, admin_tls.clone()].into_iter().flatten() {
             tasks.spawn(shutdown.clone().run_until_cancelled_owned(tls.run(context.metrics.clone())));

@@ -3,6 +3,5 @@
 pub(crate) mod mailbox;
 mod read_only;
 mod registry;
-pub(crate) mod unconfirmed;
 
 pub(crate) use registry::{ConnectionSlot, ReadOnlyConnect, Registry};

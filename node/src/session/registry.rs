@@ -312,14 +312,6 @@ impl Registry {
         replicated.map(|connection| connection.mailbox.close(reason)).count()
     }
 
-    /// Closes the connections whose sessions have at most this timeout, and returns their number.
-    pub(crate) fn close_with_timeout_up_to(&self, timeout: Duration, reason: CloseReason) -> usize {
-        let state = self.state.lock();
-        let is_short =
-            |attached: &&AttachedSession| Duration::from_millis(attached.timeout_ms.into()) <= timeout;
-        state.sessions.values().filter(is_short).map(|attached| attached.mailbox.close(reason)).count()
-    }
-
     /// Closes all connections.
     pub(crate) fn close_all(&self, reason: CloseReason) {
         for connection in self.state.lock().connections.values() {

@@ -21,7 +21,8 @@ pub const LOG_BYTES_PER_SYNC_MAX: usize = 8 << 20;
 pub const LOG_SYNCS_IN_FLIGHT_MAX: usize = 4;
 
 /// Time without a write after which the log writer adds an empty frame. Only a frame that follows
-/// distinguishes a damaged frame from an interrupted write.
+/// distinguishes a damaged frame from an interrupted write. The writer adds four times the duration
+/// of its last sync, so that the next write rarely waits for that frame on a slow disk.
 /// On timeout: the frame is written, which costs one sync after each burst of writes.
 pub const LOG_IDLE_FRAME_DELAY: Duration = Duration::from_millis(100);
 
@@ -102,7 +103,8 @@ pub const PERSIST_DELAY_MAX: Duration = Duration::from_millis(500);
 /// it is needed.
 pub const STATE_FILES_OPEN_MAX: i32 = 128;
 
-/// Batches of changes queued for the state on disk. At the limit: apply waits.
+/// Batches of changes queued for the state on disk.
+/// At the limit: the next batch grows to its largest size, and then apply waits.
 pub const PERSIST_BATCHES_MAX: usize = 16;
 
 /// Records in one write to the state on disk; a single larger batch is allowed.

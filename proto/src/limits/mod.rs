@@ -9,12 +9,14 @@
 
 mod console;
 mod disk;
+mod liveness;
 mod state_machine;
 
 use std::time::Duration;
 
 pub use console::*;
 pub use disk::*;
+pub use liveness::*;
 pub use state_machine::*;
 
 // --- client connections: connect and disconnect --------------------------------------------------
@@ -307,13 +309,21 @@ pub const BATCH_BYTES_MAX: usize = 1 << 20;
 /// At the limit: new transactions wait for the next entry.
 pub const BATCHES_IN_FLIGHT_MAX: usize = 4;
 
+/// Time for which the newest entry in flight holds the next one back, so that it grows.
+/// On timeout: the leader proposes what waits, and counts the entries in flight by their bytes.
+pub const BATCH_HOLD_MAX: Duration = Duration::from_millis(20);
+
 /// Transactions that are applied while the state machine is locked once.
 /// At the limit: the rest takes the lock again, after the reads that wait.
 pub const APPLY_TRANSACTIONS_PER_LOCK_MAX: usize = 256;
 
-/// Znodes and watches that they may touch on the thread of Raft, which takes some 10 ms.
+/// Znodes and watches that they may touch on the thread of Raft, which takes about 1 ms.
 /// Above it: another thread takes over Raft's tasks meanwhile, so that heartbeats go on.
-pub const APPLY_BULK_ITEMS: usize = 10_000;
+pub const APPLY_BULK_ITEMS: usize = 1_000;
+
+/// Time that an apply waits for readers on the thread of Raft.
+/// On timeout: as for [`APPLY_BULK_ITEMS`].
+pub const APPLY_LOCK_WAIT: Duration = Duration::from_millis(1);
 
 /// Length of a path whose watches are counted for [`APPLY_BULK_ITEMS`], in bytes.
 /// Above it: a write to the path counts as exceeding that limit.
@@ -365,6 +375,19 @@ pub const APPEND_ENTRIES_MAX: u64 = 1_024;
 /// [`APPEND_ENTRIES_MAX`].
 pub const APPEND_BYTES_MAX: usize = 1 << 20;
 
+/// Append requests of one stream that a follower has passed to Raft and not answered. Until then it
+/// applies committed entries without waiting for its own disk.
+/// At the limit: the follower stops reading the stream.
+pub const APPENDS_IN_FLIGHT_MAX: usize = 4 * LOG_JOBS_PER_SYNC_MAX;
+
+/// Bytes of their entries; a single larger request is allowed. At the limit: as for
+/// [`APPENDS_IN_FLIGHT_MAX`].
+pub const APPENDS_IN_FLIGHT_BYTES_MAX: usize = 4 * LOG_CACHE_BYTES_MAX;
+
+/// Bytes of log lines that wait for standard error.
+/// At the limit: further lines are dropped. Counted in `corral_log_lines_dropped`.
+pub const LOG_OUTPUT_BYTES_MAX: usize = 4 << 20;
+
 /// Subjects of one kind of repeated log line, such as members or exceeded quotas. Each is logged
 /// once a minute.
 /// At the limit: all further subjects share one line a second.
@@ -372,18 +395,18 @@ pub const LOG_LIMITER_SUBJECTS_MAX: usize = 64;
 
 // --- elections and membership --------------------------------------------------------------------
 
-/// Time for another member to answer a heartbeat, a pre-vote request, a leadership transfer or a
-/// question about the membership. The round trip between two members must be shorter.
+/// Time for another member to answer a pre-vote request, a leadership transfer or a question about
+/// the membership. The round trip between two members must be shorter. Heartbeats and reports of
+/// sessions get `syncLimit`, if that is longer.
 /// On timeout: the member counts as unreachable, and is called again.
 pub const PEER_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time to wait for another member's vote, however slow it reports its disk to be. A member that
-/// may have lost votes with its disk also waits this long before it votes or acknowledges entries.
-/// On timeout: the candidate starts another election. No leader may be elected if the decisive vote
-/// comes from a disk that needs more than a fifth of this time for a sync.
+/// Time for which a vote counts after its request. A member that may have lost votes with its disk
+/// waits this long before it votes or acknowledges entries.
+/// On timeout: the candidate asks that voter again, in the same term.
 pub const VOTE_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 
-/// Time that a leader that shuts down waits for a quorum, and then for another member to lead.
+/// Time that a leader that hands over waits for a quorum, and then for another member to lead.
 /// On timeout: it leaves anyway, and the others have to wait for an election timeout.
 pub const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -257,7 +257,7 @@ impl Client {
                 if reply.xid != xid {
                     self.log.violations.push(format!("received a reply to {} instead of {xid}", reply.xid));
                 }
-                if has_long_ended && !self.context.sim.has_just_resumed(self.member) {
+                if has_long_ended {
                     let (member, session) = (self.member, self.log.session);
                     let text = format!("member {member} answers for session {session:#x}, which has ended");
                     self.context.sim.report_violation(&text);

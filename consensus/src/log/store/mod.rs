@@ -1,6 +1,7 @@
 //! Keeps the newest entries and the metadata of the log in memory, and queues jobs for the disk.
 
 mod raft_storage;
+mod view;
 
 use std::fmt::{self, Debug, Formatter};
 use std::io;
@@ -11,7 +12,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use proto::limits;
 use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::time::Instant;
 
+pub(crate) use self::view::LogView;
 use super::disk::EntryReader;
 use super::entry_cache::{EntryCache, Ticket};
 use super::recovery::LogContents;
@@ -21,6 +24,7 @@ use crate::membership::incarnations::Incarnations;
 use crate::raft::types::{Entry, LogId, Vote};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
+use crate::runtime::work_clock::WorkClock;
 use crate::{ApplyListener, Measurement, runtime};
 
 /// The log as openraft sees it. Clones share it.
@@ -42,6 +46,7 @@ pub(in crate::log) struct SharedEntryCache {
     growth: Notify,
     /// Receives the sync times.
     listener: OnceLock<Arc<dyn ApplyListener>>,
+    syncs: WorkClock,
 }
 
 impl WriteProgress for SharedEntryCache {
@@ -60,6 +65,11 @@ impl WriteProgress for SharedEntryCache {
 /// The metadata records, as last written or queued.
 struct LogMetadata {
     vote: Option<Vote>,
+    /// The vote that replaces `vote` as soon as it is durable.
+    saving_vote: Option<Vote>,
+    voted_at: Option<Instant>,
+    /// `vote`, if the disk does not know yet that its candidate has won.
+    won_vote: Option<Vote>,
     committed: Option<LogId>,
     /// Voter recovery has not finished.
     is_recovering: bool,
@@ -109,9 +119,13 @@ impl LogStore {
             flushed: Notify::new(),
             growth: Notify::new(),
             listener: OnceLock::new(),
+            syncs: WorkClock::default(),
         });
         let metadata = Arc::new(Mutex::new(LogMetadata {
             vote,
+            saving_vote: None,
+            voted_at: None,
+            won_vote: None,
             committed,
             is_recovering,
             may_have_lost_votes,
@@ -125,6 +139,11 @@ impl LogStore {
     /// The newest entries.
     pub(super) fn cache(&self) -> Arc<SharedEntryCache> {
         self.cache.clone()
+    }
+
+    /// What the log knows in memory.
+    pub(crate) fn view(&self) -> LogView {
+        LogView { cache: self.cache.clone(), metadata: self.metadata.clone() }
     }
 
     /// Writes the remaining jobs and ends the writer.
@@ -284,11 +303,11 @@ impl LogStore {
     }
 
     /// Numbers an append. Also returns the commit index: all entries up to it are already in the
-    /// queue.
-    fn next_ticket(&self) -> (Ticket, Option<LogId>) {
+    /// queue. The last value is the vote that is to be written with the entries.
+    fn next_ticket(&self) -> (Ticket, Option<LogId>, Option<Vote>) {
         let mut metadata = self.metadata.lock();
         metadata.last_ticket += 1;
-        (metadata.last_ticket, metadata.committed)
+        (metadata.last_ticket, metadata.committed, metadata.won_vote.take())
     }
 
     fn stop_job(&self) -> LogJob {

@@ -8,6 +8,7 @@ use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use proto::limits;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::LogStore;
 use crate::log::writer::LogJob;
@@ -57,11 +58,26 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
+    /// openraft saves a vote a second time when its candidate has won. That promises nothing new,
+    /// and no leader resumes its term after a restart. So it is written with the next entries,
+    /// which saves two of the five syncs of an election.
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        {
+            let mut metadata = self.metadata.lock();
+            if vote.committed && metadata.vote.is_some_and(|saved| saved.leader_id == vote.leader_id) {
+                metadata.vote = Some(*vote);
+                metadata.won_vote = Some(*vote);
+                return Ok(());
+            }
+            metadata.won_vote = None;
+            metadata.saving_vote = Some(*vote);
+        }
         let (saved, receiver) = oneshot::channel();
         self.send_job(LogJob::Vote { vote: *vote, saved }).await?;
         receiver.await.map_err(|_| io::Error::other("the log thread has stopped"))??;
-        self.metadata.lock().vote = Some(*vote);
+        let mut metadata = self.metadata.lock();
+        metadata.vote = metadata.saving_vote.take();
+        metadata.voted_at = Some(Instant::now());
         Ok(())
     }
 
@@ -81,14 +97,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        let (ticket, committed) = self.next_ticket();
+        let (ticket, committed, won_vote) = self.next_ticket();
         self.known_cluster_id.search(&entries);
         // openraft may read the entries when this returns, before they are on disk.
         let has_grown = self.cache.entries.lock().append(entries.iter().cloned(), ticket);
         if has_grown {
             self.cache.growth.notify_one();
         }
-        self.send_job(LogJob::Append { entries, committed, ticket, flushed }).await?;
+        self.send_job(LogJob::Append { entries, won_vote, committed, ticket, flushed }).await?;
         self.wait_for_flush().await
     }
 

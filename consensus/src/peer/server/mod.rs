@@ -1,5 +1,6 @@
 //! Serves the calls of the other members.
 
+mod heartbeat;
 mod recovery;
 
 use std::num::NonZeroU64;
@@ -7,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt};
-use openraft::raft::{AppendEntriesResponse, VoteResponse};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::VoteResponse;
 use parking_lot::Mutex;
 use proto::limits::PEER_MESSAGE_BYTES_MAX;
 use proto::peer;
 use proto::peer::ensemble_server::{Ensemble, EnsembleServer};
 use proto::peer::raft_server::{Raft as RaftService, RaftServer};
 use proto::peer::recollection_server::RecollectionServer;
-use proto::{ClusterId, SessionId};
-use tokio::time::Instant;
+use proto::{ClusterId, MemberId, SessionId};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
@@ -24,12 +25,15 @@ use tracing::debug;
 
 use crate::apply::Raft;
 use crate::election::leadership::Leadership;
+use crate::election::stall::UnfinishedWork;
 use crate::election::voter_recovery::had_leader;
 use crate::election::{Election, NoVote};
 use crate::leader::{self, DiskLimit, FeatureLevelRaise, Sequencer, SessionTracker};
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
+use crate::peer::Peers;
+use crate::peer::append_pipeline::append_all;
 use crate::peer::coalesce::{coalesce, skip_repeated};
 use crate::peer::handshake::NameCheck;
 use crate::peer::identity::{IdentityCheck, MemberIdentity, RecoveryIdentityCheck, caller_id};
@@ -43,12 +47,16 @@ use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 use crate::state::{StateStore, digest::MarkerDigests};
 
+/// The syncs that a candidate of an older build must wait for.
+const SYNCS_PER_ELECTION: u32 = 5;
+
 /// The parts of a member that serve its peers.
 pub(crate) struct PeerServiceParts {
     pub(crate) raft: Raft,
     /// Decides which callers are admitted.
     pub(crate) identity: Arc<MemberIdentity>,
     pub(crate) addresses: PeerAddresses,
+    pub(crate) peers: Peers,
     pub(crate) log: LogStore,
     pub(crate) election: Election,
     pub(crate) announcements: Arc<Announcements>,
@@ -102,12 +110,18 @@ impl PeerService {
         &self,
         response: Result<VoteResponse<TypeConfig>, NoVote>,
     ) -> Result<Response<peer::VoteReply>, Status> {
-        let own_time = self.parts.election.vote_timeout.own_time();
+        let Election { timeouts, log, .. } = &self.parts.election;
+        let own_time = timeouts.near().election_min.max(SYNCS_PER_ELECTION * log.syncs().duration());
         match response {
             Ok(response) => Ok(Response::new(message::encode_vote_reply(&response, own_time))),
             Err(reason @ NoVote::Recovering) => Err(Status::failed_precondition(reason.to_string())),
             Err(NoVote::RaftStopped(fatal)) => Err(raft_stopped(fatal)),
         }
+    }
+
+    /// Records that the caller reaches this member, and returns its id.
+    fn record_call<T>(&self, request: &Request<T>) -> Result<u64, Status> {
+        caller_id(request).inspect(|from| self.parts.peers.record_call_from(MemberId::new(*from)))
     }
 
     /// Rejects entries while this member may have lost earlier promises with its disk.
@@ -158,7 +172,7 @@ impl RaftService for PeerService {
         // Both directions must end: openraft waits for more requests otherwise, and a call lasts
         // until both are closed.
         let requests = requests.take_until(self.stopping.clone().cancelled_owned());
-        let replies = self.parts.raft.stream_append(coalesce(requests)).map(|reply| match reply {
+        let replies = append_all(self.parts.raft.clone(), coalesce(requests)).map(|reply| match reply {
             #[cfg(any(test, feature = "simulation"))]
             Ok(Err(openraft::raft::StreamAppendError::Conflict(gap)))
                 if is_injected(Bug::GapAcknowledged) =>
@@ -180,36 +194,20 @@ impl RaftService for PeerService {
         request: Request<peer::AppendRequest>,
     ) -> Result<Response<peer::AppendReply>, Status> {
         self.check_may_promise()?;
-        let (fence, request) = (self.identity_check.fence(&request)?, request.into_inner());
-        let leader_has_no_quorum = request.alone;
-        let request = message::decode_append(request)?;
-        let term = request.vote.leader_id.term;
-        let previous = request.prev_log_id;
-        let last = message::last_log_id(&request);
-        let received_at = Instant::now();
-        let response = self.parts.raft.append_entries(request).await.map_err(raft_stopped)?;
+        self.record_call(&request)?;
+        let fence = self.identity_check.fence(&request)?;
+        let (result, health) = self.answer_heartbeat(request.into_inner()).await?;
         fence.check()?;
-        // A rejected heartbeat comes from an earlier leader and says nothing about the current one.
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.parts.election.heartbeat_accepted(term, received_at, leader_has_no_quorum);
-        }
-        #[cfg(any(test, feature = "simulation"))]
-        let response = match response {
-            AppendEntriesResponse::Conflict if is_injected(Bug::GapAcknowledged) => {
-                AppendEntriesResponse::Success
-            }
-            response => response,
-        };
-        Ok(Response::new(message::encode_heartbeat_reply(&response, previous, last)))
+        Ok(Response::new(message::encode_heartbeat_reply(&result, health)))
     }
 
     async fn pre_vote(
         &self,
         request: Request<peer::VoteRequest>,
     ) -> Result<Response<peer::VoteReply>, Status> {
-        let PeerServiceParts { election, raft, log, .. } = &*self.parts;
+        let PeerServiceParts { election, raft, .. } = &*self.parts;
         let request = message::decode_vote_request(request.into_inner())?;
-        self.encode_vote(election.answer_pre_vote(raft, log.last(), request).await)
+        self.encode_vote(election.answer_pre_vote(raft, request).await)
     }
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteReply>, Status> {
@@ -277,15 +275,18 @@ impl Ensemble for PeerService {
     }
 
     async fn touch(&self, request: Request<peer::Touches>) -> Result<Response<peer::TouchesNoted>, Status> {
-        let (from, touches) = (caller_id(&request)?, request.into_inner());
-        let peer::Touches { sessions, ago_ms, low_disk } = touches;
+        let from = self.record_call(&request)?;
+        let peer::Touches { sessions, ago_ms, low_disk, interval_ms } = request.into_inner();
         debug!(sessions = sessions.len(), "session heartbeats received from a peer");
         self.parts.disk_limit.record(from, low_disk);
-        let ago = ago_ms.into_iter().chain(std::iter::repeat(0)).map(|ago| Duration::from_millis(ago.into()));
-        if !self.parts.expiry.touch(sessions.into_iter().map(SessionId::from_wire).zip(ago)) {
-            return Err(Status::failed_precondition("not the leader"));
+        let millis = |millis: u32| Duration::from_millis(millis.into());
+        let ago = ago_ms.into_iter().chain(std::iter::repeat(0)).map(millis);
+        let sessions = sessions.into_iter().map(SessionId::from_wire).zip(ago);
+        let interval = (interval_ms > 0).then(|| millis(interval_ms));
+        match self.parts.expiry.report(from, interval, sessions) {
+            Some(age) => Ok(Response::new(peer::TouchesNoted { quorum_age_ms: convert::encode_millis(age) })),
+            None => Err(Status::failed_precondition("not the leader")),
         }
-        Ok(Response::new(peer::TouchesNoted {}))
     }
 
     async fn read_index(
@@ -302,30 +303,29 @@ impl Ensemble for PeerService {
         &self,
         request: Request<peer::StandingRequest>,
     ) -> Result<Response<peer::StandingReply>, Status> {
-        let from = caller_id(&request)?;
-        // Raft may be blocked, and a member that does not answer counts as stopped.
+        let from = self.record_call(&request)?;
         if self.parts.disk_limit.is_own_disk_full() {
             return Err(Status::resource_exhausted("this member waits for disk space"));
         }
-        let (decided, member, committed, latest) = self
-            .parts
-            .raft
-            .with_raft_state(move |state| {
-                let membership = state.membership_state.committed();
-                let member = membership.membership().get_node(&from).is_some();
-                let latest = state.membership_state.effective().clone();
-                (*membership.log_id(), member, state.cluster_committed().copied(), latest)
-            })
-            .await
-            .map_err(raft_stopped)?;
+        // From the metrics: Raft may wait for the disk, and a silent member counts as stopped.
+        let metrics = self.parts.raft.metrics().borrow_watched().clone();
+        metrics.running_state.map_err(raft_stopped)?;
+        let decided = metrics.committed_membership_config;
+        let latest = metrics.membership_config;
+        let unfinished = UnfinishedWork {
+            log_sync: self.parts.election.stall_detector.log_sync_age(),
+            state_write: self.parts.store.unfinished_for(),
+            ..UnfinishedWork::default()
+        };
         let voters: Vec<u64> = latest.voter_ids().collect();
         let status = self.parts.status.borrow();
         Ok(Response::new(peer::StandingReply {
-            begun: had_leader(committed),
+            begun: had_leader(metrics.cluster_committed),
             led: status.leader.is_some(),
             recovering: status.is_recovering(),
-            decided: decided.as_ref().map(convert::encode_log_id),
-            member,
+            decided: decided.log_id().as_ref().map(convert::encode_log_id),
+            member: decided.membership().get_node(&from).is_some(),
+            overdue: unfinished.overdue().map(message::encode_overdue),
             membership: Some(convert::encode_stored_membership(&latest)),
             voters: if voters.is_empty() {
                 Vec::from_iter(self.parts.announcements.own().voters())

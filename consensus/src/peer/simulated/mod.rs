@@ -1,5 +1,5 @@
 //! Simulates the network between members, with delays, losses, duplicates, partitions in one or
-//! both directions, and links that carry only small messages.
+//! both directions, closed ports, limited bandwidth, and links that carry only small messages.
 //!
 //! The messages are encoded by the same code as between real members; only HTTP/2 and TCP are left
 //! out. As with these, the messages of one call arrive in order or the call fails, and a silent
@@ -66,6 +66,11 @@ struct NetworkState {
     open_for_replies: BTreeSet<(u64, u64)>,
     /// Directions in which only small messages get through.
     wrong_mtu: BTreeSet<(u64, u64)>,
+    /// Calls that a firewall drops together with their replies, as (caller, callee).
+    closed_ports: BTreeSet<(u64, u64)>,
+    /// The members that can send only so many bytes per second in streams, and when each will have
+    /// sent what is queued.
+    bandwidths: BTreeMap<u64, (u64, Instant)>,
     /// How often the connections between two members were closed.
     times_closed: BTreeMap<(u64, u64), u64>,
 }
@@ -92,6 +97,8 @@ impl SimNetwork {
             distances: BTreeMap::new(),
             open_for_replies: BTreeSet::new(),
             wrong_mtu: BTreeSet::new(),
+            closed_ports: BTreeSet::new(),
+            bandwidths: BTreeMap::new(),
             times_closed: BTreeMap::new(),
         };
         Self(Arc::new(SimNetworkInner {
@@ -125,6 +132,18 @@ impl SimNetwork {
     /// Stalls large messages in exactly these directions from now on, each as (from, to).
     pub(crate) fn stall_large_messages(&self, directions: impl IntoIterator<Item = (u64, u64)>) {
         self.0.state.lock().wrong_mtu = directions.into_iter().collect();
+    }
+
+    /// Drops exactly these calls from now on, each as (caller, callee). The calls in the other
+    /// direction and their replies pass.
+    pub(crate) fn close_ports(&self, calls: impl IntoIterator<Item = (u64, u64)>) {
+        self.0.state.lock().closed_ports = calls.into_iter().collect();
+    }
+
+    /// Limits what exactly these members can send from now on, in bytes per second.
+    pub(crate) fn limit_bandwidth(&self, members: impl IntoIterator<Item = u64>, bytes_per_second: u64) {
+        let limits = members.into_iter().map(|member| (member, (bytes_per_second, Instant::now())));
+        self.0.state.lock().bandwidths = limits.collect();
     }
 
     /// Lets the replies of `from` reach `to` through the current partition. Its calls stay blocked.
@@ -202,8 +221,24 @@ impl OneWayConnection {
         let state = self.network.0.state.lock();
         let direction = (self.from, self.to);
         let is_released = self.carries_replies && state.open_for_replies.contains(&direction);
+        let call = if self.carries_replies { (self.to, self.from) } else { direction };
         (state.partitions.contains(&direction) && !is_released)
+            || state.closed_ports.contains(&call)
             || (size > SMALL_MESSAGE_BYTES && state.wrong_mtu.contains(&direction))
+    }
+
+    /// Queues a message at its sender, and returns the time until it has left.
+    fn queue_time(&self, size: usize) -> Duration {
+        let mut state = self.network.0.state.lock();
+        // A host without a member refuses the connection before any message is sent.
+        let is_sent = size > 0 && state.listening.contains_key(&self.to);
+        let Some((bytes_per_second, free_at)) = state.bandwidths.get_mut(&self.from).filter(|_| is_sent)
+        else {
+            return Duration::ZERO;
+        };
+        let now = Instant::now();
+        *free_at = now.max(*free_at) + Duration::from_micros(size as u64 * 1_000_000 / *bytes_per_second);
+        *free_at - now
     }
 
     fn is_open(&self) -> bool {
@@ -227,7 +262,7 @@ impl OneWayConnection {
             (state.faults.clone(), state.distances.get(&pair).copied().unwrap_or_default())
         };
         let rng = &self.network.0.rng;
-        let mut time = distance + rng.millis(delay);
+        let mut time = distance + rng.millis(delay) + self.queue_time(size);
         if rng.chance(late_per_mille) {
             time += rng.millis(20..400);
         }

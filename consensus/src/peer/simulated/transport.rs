@@ -39,7 +39,7 @@ impl fmt::Debug for SimTransport {
 }
 
 impl Transport for SimTransport {
-    fn connect(&self, _peer: MemberId, address: &str, _keep_alive_timeout: Duration) -> Option<PeerChannel> {
+    fn connect(&self, _peer: MemberId, address: &str) -> Option<PeerChannel> {
         // The host `member4` is machine 4, whatever the id of the member there.
         let (host, _port) = address.strip_prefix("member")?.split_once(':')?;
         let connection =

@@ -19,6 +19,7 @@ fn cluster_id_is_equal_on_all_members_and_permanent() {
     runtime().block_on(async {
         let cluster = ensemble(None, 3, 0);
         let leader = start_voters(&cluster).await;
+        write(&cluster, leader).await;
         let first = cluster_id(&cluster, leader);
         (1..=3).for_each(|member| cluster.crash(member));
         // Each start draws another number, which a leader would propose as the cluster id.

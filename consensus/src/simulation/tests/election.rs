@@ -21,8 +21,8 @@ const WRITE_LATENCY: u64 = 400;
 
 /// Whether a leader is elected although one member takes longer to save a vote than the other would
 /// wait by default.
-async fn leader_is_elected(bug: Option<Bug>) -> bool {
-    let cluster = three_members(bug, |_| true);
+async fn leader_is_elected() -> bool {
+    let cluster = three_members(None, |_| true);
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     all_votes_recovered(&cluster).await;
@@ -48,8 +48,7 @@ async fn leader_is_elected(bug: Option<Bug>) -> bool {
 
 #[test]
 fn candidate_waits_for_a_slow_vote() {
-    assert!(runtime().block_on(leader_is_elected(None)));
-    assert!(!runtime().block_on(leader_is_elected(Some(Bug::ShortVoteTimeout))));
+    assert!(runtime().block_on(leader_is_elected()));
 }
 
 /// How often a leader is isolated. The other two start an election within 300 ms of each other, and

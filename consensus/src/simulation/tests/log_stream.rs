@@ -17,7 +17,7 @@ use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 
 /// Only some orders of the last messages of a load leave the follower behind.
-const ROUNDS: u64 = 60;
+const ROUNDS: u64 = 150;
 
 /// Opens one session after the other, each with an entry.
 async fn write_until(cluster: &SimCluster, member: u64, client: &mut SessionClient, end: Instant) {

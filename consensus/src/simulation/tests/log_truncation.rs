@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use proto::limits::BATCHES_IN_FLIGHT_MAX;
+use proto::limits::BATCH_HOLD_MAX;
 use tokio::time::{Instant, sleep};
 
 use super::super::run::runtime;
@@ -14,11 +14,7 @@ use crate::simulation::client_connection::SessionClient;
 
 /// The number of entries that an isolated leader appends. The next leader seldom appends fewer by
 /// chance before the power fails.
-const OVERWRITTEN_ENTRIES: u64 = BATCHES_IN_FLIGHT_MAX as u64;
-
-/// The number of requests for that. Each entry waits until it is as large as all earlier ones
-/// together.
-const REQUESTS: u64 = 1 << (OVERWRITTEN_ENTRIES - 1);
+const OVERWRITTEN_ENTRIES: u64 = 4;
 
 /// Longer than a write to the disk.
 const SHORT_TIME: Duration = Duration::from_millis(20);
@@ -37,8 +33,8 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
     let before = cluster.log(old).last_durable().unwrap();
     let isolated = cluster.running(old).unwrap();
     // Each request times out, so that the next leader does not receive it.
-    join_all((0..REQUESTS).map(async |number| {
-        sleep(SHORT_TIME * u32::try_from(number).unwrap()).await;
+    join_all((0..OVERWRITTEN_ENTRIES).map(async |number| {
+        sleep(2 * BATCH_HOLD_MAX * u32::try_from(number).unwrap()).await;
         let connection = SessionClient::new(number, 20_000).connect(&cluster, isolated.clone()).await;
         assert!(connection.unwrap().is_none(), "the leader is isolated");
     }))

@@ -17,7 +17,7 @@ use crate::simulation::client_connection::{ClientConnection, SessionClient};
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::requests;
 use crate::simulation::workload::NoWorkload;
-use crate::{LogRetention, Status};
+use crate::{ElectionTimeouts, LogRetention, Status};
 
 /// Time limit for everything that a scenario waits for.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
@@ -49,6 +49,15 @@ pub(super) fn ensemble(bug: Option<Bug>, voters: u64, observers: u64) -> Arc<Sim
     unstarted.voters = voters;
     unstarted.observers = observers;
     cluster.network.set_faults(NetworkFaults { delay: 0..5, late: 0, lost: 0, duplicated: 0 });
+    cluster
+}
+
+/// Creates voters with the election timeouts and the `syncLimit` that a real member has by default.
+pub(super) fn with_defaults(bug: Option<Bug>, voters: u64) -> Arc<SimCluster> {
+    let mut cluster = ensemble(bug, voters, 0);
+    let unstarted = Arc::get_mut(&mut cluster).unwrap();
+    unstarted.timeouts = ElectionTimeouts::default();
+    unstarted.sync_limit = Duration::from_secs(10);
     cluster
 }
 
@@ -169,7 +178,8 @@ pub(super) async fn start_at_newest_level(cluster: &Arc<SimCluster>) -> Vec<u64>
 pub(super) async fn commits_within(cluster: &SimCluster, members: &[u64], limit: Duration) -> bool {
     let attempts = members.iter().map(|member| {
         Box::pin(async move {
-            let mut client = SessionClient::new(cluster.checker.event_count() * 8 + member, 20_000);
+            let number = cluster.checker.event_count() * 8 + member;
+            let mut client = SessionClient::new(number, 20_000).with_patience(limit);
             while client.connect(cluster, cluster.running(*member).unwrap()).await.unwrap().is_none() {}
         })
     });
@@ -220,6 +230,15 @@ pub(super) async fn answer(connection: &mut ClientConnection) -> Result<Reply, C
 pub(super) async fn create(connection: &mut ClientConnection, path: &str) {
     propose_create(connection, path);
     answer(connection).await.unwrap();
+}
+
+/// Commits this number of entries with 10 kB each.
+pub(super) async fn fill_log(cluster: &SimCluster, member: u64, entries: usize) {
+    let mut writer = connect(cluster, member).await;
+    for number in 0..entries {
+        writer.write(Vec::new(), OpCode::Create, requests::create(&format!("/{number}"), &[7; 10_000], 0));
+        answer(&mut writer).await.unwrap();
+    }
 }
 
 pub(super) fn others(member: u64) -> (u64, u64) {

@@ -25,6 +25,7 @@ use super::close::ConnectionEnd;
 use super::delivery_ack::DeliveryAck;
 use super::pipeline::Pipeline;
 use super::request_permits::RequestPermits;
+use super::session_lease::{Lease, SessionLease};
 use super::stream::ClientStream;
 use super::wait::{ReadIndexFuture, read_index_confirmed, sleep_until_some, write_or_flush};
 use crate::context::ServerContext;
@@ -42,6 +43,8 @@ const FINAL_READ_WAIT: Duration = Duration::from_millis(100);
 /// A client whose session was just opened or attached.
 pub(super) struct ConnectedClient {
     pub(super) session: ConnectResponse,
+    /// When its connect request arrived.
+    pub(super) arrived: Instant,
     pub(super) client: ClientState,
     pub(super) mailbox: Arc<Mailbox>,
     /// Deliveries taken from the mailbox after the connect response.
@@ -59,6 +62,7 @@ pub(super) struct Connection<'a> {
     /// Whether the session exists on this member only.
     is_local: bool,
     timeout: Duration,
+    lease: SessionLease,
     client: ClientState,
     pipeline: Pipeline<stats::RequestInfo>,
     permits: RequestPermits,
@@ -90,7 +94,7 @@ pub(super) struct Connection<'a> {
 
 impl<'a> Connection<'a> {
     pub(super) fn new(context: &'a ServerContext, client: ConnectedClient) -> Self {
-        let ConnectedClient { session, client, mailbox, taken, outbox, traffic, slot } = client;
+        let ConnectedClient { session, arrived, client, mailbox, taken, outbox, traffic, slot } = client;
         let permits = RequestPermits::new(context.throttle.clone());
         let pipeline = Pipeline::new(permits.large_threshold());
         let delivery_ack =
@@ -100,6 +104,7 @@ impl<'a> Connection<'a> {
             attachment: session.attachment,
             is_local: session.read_only,
             timeout: session.timeout(),
+            lease: SessionLease::new(session.timeout(), arrived),
             client,
             pipeline: if session.read_only { pipeline.read_only() } else { pipeline },
             permits,
@@ -160,8 +165,10 @@ impl<'a> Connection<'a> {
         let (mut reader, mut writer) = stream.split_halves();
         let mut read_bytes = SMALL_READ_BYTES;
         let mut last_read = Instant::now();
-        let idle = sleep_until(last_read + self.timeout);
-        tokio::pin!(idle);
+        // One timer serves the lease and the idle timeout. It is moved only when it is too late or
+        // has fired, because both deadlines move with each request.
+        let timer = sleep_until(last_read + self.timeout);
+        tokio::pin!(timer);
         loop {
             let shutting_down = context.shutdown.is_cancelled();
             // While the socket does not accept the encoded data, no new request is started.
@@ -169,7 +176,8 @@ impl<'a> Connection<'a> {
             let accepts_requests =
                 outbox_has_space && self.close_deadline.is_none() && !self.client.watch_replicator.is_full();
             let pipeline_was_full = accepts_requests && self.queue_requests(inbox)?;
-            let more = accepts_requests && self.start_requests()?;
+            let may_answer = self.check_lease();
+            let more = accepts_requests && may_answer && self.start_requests()?;
             if shutting_down && !more && self.has_answered_all() {
                 self.close_mailbox_for_shutdown();
             }
@@ -194,6 +202,11 @@ impl<'a> Connection<'a> {
             let reading = accepts_requests && !shutting_down && has_capacity;
             if reading {
                 reserve_inbox(inbox, read_bytes);
+            }
+            let idle_at = last_read + self.timeout;
+            let wake_at = if reading { self.lease.check_at().min(idle_at) } else { self.lease.check_at() };
+            if wake_at < timer.deadline() {
+                timer.as_mut().reset(wake_at);
             }
             tokio::task::consume_budget().await;
             let unsent_bytes = self.outbox.len();
@@ -237,11 +250,12 @@ impl<'a> Connection<'a> {
                 () = std::future::ready(()), if more => {}
                 // After the read, so that data which arrived while the server was not reading
                 // counts as a sign of life.
-                () = &mut idle, if reading => {
-                    if last_read + self.timeout <= Instant::now() {
+                () = &mut timer, if self.close_deadline.is_none() => {
+                    let now = Instant::now();
+                    if reading && idle_at <= now {
                         return Err(ConnectionEnd::SessionTimeout);
                     }
-                    idle.as_mut().reset(last_read + self.timeout);
+                    timer.as_mut().reset(now + self.timeout);
                 }
                 () = sleep_until_some(self.permits.retry_at().map(Instant::from_std)), if accepts_requests => {}
                 () = sleep_until_some(self.close_deadline) => return Err(self.close_reason()),
@@ -250,10 +264,30 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn touch(&self) {
+    /// Returns whether requests may be answered. Closes the connection if the lease is lost.
+    fn check_lease(&mut self) -> bool {
+        let now = Instant::now();
+        // No leader can end a session that exists on this member only.
+        let confirmed_at = if self.is_local { now } else { self.context.consensus.sessions_confirmed_at() };
+        let lease = self.lease.check(now, confirmed_at);
+        if lease == Lease::Lost && self.close_deadline.is_none() {
+            self.mailbox.close(CloseReason::NoLeader);
+            if self.context.lost_lease_log.allows(&()) {
+                tracing::warn!(
+                    unconfirmed_ms = (now - confirmed_at).as_millis() as u64,
+                    "no leader confirms that these sessions are alive: clients disconnected"
+                );
+            }
+        }
+        lease == Lease::Valid
+    }
+
+    fn touch(&mut self) {
         if !self.is_local {
             self.context.consensus.touch(self.client.session);
         }
+        // Afterwards, so that a report which begins later has the session.
+        self.lease.touched(Instant::now());
     }
 }
 

@@ -5,6 +5,7 @@ use proto::MemberId;
 use super::{MemberState, Roster};
 use crate::explain::answer::{Cell, Conclusion, Evidence, Tone, format};
 use crate::recorder::series::WriteStage;
+use crate::stuck_work::WorkKind;
 
 /// A mean sync above this many microseconds is a fault of the disk, whatever kind it is.
 const SLOW_SYNC_MICROS: f32 = 100_000.0;
@@ -43,7 +44,7 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
 
     let voters = roster.members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id);
     let is_up = |id: &&MemberId| match roster.states.get(id) {
-        Some(state) => state.serves_writes && !state.lacks_vote,
+        Some(state) => state.serves_writes && !state.lacks_vote && !state.is_stuck(),
         None => roster.missing.get(id) == Some(&InspectError::OtherVersion),
     };
     let (all, up) = (voters.clone().count(), voters.clone().filter(is_up).count());
@@ -57,8 +58,14 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
         None => {
             let answering = voters.filter(|id| roster.states.contains_key(id)).count();
             let needed = all / 2 + 1;
+            let stuck = roster.states.values().filter(|state| state.is_stuck()).count();
+            let but = if stuck > 0 {
+                format!(", but a disk or a thread hangs on {stuck} of them")
+            } else {
+                String::new()
+            };
             let text = format!(
-                "There is no leader, so no write succeeds: {answering} of {all} voters answer, and a leader needs {needed}."
+                "There is no leader, so no write succeeds: {answering} of {all} voters answer{but}, and a leader needs {needed}."
             );
             Conclusion::new("unavailable", Tone::Bad, text)
         }
@@ -113,13 +120,24 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     let text = "sees that the old ZooKeeper ensemble serves again";
     check(state.zookeeper_serves, "split brain", bad, text, "Stop ZooKeeper: see docs/migration.md.");
     check(state.is_disk_full, "disk full", bad, "waits for disk space", free_space);
+    // A write that waits for space is no fault of the disk.
+    for (kind, millis) in state.overdue.iter().filter(|_| !state.is_disk_full) {
+        let (health, fault, tone, remedy) = describe_overdue(*kind);
+        let text = format!("{fault}: {} has not ended for {}", kind.subject(), format::millis(*millis));
+        check(true, health, tone, &text, remedy);
+    }
     let text = "is unknown to the other members";
     check(state.is_excluded, "excluded", bad, text, "Add it with `corral member add`, or stop it.");
-    let remedy =
-        "A leader needs a majority of the voters. Check that they run and reach each other's peer ports.";
+    let remedy = match state.is_stuck() {
+        true => "A leader needs a majority of the voters whose disks and threads work.",
+        false => {
+            "A leader needs a majority of the voters. Check that they run and reach each other's peer ports."
+        }
+    };
     check(state.leader.is_none(), "no leader", bad, "has no leader", remedy);
     check(state.is_lagging, "lagging", bad, "has lacked committed entries for longer than syncLimit", disk);
-    let is_catching_up = state.leader.is_some() && !state.serves_writes && !state.is_lagging;
+    let is_catching_up =
+        state.leader.is_some() && !state.serves_writes && !state.is_lagging && state.overdue.is_empty();
     let remedy = "Stop no other member until this one has caught up.";
     check(is_catching_up, "catching up", warning, "is catching up, and serves no clients yet", remedy);
     let remedy = "A member with a new log votes when it has reached all other voters. Replace no other disk.";
@@ -140,4 +158,36 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     let remedy = "Renew the certificate. The member reads the new files by itself.";
     check(certificate_left < CERTIFICATE_WARNING_SECONDS, "certificate", warning, &text, remedy);
     found
+}
+
+/// The words for the table, the fault, its tone and its remedy.
+fn describe_overdue(kind: WorkKind) -> (&'static str, &'static str, Tone, &'static str) {
+    let disk = "Check that disk and its controller or volume. Stop no other member meanwhile.";
+    match kind {
+        WorkKind::LogSync | WorkKind::StateWrite => ("disk hangs", "has a disk that hangs", Tone::Bad, disk),
+        WorkKind::RaftThread => {
+            let remedy = "Check the CPU limit of the member and swapping. If that lasts, restart the member.";
+            ("blocked", "has a blocked thread", Tone::Bad, remedy)
+        }
+        WorkKind::OneWayLink(_) => {
+            let remedy =
+                "Members must reach each other's peer ports in both directions. Check firewalls and names.";
+            ("one-way link", "has a one-way link", Tone::Bad, remedy)
+        }
+        WorkKind::AuditWrite => {
+            let remedy = "Check the disk of the audit log. The member serves, and drops lines when its buffer is full.";
+            ("audit hangs", "cannot write its audit log", Tone::Warning, remedy)
+        }
+        WorkKind::LogOutput => {
+            let remedy =
+                "Check the program that reads the member's standard error. The member serves meanwhile.";
+            ("log blocked", "has a blocked log output", Tone::Warning, remedy)
+        }
+        WorkKind::ClientWrite => (
+            "writes wait",
+            "has writes that wait",
+            Tone::Warning,
+            "`corral explain writes` shows what writes wait for.",
+        ),
+    }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::context::ServerContext;
 use crate::recorder::series::{MemberEvent, Second, WriteStage};
 use crate::serving::Serving;
+use crate::stuck_work::{self, WorkKind};
 
 /// The number of seconds that count as now.
 pub(super) const RECENT_SECONDS: usize = 10;
@@ -22,6 +23,8 @@ pub(in crate::explain) struct MemberState {
     pub(super) term: u64,
     pub(super) serves_writes: bool,
     pub(super) is_lagging: bool,
+    /// Work that hangs, with its age in milliseconds.
+    pub(super) overdue: Vec<(WorkKind, i64)>,
     pub(super) lacks_vote: bool,
     pub(super) is_excluded: bool,
     pub(super) zxid: Zxid,
@@ -79,6 +82,10 @@ impl MemberState {
             term: status.term,
             serves_writes: *context.serving.borrow() == Serving::ReadWrite && status.recovered,
             is_lagging: status.lagging,
+            overdue: stuck_work::overdue(context)
+                .iter()
+                .map(|(kind, age)| (*kind, age.as_millis() as i64))
+                .collect(),
             lacks_vote: !status.vote_recovered,
             is_excluded: status.excluded,
             zxid,
@@ -104,6 +111,11 @@ impl MemberState {
             usual: medians(earlier),
             events,
         }
+    }
+
+    /// Whether its log hangs or its thread is blocked, so that no quorum can count on it.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.overdue.iter().any(|(kind, _)| matches!(kind, WorkKind::LogSync | WorkKind::RaftThread))
     }
 
     /// The round trip to another member in microseconds.

@@ -10,6 +10,7 @@ use super::state::RECENT_SECONDS;
 use super::{MemberState, Roster};
 use crate::explain::answer::{Answer, Cell, Conclusion, Evidence, Tone, format};
 use crate::recorder::series::WriteStage::{Apply, Batch, Commit, Connection, Sync};
+use crate::stuck_work::WorkKind;
 
 /// A mean write of more than this many microseconds is slow.
 const SLOW_MICROS: f32 = 10_000.0;
@@ -30,6 +31,9 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
 }
 
 fn find_cause(roster: &Roster) -> Conclusion {
+    if let Some(stuck) = stuck(roster) {
+        return stuck;
+    }
     let Some(leader_id) = roster.leader() else {
         return Conclusion::new("no_leader", Tone::Bad, "There is no leader, so all writes wait.")
             .advise("`corral status` shows which members are missing.");
@@ -159,6 +163,33 @@ pub(super) fn add_stages(answer: &mut Answer, roster: &Roster) {
         "apply_ms",
     ];
     answer.add_table("stages_of_a_write", &columns, rows.collect());
+}
+
+/// Explains writes that wait now. They have no duration yet, and neither has what they wait for.
+fn stuck(roster: &Roster) -> Option<Conclusion> {
+    let overdue =
+        || roster.states.iter().flat_map(|(id, state)| state.overdue.iter().map(move |it| (*id, it)));
+    let (id, (_, millis)) = overdue().find(|(_, (kind, _))| *kind == WorkKind::ClientWrite)?;
+    let waits = format!("A write through member {id} has waited for {}", format::millis(*millis));
+    let causes =
+        overdue().filter(|(_, (kind, _))| *kind < WorkKind::AuditWrite).map(|(id, (kind, millis))| {
+            let text =
+                format!("On member {id}, {} has not ended for {}.", kind.subject(), format::millis(*millis));
+            Evidence::recorded(None, text)
+        });
+    let causes: Vec<Evidence> = causes.collect();
+    let text = match (causes.is_empty(), roster.leader()) {
+        (true, None) => return None,
+        (true, Some(_)) => {
+            format!("{waits}. No disk or thread hangs, so a follower that the quorum needs may be behind.")
+        }
+        (false, _) => format!("{waits}, while other work hangs."),
+    };
+    Some(
+        Conclusion::new("stuck", Tone::Bad, text)
+            .because(causes)
+            .advise("`corral status` shows each member."),
+    )
 }
 
 fn rejected(roster: &Roster, leader: &MemberState) -> Conclusion {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use harness::ensemble::Lookup;
 use harness::{Ensemble, Op};
+use proto::limits::PEER_KEEP_ALIVE_TIMEOUT;
 
 use super::{create, eventually, has_warned, open, options, start};
 
@@ -12,7 +13,7 @@ use super::{create, eventually, has_warned, open, options, start};
 const STALE_TIME: Duration = Duration::from_millis(1_500);
 
 /// Longer than the keep-alive timeout, so that the others close their connections to the member.
-const FREEZE_TIME: Duration = Duration::from_secs(3);
+const FREEZE_TIME: Duration = PEER_KEEP_ALIVE_TIMEOUT.saturating_add(Duration::from_secs(2));
 
 /// Starts member `n` on host `n`, and creates `/before`.
 fn start_ensemble() -> Ensemble {

@@ -96,8 +96,8 @@ pub(super) const TIMEOUTS: Topic = Topic {
         row(
             &["syncLimit"],
             "5",
-            "ticks for which a member may lack a committed write. It then stops serving until it has \
-             caught up",
+            "ticks that [slow work](operations.md#slow-or-half-broken) gets: an fsync, an answer of \
+             another member, or applying a committed write. The member then stops serving until that ends",
         ),
         row(&["initLimit"], "10", "shown by `conf`, and has no other effect"),
         row(

@@ -1,9 +1,12 @@
 //! Sends openraft's requests to the other members.
 
+mod known_entries;
+mod log_stream;
+mod send_snapshot;
+
 use std::error::Error;
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -16,19 +19,19 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, StorageError};
 use proto::MemberId;
-use proto::limits::PEER_REPLY_TIMEOUT;
+use proto::limits::{PEER_REPLY_TIMEOUT, VOTE_TIMEOUT_MAX};
 use proto::peer::raft_client::RaftClient;
-use proto::peer::{SnapshotPart, SnapshotTail, snapshot_part};
+use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status};
 use tracing::warn;
 
+use self::send_snapshot::send_parts;
 use crate::peer::connections::{IdentifiedChannel, Peers};
 use crate::peer::message;
 use crate::peer::replication_progress::ReplicationProgress;
-use crate::peer::revocable::revocable;
 use crate::peer::tcp_connector::CONNECT_WAIT_MAX;
 use crate::raft::types::{TypeConfig, Vote};
-use crate::snapshot::{Checksum, Snapshot, SnapshotHandle};
+use crate::snapshot::{Snapshot, SnapshotHandle};
 
 /// Pause before openraft calls an unreachable member again. It is short, because a returning member
 /// is needed soon. It is not zero, because each refused connection costs both members something.
@@ -46,7 +49,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, _node: &BasicNode) -> PeerClient {
-        PeerClient::new(self, target, AppendMode::Unary)
+        PeerClient::for_heartbeats(self, MemberId::new(target))
     }
 }
 
@@ -73,6 +76,10 @@ impl PeerClient {
         Self { peers: peers.clone(), target: MemberId::new(target), append_mode }
     }
 
+    pub(super) fn for_heartbeats(peers: &Peers, target: MemberId) -> Self {
+        Self::new(peers, target.get(), AppendMode::Unary)
+    }
+
     fn urgent_client(&self) -> Result<RaftClient<IdentifiedChannel>, RpcError> {
         self.peers.urgent_client(self.target).ok_or_else(|| self.no_address())
     }
@@ -85,14 +92,36 @@ impl PeerClient {
         Err(unreachable("no vote requested: this member is recovering its vote".to_owned()))
     }
 
-    /// Decodes a reply, and records how long that member takes to vote.
     fn read_vote_reply(
         &self,
         reply: Result<proto::peer::VoteReply, Status>,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let (response, time) =
-            reply.and_then(message::decode_vote_reply).map_err(|status| self.call_failed(&status))?;
-        self.peers.election().vote_timeout.record(self.target, time);
+        reply.and_then(message::decode_vote_reply).map_err(|status| self.call_failed(&status))
+    }
+
+    /// Sends a heartbeat, and records its answer. A late answer counts too: it shows a slow link.
+    pub(super) async fn heartbeat(
+        &self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        let election = self.peers.election();
+        let last = message::last_log_id(&rpc);
+        let term = rpc.vote.leader_id.term;
+        let mut request = message::encode_append(rpc, self.peers.cluster_id().claimed());
+        request.alone = election.leader_contact.reports_no_quorum();
+        request.spare = election.quorum(term).is_spare(self.target.get());
+        let fence = self.peers.fence(self.target);
+        let mut client = self.urgent_client()?;
+        let sent = election.heartbeat_acks.next_heartbeat();
+        let limit = election.timeouts.patience();
+        let (response, health) = with_timeout(limit, client.heartbeat(with_deadline(request, limit)))
+            .await
+            .and_then(|reply| message::decode_heartbeat_reply(reply, last))
+            .map_err(|status| self.call_failed(&status))?;
+        // A conflict counts too: the follower lacks entries, but it has accepted the term.
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) && fence.check().is_ok() {
+            election.heartbeat_acks.record(self.target.get(), term, sent, health);
+        }
         Ok(response)
     }
 
@@ -108,69 +137,6 @@ impl PeerClient {
             );
         }
         to_unreachable(status)
-    }
-
-    async fn append_stream<S>(
-        &self,
-        input: S,
-        progress: ReplicationProgress,
-    ) -> Result<BoxStream<'static, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>
-    where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
-    {
-        let fence = self.peers.fence(self.target);
-        let (mut client, moved) = self.peers.log_client(self.target).ok_or_else(|| self.no_address())?;
-        let cluster_id = self.peers.cluster_id().clone();
-        // Entries that were purged meanwhile can only be replaced by a snapshot. openraft notices
-        // that when the stream ends with an error. It does not check again what it has begun to
-        // send, and would otherwise never send anything.
-        let is_purged = Arc::new(AtomicBool::new(false));
-        let (set_purged, log_start) = (is_purged.clone(), self.peers.log_start());
-        let input = input.take_while(move |request| {
-            let has_gap = message::has_gap(request)
-                || (request.entries.is_empty() && !log_start.has_entries_after(request.prev_log_id));
-            set_purged.fetch_or(has_gap, Ordering::Relaxed);
-            std::future::ready(!has_gap)
-        });
-        let requests = input.map(move |request| message::encode_append(request, cluster_id.claimed()));
-        let (requests, requests_owner) = revocable(Box::pin(requests));
-        let replies = client.append(requests).await.map_err(|status| self.call_failed(&status))?;
-        // The stream ends with the first reply that is an error or a rejection: the ones after it
-        // have no meaning.
-        let (matched, floor) = (progress.clone(), self.peers.replication_floor());
-        let replies = replies.into_inner().map(move |reply| {
-            let reply = fence.check().and(reply).and_then(message::decode_append_reply);
-            let reply = reply.map_err(|status| to_unreachable(&status))?;
-            if let Ok(upto) = &reply {
-                matched.matched(*upto);
-            }
-            Ok(reply)
-        });
-        let (target, end_reason) = (self.target, Arc::new(OnceLock::new()));
-        let set_reason = end_reason.clone();
-        let interrupted = async move {
-            let reason = tokio::select! {
-                biased;
-                // The member may still answer at its old address.
-                () = moved => "has moved to another address",
-                () = progress.needs_purged_entries(floor) => {
-                    warn!(follower = %target, "follower needs purged log entries; sending a snapshot");
-                    "needs purged log entries"
-                }
-            };
-            let _ = set_reason.set(reason);
-        };
-        let end = stream::once(async move {
-            // The requests end with the replies, also if openraft drops the replies earlier.
-            drop(requests_owner);
-            if is_purged.load(Ordering::Relaxed) {
-                return Some(Err(unreachable(format!(
-                    "the log entries that member {target} needs were purged"
-                ))));
-            }
-            end_reason.get().map(|end_reason| Err(unreachable(format!("member {target} {end_reason}"))))
-        });
-        Ok(Box::pin(replies.take_until(interrupted).chain(end.filter_map(std::future::ready))))
     }
 
     async fn send_snapshot(
@@ -212,30 +178,6 @@ enum SnapshotError {
     Peer(StreamingError<TypeConfig>),
 }
 
-/// Sends a snapshot in parts. A closed receiver is not an error here, because the reply has the
-/// reason.
-async fn send_parts(
-    head: proto::peer::SnapshotHead,
-    snapshot: SnapshotHandle,
-    parts: tokio::sync::mpsc::Sender<SnapshotPart>,
-) -> Result<(), std::io::Error> {
-    let part = |part| SnapshotPart { part: Some(part) };
-    if parts.send(part(snapshot_part::Part::Head(head))).await.is_err() {
-        return Ok(());
-    }
-    let (mut chunks, mut checksum) = (snapshot.chunks(), Checksum::default());
-    while let Some(chunk) = chunks.recv().await {
-        let chunk = chunk.map_err(|fault| std::io::Error::other(fault.to_string()))?;
-        checksum.add(&chunk);
-        if parts.send(part(snapshot_part::Part::Piece(chunk))).await.is_err() {
-            return Ok(());
-        }
-    }
-    let (bytes, crc) = checksum.get();
-    let _ = parts.send(part(snapshot_part::Part::Tail(SnapshotTail { bytes, crc }))).await;
-    Ok(())
-}
-
 impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotHandle;
 
@@ -244,24 +186,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let election = self.peers.election();
-        let last = message::last_log_id(&rpc);
-        let term = rpc.vote.leader_id.term;
-        let mut request = message::encode_append(rpc, self.peers.cluster_id().claimed());
-        request.alone = election.leader_contact.reports_no_quorum();
-        let fence = self.peers.fence(self.target);
-        let mut client = self.urgent_client()?;
-        let number = election.heartbeat_acks.next_number();
-        let call = client.heartbeat(with_deadline(request, PEER_REPLY_TIMEOUT));
-        let response = with_timeout(PEER_REPLY_TIMEOUT, call)
-            .await
-            .and_then(|reply| message::decode_heartbeat_reply(reply, last))
-            .map_err(|status| self.call_failed(&status))?;
-        // A conflict counts too: the follower lacks entries, but it has accepted the term.
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) && fence.check().is_ok() {
-            election.heartbeat_acks.record(self.target.get(), term, number);
-        }
-        Ok(response)
+        self.peers.heartbeat_times().record(self.target);
+        self.heartbeat(rpc).await
     }
 
     fn stream_append<'s, S>(
@@ -279,7 +205,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             // openraft sets no time limit for a stream. An open stream is watched by the
             // connection's keep-alive. Until it is open this limit applies; otherwise a host name
             // that does not resolve could block it for ever.
-            let limit = CONNECT_WAIT_MAX + PEER_REPLY_TIMEOUT;
+            let limit = CONNECT_WAIT_MAX + self.peers.timeouts().patience();
             // After an error openraft backs off by delaying the first request. So wait for that
             // request before connecting. Otherwise failing connections would be tried thousands of
             // times a second.
@@ -287,7 +213,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             // Without a first request openraft has chosen another way to send, and starts again. An
             // "unreachable" error would make it choose again at once, in an endless loop without
             // any pause.
-            let Some(first) = std::pin::Pin::new(&mut input).peek().await else {
+            let Some(first) = Pin::new(&mut input).peek().await else {
                 return Ok(stream::empty().boxed());
             };
             let progress = ReplicationProgress::after(first.prev_log_id);
@@ -296,7 +222,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             tokio::select! {
                 biased;
                 () = needs_purged => Err(unreachable(format!("member {} needs purged log entries", self.target))),
-                opened = tokio::time::timeout(limit, self.append_stream(input, progress)) => match opened {
+                opened = tokio::time::timeout(limit, self.open_stream(input, progress)) => match opened {
                     Ok(replies) => replies.map(|replies| -> BoxStream<'s, _> { replies }),
                     Err(_) => Err(unreachable(format!("no answer within {limit:?}"))),
                 },
@@ -304,17 +230,27 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         })
     }
 
+    /// Asks again for as long as this member is the candidate of that term, because the voter's
+    /// disk may be slow. `election/ballot.rs` says why a single long call will not do.
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.check_eligibility()?;
-        let limit = self.peers.election().vote_timeout.get().max(option.hard_ttl());
-        let mut client = self.urgent_client()?;
-        let reply =
-            with_timeout(limit, client.vote(with_deadline(message::encode_vote_request(&rpc), limit))).await;
-        self.read_vote_reply(reply)
+        let election = self.peers.election();
+        while election.log.vote() == rpc.vote {
+            self.check_eligibility()?;
+            let mut client = self.urgent_client()?;
+            let asked_at = Instant::now();
+            let call = client.vote(message::encode_vote_request(&rpc));
+            let Ok(reply) = tokio::time::timeout(VOTE_TIMEOUT_MAX, call).await else { continue };
+            let response = self.read_vote_reply(reply.map(Response::into_inner))?;
+            let term = rpc.vote.leader_id.term;
+            if !response.vote_granted || election.count_vote(self.target, term, asked_at).await {
+                return Ok(response);
+            }
+        }
+        Err(unreachable("the election is over".to_owned()))
     }
 
     /// An unreachable member grants no pre-vote. openraft's default implementation would let a

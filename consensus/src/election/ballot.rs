@@ -1,0 +1,66 @@
+//! Holds granted votes back until a quorum has granted them within a short time.
+//!
+//! A voter needs a sync for its vote, which may take any time. But a member that has lost its disk
+//! must know when its forgotten vote has stopped counting (`docs/voter-recovery.md`). So a vote
+//! counts for `VOTE_TIMEOUT_MAX` after its request, and then the candidate asks again in the same
+//! term. A voter that has saved its vote meanwhile answers at once.
+
+use std::collections::BTreeMap;
+
+use proto::limits::VOTE_TIMEOUT_MAX;
+use tokio::time::{Instant, timeout_at};
+
+use crate::raft::quorum::VoterSets;
+use crate::runtime::watch_channel;
+
+/// For each voter, the term of its newest granted vote, and when that vote was requested.
+type Grants = BTreeMap<u64, (u64, Instant)>;
+
+/// The votes that this member has received as a candidate. Clones share them.
+#[derive(Clone, Debug)]
+pub(super) struct Ballot {
+    candidate: u64,
+    grants: watch_channel::Sender<Grants>,
+}
+
+impl Ballot {
+    pub(super) fn new(candidate: u64) -> Self {
+        Self { candidate, grants: watch_channel::Sender::new(Grants::new()) }
+    }
+
+    /// Records a granted vote. Returns `true` as soon as it is part of a quorum of recent votes,
+    /// and `false` when it has become too old for that.
+    pub(super) async fn count(&self, voters: &VoterSets, voter: u64, term: u64, asked_at: Instant) -> bool {
+        self.grants.send_modify(|grants| {
+            let newest = grants.entry(voter).or_insert((term, asked_at));
+            *newest = (term, asked_at).max(*newest);
+        });
+        let is_recent = |grant: &(u64, Instant)| grant.0 == term && grant.1.elapsed() < VOTE_TIMEOUT_MAX;
+        let has_quorum = |grants: &Grants| {
+            voters.is_quorum(|voter| voter == self.candidate || grants.get(&voter).is_some_and(is_recent))
+        };
+        let mut grants = self.grants.subscribe();
+        timeout_at(asked_at + VOTE_TIMEOUT_MAX, grants.wait_for(has_quorum)).await.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn votes_count_only_together_and_while_they_are_recent() {
+        let voters = VoterSets::from_ids(&[&[1, 2, 3, 4, 5]]);
+        let ballot = Ballot::new(1);
+        let vote = async |voter, term, after| {
+            sleep(after).await;
+            ballot.count(&voters, voter, term, Instant::now()).await
+        };
+        let (early, late) = (VOTE_TIMEOUT_MAX / 10, 2 * VOTE_TIMEOUT_MAX);
+        assert_eq!(tokio::join!(vote(2, 7, early), vote(3, 7, late)), (false, false));
+        assert_eq!(tokio::join!(vote(2, 7, early), vote(3, 8, early)), (false, false));
+        assert_eq!(tokio::join!(vote(2, 9, early), vote(3, 9, 2 * early)), (true, true));
+    }
+}

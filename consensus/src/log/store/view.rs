@@ -1,0 +1,50 @@
+//! Shows the vote, the end of the log and the running syncs, without waiting for Raft or the disk.
+
+use std::fmt::{self, Debug, Formatter};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{LogMetadata, SharedEntryCache};
+use crate::raft::types::{LogId, Vote};
+use crate::runtime::work_clock::WorkClock;
+
+/// What the log knows in memory. It keeps no file open, so it may outlive the log.
+#[derive(Clone)]
+pub(crate) struct LogView {
+    pub(super) cache: Arc<SharedEntryCache>,
+    pub(super) metadata: Arc<Mutex<LogMetadata>>,
+}
+
+impl LogView {
+    /// The newest vote, also while it is being saved. No peer has received a newer one from this
+    /// member, because Raft saves each vote first.
+    pub(crate) fn vote(&self) -> Vote {
+        let metadata = self.metadata.lock();
+        metadata.saving_vote.or(metadata.vote).unwrap_or_else(|| Vote::new(0, 0))
+    }
+
+    /// When the newest vote became durable, which is now while it is being saved. `None` if this
+    /// member has not voted since its start.
+    pub(crate) fn voted_at(&self) -> Option<Instant> {
+        let metadata = self.metadata.lock();
+        if metadata.saving_vote.is_some() { Some(Instant::now()) } else { metadata.voted_at }
+    }
+
+    /// The last entry, durable or not.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.cache.entries.lock().last()
+    }
+
+    /// The writes of the log, each with its sync.
+    pub(crate) fn syncs(&self) -> &WorkClock {
+        &self.cache.syncs
+    }
+}
+
+impl Debug for LogView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LogView").field("vote", &self.vote()).field("last", &self.last()).finish()
+    }
+}

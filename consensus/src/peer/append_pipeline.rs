@@ -1,0 +1,57 @@
+//! Passes a stream of append requests to Raft, without waiting for the disk between them.
+//!
+//! A follower applies an entry as soon as it learns that a quorum has it, also before its own sync.
+//! openraft's pipeline stops reading after 64 unanswered requests, and the commit index travels in
+//! the same stream. So the clients of a follower with a slow disk would wait for that disk.
+
+use std::sync::Arc;
+
+use futures_util::future::{FutureExt, maybe_done};
+use futures_util::stream::{self, Stream, StreamExt};
+use openraft::errors::RaftError;
+use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use proto::limits::{APPENDS_IN_FLIGHT_BYTES_MAX, APPENDS_IN_FLIGHT_MAX};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::unconstrained;
+
+use crate::apply::Raft;
+use crate::log::entry_size;
+use crate::peer::message;
+use crate::raft::types::TypeConfig;
+use crate::runtime;
+
+/// Returns the replies in the order of the requests. They end after the first that is no success.
+pub(super) fn append_all(
+    raft: Raft,
+    requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
+) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, RaftError<TypeConfig>>> {
+    let (submitted, unanswered) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
+    runtime::spawn(async move {
+        let free_bytes = Arc::new(Semaphore::new(APPENDS_IN_FLIGHT_BYTES_MAX));
+        let mut requests = std::pin::pin!(requests);
+        while let Some(request) = requests.next().await {
+            let bytes =
+                request.entries.iter().map(entry_size).sum::<usize>().min(APPENDS_IN_FLIGHT_BYTES_MAX);
+            let permits = free_bytes.clone().acquire_many_owned(bytes.try_into().unwrap_or(u32::MAX)).await;
+            let Ok(slot) = submitted.reserve().await else { return };
+            let raft = raft.clone();
+            let mut reply = Box::pin(maybe_done(async move {
+                let _permits = permits;
+                let (previous, last) = (request.prev_log_id, message::last_log_id(&request));
+                let response = raft.append_entries(request).await?;
+                Ok(message::append_result(&response, previous, last))
+            }));
+            // The first poll puts the request into Raft's queue, which keeps their order.
+            unconstrained(reply.as_mut()).now_or_never();
+            slot.send(reply);
+        }
+    });
+    stream::unfold(Some(unanswered), async |unanswered| {
+        let mut unanswered = unanswered?;
+        let mut reply = unanswered.recv().await?;
+        reply.as_mut().await;
+        let reply = reply.as_mut().take_output()?;
+        let continues = matches!(reply, Ok(Ok(_)));
+        Some((reply, continues.then_some(unanswered)))
+    })
+}

@@ -1,0 +1,29 @@
+//! Cuts a snapshot into the messages of its stream.
+
+use proto::peer::{SnapshotHead, SnapshotPart, SnapshotTail, snapshot_part};
+
+use crate::snapshot::{Checksum, SnapshotHandle};
+
+/// Sends a snapshot in parts. A closed receiver is not an error here, because the reply has the
+/// reason.
+pub(super) async fn send_parts(
+    head: SnapshotHead,
+    snapshot: SnapshotHandle,
+    parts: tokio::sync::mpsc::Sender<SnapshotPart>,
+) -> Result<(), std::io::Error> {
+    let part = |part| SnapshotPart { part: Some(part) };
+    if parts.send(part(snapshot_part::Part::Head(head))).await.is_err() {
+        return Ok(());
+    }
+    let (mut chunks, mut checksum) = (snapshot.chunks(), Checksum::default());
+    while let Some(chunk) = chunks.recv().await {
+        let chunk = chunk.map_err(|fault| std::io::Error::other(fault.to_string()))?;
+        checksum.add(&chunk);
+        if parts.send(part(snapshot_part::Part::Piece(chunk))).await.is_err() {
+            return Ok(());
+        }
+    }
+    let (bytes, crc) = checksum.get();
+    let _ = parts.send(part(snapshot_part::Part::Tail(SnapshotTail { bytes, crc }))).await;
+    Ok(())
+}

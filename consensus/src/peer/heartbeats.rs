@@ -1,0 +1,100 @@
+//! Sends the leader's heartbeats, also while openraft cannot.
+//!
+//! openraft's heartbeats carry the commit index, and detect a follower that has lost entries. But
+//! openraft sends none while it waits for the disk, and none to a follower whose last reply is
+//! late. Then this task sends *bare* heartbeats, which carry nothing but the term.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
+use proto::MemberId;
+use proto::limits::HEARTBEATS_IN_FLIGHT_MAX;
+use tokio::task::unconstrained;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::apply::Raft;
+use crate::election::leadership::Leadership;
+use crate::peer::Peers;
+use crate::peer::client::PeerClient;
+use crate::raft::types::Vote;
+use crate::runtime::watch_channel;
+
+/// When openraft last began a heartbeat to each member. Clones share the times.
+#[derive(Clone, Debug, Default)]
+pub(super) struct HeartbeatTimes(Arc<Mutex<BTreeMap<MemberId, Instant>>>);
+
+impl HeartbeatTimes {
+    pub(super) fn record(&self, member: MemberId) {
+        self.0.lock().insert(member, Instant::now());
+    }
+
+    fn last(&self, member: MemberId) -> Option<Instant> {
+        self.0.lock().get(&member).copied()
+    }
+}
+
+/// Sends heartbeats whenever this member leads.
+pub(crate) async fn send(raft: Raft, peers: Peers, mut leadership: watch_channel::Receiver<Leadership>) {
+    loop {
+        let known = *leadership.borrow_and_update();
+        tokio::select! {
+            biased;
+            changed = leadership.changed() => if changed.is_err() { return },
+            () = send_in_term(&raft, &peers, known.term), if known.is_self => {}
+        }
+    }
+}
+
+/// Runs until it is dropped.
+async fn send_in_term(raft: &Raft, peers: &Peers, term: u64) {
+    let election = peers.election();
+    let vote = Vote::new_committed(term, *raft.node_id());
+    let period = election.timeouts.near().heartbeat;
+    let leads_since = Instant::now();
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut calls = FuturesUnordered::new();
+    let mut in_flight: BTreeMap<MemberId, usize> = BTreeMap::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(member) = calls.next() => {
+                in_flight.entry(member).and_modify(|count| *count -= 1);
+                continue;
+            }
+            _ = ticks.tick() => {}
+        }
+        // openraft's metrics still name this member while openraft saves the vote of a later term.
+        let has_left = election.log.vote() != vote || election.leader_contact.is_transferred(term);
+        if has_left || !election.leader_lease.may_send_heartbeat(&election.quorum(term), leads_since) {
+            continue;
+        }
+        // The call only queues a command. If the queue is full, bare heartbeats follow.
+        let _ = unconstrained(raft.trigger().heartbeat()).now_or_never();
+        let members = raft.metrics().borrow_watched().membership_config.clone();
+        let others = members.membership().nodes().map(|(id, _)| *id).filter(|id| id != raft.node_id());
+        for member in others.map(MemberId::new) {
+            let last = peers.heartbeat_times().last(member).unwrap_or(leads_since).max(leads_since);
+            let count = in_flight.entry(member).or_default();
+            if last.elapsed() > period * 3 / 2 && *count < HEARTBEATS_IN_FLIGHT_MAX {
+                *count += 1;
+                let bare = AppendEntriesRequest {
+                    vote,
+                    prev_log_id: None,
+                    entries: Vec::new(),
+                    leader_commit: None,
+                };
+                calls.push(async move {
+                    // The client records the answer. openraft learns of a later term by itself.
+                    let _ = PeerClient::for_heartbeats(peers, member).heartbeat(bare).await;
+                    member
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Answers a leader's heartbeat without waiting for the disk.
+//!
+//! openraft answers when all entries that it has accepted are durable. But the answer acknowledges
+//! no entry. It says only that this member has voted in no later term, and the log knows that in
+//! memory.
+
+use futures_util::FutureExt;
+use openraft::raft::{StreamAppendError, StreamAppendResult};
+use proto::{MemberId, peer};
+use tokio::task::unconstrained;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::{PeerService, raft_stopped};
+use crate::election::leader_contact::ReceivedHeartbeat;
+use crate::election::quorum_view::MemberHealth;
+use crate::peer::message;
+use crate::raft::types::{TypeConfig, Vote};
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
+impl PeerService {
+    pub(super) async fn answer_heartbeat(
+        &self,
+        request: peer::AppendRequest,
+    ) -> Result<(StreamAppendResult<TypeConfig>, MemberHealth), Status> {
+        let election = &self.parts.election;
+        let (has_no_quorum, is_spare) = (request.alone, request.spare);
+        let request = message::decode_append(request)?;
+        if !request.entries.is_empty() {
+            return Err(Status::invalid_argument("a heartbeat has no entries"));
+        }
+        let term = request.vote.leader_id.term;
+        let own = election.log.vote().leader_id;
+        if own.term > term {
+            let higher = StreamAppendError::HigherVote(Vote::new(own.term, own.voted_for));
+            return Ok((Err(higher), MemberHealth::default()));
+        }
+        let leader = MemberId::new(request.vote.leader_id.voted_for);
+        let heartbeat = ReceivedHeartbeat { leader, term, at: Instant::now(), has_no_quorum, is_spare };
+        let health = election.heartbeat_accepted(heartbeat);
+        if election.stall_detector.log_hangs() {
+            return Err(Status::failed_precondition("an fsync of the log has not ended within syncLimit"));
+        }
+        let previous = request.prev_log_id;
+        // A log that lacks acknowledged entries was lost, and the leader must hear that from Raft.
+        let needs_raft = election.log.last() < previous;
+        #[cfg(any(test, feature = "simulation"))]
+        let needs_raft = needs_raft || is_injected(Bug::HeartbeatWaitsForDisk);
+        // Raft gets the heartbeat in any case, for its term and its commit index.
+        let appending = self.parts.raft.append_entries(request);
+        let response =
+            if needs_raft { Some(appending.await) } else { unconstrained(appending).now_or_never() };
+        let result = match response.transpose().map_err(raft_stopped)? {
+            Some(response) => message::append_result(&response, previous, previous),
+            None => Ok(previous),
+        };
+        #[cfg(any(test, feature = "simulation"))]
+        let result = match result {
+            Err(StreamAppendError::Conflict(_)) if is_injected(Bug::GapAcknowledged) => Ok(previous),
+            result => result,
+        };
+        Ok((result, health))
+    }
+}

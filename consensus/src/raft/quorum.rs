@@ -1,0 +1,61 @@
+//! Tells what a majority of the voters agrees on, as pure functions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::raft::types::Membership;
+
+/// The sets of voters: one, or two during a joint membership. A quorum is a majority of each.
+/// Without a membership there is no quorum.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct VoterSets(Arc<[BTreeSet<u64>]>);
+
+impl VoterSets {
+    pub(crate) fn of(membership: &Membership) -> Self {
+        Self(membership.get_joint_config().as_slice().into())
+    }
+
+    /// The voters of all sets.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = u64> {
+        self.0.iter().flatten().copied()
+    }
+
+    /// Whether the voters that fulfil `condition` are a quorum.
+    pub(crate) fn is_quorum(&self, condition: impl Fn(u64) -> bool) -> bool {
+        self.reached_by_quorum(|voter| condition(voter).then_some(())).is_some()
+    }
+
+    /// The greatest value that a quorum has reached. For 3, 7 and 9, that is 7.
+    pub(crate) fn reached_by_quorum<T: Ord + Copy>(&self, value: impl Fn(u64) -> Option<T>) -> Option<T> {
+        let reached_in = |voters: &BTreeSet<u64>| {
+            let mut values: Vec<Option<T>> = voters.iter().map(|voter| value(*voter)).collect();
+            values.sort_unstable_by(|one, other| other.cmp(one));
+            values.get(voters.len() / 2).copied().flatten()
+        };
+        self.0.iter().map(reached_in).min().flatten()
+    }
+}
+
+#[cfg(test)]
+impl VoterSets {
+    pub(crate) fn from_ids(sets: &[&[u64]]) -> Self {
+        Self(sets.iter().map(|voters| voters.iter().copied().collect()).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn value_of_a_quorum_is_the_least_among_the_majorities() {
+        // Voter 4 has no value, and each other voter has its id.
+        let reached = |sets| VoterSets::from_ids(sets).reached_by_quorum(|id| (id != 4).then_some(id));
+        assert_eq!(reached(&[&[3, 7, 9]]), Some(7));
+        assert_eq!(reached(&[&[3, 4, 9]]), Some(3));
+        assert_eq!(reached(&[&[3, 7, 8, 9]]), Some(7));
+        assert_eq!(reached(&[&[3, 7, 9], &[1, 2, 9]]), Some(2));
+        assert_eq!(reached(&[&[3, 7, 9], &[4, 9]]), None);
+        assert_eq!(reached(&[]), None);
+    }
+}

@@ -1,0 +1,186 @@
+//! Injects a fault that lasts, and requires the healthy majority to serve meanwhile.
+//!
+//! Other faults end after a moment, and an ensemble that merely waits for their end passes. So half
+//! of the seeds add this *liveness phase*, as TigerBeetle's simulator has it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::client_connection::SessionClient;
+use super::cluster::{RunningMember, SimCluster};
+use super::faults::end_faults;
+use super::lock_holders::{LockHolders, MOVING_TIMEOUT, STAYING_TIMEOUT};
+use crate::runtime::sim_process::TaskGroup;
+
+/// The time in which a majority must answer a write, in addition to `syncLimit`.
+const ADAPTATION_MAX: Duration = Duration::from_secs(8);
+
+/// A fault that a majority must outlast.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LastingFault {
+    /// Each sync of all members takes this many milliseconds.
+    SlowDisks(u64),
+    /// All members can send this many bytes per second.
+    SlowLinks(u64),
+    /// No sync of the victim ends.
+    HungDisk,
+    /// The victim's tasks of Raft stand still, and those for clients run.
+    BlockedRaft,
+    /// Nobody can call the victim, and its own calls pass.
+    ClosedInbound,
+    /// The victim can call nobody, and calls to it pass.
+    ClosedOutbound,
+    /// Only small messages of the victim arrive, as on a path with a wrong MTU.
+    LargeMessagesLost,
+    /// The victim and one other member cannot reach each other.
+    CutLink,
+    /// The victim reaches no other member.
+    Isolated,
+    /// The victim crashes, and only small messages pass between the others. They elect a leader
+    /// that can commit nothing, as during a long catch-up. No majority can work.
+    Outage,
+}
+
+impl LastingFault {
+    /// Begins the fault.
+    pub(super) fn inject(self, cluster: &SimCluster, victim: u64) {
+        let all = 1..=cluster.size;
+        let (name, number) = match self {
+            Self::SlowDisks(millis) => {
+                all.for_each(|member| cluster.set_disk_latency(member, millis * 9 / 10..millis, 0..millis));
+                ("lasting slow disks", millis)
+            }
+            Self::SlowLinks(bytes_per_second) => {
+                cluster.network.limit_bandwidth(all, bytes_per_second);
+                ("lasting slow links", bytes_per_second)
+            }
+            Self::HungDisk => {
+                cluster.log(victim).set_hangs(true);
+                ("lasting hung disks", victim)
+            }
+            Self::BlockedRaft => {
+                cluster.running(victim).inspect(|it| it.process.pause_except(Some(TaskGroup::Clients)));
+                ("lasting blocked threads", victim)
+            }
+            Self::ClosedInbound => {
+                cluster.network.close_ports(all.map(|caller| (caller, victim)));
+                ("lasting closed inbound ports", victim)
+            }
+            Self::ClosedOutbound => {
+                cluster.network.close_ports(all.map(|callee| (victim, callee)));
+                ("lasting closed outbound ports", victim)
+            }
+            Self::LargeMessagesLost => {
+                cluster.network.stall_large_messages(all.map(|receiver| (victim, receiver)));
+                ("lasting losses of large messages", victim)
+            }
+            Self::CutLink => {
+                let other = victim % cluster.voters + 1;
+                cluster.network.partition([(victim, other), (other, victim)]);
+                ("lasting cut links", victim)
+            }
+            Self::Isolated => {
+                cluster.partition(&[victim].into());
+                ("lasting isolations", victim)
+            }
+            Self::Outage => {
+                cluster.network.stall_large_messages(cluster.links());
+                cluster.crash(victim);
+                ("lasting outages", victim)
+            }
+        };
+        cluster.checker.record_fault(name, &[number]);
+    }
+
+    fn hits_all(self) -> bool {
+        matches!(self, Self::SlowDisks(_) | Self::SlowLinks(_))
+    }
+}
+
+/// Runs the liveness phase on an ensemble in which all members serve, and ends the fault.
+pub(super) async fn run(cluster: &Arc<SimCluster>) {
+    let rng = &cluster.rng;
+    let voters: Vec<u64> =
+        cluster.members().into_iter().filter(|(_, votes)| *votes).map(|(id, _)| id).collect();
+    // With fewer voters, or one that recovers its vote, the others are no majority.
+    if voters.len() < 3 || voters.iter().any(|voter| cluster.log(*voter).is_recovering()) {
+        return;
+    }
+    let Some(holders) = LockHolders::start(cluster, &voters).await else { return };
+    let slowest_sync = u64::try_from(cluster.sync_limit.as_millis()).unwrap_or(0) / 3;
+    let any_fault = rng.choose(&[
+        LastingFault::SlowDisks(slowest_sync / 4),
+        LastingFault::SlowDisks(slowest_sync),
+        LastingFault::SlowLinks(rng.choose(&[5_000, 20_000])),
+        LastingFault::HungDisk,
+        LastingFault::BlockedRaft,
+        LastingFault::ClosedInbound,
+        LastingFault::ClosedOutbound,
+        LastingFault::LargeMessagesLost,
+        LastingFault::CutLink,
+        LastingFault::Isolated,
+        LastingFault::Outage,
+    ]);
+    // Few seeds allow syncs that take longer than an election, so these get more of them.
+    let outlasts_elections = cluster.sync_limit / 3 > 2 * cluster.timeouts.election_max;
+    let fault =
+        if outlasts_elections && rng.chance(300) { LastingFault::SlowDisks(slowest_sync) } else { any_fault };
+    let victim = cluster.leader().filter(|_| rng.chance(700)).unwrap_or_else(|| rng.choose(&voters));
+    fault.inject(cluster, victim);
+    if fault == LastingFault::ClosedInbound {
+        holders.avoid(victim);
+    }
+    // The fault must outlast the sessions, and whatever gets `syncLimit`.
+    let sessions = if fault == LastingFault::Outage { 2 * MOVING_TIMEOUT } else { 2 * STAYING_TIMEOUT };
+    let end = Instant::now() + cluster.sync_limit.max(sessions) + rng.millis(0..2_000);
+    if matches!(fault, LastingFault::SlowDisks(_)) {
+        check_leader_stays(cluster, &voters, end).await;
+    }
+    sleep_until(end).await;
+    if fault.hits_all() && rng.chance(500) {
+        cluster.crash(victim);
+    }
+    let others: Vec<u64> = voters.iter().copied().filter(|voter| *voter != victim).collect();
+    if fault != LastingFault::Outage && !majority_writes(cluster, voters.len(), &others, fault).await {
+        let text = format!("no majority serves while {fault:?} lasts, with victim {victim}");
+        cluster.checker.report_violation(&text);
+    }
+    end_faults(cluster);
+    holders.finish(cluster).await;
+}
+
+/// Checks until `end` that no voter loses the leader that it has now.
+async fn check_leader_stays(cluster: &SimCluster, voters: &[u64], end: Instant) {
+    let leader_of = |member: &u64| cluster.running(*member)?.consensus.status().borrow().leader;
+    let before: Vec<_> = voters.iter().map(leader_of).collect();
+    while Instant::now() < end {
+        if !voters.iter().map(leader_of).eq(before.iter().copied()) {
+            return cluster.checker.report_violation("a voter has lost its leader to slow disks");
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Whether a quorum of the `others` opens a session for a new client. Of the two ends of a cut
+/// link, either may be left out.
+async fn majority_writes(cluster: &SimCluster, voters: usize, others: &[u64], fault: LastingFault) -> bool {
+    let needed = voters / 2 + usize::from(fault != LastingFault::CutLink);
+    let limit = ADAPTATION_MAX + cluster.sync_limit;
+    let write_at = async |member: &u64| {
+        let mut client = SessionClient::new((1 << 25) + member, 1_000).with_patience(limit);
+        loop {
+            if let Some(running) = cluster.running(*member).filter(RunningMember::serves)
+                && matches!(client.connect(cluster, running).await, Ok(Some(_)))
+            {
+                return;
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let writes: FuturesUnordered<_> = others.iter().map(write_at).collect();
+    timeout(limit, writes.take(needed).count()).await.is_ok()
+}

@@ -1,0 +1,77 @@
+//! A leader's thread is blocked, or its network works in part.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::super::run::runtime;
+use super::scenario::{all_serve, commits_within, fill_log, others, start_voters, status, with_defaults};
+use crate::runtime::injected_bugs::Bug;
+use crate::simulation::lasting_faults::LastingFault;
+
+/// If one member is hit, the clients of the others write again within this time.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+
+async fn others_write(bug: Option<Bug>, fault: LastingFault) -> bool {
+    let cluster = with_defaults(bug, 3);
+    let leader = start_voters(&cluster).await;
+    fault.inject(&cluster, leader);
+    commits_within(&cluster, &<[u64; 2]>::from(others(leader)), PAUSE_MAX).await
+}
+
+#[test]
+fn leader_that_cannot_work_is_replaced_in_time() {
+    use LastingFault::{BlockedRaft, ClosedInbound, ClosedOutbound, Isolated, LargeMessagesLost};
+    for fault in [BlockedRaft, ClosedInbound, ClosedOutbound, Isolated, LargeMessagesLost] {
+        assert!(runtime().block_on(others_write(None, fault)), "{fault:?}");
+    }
+    assert!(!runtime().block_on(others_write(Some(Bug::NoHandover), ClosedInbound)));
+}
+
+/// The log has 2 MB, and the link carries 20 kB in a second.
+#[test]
+fn new_leader_on_a_slow_link_does_not_send_its_log_again() {
+    runtime().block_on(async {
+        let cluster = with_defaults(None, 3);
+        let leader = start_voters(&cluster).await;
+        fill_log(&cluster, leader, 200).await;
+        all_serve(&cluster, &[1, 2, 3]).await;
+        LastingFault::SlowLinks(20_000).inject(&cluster, leader);
+        cluster.crash(leader);
+        assert!(commits_within(&cluster, &<[u64; 2]>::from(others(leader)), PAUSE_MAX).await);
+    });
+}
+
+/// It can call all voters, so it would win an election.
+#[test]
+fn leader_that_nobody_can_call_does_not_return() {
+    runtime().block_on(async {
+        let cluster = with_defaults(None, 3);
+        let leader = start_voters(&cluster).await;
+        LastingFault::ClosedInbound.inject(&cluster, leader);
+        sleep(PAUSE_MAX).await;
+        let after_handover = status(&cluster, others(leader).0);
+        assert!(after_handover.leader.is_some_and(|it| it.get() != leader), "{after_handover:?}");
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(status(&cluster, others(leader).0).term, after_handover.term);
+    });
+}
+
+/// Whether a leader that was once slow lets its confirmation age when it is cut off or blocked.
+async fn confirmation_ages(fault: LastingFault) -> bool {
+    let cluster = with_defaults(None, 3);
+    (1..=3).for_each(|member| cluster.set_disk_latency(member, 1_000..1_001, 0..1));
+    let leader = start_voters(&cluster).await;
+    (1..=3).for_each(|member| cluster.set_disk_latency(member, 0..1, 0..1));
+    fault.inject(&cluster, leader);
+    sleep(Duration::from_secs(1)).await;
+    // No later leader can have ended a session with the shortest timeout, one second, by now.
+    cluster.running(leader).unwrap().consensus.sessions_confirmed_at().elapsed() > Duration::from_millis(500)
+}
+
+#[test]
+fn right_to_serve_ends_without_a_quorum_also_after_a_slow_start() {
+    for fault in [LastingFault::Isolated, LastingFault::BlockedRaft] {
+        assert!(runtime().block_on(confirmation_ages(fault)), "{fault:?}");
+    }
+}

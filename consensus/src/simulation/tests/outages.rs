@@ -1,0 +1,75 @@
+//! Sessions do not age while the ensemble cannot serve their clients.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::SessionId;
+use tokio::time::sleep;
+
+use super::super::run::runtime;
+use super::scenario::{
+    all_serve, fill_log, others, start, start_voters, status, wait_for, wait_for_status, with_defaults,
+};
+use crate::runtime::injected_bugs::Bug;
+use crate::simulation::client_connection::SessionClient;
+use crate::simulation::cluster::SimCluster;
+
+const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
+
+async fn open_session(cluster: &SimCluster, member: u64) -> SessionId {
+    let mut client = SessionClient::new(1 << 20, SESSION_TIMEOUT.as_millis().try_into().unwrap());
+    client.connect(cluster, cluster.running(member).unwrap()).await.unwrap().unwrap().session
+}
+
+fn has_ended(cluster: &SimCluster, member: u64, session: SessionId) -> bool {
+    cluster.running(member).unwrap().recorder.has_closed(session)
+}
+
+/// The leader dies while a follower is far behind. The third member leads, but commits nothing
+/// until that follower has caught up. Returns whether a session survives that.
+async fn session_outlives_a_catch_up(bug: Option<Bug>) -> bool {
+    let cluster = with_defaults(bug, 3);
+    let leader = start_voters(&cluster).await;
+    let (current, behind) = others(leader);
+    cluster.crash(behind);
+    fill_log(&cluster, leader, 40).await;
+    let session = open_session(&cluster, current).await;
+    // The catch-up takes ten seconds.
+    cluster.network.limit_bandwidth([current], 40_000);
+    cluster.crash(leader);
+    start(&cluster, [behind]);
+    all_serve(&cluster, &[current, behind]).await;
+    sleep(SESSION_TIMEOUT / 2).await;
+    !has_ended(&cluster, current, session)
+}
+
+#[test]
+fn sessions_outlive_a_catch_up() {
+    assert!(runtime().block_on(session_outlives_a_catch_up(None)));
+    assert!(!runtime().block_on(session_outlives_a_catch_up(Some(Bug::SessionsAgeInOutage))));
+}
+
+/// Whether a session that was idle before an outage has its full timeout afterwards.
+async fn session_has_its_full_timeout(bug: Option<Bug>) -> bool {
+    let cluster = with_defaults(bug, 3);
+    let leader = start_voters(&cluster).await;
+    let term = status(&cluster, leader).term;
+    let session = open_session(&cluster, leader).await;
+    sleep(SESSION_TIMEOUT / 2).await;
+    // The followers cannot reach each other either, so the leader stays.
+    cluster.network.partition(cluster.links());
+    sleep(2 * SESSION_TIMEOUT).await;
+    cluster.partition(&BTreeSet::from([others(leader).0]));
+    wait_for_status(&cluster, leader, "has a quorum again", |it| it.leader.is_some()).await;
+    assert_eq!(status(&cluster, leader).term, term);
+    sleep(SESSION_TIMEOUT).await;
+    let has_lived = !has_ended(&cluster, leader, session);
+    wait_for(&cluster, "the session expires", || has_ended(&cluster, leader, session).then_some(())).await;
+    has_lived
+}
+
+#[test]
+fn regained_quorum_gives_full_timeouts() {
+    assert!(runtime().block_on(session_has_its_full_timeout(None)));
+    assert!(!runtime().block_on(session_has_its_full_timeout(Some(Bug::SessionsAgeInOutage))));
+}

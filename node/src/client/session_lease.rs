@@ -1,0 +1,135 @@
+//! Decides for how long this member may answer a client, by the connection's own clock.
+//!
+//! A member answers pings and reads itself, and reports them to the leader afterwards. If these
+//! reports stop arriving, the client feels safe while its ephemeral znodes are about to be deleted.
+//! So the right to answer is a deadline, which each confirmed report renews. Whatever is blocked or
+//! cut off on the way to the quorum ends the service by doing nothing.
+//!
+//! Clients ping after a third of their timeout. So the session lives for at least two thirds of it
+//! after the last confirmation, and the connection closes after half of it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// How often a connection that waits for a confirmation looks for it, in each session timeout.
+const CHECKS_PER_TIMEOUT: u32 = 64;
+
+/// What a connection may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lease {
+    /// It may answer requests.
+    Valid,
+    /// It must wait for a confirmation.
+    InDoubt,
+    /// It must close, so that its client tries another member in time.
+    Lost,
+}
+
+/// The right to answer for one session.
+#[derive(Debug)]
+pub(super) struct SessionLease {
+    timeout: Duration,
+    /// When the connect request arrived. Its entry in the log has confirmed the session.
+    attached_at: Instant,
+    /// The newest sign of life of the client that the leader is known to have.
+    confirmed_touch: Instant,
+    /// The next one after that, and the last.
+    unconfirmed_touches: Option<(Instant, Instant)>,
+    in_doubt_since: Option<Instant>,
+    check_at: Instant,
+}
+
+impl SessionLease {
+    pub(super) fn new(timeout: Duration, attached_at: Instant) -> Self {
+        Self {
+            timeout,
+            attached_at,
+            confirmed_touch: attached_at,
+            unconfirmed_touches: None,
+            in_doubt_since: None,
+            check_at: attached_at,
+        }
+    }
+
+    /// Records a sign of life of the client, which the next report will carry.
+    pub(super) fn touched(&mut self, now: Instant) {
+        self.unconfirmed_touches = Some((self.unconfirmed_touches.map_or(now, |(first, _)| first), now));
+    }
+
+    /// Judges the lease. All signs of life before `confirmed_at` have reached a leader.
+    pub(super) fn check(&mut self, now: Instant, confirmed_at: Instant) -> Lease {
+        match self.unconfirmed_touches {
+            Some((_, last)) if last < confirmed_at => {
+                (self.confirmed_touch, self.unconfirmed_touches) = (last, None)
+            }
+            Some((first, last)) if first < confirmed_at => {
+                (self.confirmed_touch, self.unconfirmed_touches) = (first, Some((last, last)));
+            }
+            _ => {}
+        }
+        self.check_at = now + self.timeout / CHECKS_PER_TIMEOUT;
+        let doubt_at = confirmed_at.max(self.attached_at) + self.timeout * 3 / 8;
+        if now < doubt_at {
+            self.in_doubt_since = None;
+            // A client that pings late has less time left than others.
+            if now < self.confirmed_touch + self.timeout {
+                self.check_at = doubt_at;
+                return Lease::Valid;
+            }
+        } else if now >= *self.in_doubt_since.get_or_insert(now) + self.timeout / 8 {
+            // The last eighth counts from the first check, so that the next report has its chance
+            // after a pause of this process.
+            return Lease::Lost;
+        }
+        Lease::InDoubt
+    }
+
+    /// When to check again if nothing else happens.
+    pub(super) fn check_at(&self) -> Instant {
+        self.check_at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Lease::{InDoubt, Lost, Valid};
+    use super::*;
+
+    /// Checks a session of 8 s. Each row is (now, a request arrives, last confirmation, lease),
+    /// with times in milliseconds.
+    fn check(rows: &[(u64, bool, u64, Lease)]) {
+        let start = Instant::now();
+        let at = |millis| start + Duration::from_millis(millis);
+        let mut lease = SessionLease::new(Duration::from_secs(8), start);
+        for &(now, is_touched, confirmed, expected) in rows {
+            if is_touched {
+                lease.touched(at(now));
+            }
+            assert_eq!(lease.check(at(now), at(confirmed)), expected, "at {now} ms");
+            assert!(lease.check_at() > at(now));
+        }
+    }
+
+    #[test]
+    fn connection_closes_after_half_of_the_timeout_without_a_confirmation() {
+        check(&[
+            (2_600, true, 2_500, Valid),
+            (5_499, true, 2_500, Valid),
+            (5_500, false, 2_500, InDoubt),
+            (6_499, true, 2_500, InDoubt),
+            (6_500, false, 2_500, Lost),
+        ]);
+    }
+
+    #[test]
+    fn paused_member_answers_nothing_until_it_has_a_new_confirmation() {
+        check(&[(6_000, true, 100, InDoubt), (6_100, false, 6_050, Valid)]);
+        check(&[(6_000, true, 100, InDoubt), (7_000, false, 100, Lost)]);
+    }
+
+    #[test]
+    fn late_ping_extends_the_lease_only_when_it_is_confirmed() {
+        check(&[(7_900, true, 7_800, Valid), (8_000, true, 7_800, InDoubt), (8_100, false, 7_950, Valid)]);
+    }
+}
