@@ -2,7 +2,8 @@
 //
 // CORRAL_DISK_FAULTS names a file with one line: the call that fails (`write` or `sync`), the error
 // number, and a part of the path of the affected files. Or `slow`, the delay of each sync in
-// microseconds, and a part of the path. The file is read at each call, so a test can change it.
+// microseconds, and a part of the path. Or `hang 1` and a part of the path: writes and syncs wait
+// for as long as the line is there. The file is read at each call, so a test can change it.
 //
 // If a file exists with this name and the ending `.synced`, the path of each synced file is added
 // to it.
@@ -53,6 +54,7 @@ static int number(const char *operation, int fd) {
 }
 
 static int fails(const char *operation, int fd) {
+  while (number("hang", fd) != 0) usleep(20000);
   int error = number(operation, fd);
   if (error != 0) errno = error;
   return error != 0;

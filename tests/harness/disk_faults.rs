@@ -20,6 +20,8 @@ pub enum DiskFault {
     SyncError,
     /// Each sync takes longer by this time, as on a network disk.
     SlowSync(Duration),
+    /// No write and no sync ends until the fault is removed.
+    Hang,
 }
 
 impl DiskFault {
@@ -32,6 +34,7 @@ impl DiskFault {
             Self::WriteError => ("write", 5),
             Self::SyncError => ("sync", 5),
             Self::SlowSync(delay) => ("slow", delay.as_micros()),
+            Self::Hang => ("hang", 1),
         };
         format!("{operation} {number} {part_of_path}\n")
     }

@@ -47,6 +47,8 @@ struct LinkState {
     forward_bytes_max: Option<usize>,
     /// Time that data takes in each direction.
     delay: Duration,
+    /// Bytes per second of each connection in each direction.
+    bandwidth: Option<u32>,
     /// All data since [`Relay::start_capture`].
     capture: Option<Vec<u8>>,
     /// Both sockets of each connection.
@@ -115,6 +117,11 @@ impl Relay {
     /// once.
     pub fn set_round_trip(&self, round_trip: Duration) {
         self.link.update(|state| state.delay = round_trip / 2);
+    }
+
+    /// Limits each connection to this many bytes per second in each direction.
+    pub fn limit_bandwidth(&self, bytes_per_second: u32) {
+        self.link.update(|state| state.bandwidth = Some(bytes_per_second));
     }
 
     /// Keeps a copy of all data from now on.
@@ -240,6 +247,10 @@ impl Link {
         };
         for (due, piece) in pieces {
             thread::sleep(due.saturating_duration_since(Instant::now()));
+            let bandwidth = self.lock().bandwidth;
+            thread::sleep(
+                bandwidth.map_or(Duration::ZERO, |it| Duration::from_secs(piece.len() as u64) / it),
+            );
             let fits = |state: &LinkState| {
                 direction == Direction::Backward
                     || state.forward_bytes_max.is_none_or(|max| piece.len() <= max)

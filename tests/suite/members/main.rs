@@ -12,6 +12,7 @@ mod exactly_once;
 mod explain;
 mod failover;
 mod graceful_shutdown;
+mod gray_failures;
 mod hostile;
 mod lagging_members;
 mod limits;

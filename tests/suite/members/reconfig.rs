@@ -143,6 +143,22 @@ fn reconfig_to_unreachable_majority_is_rejected() {
 }
 
 #[test]
+fn leader_that_moves_to_a_port_where_it_does_not_listen_hands_over() {
+    if ServerKind::under_test().is_apache() {
+        return; // ZooKeeper listens on the new port at once.
+    }
+    let ensemble = start_first(3, 3);
+    ensemble.wait_until_recovered();
+    let leader = ensemble.wait_for_leader();
+    let line = format!("server.{leader}=127.0.0.1:1:2:participant;{}", ensemble.address(leader).port());
+    assert_eq!(open_as_super_user(&ensemble, leader).call(&join(&line).to_op()).err, 0);
+    harness::wait::until("another member led", || ensemble.leader().filter(|id| *id != leader));
+    for id in ensemble.others(leader) {
+        harness::wait::until("it served", || harness::accepts_sessions(ensemble.address(id)).then_some(()));
+    }
+}
+
+#[test]
 fn voter_that_a_quorum_needs_does_not_move_while_another_is_down() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper lets an empty member vote.

@@ -1,0 +1,159 @@
+//! Tests members whose disk, log output or network is slow or half broken, and what they say.
+
+use std::fs::{self, File, Permissions};
+use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
+
+use harness::codes::NO_NODE;
+use harness::disk_faults::DiskFault;
+use harness::op::flags::{EPHEMERAL, PERSISTENT};
+use harness::session::Session;
+use harness::{
+    Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_binary, output_text, run_corral, wait,
+};
+use rustix::fs::{CWD, FileType, Mode, OFlags};
+
+/// Session timeout that outlasts every fault of these tests.
+const TIMEOUT_MS: i32 = 60_000;
+
+const LOG_DISK: &str = "/data/log/";
+
+fn options() -> EnsembleOptions {
+    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(3) };
+    options.with_admin().with_config_line(&format!("maxSessionTimeout={TIMEOUT_MS}"))
+}
+
+/// Writes through these members, and waits for as long as that takes.
+#[track_caller]
+fn write_through(ensemble: &Ensemble, members: &[usize]) {
+    let addresses: Vec<_> = members.iter().map(|id| ensemble.address(*id)).collect();
+    let mut session = Session::open(&addresses, TIMEOUT_MS).unwrap();
+    assert_eq!(session.call_until_answered(&Op::set_data("/", b"", -1)).unwrap().err, 0);
+}
+
+/// Waits until a command at this member prints this text.
+#[track_caller]
+fn wait_for_text(ensemble: &Ensemble, id: usize, command: &[&str], text: &str) {
+    let mut last = String::new();
+    let found = wait::within(wait::TIMEOUT / 2, || {
+        last = ensemble.ask(id, command).to_string();
+        last.contains(text).then_some(())
+    });
+    assert!(found.is_some(), "{command:?} never said `{text}`: {last}");
+}
+
+/// Starts members whose standard error is a pipe that only the test reads.
+fn start_with_pipes(options: &EnsembleOptions) -> (Ensemble, Vec<File>) {
+    let mut ensemble = Ensemble::prepare(options);
+    let mut pipes = Vec::new();
+    for id in ensemble.ids() {
+        let (script, pipe) = (ensemble.directory(id).join("corral"), ensemble.directory(id).join("pipe"));
+        rustix::fs::mknodat(CWD, &pipe, FileType::Fifo, Mode::RWXU, 0).unwrap();
+        pipes.push(rustix::fs::open(&pipe, OFlags::RDWR | OFlags::NONBLOCK, Mode::empty()).unwrap().into());
+        let binary = corral_binary().unwrap();
+        let text = format!("#!/bin/sh\nexec '{}' \"$@\" 2>'{}'\n", binary.display(), pipe.display());
+        fs::write(&script, text).unwrap();
+        fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
+        ensemble.set_binary(id, Some(script));
+    }
+    ensemble.start_all();
+    ensemble.wait_until_recovered();
+    (ensemble, pipes)
+}
+
+#[test]
+fn leader_with_a_blocked_log_output_goes_on_and_says_so() {
+    let (ensemble, pipes) = start_with_pipes(&options().with_slow_elections());
+    let leader = ensemble.wait_for_leader();
+    let (mut holder, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
+    assert_eq!(holder.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);
+    let mut pipe = &pipes[leader - 1];
+    while pipe.write(b"\n").is_ok() {}
+
+    // The leader logs the expiry of this session.
+    let (mut silent, _) = Connection::open(ensemble.address(leader), 4_000);
+    assert_eq!(silent.call(&Op::create("/silent", b"", EPHEMERAL)).err, 0);
+    wait::until("the session expired", || {
+        (holder.call(&Op::exists("/silent", false)).err == NO_NODE).then_some(())
+    });
+    assert_eq!(holder.call(&Op::set_data("/lock", b"", -1)).err, 0);
+    wait_for_text(&ensemble, leader, &["status"], "has a blocked log output");
+
+    let mut output = Vec::new();
+    wait::until("the line was written", || {
+        let _would_block = pipe.read_to_end(&mut output);
+        String::from_utf8_lossy(&output).contains("expiring session").then_some(())
+    });
+    assert_eq!(ensemble.wait_for_leader(), leader);
+}
+
+#[test]
+fn hung_disk_of_the_leader_is_named_and_another_member_takes_over() {
+    let ensemble = Ensemble::start_voting(&options().with_disk_faults());
+    let leader = ensemble.wait_for_leader();
+    let others = ensemble.others(leader);
+    ensemble.set_disk_fault(leader, Some((DiskFault::Hang, LOG_DISK)));
+    write_through(&ensemble, &others);
+
+    wait_for_text(&ensemble, others[0], &["status"], &format!("{leader} has a disk that hangs"));
+    ensemble.wait_for_line(leader, &["WARN", "work is overdue", "fsync of the log's disk"]);
+    wait::until("the health check named the disk", || {
+        let health = run_corral(&["health", &ensemble.address(leader).to_string()]);
+        (!health.status.success() && output_text(&health).contains("disk")).then_some(())
+    });
+    wait::until("another member led", || ensemble.leader().filter(|id| *id != leader));
+    write_through(&ensemble, &others);
+
+    ensemble.set_disk_fault(leader, None);
+    write_through(&ensemble, &[leader]);
+    ensemble.wait_for_line(leader, &["overdue work has ended"]);
+}
+
+#[test]
+fn writes_that_wait_for_hung_disks_are_explained() {
+    let ensemble = Ensemble::start_voting(&options().with_disk_faults());
+    let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    for id in ensemble.ids() {
+        ensemble.set_disk_fault(id, Some((DiskFault::Hang, LOG_DISK)));
+    }
+    client.send(&Op::set_data("/", b"", -1)).unwrap();
+    let answer = ensemble.wait_for_verdict(1, &["explain", "writes"], "stuck");
+    assert!(answer.to_string().contains("an fsync of the log's disk has not ended"), "{answer:#}");
+}
+
+#[test]
+fn disks_that_become_slow_still_elect_a_leader() {
+    let mut ensemble = Ensemble::start_voting(&options().with_disk_faults());
+    for id in ensemble.ids() {
+        ensemble.set_disk_fault(id, Some((DiskFault::SlowSync(Duration::from_millis(400)), LOG_DISK)));
+    }
+    let leader = ensemble.wait_for_leader();
+    ensemble.kill(leader);
+    write_through(&ensemble, &ensemble.others(leader));
+}
+
+#[test]
+fn leader_that_nobody_can_call_is_replaced_and_its_links_are_named() {
+    let ensemble = Ensemble::start_voting(&options().with_relays());
+    let leader = ensemble.wait_for_leader();
+    let others = ensemble.others(leader);
+    for other in &others {
+        ensemble.relay(*other, leader).unwrap().disconnect();
+    }
+    write_through(&ensemble, &others);
+    wait_for_text(&ensemble, others[0], &["status"], &format!("one-way link to member {leader}"));
+}
+
+#[test]
+fn large_write_passes_a_slow_link() {
+    let ensemble = Ensemble::start_voting(&options().with_relays().with_slow_elections());
+    let leader = ensemble.wait_for_leader();
+    for other in ensemble.others(leader) {
+        ensemble.relay(leader, other).unwrap().limit_bandwidth(250_000);
+    }
+    let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
+    let data: Vec<u8> = std::iter::repeat_with(|| fastrand::u8(..)).take(900_000).collect();
+    assert_eq!(client.call(&Op::create("/large", &data, PERSISTENT)).err, 0);
+    write_through(&ensemble, &ensemble.others(leader));
+}
