@@ -138,6 +138,20 @@ groups:
             Run `corral explain writes` to see whether writes wait for this disk. Move other
             programs off the disk, or put `dataLogDir` on a faster one.
 
+      # A client's write is left out, because it only shows the effect of the other kinds.
+      - alert: CorralWorkStuck
+        expr: corral_unfinished_work_ms{key!="client_write"} > 2000
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            The {{ $labels.key }} of {{ $labels.instance }} has been unfinished for
+            {{ printf "%.0f" $value }} ms
+          action: >-
+            Run `corral status`, which names the disk, the thread or the link. Stop no other member
+            meanwhile. See "Slow or half broken" in docs/operations.md.
+
       # A member keeps 512 file descriptors for itself, and clients get the rest.
       - alert: CorralConnectionsNearLimit
         expr: process_open_fds{job=~".*corral.*"} > 0.8 * (process_max_fds - 512)
