@@ -2,7 +2,7 @@
 # Builds the server of an earlier commit for the tests of upgrades, and prints the path of the binary.
 # It is built once, with the dependencies that the tests have compiled already, and kept in the cache.
 # With --check it only tells whether this clone has the source.
-# Usage: released.sh [--check] first|previous
+# Usage: released.sh [--check] first|second|previous
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -10,8 +10,9 @@ cd "$(dirname "$0")/../.."
 # one of the server's package, which makes cargo build the server.
 case ${!#} in
     first) commit=dd4e82473d7b24c1166b24b62c966fa6f00a4a9e test=client ;;
-    previous) commit=d418bb7210a15b49d7c81443a2ac6da711a555d6 test=invalid_configuration ;;
-    *) echo "usage: released.sh [--check] first|previous" >&2 && exit 2 ;;
+    second) commit=d418bb7210a15b49d7c81443a2ac6da711a555d6 test=invalid_configuration ;;
+    previous) commit=812f0ac7ad2f05f17bacfb37418b4c06ecda2b8f test=invalid_configuration ;;
+    *) echo "usage: released.sh [--check] first|second|previous" >&2 && exit 2 ;;
 esac
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
@@ -50,7 +51,8 @@ if [ ! -x "$binary" ]; then
         rm -rf "$CARGO_TARGET_DIR"/debug/{deps/lib,deps/,build/,.fingerprint/}"$package"-*
     done
     # The selected packages decide the features of the dependencies, so all are selected.
-    (cd "$sources" && cargo test --quiet "${rocksdb[@]}" --workspace --test $test --no-run) >&2
+    # Cargo stays in this folder, so that it uses today's compiler flags.
+    cargo test --quiet "${rocksdb[@]}" --manifest-path "$sources/Cargo.toml" --workspace --test $test --no-run >&2
     mv "$CARGO_TARGET_DIR/debug/corral" "$binary.part"
     mv "$binary.part" "$binary"
     rm -rf "$target/released"

@@ -1,6 +1,7 @@
 //! Tests upgrades from the preview builds, and downgrades until the feature level is raised.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -39,7 +40,7 @@ fn replace_all(ensemble: &mut Ensemble, load: &Load, binary: Option<&PathBuf>) {
     }
 }
 
-/// The script that builds the server of an earlier commit, `first` or `previous`.
+/// The script that builds the server of an earlier commit, `first`, `second` or `previous`.
 fn released(arguments: &[&str]) -> Command {
     let mut script = Command::new(root().join("deploy/build/released.sh"));
     script.args(arguments);
@@ -60,9 +61,10 @@ fn main() -> ExitCode {
         })
         .with_ignored_flag(is_ignored || ServerKind::under_test().is_apache())
     };
-    // Only `make check-release` builds the first preview build.
+    // Only `make check-release` builds the first two preview builds.
     let trials = vec![
         trial("previous_build_and_this_one_work_together", works_with_previous_build, !has_previous),
+        trial("second_preview_and_this_build_work_together", works_with_second_preview, true),
         trial("rolling_upgrade_and_return_lose_no_write_before_the_level_is_raised", raises_level, true),
         trial("backup_of_a_newer_level_is_refused_by_the_first_preview", refuses_newer_backup, true),
     ];
@@ -72,7 +74,7 @@ fn main() -> ExitCode {
 /// Starts members with the old binary. Under load, upgrades them, goes back, and upgrades again.
 fn upgrade_and_return(old: &PathBuf) -> (Ensemble, Load) {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
-    // The old binary ignores the key, and must read the frames that the new one writes with it.
+    // An old binary that ignores the key must still read the frames that are written with it.
     ensemble.append_config_line(2, "corral.overlapSyncs=true");
     for id in ensemble.ids() {
         ensemble.set_binary(id, Some(old.clone()));
@@ -91,6 +93,30 @@ fn upgrade_and_return(old: &PathBuf) -> (Ensemble, Load) {
 
 fn works_with_previous_build() {
     let old = earlier_build("previous");
+    let (mut ensemble, load) = upgrade_and_return(&old);
+    // Each build leads the other, and elects a leader together with it.
+    ensemble.stop(3);
+    ensemble.set_binary(3, Some(old));
+    ensemble.start_member(3);
+    let mut leaders = BTreeSet::new();
+    wait::until("both builds had led", || {
+        ensemble.wait_until_serving();
+        let leader = ensemble.wait_for_leader();
+        ensemble.kill(leader);
+        load.wait_for_progress(WRITES_PER_STEP);
+        ensemble.start_member(leader);
+        leaders.insert(leader == 3);
+        (leaders.len() == 2).then_some(())
+    });
+    ensemble.wait_until_serving();
+    for id in [1, 3] {
+        ensemble.wait_for_verdict(id, &["status"], "healthy");
+    }
+    check_load(&ensemble.addresses(), &load.pause());
+}
+
+fn works_with_second_preview() {
+    let old = earlier_build("second");
     let (mut ensemble, load) = upgrade_and_return(&old);
     ensemble.stop(3);
     ensemble.set_binary(3, Some(old));
