@@ -85,7 +85,7 @@ test-stalled: test-programs simulated-program ## run `make test`, and pause its 
 	@tests/stall.sh 2 $(or $(EVERY),30) $(MAKE) test
 
 check-release: test-programs test-packages packages ## test optimized packages, `cargo install`, bindings, advisories, Kubernetes, checkers, fuzzing
-	@deploy/build/released.sh first >/dev/null
+	@for build in first second; do deploy/build/released.sh $$build || exit 1; done >/dev/null
 	@consensus/rocksdb_build/compare_bindings.sh
 	@source <(tests/packages/containers.sh $(TARGET)/static/corral) && export CORRAL_BIN=$(TARGET)/static/corral && \
 		$(NEXTEST) --run-ignored all -E 'binary(containers) | binary(upgrade)'
@@ -153,8 +153,9 @@ bench: ## benchmark single functions in one process, and count system calls (BEN
 	@$(RELEASE) bench --locked -p proto -p machine -p consensus --bench '*' -- $(BENCH)
 	@$(if $(BENCH),,$(MAKE) system-calls)
 
-failover: build test-packages ## measure how long clients cannot write when the leader fails (FAILOVER="--fault freeze --times 50")
-	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin failover-gap -- $(FAILOVER)
+failover: build test-packages ## measure the pause after a kill (FAILOVER="--fault freeze --times 50"), and all faults beside ZooKeeper: an hour, as root (TABLE="--rows fsync")
+	@$(if $(TABLE),,export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin failover-gap -- $(FAILOVER))
+	@$(if $(FAILOVER),,CORRAL_BIN=$(BUILT) tests/bench/fault_table/run.sh $(TABLE))
 
 compare: build test-packages ## measure ZooKeeper 3.9.5, etcd, Corral and the floor of the machine: an hour (COMPARE="--rows set-32,get-32 --turns 1")
 	@deploy/build/profile_age.sh

@@ -52,6 +52,10 @@ for purpose in "$@"; do
             need iptables command -v iptables
             need openssl command -v openssl
             ;;
+        network)
+            need iproute2 command -v tc
+            need iptables command -v iptables
+            ;;
         monitoring)
             need prometheus command -v promtool
             ;;

@@ -1,0 +1,101 @@
+"""Runs each fault against ZooKeeper 3.9.5 and Corral, and prints the table in Markdown.
+
+Exits with 1 if Corral is worse in any row. The logs of each trial stay in the output folder.
+"""
+
+import argparse
+import json
+import re
+import shutil
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from faults import FAULTS, ONE, ROWS
+from trial import FAULT_SECONDS, Result
+
+SERVERS = ("corral", "zookeeper")
+
+# A pause counts as longer from `factor * ZooKeeper's + seconds` on.
+NOISE_FACTOR = 1.25
+NOISE_SECONDS = 1.0
+
+TRIAL_SECONDS_MAX = 300
+
+
+def run_trial(server: str, row: str, output: Path) -> Result | None:
+    """Returns `None` if the ensemble has not started or not recovered."""
+    folder = output / f"{row}.{server}"
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
+    namespaces = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
+    trial = [sys.executable, "-B", str(Path(__file__).with_name("trial.py")), server, row, str(folder)]
+    with open(folder / "trial.log", "w") as log:
+        limit = ["timeout", "--foreground", "--signal", "KILL", str(TRIAL_SECONDS_MAX)]
+        ended = subprocess.run([*limit, *namespaces, *trial], stdout=subprocess.PIPE, stderr=log, check=False)
+    for disk in folder.glob("*/*-disk"):
+        shutil.rmtree(disk)
+    return Result(**json.loads(ended.stdout)) if ended.returncode == 0 else None
+
+
+def shortcomings(row: str, corral: Result | None, zookeeper: Result | None) -> list[str]:
+    """Lists in what Corral fails its promises, or is worse than ZooKeeper."""
+    if corral is None:
+        return ["no result"]
+    name, target = row.rsplit(".", 1)
+    pause_max = FAULTS[name].pause_max if target in ONE else None
+    found = {
+        "lost writes": corral.lost > 0,
+        "second lock holder": corral.second_holders > 0,
+        "others wait": pause_max is not None and corral.pause_of_others > pause_max,
+    }
+    if zookeeper is not None:
+        pauses = [(it.pause_of_others, it.pause_of_all) for it in (corral, zookeeper)]
+        found["longer pause"] = any(own > NOISE_FACTOR * peer + NOISE_SECONDS for own, peer in zip(*pauses))
+        found["more expiries"] = corral.expired > zookeeper.expired
+    return [text for text, is_found in found.items() if is_found]
+
+
+def cells(result: Result | None) -> list[str]:
+    """The columns of one server."""
+    if result is None:
+        return ["?"] * 5
+    pauses = [f"{pause:.1f}" for pause in (result.pause_of_others, result.pause_of_all)]
+    return [*pauses, *map(str, (result.expired, result.second_holders, result.lost))]
+
+
+def main() -> int:
+    """Returns the exit code."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rows", default="", help="a regular expression, such as `fsync.*leader`")
+    parser.add_argument("--servers", nargs="+", choices=SERVERS, default=SERVERS)
+    parser.add_argument("--jobs", type=int, default=2, help="trials that run at the same time")
+    parser.add_argument("--output", type=Path, required=True, help="folder for the logs")
+    arguments = parser.parse_args()
+    rows = [row for row in ROWS if re.search(arguments.rows, row)]
+    if not rows:
+        parser.error(f"no row matches; the rows are {' '.join(ROWS)}")
+
+    print(f"Each fault lasts {FAULT_SECONDS} s. Each cell is Corral / ZooKeeper; `?` is no result.\n")
+    print(
+        "| fault | hits | pause of others, s | of all, s | expired | second holders | lost writes | worse |"
+    )
+    print("|---|---|---:|---:|---:|---:|---:|---|")
+    is_worse = False
+    output = arguments.output.resolve()
+    with ThreadPoolExecutor(arguments.jobs) as pool:
+        trials = {
+            (row, it): pool.submit(run_trial, it, row, output) for row in rows for it in arguments.servers
+        }
+        for row in rows:
+            corral, zookeeper = (trials[row, it].result() if (row, it) in trials else None for it in SERVERS)
+            worse = shortcomings(row, corral, zookeeper) if "corral" in arguments.servers else []
+            is_worse |= bool(worse)
+            figures = [f"{own} / {peer}" for own, peer in zip(cells(corral), cells(zookeeper))]
+            print("|", " | ".join([*row.rsplit(".", 1), *figures, ", ".join(worse)]), "|", flush=True)
+    return int(is_worse)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

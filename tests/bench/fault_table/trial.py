@@ -1,0 +1,117 @@
+"""Runs one row with one server, and prints its result as JSON.
+
+    trial.py SERVER ROW FOLDER
+
+It needs namespaces of its own for the network and for process ids. They end all members with it.
+"""
+
+import json
+import logging
+import os
+import signal
+import sys
+import time
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from clients import LockHolder, Session, Writer
+from faults import FAULTS
+from hosts import create_bridge
+from kazoo.retry import KazooRetry
+from members import Member, wait_for_roles
+
+FAULT_SECONDS = 25
+KILL_AFTER_SECONDS = 5
+RECOVERY_SECONDS_MAX = 90
+
+log = logging.getLogger("trial")
+
+
+@dataclass(frozen=True)
+class Result:
+    """What the clients have seen. Pauses are in seconds."""
+
+    # Among the writers whose members were not hit; if all were hit, not killed.
+    pause_of_others: float
+    pause_of_all: float
+    expired: int
+    second_holders: int
+    lost: int
+
+
+def inject(row: str, members: list[Member], writer: Writer) -> list[Member]:
+    """Begins the fault of a row. The leader is the first member. Returns the members that are spared."""
+    name, target = row.rsplit(".", 1)
+    fault = FAULTS[name]
+    victims = {"leader": members[:1], "follower": members[1:2], "all": members}[target.removesuffix("+kill")]
+    for victim in victims:
+        fault.inject(victim, [other for other in reversed(members) if other is not victim])
+    if fault.hits_neighbor:
+        victims.append(members[-1])
+    if fault.has_large_write:
+        writer.client.create_async("/large", os.urandom(900_000))
+    if target.endswith("+kill"):
+        time.sleep(KILL_AFTER_SECONDS)
+        members[0].send_signal(signal.SIGKILL)
+        return members[1:]
+    return [member for member in members if member not in victims] or members
+
+
+def count_lost(member: Member, writers: list[Writer]) -> int:
+    """The number of acknowledged writes that a member lacks."""
+    expected = {writer.parent: set(writer.acknowledged) for writer in writers}
+    client = Session([member]).client
+    client.sync("/")
+    return sum(len(names - set(client.get_children(parent))) for parent, names in expected.items())
+
+
+def measure(row: str, members: list[Member]) -> Result:
+    """Starts a writer and a lock holder at each member, and runs the fault."""
+    members = wait_for_roles(members, RECOVERY_SECONDS_MAX)
+    orders = [members[first:] + members[:first] for first in range(len(members))]
+    holders = [LockHolder(order, str(number)) for number, order in enumerate(orders)]
+    writers = [Writer(order, str(number), holders) for number, order in enumerate(orders)]
+    time.sleep(3)
+    if wait_for_roles(members, RECOVERY_SECONDS_MAX) != members:
+        raise RuntimeError("the leader has changed before the fault")
+
+    begin = time.monotonic()
+    log.warning("the fault begins; the leader is %s", members[0].host.address)
+    spared = inject(row, members, writers[0])
+    end = begin + FAULT_SECONDS
+    time.sleep(end - time.monotonic())
+    log.warning("the fault ends")
+    for member in members:
+        member.heal()
+
+    # A client learns of its expiry only when it reaches a member again.
+    wait_for_roles(members, RECOVERY_SECONDS_MAX)
+    sessions = [*holders, *writers]
+    for session in sessions:
+        KazooRetry(max_tries=-1, backoff=1, deadline=RECOVERY_SECONDS_MAX)(session.client.sync, "/")
+    for writer in writers:
+        writer.stop()
+    return Result(
+        pause_of_others=max(it.longest_pause(begin, end) for it in writers if it.home in spared),
+        pause_of_all=max(it.longest_pause(begin, end) for it in writers),
+        expired=sum(session.has_expired for session in sessions),
+        second_holders=len(set().union(*(writer.locks_held_twice for writer in writers))),
+        lost=max(count_lost(member, writers) for member in members),
+    )
+
+
+def main() -> None:
+    """Runs the trial that the command line names."""
+    server, row, folder = sys.argv[1:]
+    logging.basicConfig(filename=f"{folder}/clients.log", format="%(asctime)s %(thread)d %(message)s")
+    create_bridge()
+    members = [Member(server, number, Path(folder)) for number in (1, 2, 3)]
+    try:
+        print(json.dumps(asdict(measure(row, members))))
+    finally:
+        for member in members:
+            member.remove_cpu_limit()
+
+
+if __name__ == "__main__":
+    main()
