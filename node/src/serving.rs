@@ -36,6 +36,7 @@ fn obstacle(status: &Status) -> Option<&'static str> {
         Status { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked"),
         Status { stall: Some(Work::LogSync), .. } => Some("the disk of the log hangs"),
         Status { stall: Some(Work::StateWrite), .. } => Some("the disk of the state hangs"),
+        Status { cut_off: true, .. } => Some("calls to the leader fail on a one-way link"),
         Status { leader: None, .. } => Some("no leader"),
         Status { lagging: true, .. } => {
             Some("committed entries have not arrived or not been applied within syncLimit")
@@ -125,7 +126,10 @@ impl ServingMonitor {
             }
             // The ensemble has removed this member, or goes on without it, so waiting is useless. A
             // blocked thread may be a short pause of the whole machine.
-            if current.excluded || matches!(current.stall, Some(Work::LogSync | Work::StateWrite)) {
+            if current.excluded
+                || current.cut_off
+                || matches!(current.stall, Some(Work::LogSync | Work::StateWrite))
+            {
                 disconnect_at = disconnect_at.map(|_| Instant::now());
             }
             let since = current

@@ -19,7 +19,7 @@ pub struct AppendRequest {
     /// it as their leader. Set in heartbeats only.
     #[prost(bool, tag = "6")]
     pub alone: bool,
-    /// Whether a majority without the receiver has much faster disks. Set in heartbeats only.
+    /// Whether a majority does better without the receiver. Set in heartbeats only.
     #[prost(bool, tag = "7")]
     pub spare: bool,
 }

@@ -41,7 +41,7 @@ fn ordinary_writes_are_not_bulk() {
     let mut machine = Machine::new();
     let mut client = Client::open(&mut machine, 1);
     create_ephemerals(&mut machine, &mut client, "", 10);
-    add_watchers(&mut machine, "/e0", 2);
+    add_watchers(&mut machine, "/e0", 10);
     let writes: Vec<_> = (0..APPLY_TRANSACTIONS_PER_LOCK_MAX).map(|_| client.write(set("/e0"))).collect();
     assert!(!machine.is_bulk(&writes));
     assert!(!machine.is_bulk(&[expiry(&client)]));

@@ -58,14 +58,21 @@ impl HeartbeatAcks {
     /// Records that `member` had not voted in a later term than `term` when it received this
     /// heartbeat.
     pub(crate) fn record(&self, member: u64, term: u64, sent: SentHeartbeat, health: MemberHealth) {
-        let answer = Answer { sent_at: sent.at, received_at: Instant::now(), health, stream_broke_at: None };
+        let answer = Answer::new(sent.at, health);
         let ack = Ack { term, number: sent.number, answer };
         self.acks.send_modify(|acks| {
             let newest = acks.entry(member).or_insert(ack);
             if (ack.term, ack.number) > (newest.term, newest.number) {
-                let stream_broke_at = newest.answer.stream_broke_at;
-                *newest = Ack { answer: Answer { stream_broke_at, ..answer }, ..ack };
+                let Answer { stream_broke_at, called_at, .. } = newest.answer;
+                *newest = Ack { answer: Answer { stream_broke_at, called_at, ..answer }, ..ack };
             }
+        });
+    }
+
+    /// Records a report of `member` to this leader.
+    pub(crate) fn record_call(&self, member: u64) {
+        self.acks.send_modify(|acks| {
+            acks.entry(member).and_modify(|ack| ack.answer.called_at = Some(Instant::now()));
         });
     }
 

@@ -44,7 +44,7 @@ pub(crate) struct ReceivedHeartbeat {
     pub(crate) at: Instant,
     /// Whether the leader reports that it has no quorum.
     pub(crate) has_no_quorum: bool,
-    /// Whether the leader reports that a quorum without this member has much faster disks.
+    /// Whether the leader reports that a quorum does better without this member.
     pub(crate) is_spare: bool,
 }
 

@@ -183,10 +183,8 @@ impl Election {
         if self.log.vote().leader_id.term == term
             && (self.is_only_voter() || !self.stall_detector.log_hangs())
         {
-            let now = Instant::now();
             let health = MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call: false };
-            answers
-                .insert(self.own, Answer { sent_at: now, received_at: now, health, stream_broke_at: None });
+            answers.insert(self.own, Answer::new(Instant::now(), health));
         }
         QuorumView { leader: self.own, voters, answers, silence_max: self.timeouts.quorum_silence_max() }
     }
@@ -199,9 +197,14 @@ impl Election {
         }
         let is_spare = match self.led_term() {
             Some(term) => self.quorum(term).is_spare(self.own),
-            None => self.active_leader().is_some_and(|heartbeat| heartbeat.is_spare),
+            None => self.is_spare_follower(),
         };
         self.stall_detector.stall(is_spare)
+    }
+
+    /// Whether this member's leader says that a quorum does better without it.
+    pub(crate) fn is_spare_follower(&self) -> bool {
+        self.active_leader().is_some_and(|heartbeat| heartbeat.is_spare)
     }
 
     /// Records a heartbeat of a leader that may be the newest. Returns what to tell that leader.

@@ -32,7 +32,7 @@ impl RecentDelays {
         let events = members.entry(member).or_default();
         match events.back_mut() {
             Some((began_at, longest)) if began_at.elapsed() < EVENT_DURATION => {
-                *longest = delay.max(*longest)
+                *longest = delay.max(*longest);
             }
             _ => {
                 events.retain(|(began_at, _)| began_at.elapsed() < REMEMBERED_FOR);

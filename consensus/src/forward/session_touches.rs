@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use proto::limits::STALL_TIMEOUT;
 use proto::{MemberId, SessionId, peer};
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tonic::{Code, Status};
@@ -122,6 +123,7 @@ impl TouchSender {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut own_disk = self.disk_space.watch_low();
         let mut leadership = self.leadership.clone();
+        let mut led_term = None;
         loop {
             // Also without sessions, because the answer renews the right to serve. The leader must
             // learn of a low disk at once, before the reserve is used up.
@@ -131,7 +133,22 @@ impl TouchSender {
                 Ok(()) = own_disk.changed() => {}
                 Ok(()) = leadership.changed() => {}
             }
+            let now = *leadership.borrow();
+            if now.is_self {
+                led_term = Some(now.term);
+            } else if let Some(lost_term) = led_term.take_if(|_| now.leader.is_some()) {
+                self.count_lost_heartbeats(lost_term, now.term);
+            }
             self.report().await;
+        }
+    }
+
+    /// A leader that was deposed has just failed to reach the others. So one more call without an
+    /// answer shows a one-way link.
+    fn count_lost_heartbeats(&self, lost_term: u64, term: u64) {
+        let contact = &self.peers.election().leader_contact;
+        if !contact.is_transferred(lost_term) {
+            contact.record_wait(term, STALL_TIMEOUT.saturating_sub(self.period));
         }
     }
 

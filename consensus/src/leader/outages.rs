@@ -44,21 +44,22 @@ impl Outages {
         }
     }
 
-    /// Whether the leader commits entries: it has done so in its term, and none has waited for
-    /// `syncLimit`. No member serves before the first commit, and no client can attach without one.
-    pub(super) fn commits(&mut self, metrics: &RaftMetrics<TypeConfig>) -> bool {
-        let is_stuck =
-            self.backlog.stuck_since(metrics).is_some_and(|since| since.elapsed() > self.sync_limit);
+    /// Judges the time since the last check. `is_in_contact`: a quorum answers and reports.
+    pub(super) fn check(&mut self, metrics: &RaftMetrics<TypeConfig>, is_in_contact: bool) -> Service {
+        let stuck_for = self.backlog.stuck_since(metrics).map_or(Duration::ZERO, |since| since.elapsed());
+        // No member serves before the first commit of a term.
         let is_own = |last: LogId| **last.committed_leader_id() == metrics.current_term;
-        metrics.cluster_committed.is_some_and(is_own) && !is_stuck
+        self.judge(is_in_contact && metrics.cluster_committed.is_some_and(is_own), stuck_for)
     }
 
-    /// Records whether clients can be served now.
-    pub(super) fn check(&mut self, can_serve: bool) -> Service {
-        let was_interrupted = std::mem::replace(&mut self.is_interrupted, !can_serve);
-        if !can_serve {
+    /// `stuck_for` is how long entries have waited for a commit. No client attaches meanwhile.
+    fn judge(&mut self, members_serve: bool, stuck_for: Duration) -> Service {
+        // A slow commit only stops the clock, because each one may be as slow.
+        self.is_interrupted |= !members_serve || stuck_for > self.sync_limit;
+        if !members_serve || stuck_for >= self.outage_min {
             return Service::Interrupted;
         }
+        let was_interrupted = std::mem::take(&mut self.is_interrupted);
         let gap = std::mem::replace(&mut self.served_at, Instant::now()).elapsed();
         if was_interrupted && gap >= self.outage_min { Service::Restored } else { Service::Running }
     }
@@ -83,7 +84,19 @@ mod tests {
         ];
         for (row, (millis, can_serve, expected)) in rows.into_iter().enumerate() {
             tokio::time::advance(Duration::from_millis(millis)).await;
-            assert_eq!(outages.check(can_serve), expected, "row {row}");
+            assert_eq!(outages.judge(can_serve, Duration::ZERO), expected, "row {row}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_commit_stops_the_clock_and_a_hung_one_is_an_outage() {
+        let second = Duration::from_secs(1);
+        let mut outages = Outages::new(second, 10 * second);
+        assert_eq!(outages.judge(true, second / 2), Running);
+        for (stuck_for, afterwards) in [(9 * second, Running), (11 * second, Restored)] {
+            tokio::time::advance(stuck_for).await;
+            assert_eq!(outages.judge(true, stuck_for), Interrupted);
+            assert_eq!(outages.judge(true, Duration::ZERO), afterwards);
         }
     }
 }

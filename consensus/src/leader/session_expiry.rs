@@ -85,6 +85,7 @@ impl SessionTracker {
         let now = Instant::now();
         let silence_max = self.election.timeouts.silence_max(MemberId::new(member));
         self.reports_due.lock().insert(member, now + 2 * interval.unwrap_or(self.tick) + silence_max);
+        self.election.heartbeat_acks.record_call(member);
         let term = {
             let mut deadlines = self.deadlines.lock();
             let (term, deadlines) = deadlines.as_mut()?;
@@ -249,8 +250,8 @@ impl SessionExpiryTask {
             let has_quorum = self.tracker.election.quorum(term).has_quorum();
             return if has_quorum { Service::Running } else { Service::Interrupted };
         }
-        let commits = outages.commits(&self.raft.metrics().borrow_watched());
-        outages.check(commits && self.tracker.is_in_contact(term))
+        let is_in_contact = self.tracker.is_in_contact(term);
+        outages.check(&self.raft.metrics().borrow_watched(), is_in_contact)
     }
 }
 

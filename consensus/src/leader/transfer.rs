@@ -54,6 +54,10 @@ pub(super) async fn transfer_leadership_to(raft: &Raft, election: &Election, may
         // The status may not report the new leader any more if this member stops.
         return info!(leader = now.current_leader, term = now.current_term, "transferred leadership");
     }
+    // Raft may wait for the disk, and then its metrics do not show the successor.
+    if election.leader_contact.last_heartbeat(metrics.current_term + 1).is_some() {
+        return info!(leader = successor, term = metrics.current_term + 1, "transferred leadership");
+    }
     warn!(successor, "leadership transfer timed out; an election follows");
     #[cfg(any(test, feature = "simulation"))]
     if is_injected(Bug::TransferNeverEnds) {

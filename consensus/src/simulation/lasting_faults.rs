@@ -130,6 +130,10 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
     let fault =
         if outlasts_elections && rng.chance(300) { LastingFault::SlowDisks(slowest_sync) } else { any_fault };
     let victim = cluster.leader().filter(|_| rng.chance(700)).unwrap_or_else(|| rng.choose(&voters));
+    if matches!(fault, LastingFault::SlowDisks(_)) {
+        // A member may still serve on a heartbeat from before the last fault.
+        sleep(Duration::from_secs(2)).await;
+    }
     fault.inject(cluster, victim);
     if fault == LastingFault::ClosedInbound {
         holders.avoid(victim);

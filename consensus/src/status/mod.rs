@@ -59,6 +59,8 @@ pub struct Status {
     pub lagging: bool,
     /// The work that keeps this member from serving, because it does not end.
     pub stall: Option<Work>,
+    /// Whether this member cannot call its leader, while a quorum can.
+    pub cut_off: bool,
     /// Whether this member has recovered its vote. Until then it votes only under the restrictions
     /// for a member with a new log.
     pub vote_recovered: bool,

@@ -151,6 +151,7 @@ impl StatusReporter {
             recovered: observations.own_lag.pace() == Pace::InSync,
             lagging: observations.own_lag.pace() == Pace::Lagging,
             stall: self.election.stall(),
+            cut_off: view == Err(NoLeader::Unreachable) && self.election.is_spare_follower(),
             vote_recovered: !self.log.is_recovering(),
             excluded: self.excluded.load(Ordering::Acquire),
             ..Status::default()
@@ -223,8 +224,10 @@ impl StatusReporter {
         followers: &mut BTreeMap<u64, FollowerProgress>,
         metrics: &Metrics,
     ) {
-        let Some(matched) = metrics.replication.as_ref().filter(|_| metrics.state == ServerState::Leader)
-        else {
+        // Followers do not answer a leader that has handed over.
+        let leads = metrics.state == ServerState::Leader
+            && !self.election.leader_contact.is_transferred(metrics.current_term);
+        let Some(matched) = metrics.replication.as_ref().filter(|_| leads) else {
             return followers.clear();
         };
         followers.retain(|member, _| matched.contains_key(member));

@@ -72,9 +72,16 @@ fn check(address: &str, in_sync: Option<Members>) -> ExitCode {
     if let Some(members) = in_sync {
         return runtime.block_on(check_in_sync(address, members));
     }
+    // The answers of ZooKeeper's words have no place for a cause.
+    let cause = || {
+        let answer = runtime.block_on(send_word("iown", address, ANSWER_WAIT)).ok()?;
+        answer.trim().strip_prefix("not in sync: ").map(str::to_owned)
+    };
     // The whitelist of a member may exclude some of these words. The most informative come first.
     for word in ["srvr", "isro", "mntr", "stat", "ruok"] {
-        let health = match runtime.block_on(send_word(word, address, ANSWER_WAIT)) {
+        let answer = runtime.block_on(send_word(word, address, ANSWER_WAIT));
+        let is_single = answer.as_ref().is_ok_and(|answer| answer.contains("\nMode: standalone"));
+        let health = match answer {
             Ok(answer) => health_of(word, &answer),
             Err(error) if error.kind() == ErrorKind::Unsupported => Health::Serves(RUNNING_WITH_TLS),
             Err(error) => {
@@ -84,13 +91,15 @@ fn check(address: &str, in_sync: Option<Members>) -> ExitCode {
         };
         match health {
             Health::Serves(text) => {
-                print(text);
+                // A single server never gives up, also while its disk hangs.
+                match is_single.then(cause).flatten().filter(|cause| cause.contains("has not ended")) {
+                    Some(cause) => print(format_args!("{text}, but {cause}")),
+                    None => print(text),
+                }
                 return ExitCode::SUCCESS;
             }
             Health::DoesNotServe(why) => {
-                // The answers of ZooKeeper's words have no place for the cause.
-                let answer = runtime.block_on(send_word("iown", address, ANSWER_WAIT)).unwrap_or_default();
-                match answer.trim().strip_prefix("not in sync: ") {
+                match cause() {
                     Some(cause) => print_error(format_args!("{address}: {why}: {cause}")),
                     None => print_error(format_args!("{address}: {why}")),
                 }

@@ -129,6 +129,13 @@ fn restart() -> ExitCode {
     print_failure(format_args!("cannot start anew ({error}): run the same command again"))
 }
 
+/// Ends a member whose shutdown is incomplete, without waiting for any of its threads.
+fn abandon(reason: impl std::fmt::Display) -> ! {
+    print_error(reason);
+    flush_log();
+    glibc::process::exit_at_once(EXIT_FAILURE)
+}
+
 /// Why a running member shuts down.
 #[derive(PartialEq, Eq)]
 enum ShutdownCause {
@@ -186,10 +193,10 @@ async fn serve(
             }
         }
         () = tokio::time::sleep(SHUTDOWN_WAIT_MAX) => {
-            print_failure(format_args!("member {member} did not shut down within {} s and was ended", SHUTDOWN_WAIT_MAX.as_secs()))
+            abandon(format_args!("member {member} did not shut down within {} s and was ended", SHUTDOWN_WAIT_MAX.as_secs()))
         }
         () = wait_for_signal(&mut terminate, &mut interrupt, false) => {
-            print_failure(format_args!("member {member} received a second signal and ended without a complete shutdown"))
+            abandon(format_args!("member {member} received a second signal and ended without a complete shutdown"))
         }
     };
     // Do not drop the replicated state. Freeing a million znodes one by one takes a second, which

@@ -61,7 +61,7 @@ impl SessionLease {
     pub(super) fn check(&mut self, now: Instant, confirmed_at: Instant) -> Lease {
         match self.unconfirmed_touches {
             Some((_, last)) if last < confirmed_at => {
-                (self.confirmed_touch, self.unconfirmed_touches) = (last, None)
+                (self.confirmed_touch, self.unconfirmed_touches) = (last, None);
             }
             Some((first, last)) if first < confirmed_at => {
                 (self.confirmed_touch, self.unconfirmed_touches) = (first, Some((last, last)));

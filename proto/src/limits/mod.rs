@@ -317,9 +317,9 @@ pub const BATCH_HOLD_MAX: Duration = Duration::from_millis(20);
 /// At the limit: the rest takes the lock again, after the reads that wait.
 pub const APPLY_TRANSACTIONS_PER_LOCK_MAX: usize = 256;
 
-/// Znodes and watches that they may touch on the thread of Raft, which takes about 1 ms.
+/// Znodes and watches that they may touch on the thread of Raft, which takes about 4 ms.
 /// Above it: another thread takes over Raft's tasks meanwhile, so that heartbeats go on.
-pub const APPLY_BULK_ITEMS: usize = 1_000;
+pub const APPLY_BULK_ITEMS: usize = 4_000;
 
 /// Time that an apply waits for readers on the thread of Raft.
 /// On timeout: as for [`APPLY_BULK_ITEMS`].

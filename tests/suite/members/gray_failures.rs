@@ -43,6 +43,14 @@ fn wait_for_text(ensemble: &Ensemble, id: usize, command: &[&str], text: &str) {
     assert!(found.is_some(), "{command:?} never said `{text}`: {last}");
 }
 
+#[track_caller]
+fn wait_until_health_names_the_disk(ensemble: &Ensemble, id: usize, passes: bool) {
+    wait::until("the health check named the disk", || {
+        let health = run_corral(&["health", &ensemble.address(id).to_string()]);
+        (health.status.success() == passes && output_text(&health).contains("disk")).then_some(())
+    });
+}
+
 /// Starts members whose standard error is a pipe that only the test reads.
 fn start_with_pipes(options: &EnsembleOptions) -> (Ensemble, Vec<File>) {
     let mut ensemble = Ensemble::prepare(options);
@@ -98,10 +106,7 @@ fn hung_disk_of_the_leader_is_named_and_another_member_takes_over() {
 
     wait_for_text(&ensemble, others[0], &["status"], &format!("{leader} has a disk that hangs"));
     ensemble.wait_for_line(leader, &["WARN", "work is overdue", "fsync of the log's disk"]);
-    wait::until("the health check named the disk", || {
-        let health = run_corral(&["health", &ensemble.address(leader).to_string()]);
-        (!health.status.success() && output_text(&health).contains("disk")).then_some(())
-    });
+    wait_until_health_names_the_disk(&ensemble, leader, false);
     wait::until("another member led", || ensemble.leader().filter(|id| *id != leader));
     write_through(&ensemble, &others);
 
@@ -120,6 +125,29 @@ fn writes_that_wait_for_hung_disks_are_explained() {
     client.send(&Op::set_data("/", b"", -1)).unwrap();
     let answer = ensemble.wait_for_verdict(1, &["explain", "writes"], "stuck");
     assert!(answer.to_string().contains("an fsync of the log's disk has not ended"), "{answer:#}");
+    wait::until("the status said that writes wait", || {
+        let text = ensemble.ask(1, &["status"])["text"].to_string();
+        (text.contains("so writes wait") || text.contains("no write succeeds")).then_some(())
+    });
+}
+
+#[test]
+fn health_check_names_the_hung_disk_of_a_single_server() {
+    let server = Ensemble::start(&EnsembleOptions { members: 1, ..options().with_disk_faults() });
+    let (mut client, _) = Connection::open(server.address(1), TIMEOUT_MS);
+    server.set_disk_fault(1, Some((DiskFault::Hang, LOG_DISK)));
+    client.send(&Op::set_data("/", b"", -1)).unwrap();
+    wait_until_health_names_the_disk(&server, 1, true);
+    server.set_disk_fault(1, None);
+    write_through(&server, &[1]);
+}
+
+#[test]
+fn member_with_a_hung_disk_ends_when_it_is_stopped() {
+    let mut server = Ensemble::start(&EnsembleOptions { members: 1, ..options().with_disk_faults() });
+    server.set_disk_fault(1, Some((DiskFault::Hang, "/data/state/")));
+    write_through(&server, &[1]);
+    assert_eq!(server.stop(1).code(), Some(1), "{}", server.log(1));
 }
 
 #[test]
@@ -142,7 +170,7 @@ fn leader_that_nobody_can_call_is_replaced_and_its_links_are_named() {
         ensemble.relay(*other, leader).unwrap().disconnect();
     }
     write_through(&ensemble, &others);
-    wait_for_text(&ensemble, others[0], &["status"], &format!("one-way link to member {leader}"));
+    wait_for_text(&ensemble, others[0], &["status"], &format!("{leader} has a one-way link"));
 }
 
 #[test]

@@ -42,6 +42,27 @@ fn new_leader_on_a_slow_link_does_not_send_its_log_again() {
     });
 }
 
+#[test]
+fn member_learns_soon_that_the_others_go_on_without_it_but_only_then() {
+    runtime().block_on(async {
+        let cluster = with_defaults(None, 3);
+        let first = start_voters(&cluster).await;
+        LastingFault::ClosedOutbound.inject(&cluster, first);
+        sleep(Duration::from_secs(1)).await;
+        assert!(status(&cluster, first).cut_off);
+
+        cluster.network.close_ports([]);
+        all_serve(&cluster, &[1, 2, 3]).await;
+        let second = cluster.leader().unwrap();
+        LastingFault::ClosedInbound.inject(&cluster, second);
+        // Their clients would find no better member before the handover.
+        for _ in 0..300 {
+            sleep(Duration::from_millis(10)).await;
+            assert!(<[u64; 2]>::from(others(second)).iter().all(|member| !status(&cluster, *member).cut_off));
+        }
+    });
+}
+
 /// It can call all voters, so it would win an election.
 #[test]
 fn leader_that_nobody_can_call_does_not_return() {

@@ -13,6 +13,9 @@ const SLOW_SYNC_MICROS: f32 = 100_000.0;
 /// A certificate that expires within this many seconds must be renewed.
 const CERTIFICATE_WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
 
+/// The health of a member whose clients wait for a write.
+const WRITES_WAIT: &str = "writes wait";
+
 /// One thing that is wrong with a member.
 struct Finding {
     /// One or two words for the table of members.
@@ -26,21 +29,16 @@ struct Finding {
 /// Judges the ensemble as `healthy`, `degraded` or `unavailable`.
 pub(super) fn judge(roster: &Roster) -> Conclusion {
     let silent = roster.missing.iter().filter(|(_, error)| **error != InspectError::OtherVersion);
-    let silent = silent.map(|(id, error)| {
-        let remedy = "Start a member that does not answer. If it runs, read its log and check its peer port.";
-        (
-            *id,
-            Finding {
-                health: "no answer",
-                tone: Tone::Bad,
-                text: format!("gives no answer: {error}"),
-                remedy,
-            },
-        )
+    let silent = silent.map(|(id, error)| (*id, silence(roster, *id, error)));
+    let reported = roster.states.iter().flat_map(|(id, state)| {
+        // These links are the fault of the silent member.
+        let mut state = state.clone();
+        state.overdue.retain(|(kind, _)| !roster.missing.keys().any(|to| *kind == WorkKind::OneWayLink(*to)));
+        findings(&state).into_iter().map(|it| (*id, it))
     });
-    let reported =
-        roster.states.iter().flat_map(|(id, state)| findings(state).into_iter().map(|it| (*id, it)));
-    let findings: Vec<(MemberId, Finding)> = silent.chain(reported).collect();
+    let mut findings: Vec<(MemberId, Finding)> = silent.chain(reported).collect();
+    // Writes wait because of one of the other findings, if there is any.
+    findings.sort_by_key(|(_, finding)| finding.health == WRITES_WAIT);
 
     let voters = roster.members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id);
     let is_up = |id: &&MemberId| match roster.states.get(id) {
@@ -48,9 +46,13 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
         None => roster.missing.get(id) == Some(&InspectError::OtherVersion),
     };
     let (all, up) = (voters.clone().count(), voters.clone().filter(is_up).count());
+    let is_stuck = |id: &&MemberId| roster.states.get(id).is_some_and(MemberState::is_stuck);
+    let stuck = voters.clone().filter(is_stuck).count();
+    let working = voters.clone().filter(|id| is_up(id) || roster.states.contains_key(id)).count() - stuck;
     let spare = up.saturating_sub(all / 2 + 1);
     let margin = match spare {
         _ if all == 1 => String::new(),
+        _ if stuck > 0 && working < all / 2 + 1 => " Too few voters work, so writes wait.".to_owned(),
         0 => " If one more voter fails, writes stop.".to_owned(),
         spare => format!(" {} can fail.", format::counted(spare, "voter")),
     };
@@ -58,7 +60,6 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
         None => {
             let answering = voters.filter(|id| roster.states.contains_key(id)).count();
             let needed = all / 2 + 1;
-            let stuck = roster.states.values().filter(|state| state.is_stuck()).count();
             let but = if stuck > 0 {
                 format!(", but a disk or a thread hangs on {stuck} of them")
             } else {
@@ -97,9 +98,28 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
     conclusion
 }
 
+/// The finding of a member that gives no answer.
+fn silence(roster: &Roster, id: MemberId, error: &InspectError) -> Finding {
+    let overdue = roster.states.values().flat_map(|state| &state.overdue);
+    let link = WorkKind::OneWayLink(id);
+    if let Some(millis) = overdue.filter(|(kind, _)| *kind == link).map(|(_, millis)| *millis).max() {
+        let (health, fault, tone, remedy) = describe_overdue(link);
+        let text =
+            format!("{fault}: its calls arrive, but calls to it have failed for {}", format::millis(millis));
+        return Finding { health, tone, text, remedy };
+    }
+    let remedy = "Start a member that does not answer. If it runs, read its log and check its peer port.";
+    Finding { health: "no answer", tone: Tone::Bad, text: format!("gives no answer: {error}"), remedy }
+}
+
 /// The worst finding of a member in one or two words.
 pub(super) fn health(state: &MemberState) -> (&'static str, Tone) {
     findings(state).first().map_or(("ok", Tone::Good), |worst| (worst.health, worst.tone))
+}
+
+/// Whether the syncs of a member are too slow for any kind of disk.
+pub(super) fn has_slow_disk(state: &MemberState) -> bool {
+    state.stage(WriteStage::Sync) > SLOW_SYNC_MICROS
 }
 
 /// The findings of a member, worst first.
@@ -147,7 +167,7 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     let text = format!("uses {memory_share} % of its memory limit");
     check(memory_share >= 90, "memory", warning, &text, "Delete znodes, or raise `corral.memoryMaxMiB`.");
     let text = format!("has a slow disk: a sync takes {}", format::micros(sync));
-    check(sync > SLOW_SYNC_MICROS, "slow disk", warning, &text, disk);
+    check(has_slow_disk(state), "slow disk", warning, &text, disk);
     let (text, remedy) =
         ("has faulty certificate files", "Correct the files before the next restart: see its log.");
     check(state.has_faulty_certificates, "certificate", warning, text, remedy);
@@ -184,7 +204,7 @@ fn describe_overdue(kind: WorkKind) -> (&'static str, &'static str, Tone, &'stat
             ("log blocked", "has a blocked log output", Tone::Warning, remedy)
         }
         WorkKind::ClientWrite => (
-            "writes wait",
+            WRITES_WAIT,
             "has writes that wait",
             Tone::Warning,
             "`corral explain writes` shows what writes wait for.",

@@ -6,6 +6,7 @@
 use proto::MemberId;
 use proto::limits::PAUSE_MIN;
 
+use super::findings::has_slow_disk;
 use super::state::RECENT_SECONDS;
 use super::{MemberState, Roster};
 use crate::explain::answer::{Answer, Cell, Conclusion, Evidence, Tone, format};
@@ -180,6 +181,8 @@ fn stuck(roster: &Roster) -> Option<Conclusion> {
     let causes: Vec<Evidence> = causes.collect();
     let text = match (causes.is_empty(), roster.leader()) {
         (true, None) => return None,
+        // The syncs that have ended explain the wait.
+        (true, Some(_)) if roster.states.values().any(has_slow_disk) => return None,
         (true, Some(_)) => {
             format!("{waits}. No disk or thread hangs, so a follower that the quorum needs may be behind.")
         }
