@@ -89,10 +89,6 @@ impl Default for FeatureLevelConfig {
 pub struct PublishedMembers {
     /// One `server.1=…` line for each member, ordered by id, without line ends.
     pub lines: Vec<String>,
-    /// Whether every member would write the same lines. A member that is configured with a wildcard
-    /// address for itself, as is usual in containers, would not: it publishes its list only if
-    /// there is none yet, and never replaces one.
-    pub is_authoritative: bool,
 }
 
 /// Heartbeat and election timeouts.

@@ -154,15 +154,28 @@ pub(crate) fn encode_feature_level(to: FeatureLevel) -> Bytes {
 
 /// Encodes a batch of transactions as one entry, with the leader's timestamp and flags.
 pub(crate) fn encode_batch(time: Millis, flags: EntryFlags, transactions: Vec<Bytes>) -> Bytes {
-    log::Batch { time_ms: time, transactions, rules: flags.bits(), mark: 0 }.encode_to_vec().into()
+    log::Batch { time_ms: time, transactions, rules: flags.bits(), ..log::Batch::default() }
+        .encode_to_vec()
+        .into()
 }
 
 /// Encodes a digest marker: an entry that changes nothing, at which every member computes the
 /// digest of its state.
 pub(crate) fn encode_digest_marker(time: Millis, marker: NonZeroU64) -> Bytes {
-    log::Batch { time_ms: time, transactions: Vec::new(), rules: 0, mark: marker.get() }
-        .encode_to_vec()
-        .into()
+    log::Batch { time_ms: time, mark: marker.get(), ..log::Batch::default() }.encode_to_vec().into()
+}
+
+/// Encodes the result of a comparison of the digests: an entry that changes no state either.
+pub(crate) fn encode_comparison(time: Millis, differing: Vec<u64>) -> Bytes {
+    let comparison = Some(log::Comparison { differing });
+    log::Batch { time_ms: time, comparison, ..log::Batch::default() }.encode_to_vec().into()
+}
+
+/// The contents of an entry.
+pub(crate) struct DecodedBatch {
+    pub(crate) commands: Vec<Command>,
+    pub(crate) digest_marker: Option<NonZeroU64>,
+    pub(crate) comparison: Option<log::Comparison>,
 }
 
 /// Decodes the commands of an entry.
@@ -171,24 +184,23 @@ pub(crate) fn encode_digest_marker(time: Millis, marker: NonZeroU64) -> Bytes {
 /// A [`Fault`] if the entry is damaged or was written by a later release. In both cases this member
 /// cannot know how the others apply it.
 pub(crate) fn decode(batch: &Bytes) -> Result<Vec<Command>, Fault> {
-    decode_with_marker(batch).map(|(commands, _)| commands)
+    decode_batch(batch).map(|decoded| decoded.commands)
 }
 
-/// Like [`decode`], and returns the entry's digest marker too, if it has one.
+/// Like [`decode`], and also returns the parts that the state machine does not see.
 ///
 /// # Errors
 /// As [`decode`].
-pub(crate) fn decode_with_marker(batch: &Bytes) -> Result<(Vec<Command>, Option<NonZeroU64>), Fault> {
+pub(crate) fn decode_batch(batch: &Bytes) -> Result<DecodedBatch, Fault> {
     let batch = log::Batch::decode(batch.clone()).map_err(|error| decode_error(&error.to_string()))?;
     let time = batch.time_ms;
     let flags = EntryFlags::from_bits(batch.rules).ok_or_else(|| decode_error("an unknown entry flag"))?;
-    let marker = NonZeroU64::new(batch.mark);
     // A loop, because `collect` into a `Result` cannot reserve the capacity.
     let mut commands = Vec::with_capacity(batch.transactions.len());
     for bytes in batch.transactions {
         commands.push(Command { time, flags, action: decode_action(bytes)? });
     }
-    Ok((commands, marker))
+    Ok(DecodedBatch { commands, digest_marker: NonZeroU64::new(batch.mark), comparison: batch.comparison })
 }
 
 fn decode_action(bytes: Bytes) -> Result<Action, Fault> {

@@ -14,6 +14,7 @@ mod error;
 mod forward;
 mod leader;
 mod lifecycle;
+mod lineage;
 mod log;
 mod membership;
 pub mod offline;
@@ -34,7 +35,9 @@ use std::time::Duration;
 
 use lifecycle::Member;
 use machine::{ConnectionId, Machine};
+use membership::server_list::ServerList;
 use proto::peer::FeatureLevelsReply;
+use proto::server_line::ServerLine;
 use proto::{MemberId, SessionId};
 use tokio::time::Instant;
 
@@ -139,7 +142,9 @@ impl Consensus {
     /// # Errors
     /// The reason why a rolling restart must wait.
     pub async fn check_in_sync(&self, scope: SyncScope) -> Result<(), NotInSync> {
-        if let Some((work, age)) = self.unfinished_work().overdue() {
+        if let Some((work, age)) =
+            self.unfinished_work().overdue().filter(|_| scope != SyncScope::Differences)
+        {
             return Err(NotInSync::Overdue(work, age));
         }
         self.member.sync_check.run(&self.member.read_index, scope).await
@@ -148,7 +153,19 @@ impl Consensus {
     /// Replaces the server lines with which this member was started, as a restart with an edited
     /// file would. The members change when a majority has the same lines.
     pub fn request_members(&self, members: &PublishedMembers) {
-        self.member.announcements.replace_own(membership::server_list::ServerList::parse(&members.lines));
+        self.member.announcements.replace_own(ServerList::parse(&members.lines));
+    }
+
+    /// The server lines for this member's file: the published ones, and its edits that the log does
+    /// not have. `None` before the first `reconfig`, and while this member is not in sync.
+    pub fn server_lines(&self) -> Option<BTreeMap<MemberId, ServerLine>> {
+        let is_current = |status: &Status| status.recovered && !status.server_lines.is_empty();
+        if !is_current(&self.member.status.borrow()) {
+            return None;
+        }
+        let published = ServerList::parse(&self.read(Machine::member_list));
+        let lines = published.with_edits(&self.member.announcements.own(), &self.member.addresses.edited());
+        Some(lines.0.into_iter().map(|(id, line)| (MemberId::new(id), line)).collect())
     }
 
     /// Records a heartbeat of the session's client.

@@ -60,11 +60,6 @@ pub enum Measurement {
     },
     /// A snapshot from another member was installed; the time it took.
     SnapshotInstalled(Duration),
-    /// This member, as the leader, compared the state of all members.
-    MembersCompared {
-        /// Whether some states differ, which no member can repair by itself.
-        differ: bool,
-    },
 }
 
 /// Callbacks after apply inside this crate. They run before the [`ApplyListener`], under the same

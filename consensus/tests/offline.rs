@@ -185,7 +185,7 @@ async fn sole_survivor_continues_with_all_acknowledged_writes() {
     assert_eq!((survivor.cluster, survivor.zxid, survivor.sessions), (ClusterId::new(1), zxid, 1));
     assert_eq!(survivor.voters, [survivor.member]);
     let cluster_id = ClusterId::new(0xf0).unwrap();
-    let forced = offline::force_new_ensemble(&host.config, cluster_id).unwrap();
+    let forced = offline::force_new_ensemble(&host.config, cluster_id, Zxid::ZERO).unwrap();
     assert_eq!(forced.zxid, Zxid::new(1 << 32));
     assert_eq!(forced.old_dirs.len(), 2);
 

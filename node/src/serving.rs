@@ -33,6 +33,7 @@ fn obstacle(status: &Status) -> Option<&'static str> {
     match status {
         Status { stopped: true, .. } => Some("this member has stopped"),
         Status { excluded: true, .. } => Some("this member is not part of the ensemble"),
+        Status { outvoted: true, .. } => Some("a majority has another history"),
         Status { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked"),
         Status { stall: Some(Work::LogSync), .. } => Some("the disk of the log hangs"),
         Status { stall: Some(Work::StateWrite), .. } => Some("the disk of the state hangs"),
@@ -52,10 +53,14 @@ fn serves(status: &Status) -> bool {
 }
 
 /// Returns whether a member with this status may enter read-only mode if the status lasts. With a
-/// new disk it may not: its tree is not an old state of the ensemble, but none at all.
+/// new disk or another history it may not: its tree is no old state of the ensemble.
 fn may_serve_reads(status: &Status) -> bool {
     let has_had_data = status.cluster_id.is_some() && status.vote_recovered;
-    has_had_data && status.leader.is_none() && !status.stopped && !status.excluded
+    has_had_data
+        && status.other_history.is_empty()
+        && status.leader.is_none()
+        && !status.stopped
+        && !status.excluded
 }
 
 /// Returns how long clients stay connected without a leader. Each must be able to reach another

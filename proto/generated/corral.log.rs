@@ -15,6 +15,16 @@ pub struct Batch {
     /// id. 0 for none. The marker does not affect the state.
     #[prost(fixed64, tag = "4")]
     pub mark: u64,
+    /// The result of a comparison of the digests. It does not affect the state either.
+    #[prost(message, optional, tag = "5")]
+    pub comparison: ::core::option::Option<Comparison>,
+}
+/// The result of a comparison of the members' digests.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Comparison {
+    /// The members whose digest is not that of the majority.
+    #[prost(uint64, repeated, tag = "1")]
+    pub differing: ::prost::alloc::vec::Vec<u64>,
 }
 /// One transaction. Exactly one field is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -202,4 +212,24 @@ pub struct RaiseFeatureLevel {
     /// Never 0.
     #[prost(uint32, tag = "1")]
     pub to: u32,
+}
+/// The server lines of a member's last start, and those of them that overrule the log.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FileEdits {
+    #[prost(string, repeated, tag = "1")]
+    pub lines: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "2")]
+    pub edits: ::prost::alloc::vec::Vec<FileEdit>,
+    /// Whether all peers have new addresses, and the member has not been in sync since.
+    #[prost(bool, tag = "3")]
+    pub has_moved: bool,
+}
+/// A member for which the file counts instead of the log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FileEdit {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    /// Its address in the log when the owner of the file was first in sync; absent before.
+    #[prost(string, optional, tag = "2")]
+    pub overruled: ::core::option::Option<::prost::alloc::string::String>,
 }

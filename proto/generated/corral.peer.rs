@@ -22,7 +22,36 @@ pub struct AppendRequest {
     /// Whether a majority does better without the receiver. Set in heartbeats only.
     #[prost(bool, tag = "7")]
     pub spare: bool,
+    /// The entry `previous`, and a committed entry of the leader. Older builds send neither.
+    #[prost(message, optional, tag = "8")]
+    pub previous_landmark: ::core::option::Option<Landmark>,
+    #[prost(message, optional, tag = "9")]
+    pub committed_landmark: ::core::option::Option<Landmark>,
 }
+/// A log entry, with evidence of the history to which it belongs.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Landmark {
+    #[prost(message, optional, tag = "1")]
+    pub at: ::core::option::Option<super::state::Position>,
+    /// The fingerprint of the entry; 0 if it is not known.
+    #[prost(fixed64, tag = "2")]
+    pub fingerprint: u64,
+    /// The fingerprint of the second entry of its term; 0 if it is not known.
+    #[prost(fixed64, tag = "3")]
+    pub leadership: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAsideRequest {
+    /// The term of the leader.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// The committed entry of the receiver that the leader lacks; absent if the receiver has found the
+    /// difference itself.
+    #[prost(message, optional, tag = "2")]
+    pub lacking: ::core::option::Option<Landmark>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAsideReply {}
 /// A log entry. One without a payload is the blank entry at the beginning of a term.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Entry {
@@ -50,6 +79,10 @@ pub struct AppendReply {
     /// Whether the follower's calls to the leader get no answer. Set like `disk_wait_ms`.
     #[prost(bool, tag = "5")]
     pub cannot_call: bool,
+    /// The follower's last committed entry. Set for heartbeats and with `higher`, and not by older
+    /// builds.
+    #[prost(message, optional, tag = "6")]
+    pub committed: ::core::option::Option<Landmark>,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<append_reply::Result>,
 }
@@ -96,6 +129,9 @@ pub struct VoteReply {
     /// it.
     #[prost(uint64, tag = "4")]
     pub needs_ms: u64,
+    /// The voter's last committed entry. Older builds do not report it.
+    #[prost(message, optional, tag = "5")]
+    pub committed: ::core::option::Option<Landmark>,
 }
 /// One part of a snapshot: a head, then chunks, then a tail.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -243,6 +279,12 @@ pub struct StandingReply {
     /// Its oldest work, if that has been unfinished for too long. Older builds do not report it.
     #[prost(message, optional, tag = "8")]
     pub overdue: ::core::option::Option<OverdueWork>,
+    /// The random id of its process. Older builds do not report it.
+    #[prost(fixed64, tag = "9")]
+    pub process: u64,
+    /// The peers in which it has found another history. Older builds do not report them.
+    #[prost(uint64, repeated, tag = "10")]
+    pub other_history: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OverdueWork {
@@ -260,6 +302,10 @@ pub struct Announcement {
     /// The term in which the caller follows the callee; absent if it has no leader.
     #[prost(uint64, optional, tag = "2")]
     pub term: ::core::option::Option<u64>,
+    /// The members whose line was edited after the log got theirs. One without a line is a member that
+    /// the caller has left behind when it moved. Older builds do not report them.
+    #[prost(uint64, repeated, tag = "3")]
+    pub edited: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnnouncementNoted {}
@@ -298,6 +344,12 @@ pub struct RecallReply {
     /// Whether it is known to have lost a log with entries that it had acknowledged.
     #[prost(bool, tag = "8")]
     pub lost_entries: bool,
+    /// What its log may lack, if it is new. Older builds do not report it.
+    #[prost(enumeration = "NewLog", tag = "9")]
+    pub new_log: i32,
+    /// Whether a restore or an import has created its log, and it has seen no leader since.
+    #[prost(bool, tag = "10")]
+    pub is_origin: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeatureLevelsRequest {
@@ -347,6 +399,14 @@ pub struct MarkRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MarkReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ComparisonReport {
+    /// The members whose digest is not that of the majority.
+    #[prost(uint64, repeated, tag = "1")]
+    pub differing: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ComparisonNoted {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DigestRequest {
     #[prost(fixed64, tag = "1")]
@@ -364,6 +424,39 @@ pub struct DigestReply {
     /// Number of records in the state.
     #[prost(uint64, tag = "4")]
     pub records: u64,
+}
+/// What a new log may lack of the entries that its member has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum NewLog {
+    /// Any entry.
+    Lost = 0,
+    /// No write that the member has answered itself, because its state is complete.
+    BesideState = 1,
+    /// Nothing, because its member had no vote, or was found to have lost no write.
+    Cleared = 2,
+}
+impl NewLog {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Lost => "NEW_LOG_LOST",
+            Self::BesideState => "NEW_LOG_BESIDE_STATE",
+            Self::Cleared => "NEW_LOG_CLEARED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NEW_LOG_LOST" => Some(Self::Lost),
+            "NEW_LOG_BESIDE_STATE" => Some(Self::BesideState),
+            "NEW_LOG_CLEARED" => Some(Self::Cleared),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod raft_client {
@@ -573,6 +666,28 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("corral.peer.Raft", "TransferLeader"));
             self.inner.unary(req, path, codec).await
         }
+        /// Asks a member with another history to move its data aside. Only a leader whose history a
+        /// majority shares asks that.
+        pub async fn set_aside(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetAsideRequest>,
+        ) -> std::result::Result<tonic::Response<super::SetAsideReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/corral.peer.Raft/SetAside",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("corral.peer.Raft", "SetAside"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -625,6 +740,12 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::TransferRequest>,
         ) -> std::result::Result<tonic::Response<super::TransferReply>, tonic::Status>;
+        /// Asks a member with another history to move its data aside. Only a leader whose history a
+        /// majority shares asks that.
+        async fn set_aside(
+            &self,
+            request: tonic::Request<super::SetAsideRequest>,
+        ) -> std::result::Result<tonic::Response<super::SetAsideReply>, tonic::Status>;
     }
     /// Raft.
     #[derive(Debug)]
@@ -968,6 +1089,49 @@ pub mod raft_server {
                     };
                     Box::pin(fut)
                 }
+                "/corral.peer.Raft/SetAside" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetAsideSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::SetAsideRequest>
+                    for SetAsideSvc<T> {
+                        type Response = super::SetAsideReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetAsideRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::set_aside(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetAsideSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -1225,6 +1389,31 @@ pub mod ensemble_client {
                 .insert(GrpcMethod::new("corral.peer.Ensemble", "Digest"));
             self.inner.unary(req, path, codec).await
         }
+        /// Asks the leader to append the result of a comparison. Older builds do not know it.
+        pub async fn report_comparison(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ComparisonReport>,
+        ) -> std::result::Result<
+            tonic::Response<super::ComparisonNoted>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/corral.peer.Ensemble/ReportComparison",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("corral.peer.Ensemble", "ReportComparison"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Asks the leader for the feature levels of all members, or to raise the ensemble's level.
         pub async fn feature_levels(
             &mut self,
@@ -1322,6 +1511,11 @@ pub mod ensemble_server {
             &self,
             request: tonic::Request<super::DigestRequest>,
         ) -> std::result::Result<tonic::Response<super::DigestReply>, tonic::Status>;
+        /// Asks the leader to append the result of a comparison. Older builds do not know it.
+        async fn report_comparison(
+            &self,
+            request: tonic::Request<super::ComparisonReport>,
+        ) -> std::result::Result<tonic::Response<super::ComparisonNoted>, tonic::Status>;
         /// Asks the leader for the feature levels of all members, or to raise the ensemble's level.
         async fn feature_levels(
             &self,
@@ -1660,6 +1854,51 @@ pub mod ensemble_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DigestSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/corral.peer.Ensemble/ReportComparison" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportComparisonSvc<T: Ensemble>(pub Arc<T>);
+                    impl<
+                        T: Ensemble,
+                    > tonic::server::UnaryService<super::ComparisonReport>
+                    for ReportComparisonSvc<T> {
+                        type Response = super::ComparisonNoted;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ComparisonReport>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ensemble>::report_comparison(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportComparisonSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

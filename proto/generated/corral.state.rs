@@ -42,8 +42,27 @@ pub struct Progress {
     /// The last applied entry; absent if there is none.
     #[prost(message, optional, tag = "1")]
     pub applied: ::core::option::Option<Position>,
+    /// The fields below are absent after an older build has written the state.
     #[prost(message, optional, tag = "2")]
     pub membership: ::core::option::Option<StoredMembership>,
+    /// The fingerprint of the last applied entry; 0 if it is not known.
+    #[prost(fixed64, tag = "3")]
+    pub fingerprint: u64,
+    /// The latest terms that have entries, oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub terms: ::prost::alloc::vec::Vec<TermStart>,
+    /// The members whose digest was not that of the majority, when they were last compared.
+    #[prost(uint64, repeated, tag = "5")]
+    pub differing: ::prost::alloc::vec::Vec<u64>,
+}
+/// The beginning of a term in the log.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TermStart {
+    #[prost(message, optional, tag = "1")]
+    pub at: ::core::option::Option<Position>,
+    /// The fingerprint of the term's second entry; 0 if there is none, or if it is not known.
+    #[prost(fixed64, tag = "2")]
+    pub leadership: u64,
 }
 /// A vote. `committed` means that a majority granted it, so that `member` is the leader of the term.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

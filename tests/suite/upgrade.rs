@@ -8,7 +8,8 @@ use std::process::{Command, ExitCode};
 
 use harness::containers::{root, run_successfully};
 use harness::load_check::check_load;
-use harness::{Ensemble, EnsembleOptions, Load, ServerKind, output_text, run_corral, wait};
+use harness::op::flags::PERSISTENT;
+use harness::{Ensemble, EnsembleOptions, Load, Op, ServerKind, output_text, run_corral, wait};
 use libtest_mimic::{Arguments, Trial};
 
 /// Number of writing sessions, distributed evenly over the members.
@@ -64,6 +65,11 @@ fn main() -> ExitCode {
     // Only `make check-release` builds the first two preview builds.
     let trials = vec![
         trial("previous_build_and_this_one_work_together", works_with_previous_build, !has_previous),
+        trial(
+            "different_data_of_the_previous_build_shows_until_it_is_cured",
+            reports_different_data,
+            !has_previous,
+        ),
         trial("second_preview_and_this_build_work_together", works_with_second_preview, true),
         trial("rolling_upgrade_and_return_lose_no_write_before_the_level_is_raised", raises_level, true),
         trial("backup_of_a_newer_level_is_refused_by_the_first_preview", refuses_newer_backup, true),
@@ -113,6 +119,63 @@ fn works_with_previous_build() {
         ensemble.wait_for_verdict(id, &["status"], "healthy");
     }
     check_load(&ensemble.addresses(), &load.pause());
+}
+
+/// The previous build lets a member continue on top of another history. Only digests find that.
+fn reports_different_data() {
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
+    let set_binaries = |ensemble: &mut Ensemble, binary: Option<PathBuf>| {
+        ensemble.ids().for_each(|id| ensemble.set_binary(id, binary.clone()));
+    };
+    let create = |ensemble: &Ensemble, id, path: &str| {
+        assert_eq!(ensemble.open(id).call(&Op::create(path, b"", PERSISTENT)).err, 0);
+    };
+    let copy = |ensemble: &Ensemble, script: &str| {
+        for id in [1, 2] {
+            run_successfully(Command::new("sh").args(["-ec", script]).current_dir(ensemble.directory(id)));
+        }
+    };
+    set_binaries(&mut ensemble, Some(earlier_build("previous")));
+    ensemble.start_all();
+    ensemble.wait_until_recovered();
+    ensemble.stop_all();
+    copy(&ensemble, "cp -a data copy");
+    ensemble.start_all();
+    create(&ensemble, 3, "/lost");
+    ensemble.stop_all();
+    copy(&ensemble, "rm -r data; mv copy data");
+    // Their term must not be behind that of member 3.
+    for round in 0..4 {
+        ensemble.kill_all();
+        [1, 2].into_iter().for_each(|id| ensemble.start_member(id));
+        ensemble.wait_until_serving();
+        (0..5).for_each(|number| create(&ensemble, 1, &format!("/new-{round}-{number}")));
+    }
+    ensemble.start_all();
+    ensemble.stop_all();
+
+    set_binaries(&mut ensemble, None);
+    ensemble.start_all();
+    let follower = ensemble.admin_address(ensemble.follower()).unwrap().to_string();
+    assert!(output_text(&run_corral(&["digest", "--server", &follower])).contains("MISMATCH"));
+    ensemble.stop_all();
+    ensemble.start_all();
+    for id in ensemble.ids() {
+        ensemble.wait_for_metric(id, "corral_members_differ", 1);
+        let health = |option| run_corral(&["health", option, &ensemble.address(id).to_string()]);
+        assert!(output_text(&health("--")).contains("serves clients, but the data of member 3 differs"));
+        assert!(!health("--in-sync=running").status.success());
+        assert_eq!(health("--in-sync=own").status.success(), id != 3);
+    }
+    assert!(
+        ensemble.wait_for_verdict(1, &["status"], "degraded").to_string().contains("Member 3 has other data")
+    );
+
+    ensemble.stop(3);
+    let zoo_cfg = ensemble.directory(3).join("zoo.cfg");
+    assert!(run_corral(&["recover", "--even-if-well", zoo_cfg.to_str().unwrap()]).status.success());
+    ensemble.start_all();
+    ensemble.wait_for_verdict(1, &["status"], "healthy");
 }
 
 fn works_with_second_preview() {

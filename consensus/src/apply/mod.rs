@@ -10,8 +10,10 @@ use machine::{Action, Command, FeatureLevel};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
-use proto::limits;
+use proto::{MemberId, limits};
 
+use crate::entry::DecodedBatch;
+use crate::lineage::{Differences, Lineage};
 use crate::raft::types::{Batch, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::replica::Replica;
 use crate::runtime::clock;
@@ -38,6 +40,8 @@ pub(crate) struct Applier {
     newest_level: FeatureLevel,
     failure: ApplyFailure,
     store_waits: WorkClock,
+    lineage: Lineage,
+    differences: Differences,
 }
 
 /// Why the state machine has stopped. openraft may report only that its worker is gone.
@@ -53,8 +57,34 @@ impl Applier {
         newest_level: FeatureLevel,
     ) -> Self {
         let durable = DurablePosition::new(progress.applied);
-        let (failure, store_waits) = Default::default();
-        Self { replica, store, progress, durable, digests, newest_level, failure, store_waits }
+        let (failure, store_waits, lineage, differences) = Default::default();
+        Self {
+            replica,
+            store,
+            progress,
+            durable,
+            digests,
+            newest_level,
+            failure,
+            store_waits,
+            lineage,
+            differences,
+        }
+    }
+
+    /// Keeps these two up to date with the state, from now on.
+    pub(crate) fn reporting_to(self, lineage: Lineage, differences: Differences) -> Self {
+        lineage.set_applied(self.progress.applied, &self.progress.lineage);
+        differences.set_digests(&self.progress.differing);
+        Self { lineage, differences, ..self }
+    }
+
+    fn advance(&mut self, progress: AppliedPosition) {
+        self.lineage.set_applied(progress.applied, &progress.lineage);
+        if progress.differing != self.progress.differing {
+            self.differences.set_digests(&progress.differing);
+        }
+        self.progress = progress;
     }
 
     /// Shows on `store_waits` for how long apply has been waiting for the state store.
@@ -112,7 +142,7 @@ impl Applier {
         let (machine, progress) = run_low_priority(move || received.install()).await?;
         self.store.wait_until_written(progress.applied).await?;
         self.durable.advance(progress.applied);
-        self.progress = progress;
+        self.advance(progress);
         tracing::info!(last_zxid = %machine.last_zxid(), "the state was replaced by a snapshot");
         // Listeners and the drop of the old state may take long.
         let replica = self.replica.clone();
@@ -146,10 +176,10 @@ impl Applier {
             let delay = u64::try_from(clock::wall() - last.time).unwrap_or(0);
             self.replica.measured(Measurement::Propagated(Duration::from_millis(delay)));
         }
+        self.advance(progress);
         for responder in responders {
             responder.send(());
         }
-        self.progress = progress;
         let _waiting = self.store_waits.begin();
         self.store.write(changes, self.progress.clone()).await?;
         match marker.zip(self.progress.applied) {
@@ -182,17 +212,20 @@ impl DecodedEntries {
     ) -> Result<(), Fault> {
         let progress = self.progress.get_or_insert_with(|| before.clone());
         let log_id = entry.log_id();
-        progress.applied = Some(log_id);
+        progress.lineage.advance(progress.applied.replace(log_id), &entry);
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(Batch(bytes)) => {
-                let (mut commands, marker) = entry::decode_with_marker(&bytes)?;
+                let DecodedBatch { mut commands, digest_marker, comparison } = entry::decode_batch(&bytes)?;
                 if self.commands.is_empty() {
                     self.commands = commands;
                 } else {
                     self.commands.append(&mut commands);
                 }
-                self.digest_marker = marker;
+                self.digest_marker = digest_marker;
+                if let Some(comparison) = comparison {
+                    progress.differing = comparison.differing.into_iter().map(MemberId::new).collect();
+                }
             }
             EntryPayload::Membership(membership) => {
                 progress.membership = StoredMembership::new(Some(log_id), membership);

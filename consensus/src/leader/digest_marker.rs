@@ -1,4 +1,5 @@
-//! Appends a marker entry to the log, at which all members compute a digest of their state.
+//! Appends the entries of a comparison: a marker at which all members compute a digest of their
+//! state, and the result.
 
 use std::num::NonZeroU64;
 
@@ -13,5 +14,14 @@ use crate::runtime::clock;
 /// A message for the operator if this member does not lead.
 pub(crate) async fn append_digest_marker(raft: &Raft, marker: NonZeroU64) -> Result<(), String> {
     let entry = entry::encode_digest_marker(clock::wall(), marker);
+    raft.client_write(Batch(entry)).await.map(drop).map_err(|error| error.to_string())
+}
+
+/// Appends the result of a comparison, so that all members know it, also after a restart.
+///
+/// # Errors
+/// The same as those of [`append_digest_marker`].
+pub(crate) async fn append_comparison(raft: &Raft, differing: Vec<u64>) -> Result<(), String> {
+    let entry = entry::encode_comparison(clock::wall(), differing);
     raft.client_write(Batch(entry)).await.map(drop).map_err(|error| error.to_string())
 }

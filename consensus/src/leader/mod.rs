@@ -49,7 +49,7 @@ mod sequencer;
 mod session_expiry;
 mod transfer;
 
-pub(crate) use digest_marker::append_digest_marker;
+pub(crate) use digest_marker::{append_comparison, append_digest_marker};
 pub(crate) use disk_limit::DiskLimit;
 pub(crate) use feature_level::FeatureLevelRaise;
 pub(crate) use handover::Handover;

@@ -1,6 +1,7 @@
 //! Sends the server lines of this member's configuration file to each new leader, and again when
 //! they change.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,6 +13,7 @@ use tonic::Code;
 use tracing::warn;
 
 use crate::Status;
+use crate::membership::addresses::PeerAddresses;
 use crate::membership::server_list::ServerList;
 use crate::peer::Peers;
 use crate::runtime::watch_channel;
@@ -26,6 +28,7 @@ const REPEAT_PAUSE: Duration = Duration::from_secs(10);
 pub(super) struct Announcer {
     pub(super) own: MemberId,
     pub(super) configured: watch_channel::Receiver<ServerList>,
+    pub(super) addresses: PeerAddresses,
     pub(super) peers: Peers,
 }
 
@@ -34,10 +37,12 @@ impl Announcer {
     pub(super) async fn run(mut self, mut status: watch_channel::Receiver<Status>) {
         let leadership = |status: &Status| status.leader.map(|leader| (leader, status.term));
         let mut has_warned = false;
+        let mut address_changes = self.addresses.changes();
         loop {
             let known = leadership(&status.borrow());
             let list = self.configured.borrow_and_update().clone();
-            has_warned = has_warned || warn_if_overruled(&list, &status.borrow());
+            let edited = self.addresses.edited();
+            has_warned = has_warned || warn_if_overruled(&list, &edited, &status.borrow());
             let is_received = match known {
                 Some((leader, term)) => leader == self.own || self.send(&list, leader, Some(term)).await,
                 // No other file may name this observer, and any voter may lead.
@@ -53,7 +58,8 @@ impl Announcer {
                 tokio::select! {
                     biased;
                     changed = status.wait_for(|status| leadership(status) != known) => changed.is_err(),
-                    edited = self.configured.changed() => edited.is_err(),
+                    reloaded = self.configured.changed() => reloaded.is_err(),
+                    changed = address_changes.wait_for(|_| self.addresses.edited() != edited) => changed.is_err(),
                 }
             };
             if timeout(pause, has_stopped).await == Ok(true) {
@@ -65,20 +71,28 @@ impl Announcer {
     /// Returns whether the peer has received the lines, or runs a build that ignores them.
     async fn send(&self, list: &ServerList, to: MemberId, term: Option<u64>) -> bool {
         let Some(mut peer) = self.peers.recovery_client(to) else { return false };
-        let call = peer.announce(Announcement { lines: list.lines(), term });
+        let edited = self.addresses.edited().into_iter().collect();
+        let call = peer.announce(Announcement { lines: list.lines(), term, edited });
         let reply = timeout(PEER_REPLY_TIMEOUT, call).await;
         reply.is_ok_and(|reply| reply.err().is_none_or(|status| status.code() == Code::Unimplemented))
     }
 }
 
 /// Logs that a reconfiguration has made the file obsolete, and returns whether one has.
-fn warn_if_overruled(configured: &ServerList, status: &Status) -> bool {
+fn warn_if_overruled(configured: &ServerList, edited: &BTreeSet<u64>, status: &Status) -> bool {
     let logged = ServerList(status.server_lines.iter().map(|(id, line)| (id.get(), line.clone())).collect());
-    let is_overruled = !logged.0.is_empty() && !logged.has_same_members(configured);
+    let has_old_address = |id: &u64| {
+        let addresses = configured.address(*id).zip(logged.address(*id));
+        !edited.contains(id) && addresses.is_some_and(|(configured, logged)| configured != logged)
+    };
+    let is_overruled = !logged.0.is_empty()
+        && (!logged.has_same_members(configured) || logged.0.keys().any(has_old_address));
     if is_overruled {
         warn!(
-            %configured, members = %logged,
-            "the server lines do not count since the first reconfig: change members with `corral member`"
+            configured = configured.lines().join(" "),
+            members = logged.lines().join(" "),
+            "the server lines do not count since the first reconfig, except for edited addresses: change members \
+             with `corral member`"
         );
     }
     is_overruled

@@ -97,10 +97,6 @@ impl LeaderDuties {
         let reconfigurer = Reconfigurer {
             own_id: config.member,
             announcements: node.announcements.clone(),
-            has_authoritative_lines: config
-                .published_members
-                .as_ref()
-                .is_some_and(|own| own.is_authoritative),
             raft: raft.clone(),
             replica: replica.clone(),
             sequencer: sequencer.clone(),

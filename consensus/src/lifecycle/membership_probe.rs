@@ -115,6 +115,10 @@ impl MembershipProbe {
             let is_excluded = replies.values().any(excludes);
             let memberships = replies.into_values().filter_map(|reply| reply.membership);
             for membership in memberships.flat_map(convert::decode_stored_membership) {
+                // That peer cannot call this member, whose election it may need to catch up.
+                if self.addresses.is_missed_by(self.own, &membership) {
+                    self.peers.identity().processes.set_reachable();
+                }
                 self.addresses.record_reported(membership);
             }
             if is_excluded && !excluded.swap(true, Ordering::AcqRel) {

@@ -6,13 +6,14 @@
 //!    together ([`first_id`], [`resources`], [`log_link`]). If the state is ahead of the log, the
 //!    log is brought in line.
 //! 2. The hooks that follow each apply are created, because Raft may apply entries while it starts.
-//! 3. Raft starts, with the election timer and the compaction of the log ([`raft_node`]).
+//! 3. Raft starts, with the election timer and the compaction of the log ([`raft_node`]). Before
+//!    the first call, the member finds the [`edited_addresses`] in its file.
 //! 4. The [`leader_duties`] start and wait for this member to lead. The [`follower_duties`] start
 //!    and wait for any leader.
 //! 5. The status is published. Four tasks follow it: [`membership_probe`], [`announce`],
-//!    [`missing_leader`] and the leader's [`Handover`].
-//! 6. The member listens for its peers. It does so only now, because their calls need all of the
-//!    above.
+//!    [`missing_leader`] and the leader's [`Handover`]. A leader also outvotes [`other_histories`].
+//! 6. The member listens for its peers ([`peer_port`]). It does so only now, because their calls
+//!    need all of the above.
 //! 7. In the background, a member with a new log founds an ensemble or waits for its leader
 //!    ([`bootstrap`]), and then asks the peers what it may have promised before
 //!    ([`recovery_survey`], [`incarnation_claim`]).
@@ -32,6 +33,7 @@
 
 mod announce;
 mod bootstrap;
+mod edited_addresses;
 mod first_id;
 mod follower_duties;
 mod incarnation_claim;
@@ -39,6 +41,8 @@ mod leader_duties;
 mod log_link;
 mod membership_probe;
 mod missing_leader;
+mod other_histories;
+mod peer_port;
 mod raft_node;
 mod recovery_survey;
 pub(crate) mod resources;
@@ -71,13 +75,14 @@ use crate::lifecycle::raft_node::RaftNode;
 use crate::lifecycle::recovery_survey::RecoverySurvey;
 use crate::lifecycle::resources::Resources;
 use crate::lifecycle::shutdown::Engine;
+use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::operator::compare_digests::DigestComparison;
 use crate::operator::query_feature_levels::FeatureLevelQuery;
 use crate::operator::sync_check::SyncCheck;
 use crate::peer::inspect::Inspections;
-use crate::peer::{self, PeerServiceParts, TcpTransport, Transport};
+use crate::peer::{PeerServiceParts, TcpTransport};
 use crate::raft::types::LogId;
 use crate::replica::{ApplyHook, Replica};
 use crate::runtime::dedicated::DedicatedRuntime;
@@ -99,6 +104,7 @@ pub(crate) struct Member {
     pub(crate) feature_level_query: FeatureLevelQuery,
     pub(crate) sync_check: SyncCheck,
     pub(crate) announcements: Arc<Announcements>,
+    pub(crate) addresses: PeerAddresses,
     pub(crate) inspections: Inspections,
     pub(crate) sequencer: Sequencer,
     pub(crate) store: StateStore,
@@ -254,7 +260,9 @@ async fn build(
         peers: node.peers.clone(),
         digests: node.digests.clone(),
     };
-    tasks.spawn("compare the members", digest_comparison.clone().run_hourly(listener));
+    tasks.spawn("compare the members", digest_comparison.clone().run_repeatedly());
+    let outvoting = other_histories::outvote(node.peers.clone(), read_index.clone(), node.leadership.clone());
+    tasks.spawn("outvote other histories", outvoting);
     let member = Member {
         replica: node.replica.clone(),
         pending,
@@ -269,6 +277,7 @@ async fn build(
         },
         sync_check: SyncCheck { own: config.member, status: status.clone(), peers: node.peers.clone() },
         announcements: node.announcements.clone(),
+        addresses: node.addresses.clone(),
         inspections: service.inspections.clone(),
         sequencer,
         store: node.store.clone(),
@@ -277,7 +286,7 @@ async fn build(
         election: node.election.clone(),
         engine: Mutex::new(Some(engine)),
     };
-    if let Err(fault) = listen(&config, &tasks, &node, &*network, service).await {
+    if let Err(fault) = peer_port::listen(&config, &tasks, &node, network, service).await {
         // The log is closed after its last user.
         drop(node);
         member.stop().await;
@@ -285,29 +294,6 @@ async fn build(
     }
     start_recovery(&config, &tasks, node);
     Ok(member)
-}
-
-/// Serves the peers. A standalone server must have none in its log.
-async fn listen(
-    config: &Config,
-    tasks: &Tasks,
-    node: &RaftNode,
-    network: &dyn Transport,
-    service: PeerServiceParts,
-) -> Result<(), Fault> {
-    if let Some(address) = &config.listen {
-        return network.listen(tasks, address, peer::services(tasks, service)).await;
-    }
-    let voters = node.raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect());
-    let voters: Vec<u64> = voters.await.map_err(|error| Fault::Other(error.to_string()))?;
-    if voters.iter().all(|voter| *voter == config.member.get()) {
-        return Ok(());
-    }
-    Err(Fault::Other(format!(
-        "the configuration is that of a single server, but the log belongs to an ensemble with the voters \
-         {voters:?}. They may have acknowledged writes that are missing here. Restore the server lines, or \
-         make this member a single server: `corral recover --force-new-ensemble`"
-    )))
 }
 
 /// Starts the task with which a member with a new log founds or joins an ensemble.
@@ -354,13 +340,18 @@ fn start_status(
         log: node.log.clone(),
         addresses: node.addresses.clone(),
         excluded: Arc::clone(&excluded),
+        differences: node.peers.history().differences.clone(),
         apply_failure: node.apply_failure.clone(),
     };
     tasks.spawn("publish the status", reporter.run(last_at_open));
     let probe = node.membership_probe().run(node.raft.clone(), status.clone(), excluded);
     tasks.spawn("probe the membership", probe);
-    let announcer =
-        Announcer { own: node.member, configured: node.announcements.watch_own(), peers: node.peers.clone() };
+    let announcer = Announcer {
+        own: node.member,
+        configured: node.announcements.watch_own(),
+        addresses: node.addresses.clone(),
+        peers: node.peers.clone(),
+    };
     tasks.spawn("announce the server lines", announcer.run(status.clone()));
     let report = MissingLeaderReport {
         own: node.member,

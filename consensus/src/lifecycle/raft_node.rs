@@ -10,6 +10,7 @@ use crate::compaction::LogCompaction;
 use crate::disk_space::{DiskSpace, StateSize};
 use crate::election::Election;
 use crate::election::leadership::Leadership;
+use crate::lifecycle::edited_addresses;
 use crate::lifecycle::membership_probe::MembershipProbe;
 use crate::lifecycle::resources::Resources;
 use crate::log::LogStore;
@@ -60,9 +61,7 @@ impl RaftNode {
         log.set_listener(listener.clone());
         let configured = config.members.iter().chain(&config.observers);
         let addresses = PeerAddresses::new(configured.map(|(id, address)| (*id, address.clone())).collect());
-        addresses.adopt(&progress.membership);
-        let peers =
-            Peers::new(network, config.member, &log, addresses.clone(), election.clone(), feature_levels);
+        let peers = Peers::new(network, config, &log, addresses.clone(), election.clone(), feature_levels);
         let replica = Arc::new(Replica::new(machine, hooks, listener));
         let digests = MarkerDigests::new(log.last().map_or(0, |last| last.index()));
         let applier = Applier::new(
@@ -72,7 +71,8 @@ impl RaftNode {
             digests.clone(),
             config.feature_levels.newest,
         )
-        .with_store_waits(election.stall_detector.store_waits.clone());
+        .with_store_waits(election.stall_detector.store_waits.clone())
+        .reporting_to(log.lineage().clone(), peers.history().differences.clone());
         let durable = applier.durable().clone();
         let apply_failure = applier.failure();
         let raft_config = Arc::new(raft_config(config, &election)?);
@@ -84,8 +84,14 @@ impl RaftNode {
                      lost, run `corral recover` to receive the data from the other members"
                 ))
             })?;
+        let file = config.published_members.as_ref().map(|members| ServerList::parse(&members.lines));
+        let file = file.unwrap_or_default();
+        let membership = raft.with_raft_state(|state| state.membership_state.effective().clone()).await;
+        let membership = membership.map_err(|error| Fault::Other(error.to_string()))?;
+        addresses.adopt(&membership);
+        addresses.compare_file(config.member, file.clone(), log.file_edits());
+        edited_addresses::report(&addresses, membership.nodes().map(|(id, _)| *id));
         let leadership = election.start(tasks, &raft);
-        let server_lines = config.published_members.as_ref().map(|members| ServerList::parse(&members.lines));
         let node = Self {
             member: config.member,
             raft,
@@ -94,7 +100,7 @@ impl RaftNode {
             replica,
             digests,
             addresses,
-            announcements: Arc::new(Announcements::new(server_lines.unwrap_or_default())),
+            announcements: Arc::new(Announcements::new(file)),
             peers,
             leadership,
             election,
@@ -122,6 +128,7 @@ impl RaftNode {
         tasks.spawn("compact the log", compaction.run());
         tasks.spawn("store the cluster id", log.clone().save_cluster_id());
         tasks.spawn("store the incarnations", log.clone().save_incarnations());
+        tasks.spawn("store the edits", edited_addresses::store(self.addresses.clone(), log.clone()));
         tasks.spawn("manage the disk space", self.manage_disk_space());
     }
 

@@ -57,8 +57,8 @@ struct PeerAnswers {
     required_log: Option<Option<LogId>>,
     /// Whether all answers were given after this member's old votes had expired.
     old_votes_expired: bool,
-    /// Whether the operator knows that all logs are lost.
-    loss_is_logged: bool,
+    /// In how many rounds in a row the answers have shown that a majority has lost its logs.
+    rounds_with_loss: u32,
 }
 
 impl PeerAnswers {
@@ -89,15 +89,17 @@ impl RecoverySurvey {
 
     async fn run_round(&mut self, answers: &mut PeerAnswers) -> Result<(), String> {
         answers.begin_round(self.voter_recovery.may_promise(), self.voter_recovery.old_votes_expired());
-        for (member, reply) in self.query_peers().await {
+        let replies = self.query_peers().await;
+        let answered: Vec<u64> = replies.iter().map(|(member, _)| *member).collect();
+        for (member, reply) in replies {
             self.record(answers, member, reply);
         }
         let configs = self.voter_sets(answers).await?;
         if !self.voter_recovery.may_promise() && !self.fence_earlier_logs(answers, &configs) {
             return Ok(());
         }
-        let assessment =
-            assess(self.own.get(), &configs, &answers.log_states, self.voter_recovery.may_have_lost_votes());
+        let assessment = assess(self.own_log(), &configs, &answers.log_states);
+        self.report_lost_majority(answers, &answered, &configs);
         // A required log is valid only together with the terms from the same answers. Any valid one
         // is sufficient, so the lowest one counts.
         if let Some(required_log) = assessment.required_log
@@ -110,18 +112,16 @@ impl RecoverySurvey {
             self.close_terms(assessment.term).await?;
             answers.covers_terms = true;
         }
-        if assessment.all_logs_lost && !std::mem::replace(&mut answers.loss_is_logged, true) {
-            error!(
-                "all voters have lost their logs, and not all were stopped cleanly: acknowledged writes may be \
-                 missing. Stop all, restore the logs and delete each `state/LOG_ID`, or run `corral recover \
-                 --force-new-ensemble` on one member"
-            );
-        }
         // If a peer has not answered, it may still win an election with a vote that this member
         // gave before it lost its disk. That leader may lack entries that this member would
         // acknowledge now. So it waits until such a vote has expired, and then asks again.
         if answers.required_log.is_some() || (answers.covers_terms && answers.old_votes_expired) {
-            self.voter_recovery.allow_following(&self.log).await.map_err(|error| error.to_string())?;
+            let is_voter = configs.iter().any(|voters| voters.contains(&self.own.get()));
+            let is_founder = answers.required_log.is_some() && !assessment.has_begun;
+            self.voter_recovery
+                .allow_following(&self.log, is_founder || !is_voter)
+                .await
+                .map_err(|error| error.to_string())?;
         }
         self.voter_recovery
             .set_vote_policy(answers.required_log.map_or(VotePolicy::Nobody, VotePolicy::AtLeast));
@@ -135,6 +135,35 @@ impl RecoverySurvey {
             );
         }
         Ok(())
+    }
+
+    fn own_log(&self) -> (u64, PeerLogState) {
+        let log = PeerLogState {
+            term: 0,
+            last_log_id: self.log.last(),
+            lost_entries: self.voter_recovery.may_have_lost_votes(),
+            new_log: Some(self.voter_recovery.new_log(&self.log)),
+            is_origin: false,
+        };
+        (self.own.get(), log)
+    }
+
+    /// Tells the operator. Answers from different moments of a new ensemble's start can look like a
+    /// loss, so only those of this round count, and only if the next round confirms them.
+    fn report_lost_majority(&self, answers: &mut PeerAnswers, answered: &[u64], configs: &[BTreeSet<u64>]) {
+        let mut current = answers.log_states.clone();
+        current.retain(|member, _| answered.contains(member));
+        let is_lost =
+            answers.required_log.is_none() && assess(self.own_log(), configs, &current).is_majority_lost;
+        answers.rounds_with_loss = if is_lost { answers.rounds_with_loss.saturating_add(1) } else { 0 };
+        self.voter_recovery.set_majority_lost(answers.rounds_with_loss >= 2);
+        if answers.rounds_with_loss == 2 {
+            error!(
+                "a majority of the voters has lost its logs: acknowledged writes may be missing, so no leader is \
+                 elected. Stop all members. Then put the logs back and delete each `state/LOG_ID`, or run `corral \
+                 recover --force-new-ensemble` on the member with the newest data"
+            );
+        }
     }
 
     /// Advances the claim of an incarnation. Returns whether the recovery may continue, because no
@@ -172,7 +201,8 @@ impl RecoverySurvey {
                 term: reply.term,
                 last_log_id: reply.last.map(convert::decode_log_id),
                 lost_entries: reply.lost_entries,
-                is_recovering: reply.new,
+                new_log: reply.new.then(|| reply.new_log()),
+                is_origin: reply.is_origin,
             };
             answers.log_states.insert(member, log_state);
         }
@@ -222,7 +252,7 @@ mod tests {
     #[test]
     fn peers_are_asked_again_after_old_votes_expired() {
         let log_state =
-            PeerLogState { term: 1, last_log_id: None, lost_entries: false, is_recovering: false };
+            PeerLogState { term: 1, last_log_id: None, lost_entries: false, new_log: None, is_origin: false };
         let answered = || PeerAnswers {
             log_states: BTreeMap::from([(2, log_state)]),
             covers_terms: true,

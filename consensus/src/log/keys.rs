@@ -20,7 +20,7 @@ pub(super) const PURGED_KEY: [u8; 1] = [4];
 /// `tag` → `state.Position` of the commit index; never ahead of the entries on disk
 pub(super) const COMMITTED_KEY: [u8; 1] = [5];
 
-/// `tag` → nothing, or the sum of the two flags below. The record exists until voter recovery
+/// `tag` → nothing, or the sum of the flags below. The record exists until voter recovery
 /// finishes, see `election::voter_recovery`.
 pub(super) const RECOVERY_KEY: [u8; 1] = [6];
 
@@ -29,6 +29,9 @@ pub(super) const MAY_HAVE_LOST_VOTES: u8 = 1;
 
 /// The member knows the terms of enough peers to follow a leader.
 pub(super) const MAY_PROMISE: u8 = 2;
+
+/// The log lacks no acknowledged write. Older builds ignore this flag.
+pub(super) const CLEARED: u8 = 4;
 
 /// `tag` → cluster id: u64be; written as soon as the member knows it, and never changed by a
 /// running member
@@ -40,3 +43,6 @@ pub(super) const INCARNATIONS_KEY: [u8; 1] = [8];
 /// Never stored. A frame "deletes" a key with this tag to say that it overlaps earlier frames, see
 /// `journal::frame`.
 pub(super) const OVERLAP_TAG: u8 = 9;
+
+/// `tag` → `log.FileEdits`; older builds keep it unread
+pub(super) const FILE_EDITS_KEY: [u8; 1] = [10];

@@ -32,7 +32,7 @@
 //! the data on disk is undefined.
 //!
 //! [`offline`] reads or creates the log of a stopped member. The simulation runs the same store and
-//! collects the same batches, and `simulated.rs` takes the place of the journal ([`disk`]).
+//! collects the same batches, and `simulated` takes the place of the journal ([`disk`]).
 
 mod bench_log;
 mod disk;

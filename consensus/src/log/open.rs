@@ -63,7 +63,9 @@ impl Log {
         let journal = writer.journal().clone();
         let in_use = journal.in_use();
         let (store, jobs) = LogStore::new(contents, Arc::new(journal));
-        let thread = writer::start(writer, jobs, store.cache(), store.view().syncs().clone())
+        let view = store.view();
+        let commit_index = move || view.commit_index();
+        let thread = writer::start(writer, jobs, store.cache(), store.view().syncs().clone(), commit_index)
             .map_err(|error| Fault::Other(format!("start the log thread: {error}")))?;
         Ok(Self { store, in_use, thread })
     }

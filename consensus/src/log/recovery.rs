@@ -4,12 +4,13 @@ use std::ops::Range;
 
 use openraft::entry::RaftEntry;
 use prost::Message;
-use proto::{ClusterId, MemberId, state};
+use proto::{ClusterId, MemberId, log, state};
 
 use super::entry_cache::EntryCache;
 use super::keys;
 use super::record::{self, RECOVERY_HINT};
 use crate::Fault;
+use crate::lineage::EntryFingerprints;
 use crate::membership::incarnations::{Incarnation, IncarnationTable};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, Vote};
@@ -26,6 +27,7 @@ pub(super) trait LogReader {
 /// The content of a log, as read from disk.
 pub(super) struct LogContents {
     pub(super) cache: EntryCache,
+    pub(super) fingerprints: EntryFingerprints,
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     /// Voter recovery has not finished.
@@ -34,16 +36,19 @@ pub(super) struct LogContents {
     pub(super) may_have_lost_votes: bool,
     /// This member knows the terms of enough peers to follow a leader.
     pub(super) may_promise: bool,
+    /// This log is new, but lacks no acknowledged write.
+    pub(super) is_cleared: bool,
     /// The cluster id, if this member knows it.
     pub(super) cluster: Option<ClusterId>,
     pub(super) incarnations: IncarnationTable,
+    pub(super) file_edits: Option<log::FileEdits>,
 }
 
 /// Reads the whole log once, and keeps up to `memory` bytes of it in memory. This finds damage
 /// before the member votes, not when a follower needs the entry.
 pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fault> {
     let purged = decode_metadata::<state::Position>(log, &keys::PURGED_KEY)?.map(convert::decode_log_id);
-    let cache = check_sequence(purged, log.entries(next_index(purged)), memory)?;
+    let (cache, fingerprints) = check_sequence(purged, log.entries(next_index(purged)), memory)?;
     let committed =
         decode_metadata::<state::Position>(log, &keys::COMMITTED_KEY)?.map(convert::decode_log_id);
     let recovery_record = log.metadata(&keys::RECOVERY_KEY)?;
@@ -53,6 +58,8 @@ pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fa
         is_recovering: recovery_record.is_some(),
         may_have_lost_votes: has_flag(keys::MAY_HAVE_LOST_VOTES),
         may_promise: has_flag(keys::MAY_PROMISE),
+        is_cleared: has_flag(keys::CLEARED),
+        file_edits: decode_metadata(log, &keys::FILE_EDITS_KEY)?,
         cluster: metadata_number(log, &keys::CLUSTER_KEY)?.and_then(ClusterId::new),
         incarnations: decode_incarnations(log)?,
         vote: decode_metadata::<state::Vote>(log, &keys::VOTE_KEY)?.map(convert::decode_vote),
@@ -60,6 +67,7 @@ pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fa
         // openraft could not start.
         committed: committed.min(cache.last()),
         cache,
+        fingerprints,
     })
 }
 
@@ -68,8 +76,9 @@ fn check_sequence(
     purged: Option<LogId>,
     entries: impl Iterator<Item = Result<Entry, Fault>>,
     memory: usize,
-) -> Result<EntryCache, Fault> {
+) -> Result<(EntryCache, EntryFingerprints), Fault> {
     let mut cache = EntryCache::new(purged, None, memory);
+    let mut fingerprints = EntryFingerprints::after(purged);
     for (expected, entry) in (next_index(purged)..).zip(entries) {
         let entry = entry?;
         if entry.index() != expected {
@@ -80,10 +89,11 @@ fn check_sequence(
                 "log entry {expected} has an older term than the entry before it. {RECOVERY_HINT}"
             )));
         }
+        fingerprints.push(&entry);
         cache.append([entry], 0);
         cache.saved(0);
     }
-    Ok(cache)
+    Ok((cache, fingerprints))
 }
 
 /// Reads `range`. A missing entry is a fault. Stops once `bytes_max` is reached, but returns at

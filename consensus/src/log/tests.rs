@@ -192,13 +192,13 @@ fn obsolete_log_of_a_later_term_is_replaced_after_the_state() {
 #[test]
 fn recovery_flags_survive_restarts_until_recovery_finishes() {
     let dir = tempfile::tempdir().unwrap();
-    let flags = |store: &LogStore| (store.is_recovering(), store.may_promise(), store.may_have_lost_votes());
-    for (may_have_lost_votes, expected) in [(false, (true, true, false)), (true, (true, true, true))] {
+    let flags = |store: &LogStore| (store.is_recovering(), store.may_promise(), store.is_cleared());
+    for (is_cleared, expected) in [(false, (true, true, false)), (true, (true, true, true))] {
         let log = open(dir.path()).unwrap();
         let mut store = log.store();
         block_on(async {
-            store.save_may_promise(may_have_lost_votes).await.unwrap();
-            append(&mut store, [entry(1, u64::from(may_have_lost_votes))]).await;
+            store.save_may_promise(is_cleared).await.unwrap();
+            append(&mut store, [entry(1, u64::from(is_cleared))]).await;
         });
         drop(store);
         log.close();
@@ -413,7 +413,9 @@ impl ControlledThread {
         let writes = Arc::new(Mutex::new(Vec::new()));
         let disk = ControlledDisk { reached: reached_sender, permission, writes: writes.clone(), fails_from };
         let saved_tickets = Arc::new(SavedTickets::default());
-        let thread = writer::start(disk, receiver, saved_tickets.clone(), Default::default()).unwrap();
+        let thread =
+            writer::start(disk, receiver, saved_tickets.clone(), Default::default(), || (None, true))
+                .unwrap();
         Self { _dir: dir, jobs, reached, permit, writes, saved: saved_tickets, thread }
     }
 
@@ -532,7 +534,10 @@ fn uncached_log(last: LogId) -> LogContents {
         is_recovering: false,
         may_have_lost_votes: false,
         may_promise: false,
+        is_cleared: false,
         cluster: None,
+        fingerprints: crate::lineage::EntryFingerprints::default(),
+        file_edits: None,
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use openraft::storage::IOFlushed;
 use prost::Message;
-use proto::{ClusterId, limits};
+use proto::{ClusterId, limits, log};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -44,9 +44,11 @@ pub(super) enum LogJob {
     },
     MayPromise {
         may_have_lost_votes: bool,
+        is_cleared: bool,
     },
     RecoveryFinished,
     SaveClusterId(ClusterId),
+    SaveFileEdits(log::FileEdits),
     SaveIncarnations {
         table: IncarnationTable,
         saved: oneshot::Sender<Result<(), io::Error>>,
@@ -71,6 +73,11 @@ pub(super) trait WriteProgress: Send + 'static {
     fn synced(&self, _took: Duration, _entries: usize) {}
 }
 
+/// Returns the commit index, and whether that is the end of the log.
+pub(super) trait CommitIndex: Fn() -> (Option<LogId>, bool) + Send + 'static {}
+
+impl<F: Fn() -> (Option<LogId>, bool) + Send + 'static> CommitIndex for F {}
+
 /// Starts the thread. It ends at a [`LogJob::Stop`], when the queue is closed, or at the
 /// first error. It tries nothing after an error, because the data on disk is undefined after a
 /// failed write or sync.
@@ -79,11 +86,12 @@ pub(super) fn start<D: Disk>(
     jobs: mpsc::Receiver<LogJob>,
     progress: impl WriteProgress + Clone,
     syncs: WorkClock,
+    commit_index: impl CommitIndex,
 ) -> io::Result<JoinHandle<()>> {
     // A queue of tokio has no receive with a time limit outside of a runtime.
     let timer = runtime::Builder::new_current_thread().enable_time().build()?;
     let writer = LogWriter { disk, jobs, progress, syncs };
-    std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.run(&timer))
+    std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.run(&timer, &commit_index))
 }
 
 pub(super) struct LogWriter<D, S> {
@@ -135,14 +143,14 @@ impl PendingWrite {
 }
 
 impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
-    fn run(mut self, timer: &Runtime) {
-        if let Err(fault) = self.write_until_stopped(timer) {
+    fn run(mut self, timer: &Runtime, commit_index: &impl CommitIndex) {
+        if let Err(fault) = self.write_until_stopped(timer, commit_index) {
             error!(%fault, "the log cannot be written: stopping this member");
             self.fail_remaining(&fault);
         }
     }
 
-    fn write_until_stopped(&mut self, timer: &Runtime) -> Result<(), Fault> {
+    fn write_until_stopped(&mut self, timer: &Runtime, commit_index: &impl CommitIndex) -> Result<(), Fault> {
         let mut next = self.jobs.blocking_recv();
         while let Some(first) = next {
             // Jobs that arrive during this wait share the write.
@@ -153,23 +161,40 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
             if stop {
                 break;
             }
-            next = self.next_job(timer)?;
+            next = self.next_job(timer, commit_index)?;
         }
         Ok(())
     }
 
-    /// Waits for a job after a write. If none comes for a while, an empty write follows the last
-    /// one, so that damage of the last one is detected.
-    fn next_job(&mut self, timer: &Runtime) -> Result<Option<LogJob>, Fault> {
-        let delay = limits::LOG_IDLE_FRAME_DELAY + 4 * self.syncs.duration();
-        let received = timer.block_on(async { timeout(delay, self.jobs.recv()).await });
-        if let Ok(job) = received {
-            return Ok(job);
+    /// Waits for a job after a write. If none comes for a while, the commit index follows that
+    /// write. Then damage of the write is detected, and a copy of the disk shows that its entries
+    /// were acknowledged.
+    fn next_job(
+        &mut self,
+        timer: &Runtime,
+        commit_index: &impl CommitIndex,
+    ) -> Result<Option<LogJob>, Fault> {
+        let mut written = None;
+        loop {
+            let delay = limits::LOG_IDLE_FRAME_DELAY + 4 * self.syncs.duration();
+            if let Ok(job) = timer.block_on(async { timeout(delay, self.jobs.recv()).await }) {
+                return Ok(job);
+            }
+            let (committed, is_last) = commit_index();
+            // A job that has just arrived may bring the entries that this index covers.
+            if let Ok(job) = self.jobs.try_recv() {
+                return Ok(Some(job));
+            }
+            if written.replace(committed) != Some(committed) {
+                let mut pending =
+                    PendingWrite { running: Some(self.syncs.begin()), ..PendingWrite::default() };
+                pending.set_committed(committed);
+                self.disk.write(pending.batch, true)?;
+            }
+            if is_last {
+                return Ok(self.jobs.blocking_recv());
+            }
         }
-        let running = self.syncs.begin();
-        self.disk.write(LogBatch::default(), true)?;
-        drop(running);
-        Ok(self.jobs.blocking_recv())
     }
 
     /// Takes `first` and the jobs that wait after it, up to the limits of one write.
@@ -205,10 +230,13 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
                 pending.sync = true;
             }
             // Needs no sync: every acknowledgement that depends on it is synced after it.
-            LogJob::MayPromise { may_have_lost_votes } => {
-                let flags = if may_have_lost_votes { keys::MAY_HAVE_LOST_VOTES } else { 0 };
-                pending.batch.put(&keys::RECOVERY_KEY, [flags | keys::MAY_PROMISE]);
+            LogJob::MayPromise { may_have_lost_votes, is_cleared } => {
+                let lost = if may_have_lost_votes { keys::MAY_HAVE_LOST_VOTES } else { 0 };
+                let cleared = if is_cleared { keys::CLEARED } else { 0 };
+                pending.batch.put(&keys::RECOVERY_KEY, [lost | cleared | keys::MAY_PROMISE]);
             }
+            // Needs no sync: the next start would find the same edits.
+            LogJob::SaveFileEdits(edits) => pending.batch.put(&keys::FILE_EDITS_KEY, edits.encode_to_vec()),
             // Needs no sync: if it is lost, the member only catches up again.
             LogJob::RecoveryFinished => pending.batch.delete(&keys::RECOVERY_KEY),
             // Written once in the life of a log. Synced so that this log is refused beside the
@@ -290,6 +318,7 @@ impl LogJob {
             Self::MayPromise { .. }
             | Self::RecoveryFinished
             | Self::SaveClusterId(_)
+            | Self::SaveFileEdits(_)
             | Self::Truncate { .. }
             | Self::Purge { .. }
             | Self::Stop { .. } => {}

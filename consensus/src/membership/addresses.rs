@@ -1,20 +1,28 @@
 //! Keeps the peer address of every member, from the log and from the configuration file.
 //!
-//! For a member that was there when the ensemble was bootstrapped, the log has only an address, and
-//! the configuration files say the rest. The files may differ, because a member may know itself by
-//! a wildcard address. The first reconfiguration through the ensemble writes the complete server
-//! line of every member to the log. From then on the log decides.
+//! Until the first `reconfig`, the log has only the address of each member, and it serves for the
+//! members that the file does not name. The files may differ, because a member may know itself by a
+//! wildcard address. A `reconfig` writes the complete server line of every member to the log. From
+//! then on the log decides, except for the lines that were edited since
+//! ([`file_edits`](super::file_edits)).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use openraft::BasicNode;
 use parking_lot::Mutex;
-use proto::MemberId;
-use proto::server_line::ServerLine;
+use proto::server_line::{ServerLine, is_wildcard};
+use proto::{MemberId, log};
 
-use crate::raft::types::{LogId, StoredMembership};
+use super::file_edits::FileEdits;
+use super::server_list::ServerList;
+use crate::raft::types::StoredMembership;
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
+
+/// What the log has for each member: a server line, or only `host:port`.
+pub(crate) type LoggedNodes = BTreeMap<u64, String>;
 
 /// The peer addresses of all members. Clones share them.
 #[derive(Clone, Debug)]
@@ -26,100 +34,145 @@ pub(crate) struct PeerAddresses {
 struct AddressTable {
     /// The address of each member in the configuration file, as `host:port`.
     configured: BTreeMap<MemberId, String>,
-    logged: Mutex<LoggedAddresses>,
+    known: Mutex<KnownAddresses>,
     /// Counts the changes, to wake waiting tasks.
     changes: watch_channel::Sender<u64>,
 }
 
-/// The newest known membership.
 #[derive(Debug, Default)]
-struct LoggedAddresses {
-    /// The log entry that contains it.
-    log_id: Option<LogId>,
-    addresses: BTreeMap<MemberId, String>,
-    /// The newest membership that a peer has reported while this member had no leader.
+struct KnownAddresses {
+    /// The membership in this member's log.
+    own: StoredMembership,
+    /// The newest one of a peer, while a new log catches up. Old entries may name the hosts from
+    /// which the ensemble was copied.
+    ahead: StoredMembership,
+    /// The newest one that a peer has reported while this member had no leader.
     reported: StoredMembership,
+    /// The members in the newer one of `own` and `ahead`.
+    logged: LoggedNodes,
+    edits: FileEdits,
+}
+
+impl KnownAddresses {
+    fn newest(&self) -> &StoredMembership {
+        if self.ahead.log_id() > self.own.log_id() { &self.ahead } else { &self.own }
+    }
 }
 
 impl PeerAddresses {
     /// Creates the table from the configured `host:port` addresses.
     pub(crate) fn new(configured: BTreeMap<MemberId, String>) -> Self {
         let (changes, _) = watch_channel::channel(0);
-        Self { shared: Arc::new(AddressTable { configured, logged: Mutex::default(), changes }) }
+        Self { shared: Arc::new(AddressTable { configured, known: Mutex::default(), changes }) }
+    }
+
+    /// Finds the edits in the `file` of member `own`. The membership in the log must be adopted.
+    pub(crate) fn compare_file(&self, own: MemberId, file: ServerList, last: Option<log::FileEdits>) {
+        #[cfg(any(test, feature = "simulation"))]
+        if is_injected(Bug::FileEditsIgnored) {
+            return;
+        }
+        self.update(|known| known.edits = FileEdits::at_start(own.get(), file, last, &known.logged));
     }
 
     /// Adopts the membership in this member's own log, even if it is older: the end of the log may
     /// have been truncated.
     pub(crate) fn adopt(&self, membership: &StoredMembership) {
-        self.adopt_if(membership, |_| true);
+        self.update(|known| known.own = membership.clone());
     }
 
-    /// Adopts a membership from another member's log if it is newer than the known one. A late
-    /// answer must not replace this member's own, which is not reported again.
+    /// Adopts a membership from another member's log, until the own one is newer or in sync.
     pub(crate) fn adopt_if_newer(&self, membership: &StoredMembership) {
-        self.adopt_if(membership, |known_log_id| *membership.log_id() > known_log_id);
+        self.update(|known| {
+            if membership.log_id() > known.ahead.log_id() {
+                known.ahead = membership.clone();
+            }
+        });
     }
 
-    fn adopt_if(&self, membership: &StoredMembership, accept: impl FnOnce(Option<LogId>) -> bool) {
-        let addresses = membership.membership().nodes();
-        let addresses = addresses.map(|(id, node)| (MemberId::new(*id), node.addr.clone())).collect();
-        let mut known = self.shared.logged.lock();
-        if !accept(known.log_id) {
+    /// Records that this member is in sync with its leader.
+    pub(crate) fn settle(&self) {
+        let known = self.shared.known.lock();
+        if known.ahead.log_id().is_none() && known.edits.is_settled() {
             return;
         }
-        known.log_id = *membership.log_id();
-        if known.addresses != addresses {
-            known.addresses = addresses;
-            drop(known);
+        drop(known);
+        self.update(|known| known.ahead = StoredMembership::default());
+        self.update(|known| known.edits.settle(&known.logged));
+    }
+
+    fn update(&self, change: impl FnOnce(&mut KnownAddresses)) {
+        let mut guard = self.shared.known.lock();
+        let known = &mut *guard;
+        let before = (known.logged.clone(), known.edits.clone());
+        change(known);
+        known.logged = nodes_of(known.newest());
+        known.edits.follow(&known.logged);
+        let has_changed = (&known.logged, &known.edits) != (&before.0, &before.1);
+        drop(guard);
+        if has_changed {
             self.shared.changes.send_modify(|changes| *changes += 1);
         }
     }
 
     /// The `host:port` of a member. `None` if it is unknown or only known as a wildcard.
     pub(crate) fn address(&self, member: MemberId) -> Option<String> {
-        let known = self.shared.logged.lock().addresses.get(&member).cloned();
-        let server_line = known.as_deref().and_then(parse_node);
-        if let Some(line) = server_line.filter(|line| !line.address().is_wildcard()) {
-            return Some(line.address().host_and_port());
+        let configured = || self.shared.configured.get(&member).filter(|it| !it.is_empty()).cloned();
+        let known = self.shared.known.lock();
+        if known.edits.overrules(member.get()) {
+            return configured();
         }
-        let plain_address = || known.filter(|known| parse_node(known).is_none());
-        self.shared
-            .configured
-            .get(&member)
-            .cloned()
-            .or_else(plain_address)
-            .filter(|address| !address.is_empty())
+        let logged = logged_address(&known.logged, member.get());
+        let has_line = known.logged.get(&member.get()).is_some_and(|text| parse_node(text).is_some());
+        if has_line { logged.or_else(configured) } else { configured().or(logged) }
+    }
+
+    /// The members for which the file counts instead of the log.
+    pub(crate) fn edited(&self) -> BTreeSet<u64> {
+        self.shared.known.lock().edits.members()
+    }
+
+    /// The record of the edits for the next start.
+    pub(crate) fn edits_record(&self) -> log::FileEdits {
+        self.shared.known.lock().edits.encode()
+    }
+
+    /// Changes whenever an address or an edit may have changed.
+    pub(crate) fn changes(&self) -> watch_channel::Receiver<u64> {
+        self.shared.changes.subscribe()
     }
 
     /// Records the membership of a peer for [`Self::hosts`].
     pub(crate) fn record_reported(&self, membership: StoredMembership) {
-        let mut known = self.shared.logged.lock();
+        let mut known = self.shared.known.lock();
         if membership.log_id() > known.reported.log_id() {
             known.reported = membership;
         }
+    }
+
+    /// Whether a peer with this membership has missed that `member` has joined or moved.
+    pub(crate) fn is_missed_by(&self, member: MemberId, membership: &StoredMembership) -> bool {
+        let known = self.shared.known.lock();
+        membership.log_id() < known.own.log_id()
+            && logged_address(&nodes_of(membership), member.get())
+                != logged_address(&known.logged, member.get())
     }
 
     /// The hosts that may call as this member. A newer membership of a peer counts too, because the
     /// leader may have joined or moved while this member was down.
     pub(crate) fn hosts(&self, member: MemberId) -> Vec<String> {
         let own = self.address(member);
-        let known = self.shared.logged.lock();
-        let reported = known.reported.membership().get_node(&member.get());
-        let reported = reported.filter(|_| *known.reported.log_id() > known.log_id).map(|node| {
-            parse_node(&node.addr).map_or_else(|| node.addr.clone(), |line| line.address().host_and_port())
-        });
-        let host = |address: String| Some(address.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned());
-        own.into_iter().chain(reported).filter_map(host).collect()
+        let known = self.shared.known.lock();
+        let is_newer = known.reported.log_id() > known.newest().log_id();
+        let reported = is_newer.then(|| logged_address(&nodes_of(&known.reported), member.get())).flatten();
+        own.iter().chain(&reported).filter_map(|address| host_of(address)).map(str::to_owned).collect()
     }
 
     /// All known members except `own`.
     pub(crate) fn other_members(&self, own: MemberId) -> Vec<MemberId> {
-        let known: Vec<MemberId> = self.shared.logged.lock().addresses.keys().copied().collect();
-        let mut all: Vec<_> = self.shared.configured.keys().copied().chain(known).collect();
-        all.retain(|member| *member != own);
-        all.sort_unstable();
-        all.dedup();
-        all
+        let mut all: BTreeSet<MemberId> = self.shared.configured.keys().copied().collect();
+        all.extend(self.shared.known.lock().logged.keys().copied().map(MemberId::new));
+        all.into_iter().filter(|member| *member != own).collect()
     }
 
     /// Returns when the member's address is no longer `address`.
@@ -129,6 +182,23 @@ impl PeerAddresses {
         // An error is impossible: `self` keeps the sender alive.
         let _ = changes.wait_for(has_moved).await;
     }
+}
+
+/// The members of a membership, each with its server line or address.
+pub(crate) fn nodes_of(membership: &StoredMembership) -> LoggedNodes {
+    membership.membership().nodes().map(|(id, node)| (*id, node.addr.clone())).collect()
+}
+
+/// The `host:port` of a member in the log. `None` if it has none, or a wildcard.
+pub(crate) fn logged_address(log: &LoggedNodes, id: u64) -> Option<String> {
+    let text = log.get(&id)?;
+    let address = parse_node(text).map_or_else(|| text.clone(), |line| line.address().host_and_port());
+    host_of(&address).is_some_and(|host| !is_wildcard(host)).then_some(address)
+}
+
+/// The host of `host:port`, without brackets.
+pub(crate) fn host_of(address: &str) -> Option<&str> {
+    Some(address.rsplit_once(':')?.0.trim_matches(['[', ']']))
 }
 
 /// Parses the server line of a member in the log. `None` if the log has only an address.
@@ -149,10 +219,8 @@ pub(crate) fn parse_member_line(text: &str) -> Option<(u64, ServerLine)> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
-    use crate::raft::types::Membership;
+    use crate::raft::types::{LogId, Membership};
 
     const OTHER: MemberId = MemberId::new(2);
 
@@ -223,7 +291,10 @@ mod tests {
         addresses.adopt(&old);
         assert_eq!(addresses.address(OTHER), None, "the end of the log was truncated");
         addresses.adopt_if_newer(&new);
-        assert_eq!(addresses.address(OTHER).as_deref(), Some("b:1"));
+        addresses.adopt(&old);
+        assert_eq!(addresses.address(OTHER).as_deref(), Some("b:1"), "the own log catches up");
+        addresses.settle();
+        assert_eq!(addresses.address(OTHER), None);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Collects the server lines in the members' configuration files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,12 +13,20 @@ use crate::runtime::watch_channel;
 /// How long the request of an observer counts. It is repeated several times within this time.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(3);
 
+/// The file of one member.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AnnouncedFile {
+    pub(crate) lines: ServerList,
+    /// The members for which it overrules the log, see [`file_edits`](super::file_edits).
+    pub(crate) edited: BTreeSet<u64>,
+}
+
 /// The server lines of this member, and those that its peers have announced.
 #[derive(Debug)]
 pub(crate) struct Announcements {
     own: watch_channel::Sender<ServerList>,
     /// The lines of each follower, with the term in which it announced them.
-    followers: Mutex<BTreeMap<u64, (u64, ServerList)>>,
+    followers: Mutex<BTreeMap<u64, (u64, AnnouncedFile)>>,
     /// The address of each observer that has no leader and asks to be added.
     requests: Mutex<BTreeMap<u64, (Instant, String)>>,
     received: Notify,
@@ -47,10 +55,10 @@ impl Announcements {
     }
 
     /// Records the lines of a peer. `term` is the one in which it follows this member, if it does.
-    pub(crate) fn record(&self, peer: u64, term: Option<u64>, list: ServerList) {
+    pub(crate) fn record(&self, peer: u64, term: Option<u64>, file: AnnouncedFile) {
         if let Some(term) = term {
-            self.followers.lock().insert(peer, (term, list));
-        } else if let Some(address) = list.address(peer).filter(|_| list.is_observer(peer)) {
+            self.followers.lock().insert(peer, (term, file));
+        } else if let Some(address) = file.lines.address(peer).filter(|_| file.lines.is_observer(peer)) {
             let mut requests = self.requests.lock();
             requests.retain(|_, (at, _)| at.elapsed() < REQUEST_LIFETIME);
             requests.insert(peer, (Instant::now(), address));
@@ -59,10 +67,10 @@ impl Announcements {
     }
 
     /// The lines that followers have announced in this term. Older ones may have been edited since.
-    pub(crate) fn of_followers(&self, term: u64) -> BTreeMap<u64, ServerList> {
+    pub(crate) fn of_followers(&self, term: u64) -> BTreeMap<u64, AnnouncedFile> {
         let followers = self.followers.lock();
         let current = followers.iter().filter(|(_, (announced_in, _))| *announced_in == term);
-        current.map(|(id, (_, list))| (*id, list.clone())).collect()
+        current.map(|(id, (_, file))| (*id, file.clone())).collect()
     }
 
     /// The observers that ask to be added, with their addresses.

@@ -43,6 +43,16 @@ impl ServerList {
         (!address.is_wildcard()).then(|| address.host_and_port())
     }
 
+    /// This list with the addresses of `file` for the `edited` members. The roles stay.
+    pub(crate) fn with_edits(self, file: &Self, edited: &BTreeSet<u64>) -> Self {
+        let merge = |(id, line): (u64, ServerLine)| {
+            let mut merged = if edited.contains(&id) { file.0.get(&id)? } else { &line }.clone();
+            merged.observer = line.observer;
+            Some((id, merged))
+        };
+        Self(self.0.into_iter().filter_map(merge).collect())
+    }
+
     /// Whether both lists have the same ids and roles. Addresses do not count, because members may
     /// know each other by different names.
     pub(crate) fn has_same_members(&self, other: &Self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use proto::MemberId;
@@ -9,6 +10,9 @@ use rustix::fs::{CWD, FlockOperation, RenameFlags, fcntl_lock, renameat_with};
 
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
+
+/// The beginning of the name of a directory with a history that a majority has outvoted.
+pub(super) const HISTORY_PREFIX: &str = "diverged-";
 
 /// The data directories of a member.
 #[derive(Clone, Debug)]
@@ -72,6 +76,40 @@ impl DataDirs {
         }
     }
 
+    /// The directories in which [`set_history_aside`](super::set_history_aside) has left a state.
+    pub fn histories_aside(&self) -> Vec<PathBuf> {
+        let entries =
+            self.state.parent().and_then(|data_dir| fs::read_dir(data_dir).ok()).into_iter().flatten();
+        let is_history =
+            |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(HISTORY_PREFIX);
+        let mut found: Vec<PathBuf> =
+            entries.flatten().filter(is_history).map(|entry| entry.path()).collect();
+        found.sort();
+        found
+    }
+
+    /// Creates `dataDir` and `dataLogDir` if they are missing.
+    pub(super) fn create_parents(&self) -> Result<(), Fault> {
+        for parent in [&self.state, &self.log].into_iter().filter_map(|dir| dir.parent()) {
+            if !parent.exists() {
+                fs::create_dir_all(parent).map_err(|error| io_fault("create", parent, error))?;
+                self.give_to_member(parent)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives what root has created to the user of the member, who owns its other directories.
+    fn give_to_member(&self, path: &Path) -> Result<(), Fault> {
+        let known = [&self.state, &self.log].into_iter().flat_map(|dir| dir.ancestors().take(2));
+        let owner = known.filter_map(|dir| fs::metadata(dir).ok()).find(|found| found.uid() != 0);
+        match owner.filter(|_| rustix::process::geteuid().is_root()) {
+            Some(owner) => change_owner(path, (owner.uid(), owner.gid()))
+                .map_err(|error| io_fault("change the owner of", path, error)),
+            None => Ok(()),
+        }
+    }
+
     /// Returns an unused directory beside `folder`, in which its replacement is created. Deletes an
     /// unfinished replacement there.
     pub(super) fn new_sibling(folder: &Path) -> Result<PathBuf, Fault> {
@@ -90,7 +128,8 @@ impl DataDirs {
     /// The two directories are exchanged atomically, because a member that starts without a log
     /// would create an empty one. `replacement` first gets the final name of the old directory, so
     /// the old data is never in a place that the next attempt deletes.
-    pub(super) fn replace(folder: &Path, replacement: &Path) -> Result<Option<PathBuf>, Fault> {
+    pub(super) fn replace(&self, folder: &Path, replacement: &Path) -> Result<Option<PathBuf>, Fault> {
+        self.give_to_member(replacement)?;
         let aside = Self::put_aside(replacement, folder)?;
         match renameat_with(CWD, &aside, CWD, folder, RenameFlags::EXCHANGE) {
             Ok(()) => {
@@ -134,13 +173,21 @@ pub(super) struct DataDirLocks {
     _files: Vec<File>,
 }
 
+/// Changes a directory last, so that its new owner cannot exchange an entry for a link meanwhile.
+pub(super) fn change_owner(path: &Path, owner: (u32, u32)) -> io::Result<()> {
+    if fs::symlink_metadata(path)?.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| change_owner(&entry?.path(), owner))?;
+    }
+    lchown(path, Some(owner.0), Some(owner.1))
+}
+
 fn with_suffix(folder: &Path, suffix: &str) -> PathBuf {
     let mut name = folder.file_name().unwrap_or_default().to_owned();
     name.push(suffix);
     folder.with_file_name(name)
 }
 
-fn sync_parent(folder: &Path) -> Result<(), Fault> {
+pub(super) fn sync_parent(folder: &Path) -> Result<(), Fault> {
     let parent = folder.parent().unwrap_or(Path::new("."));
     File::open(parent).and_then(|dir| dir.sync_all()).map_err(|error| io_fault("sync", parent, error))
 }

@@ -7,8 +7,9 @@ use machine::Machine;
 use openraft::{BasicNode, EntryPayload};
 use proto::{ClusterId, MemberId, Zxid};
 
-use super::data_dirs::{DataDirs, io_fault};
+use super::data_dirs::DataDirs;
 use super::inspect::LogPosition;
+use super::restore::check_room_above;
 use crate::log::{self, InitialLog, Log, LogSummary, OfflineLog};
 use crate::raft::types::{Batch, LogId, Membership, StoredMembership, Vote, term_of};
 use crate::state::{self, AppliedPosition};
@@ -79,14 +80,20 @@ pub fn last_state(config: &Config) -> Result<(Machine, LogPosition), Fault> {
 
 /// Creates an ensemble of this member alone, with the id `cluster`. It keeps all entries of the
 /// log, committed or not, and ends all sessions. The old directories are renamed, not deleted.
+/// New zxids are above those of the member, and above `zxids_above`.
 ///
 /// # Errors
 /// The same as those of [`inspect_survivor`].
-pub fn force_new_ensemble(config: &Config, cluster: ClusterId) -> Result<NewEnsemble, Fault> {
+pub fn force_new_ensemble(
+    config: &Config,
+    cluster: ClusterId,
+    zxids_above: Zxid,
+) -> Result<NewEnsemble, Fault> {
+    check_room_above(zxids_above)?;
     let dirs = DataDirs::of(config);
     let _locks = dirs.lock()?;
     let LoadedSurvivor { survivor, mut machine, last, term } = load(&dirs)?;
-    machine.start_new_cluster(cluster, Zxid::ZERO);
+    machine.start_new_cluster(cluster, zxids_above);
     let zxid = machine.last_zxid();
     let old_dirs = replace_data(&dirs, single_member(config)?, &machine, (last, term), cluster)?;
     Ok(NewEnsemble { survivor, cluster, zxid, old_dirs })
@@ -110,11 +117,8 @@ pub(super) fn replace_data(
     (last, term): (LogId, u64),
     cluster: ClusterId,
 ) -> Result<Vec<PathBuf>, Fault> {
-    let progress =
-        AppliedPosition { applied: Some(last), membership: StoredMembership::new(Some(last), membership) };
-    for parent in [&dirs.log, &dirs.state].into_iter().filter_map(|dir| dir.parent()) {
-        std::fs::create_dir_all(parent).map_err(|error| io_fault("create", parent, error))?;
-    }
+    let progress = AppliedPosition::of_new_ensemble(last, membership);
+    dirs.create_parents()?;
     let (new_state, new_log) = (DataDirs::new_sibling(&dirs.state)?, DataDirs::new_sibling(&dirs.log)?);
     state::create(&new_state, machine, &progress)?;
     let written = state::read(&new_state)?.map(|(written, _)| written.digest());
@@ -129,8 +133,8 @@ pub(super) fn replace_data(
     log::create(&new_log, &initial_log)?;
     // After a failure between these steps, log and state have different cluster ids. The member
     // refuses to start with them, and the command can be repeated.
-    let state = DataDirs::replace(&dirs.state, &new_state)?;
-    let log = DataDirs::replace(&dirs.log, &new_log)?;
+    let state = dirs.replace(&dirs.state, &new_state)?;
+    let log = dirs.replace(&dirs.log, &new_log)?;
     Ok(log.into_iter().chain(state).collect())
 }
 

@@ -9,13 +9,15 @@
 //! | situation | tool | result |
 //! |---|---|---|
 //! | its data is damaged | [`recover()`] | an empty log, which the leader fills |
+//! | a majority has another history | [`set_history_aside()`] | the same |
 //! | the majority is lost | [`force_new_ensemble()`] | an ensemble of this member alone |
 //! | there is a backup | [`restore()`] | a member of a new ensemble |
+//! | its directories belong to a package | [`relocate()`] | the same member elsewhere |
 //! | the data comes from ZooKeeper | [`NewMember`] | a member of a new ensemble |
 //!
-//! Each of them writes the new directories beside their final place ([`DataDirs`]). The three that
+//! Each of them writes the new directories beside their final place ([`DataDirs`]). Those that
 //! replace data first take the locks of the member, so it cannot run meanwhile. Old data is
-//! renamed, never deleted.
+//! renamed, never deleted. What root creates gets the owner of the member's other directories.
 
 mod compare;
 mod data_dirs;
@@ -24,6 +26,7 @@ mod force_new_ensemble;
 mod inspect;
 mod new_member;
 mod recover;
+mod relocate;
 mod renumber;
 mod replay;
 mod restore;
@@ -36,7 +39,8 @@ pub use inspect::{
     EntryDescription, LogDescription, LogPosition, StateDescription, inspect_log, inspect_state,
 };
 pub use new_member::NewMember;
-pub use recover::{Recovered, recover};
+pub use recover::{Recovered, recover, set_history_aside};
+pub use relocate::relocate;
 pub(crate) use renumber::UnnumberedServer;
 pub use replay::replay_log;
 pub use restore::{BackupDescription, RestoreOptions, Restored, check_backup, ensemble_of_backup, restore};

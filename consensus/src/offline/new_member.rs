@@ -1,15 +1,14 @@
 //! Creates the data of a member of a new ensemble from records that arrive over time.
 
-use std::fs;
 use std::path::PathBuf;
 
 use machine::{Record, RecordKey};
 use proto::ClusterId;
 
-use super::data_dirs::{DataDirs, io_fault};
+use super::data_dirs::DataDirs;
 use super::restore::membership;
 use crate::log::{self, InitialLog};
-use crate::raft::types::{LogId, StoredMembership, Vote};
+use crate::raft::types::{LogId, Vote};
 use crate::state::{AppliedPosition, StateDraft};
 use crate::{Config, Fault};
 
@@ -28,10 +27,9 @@ impl NewMember {
     pub fn create(config: &Config) -> Result<Self, Fault> {
         let dirs = DataDirs::of(config);
         check_vacant(&dirs)?;
-        fs::create_dir_all(&config.log_dir).map_err(|error| io_fault("create", &config.log_dir, error))?;
-        let (draft_dir, applied) = (DataDirs::new_sibling(&dirs.state)?, Some(position()));
-        let progress =
-            AppliedPosition { applied, membership: StoredMembership::new(applied, membership(config)?) };
+        dirs.create_parents()?;
+        let draft_dir = DataDirs::new_sibling(&dirs.state)?;
+        let progress = AppliedPosition::of_new_ensemble(position(), membership(config)?);
         Ok(Self { draft: StateDraft::create(&draft_dir, progress)?, draft_dir, dirs })
     }
 
@@ -63,7 +61,7 @@ impl NewMember {
         DataDirs::new_sibling(&dirs.state)?;
         let new_log = DataDirs::new_sibling(&dirs.log)?;
         log::create(&new_log, &InitialLog { member: dirs.member, cluster: Some(cluster), after: None })?;
-        DataDirs::replace(&dirs.log, &new_log).map(drop)
+        dirs.replace(&dirs.log, &new_log).map(drop)
     }
 
     /// Moves the data into place. The records must be a complete state with this cluster id.
@@ -79,8 +77,8 @@ impl NewMember {
             &new_log,
             &InitialLog { member: dirs.member, cluster, after: Some((position(), Some(vote))) },
         )?;
-        DataDirs::replace(&dirs.state, &draft_dir)?;
-        DataDirs::replace(&dirs.log, &new_log).map(drop)
+        dirs.replace(&dirs.state, &draft_dir)?;
+        dirs.replace(&dirs.log, &new_log).map(drop)
     }
 }
 

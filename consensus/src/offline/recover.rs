@@ -1,11 +1,13 @@
-//! Prepares a member with damaged data to receive everything from the others.
+//! Prepares a member with damaged or outvoted data to receive everything from the others.
 
+use std::fs;
 use std::path::PathBuf;
 
 use proto::ClusterId;
 
-use super::data_dirs::{DataDirs, io_fault};
+use super::data_dirs::{DataDirs, HISTORY_PREFIX, io_fault, sync_parent};
 use crate::log::{self, InitialLog, OfflineLog};
+use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
 /// The damage found, and the result.
@@ -51,16 +53,36 @@ pub fn recover(config: &Config, even_if_well: bool) -> Result<Recovered, Fault> 
     }
     let damage = damage.iter().map(Fault::to_string).collect();
     let cluster = read_cluster_id(&dirs);
-    for dir in [&dirs.log, &dirs.state] {
-        let parent = dir.parent().unwrap_or(dir);
-        std::fs::create_dir_all(parent).map_err(|error| io_fault("create", parent, error))?;
-    }
+    Ok(Recovered { damage, old_dirs: begin_anew(&dirs, cluster)?, cluster })
+}
+
+/// Does the same for a stopped member that a majority has [outvoted](crate::Status::outvoted). Log
+/// and state move into a directory that the tools can read like a `dataDir`. Returns their paths.
+///
+/// # Errors
+/// A [`Fault`] of the disk.
+pub fn set_history_aside(config: &Config) -> Result<Vec<PathBuf>, Fault> {
+    let dirs = DataDirs::of(config);
+    let _locks = dirs.lock()?;
+    let name = format!("{HISTORY_PREFIX}{}", clock::wall());
+    let keep = |old: PathBuf| {
+        let kept = old.with_file_name(&name).join(old.file_stem().unwrap_or_default());
+        let moved = fs::create_dir_all(old.with_file_name(&name)).and_then(|()| fs::rename(&old, &kept));
+        moved.map_err(|error| io_fault("rename", &old, error))?;
+        sync_parent(&kept).and_then(|()| sync_parent(&old)).map(|()| kept)
+    };
+    begin_anew(&dirs, read_cluster_id(&dirs))?.into_iter().map(keep).collect()
+}
+
+/// Gives the member an empty log. Returns the new paths of the old directories.
+fn begin_anew(dirs: &DataDirs, cluster: Option<ClusterId>) -> Result<Vec<PathBuf>, Fault> {
+    dirs.create_parents()?;
     let new_log = DataDirs::new_sibling(&dirs.log)?;
     log::create(&new_log, &InitialLog { member: dirs.member, cluster, after: None })?;
     // Move the state first: a damaged log refuses to start, but a new log without a state may not.
     let state = DataDirs::move_aside(&dirs.state)?;
-    let log = DataDirs::replace(&dirs.log, &new_log)?;
-    Ok(Recovered { damage, old_dirs: log.into_iter().chain(state).collect(), cluster })
+    let log = dirs.replace(&dirs.log, &new_log)?;
+    Ok(log.into_iter().chain(state).collect())
 }
 
 /// Finds the damage that would keep the member from starting.

@@ -75,6 +75,16 @@ pub struct RestoreOptions {
 /// The last epoch, which is the upper half of a zxid. Clients read a zxid as a signed number.
 const EPOCH_MAX: u64 = 0x7fff_ffff;
 
+/// Checks that an epoch follows this zxid.
+pub(super) fn check_room_above(zxid: Zxid) -> Result<(), Fault> {
+    if zxid.get() >> 32 >= EPOCH_MAX {
+        return Err(Fault::Other(format!(
+            "no zxids are left above {zxid}, because clients read zxids as signed numbers"
+        )));
+    }
+    Ok(())
+}
+
 /// Reads a whole backup and verifies it.
 ///
 /// # Errors
@@ -98,12 +108,7 @@ pub fn ensemble_of_backup(path: &Path) -> Result<Option<ClusterId>, Fault> {
 /// A [`Fault`] if the backup is damaged, the member runs, it has data that may not be replaced, or
 /// the new zxids would be lower than those that clients have seen.
 pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<Restored, Fault> {
-    if options.zxids_above.get() >> 32 >= EPOCH_MAX {
-        return Err(Fault::Other(format!(
-            "no zxids are left above {}, because clients read zxids as signed numbers",
-            options.zxids_above
-        )));
-    }
+    check_room_above(options.zxids_above)?;
     let dirs = DataDirs::of(config);
     let _locks = dirs.lock()?;
     let has_data = dirs.log.exists() || dirs.state.exists();

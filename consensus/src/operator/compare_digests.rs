@@ -1,14 +1,14 @@
 //! Compares the state of all members, by their digests at one log position.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use proto::limits::DIGEST_TIMEOUT;
-use proto::peer::{DigestRequest, MarkRequest};
+use proto::peer::{ComparisonReport, DigestRequest, MarkRequest};
 use proto::{MemberId, Zxid};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 use tracing::error;
 
@@ -18,10 +18,15 @@ use crate::leader;
 use crate::peer::Peers;
 use crate::runtime::watch_channel;
 use crate::state::digest::{DigestResult, MarkerDigests, StateDigest};
-use crate::{ApplyListener, LeaderRequestError, Measurement, Status};
+use crate::{LeaderRequestError, Role, Status};
 
 /// How often the leader compares the members. Each reads its whole state for that.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
+/// While members differ, the pause between two comparisons is at least this long, and this many
+/// times as long as the last one took.
+const REPEAT_PAUSE_MIN: Duration = Duration::from_secs(10);
+const REPEAT_PAUSE_FACTOR: u32 = 20;
 
 /// The digest of one member at the chosen log position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,32 +49,30 @@ pub(crate) struct DigestComparison {
 }
 
 impl DigestComparison {
-    /// Compares the members once an hour while this member leads. A difference means that a build
-    /// applies entries in another way than the others, or that memory or a disk is broken.
-    pub(crate) async fn run_hourly(self, listener: Arc<dyn ApplyListener>) {
+    /// Compares the members once an hour while this member leads, and more often while they differ.
+    /// A difference means that a build applies entries in another way than the others, or that
+    /// memory or a disk is broken.
+    pub(crate) async fn run_repeatedly(self) {
+        let (mut status, mut repeat_after) = (self.status.clone(), REPEAT_PAUSE_MIN);
         loop {
-            sleep(COMPARISON_INTERVAL).await;
-            if !self.leadership.borrow().is_self {
-                continue;
+            let differs =
+                status.wait_for(|status| status.role == Role::Leader && !status.other_data.is_empty());
+            match timeout(COMPARISON_INTERVAL, differs).await.map(|found| found.is_ok()) {
+                Ok(true) => sleep(repeat_after).await,
+                Ok(false) => return,
+                Err(_) => {}
             }
-            let Ok(members) = self.run().await else { continue };
-            // Members that did not answer are not compared.
-            let digests: Vec<_> = members
-                .iter()
-                .filter_map(|member| Some((member.member, member.digest.as_ref().ok()?.digest)))
-                .collect();
-            let differ = digests.windows(2).any(|pair| pair[0].1 != pair[1].1);
-            if differ {
-                error!(
-                    ?digests,
-                    "the states of the members differ: see `corral digest` and docs/operations.md"
-                );
+            if self.leadership.borrow().is_self {
+                let started_at = Instant::now();
+                // The result goes into the log, and a failed attempt changes nothing.
+                let _ = self.run().await;
+                repeat_after = REPEAT_PAUSE_MIN.max(REPEAT_PAUSE_FACTOR * started_at.elapsed());
             }
-            listener.measured(Measurement::MembersCompared { differ });
         }
     }
 
-    /// Appends a digest marker to the log and returns every member's digest there.
+    /// Appends a digest marker to the log and returns every member's digest there. All members
+    /// learn which of them differ.
     ///
     /// # Errors
     /// [`LeaderRequestError`] if the marker cannot be appended.
@@ -85,7 +88,32 @@ impl DigestComparison {
             };
             MemberDigest { member, digest }
         });
-        Ok(join_all(requests).await)
+        let digests = join_all(requests).await;
+        let before = self.peers.history().differences.digests();
+        let differing = find_differing(&digests, &before);
+        if !differing.is_subset(&before) {
+            error!(
+                ?differing,
+                "the data of these members differs from that of the others: see `corral digest`, and repair \
+                 them with `corral recover --even-if-well`"
+            );
+        }
+        if differing != before {
+            self.report(&differing).await;
+        }
+        Ok(digests)
+    }
+
+    /// Records the result in the log. If the leader runs an older build, only this member knows it.
+    async fn report(&self, members: &BTreeSet<MemberId>) {
+        let differing = members.iter().map(|member| member.get()).collect();
+        let Leadership { leader, is_self, .. } = *self.leadership.borrow();
+        if is_self {
+            let _ = leader::append_comparison(&self.raft, differing).await;
+        } else if let Some(mut peer) = leader.and_then(|leader| self.peers.ensemble_client(leader)) {
+            let _ = timeout(DIGEST_TIMEOUT, peer.report_comparison(ComparisonReport { differing })).await;
+        }
+        self.peers.history().differences.set_digests(members);
     }
 
     async fn append_marker(&self, marker: NonZeroU64) -> Result<(), LeaderRequestError> {
@@ -121,10 +149,51 @@ impl DigestComparison {
     }
 }
 
+/// The members whose digest is not that of more than half of those that have answered. A member
+/// that differed `before` is cured only by an answer that can be compared.
+fn find_differing(members: &[MemberDigest], before: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
+    let digest_of = |member: &MemberDigest| member.digest.as_ref().ok().map(|state| state.digest);
+    let digests: Vec<u64> = members.iter().filter_map(digest_of).collect();
+    let differs = |member: &&MemberDigest| match digest_of(member).filter(|_| digests.len() > 1) {
+        Some(own) => 2 * digests.iter().filter(|other| **other == own).count() <= digests.len(),
+        None => before.contains(&member.member) && members.len() > 1,
+    };
+    members.iter().filter(differs).map(|member| member.member).collect()
+}
+
 fn random_marker() -> NonZeroU64 {
     loop {
         if let Some(marker) = NonZeroU64::new(rand::random()) {
             return marker;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Compares the members 1, 2 and so on. A digest of 0 is no answer.
+    fn differing(digests: &[u64], before: &[u64]) -> Vec<u64> {
+        let member = |(id, digest): (u64, &u64)| {
+            let state = StateDigest { term: 1, index: 1, zxid: Zxid::ZERO, digest: *digest, records: 1 };
+            MemberDigest {
+                member: MemberId::new(id),
+                digest: (*digest > 0).then_some(state).ok_or_else(String::new),
+            }
+        };
+        let members: Vec<MemberDigest> = (1..).zip(digests).map(member).collect();
+        let before = before.iter().copied().map(MemberId::new).collect();
+        find_differing(&members, &before).into_iter().map(MemberId::get).collect()
+    }
+
+    #[test]
+    fn member_differs_until_it_agrees_with_a_majority() {
+        assert_eq!(differing(&[7, 7, 8], &[]), [3]);
+        assert_eq!(differing(&[7, 8, 0], &[]), [1, 2]);
+        assert_eq!(differing(&[7, 7, 0], &[3]), [3]);
+        assert_eq!(differing(&[0, 0, 8], &[3]), [3]);
+        assert_eq!(differing(&[7, 7, 7], &[3]), [0; 0]);
+        assert_eq!(differing(&[7, 7], &[3]), [0; 0], "it was removed");
     }
 }

@@ -19,6 +19,8 @@ const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The members that must be in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncScope {
+    /// Only that no member is known to differ. This asks nobody.
+    Differences,
     /// Only this member.
     Own,
     /// Also each other member that runs.
@@ -33,6 +35,18 @@ pub enum NotInSync {
     /// This member knows no leader.
     #[error("this member has no leader")]
     NoLeader,
+    /// A member has found another history in a peer. It may be this member, or the peer.
+    #[error("members {0} and {1} have different histories, because a disk was restored or copied")]
+    OtherHistory(MemberId, MemberId),
+    /// The digest of a member is not that of the majority.
+    #[error("the data of member {0} differs from that of the others: see `corral digest`")]
+    OtherData(MemberId),
+    /// Writes may be lost, and the operator must decide.
+    #[error(
+        "a majority of the voters has lost its logs, and writes may be lost: see `corral recover \
+         --force-new-ensemble`"
+    )]
+    MajorityLost,
     /// A disk of this member hangs or is very slow, or its thread is blocked.
     #[error("{0} has not ended for {seconds} s", seconds = .1.as_secs())]
     Overdue(Work, Duration),
@@ -69,7 +83,23 @@ pub(crate) struct SyncCheck {
 impl SyncCheck {
     pub(crate) async fn run(&self, read_index: &ReadIndex, scope: SyncScope) -> Result<(), NotInSync> {
         let status = self.status.borrow().clone();
-        // First, because it explains a missing leader.
+        // These first, because they explain a missing leader. With the scope of a readiness probe,
+        // one wrong member must not take the others out of service.
+        let counts_peers = scope != SyncScope::Own;
+        if let Some(peer) = status.other_history.first().filter(|_| counts_peers || status.leader.is_none()) {
+            return Err(NotInSync::OtherHistory(self.own, *peer));
+        }
+        let is_outnumbered = 2 * status.other_data.len() < status.members.len();
+        let counts = |member: &&MemberId| counts_peers || (**member == self.own && is_outnumbered);
+        if let Some(member) = status.other_data.iter().find(counts) {
+            return Err(NotInSync::OtherData(*member));
+        }
+        if scope == SyncScope::Differences {
+            return Ok(());
+        }
+        if status.majority_lost {
+            return Err(NotInSync::MajorityLost);
+        }
         if let Some(peer) = self.peers.one_way_links().into_keys().find(|_| status.leader.is_none()) {
             return Err(NotInSync::OneWayLink(peer));
         }
@@ -80,7 +110,7 @@ impl SyncCheck {
         if !status.recovered || !matches!(timeout(ANSWER_WAIT_MAX, read_index.wait()).await, Ok(Ok(()))) {
             return Err(NotInSync::Behind);
         }
-        let peers = status.members.into_iter().filter(|(id, _)| *id != self.own && scope != SyncScope::Own);
+        let peers = status.members.into_iter().filter(|(id, _)| *id != self.own && counts_peers);
         let checks =
             peers.map(|(id, (_, votes))| self.check_peer(id, votes && scope == SyncScope::AllVoters));
         join_all(checks).await.into_iter().collect()
@@ -89,6 +119,9 @@ impl SyncCheck {
     async fn check_peer(&self, peer: MemberId, must_answer: bool) -> Result<(), NotInSync> {
         let reply = async { Some(self.peers.ensemble_client(peer)?.standing(StandingRequest {}).await) };
         let is_recovering = match timeout(ANSWER_WAIT_MAX, reply).await {
+            Ok(Some(Ok(reply))) if !reply.get_ref().other_history.is_empty() => {
+                return Err(NotInSync::OtherHistory(peer, MemberId::new(reply.get_ref().other_history[0])));
+            }
             Ok(Some(Ok(reply))) => match reply.get_ref().overdue.map(decode_overdue) {
                 Some((work, age)) => return Err(NotInSync::PeerOverdue(peer, work, age)),
                 None => reply.get_ref().recovering,

@@ -14,6 +14,7 @@ use proto::peer::recollection_client::RecollectionClient;
 use tokio::runtime::Handle;
 use tonic::service::interceptor::InterceptedService;
 
+use crate::Config;
 use crate::election::Election;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::log::{LogStart, LogStore};
@@ -21,9 +22,11 @@ use crate::membership::addresses::PeerAddresses;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::incarnations::Incarnation;
+use crate::membership::processes::Processes;
 use crate::peer::failed_calls::FailedCalls;
 use crate::peer::fence::IncarnationFence;
 use crate::peer::heartbeats::HeartbeatTimes;
+use crate::peer::history_check::HistoryCheck;
 use crate::peer::identity::{CallIdentity, MemberIdentity};
 use crate::peer::log_holds::LogHolds;
 use crate::peer::reopen::ReopeningConnection;
@@ -45,6 +48,7 @@ pub(crate) struct Peers {
 struct PeersInner {
     network: Arc<dyn Transport>,
     identity: Arc<MemberIdentity>,
+    history: HistoryCheck,
     log_start: LogStart,
     addresses: PeerAddresses,
     election: Election,
@@ -84,10 +88,10 @@ struct MemberConnections {
 }
 
 impl Peers {
-    /// Creates the connections of `member`, which owns this log.
+    /// Creates the connections of the configured member, which owns this log.
     pub(crate) fn new(
         network: Arc<dyn Transport>,
-        member: MemberId,
+        config: &Config,
         log: &LogStore,
         addresses: PeerAddresses,
         election: Election,
@@ -95,9 +99,17 @@ impl Peers {
     ) -> Self {
         let cluster_id = log.known_cluster_id().clone();
         let incarnations = log.incarnations().clone();
+        let (member, processes) = (config.member, Processes::new(config.boot));
         let shared = PeersInner {
             network,
-            identity: Arc::new(MemberIdentity { member, cluster_id, feature_levels, incarnations }),
+            identity: Arc::new(MemberIdentity {
+                member,
+                cluster_id,
+                feature_levels,
+                incarnations,
+                processes,
+            }),
+            history: HistoryCheck::new(log),
             log_start: log.log_start(),
             addresses,
             election,
@@ -161,6 +173,11 @@ impl Peers {
     /// This member's identity in calls.
     pub(crate) fn identity(&self) -> &Arc<MemberIdentity> {
         &self.shared.identity
+    }
+
+    /// The comparison of this member's history with those of its peers.
+    pub(crate) fn history(&self) -> &HistoryCheck {
+        &self.shared.history
     }
 
     /// The fence for a call to this member that begins now.
@@ -229,7 +246,7 @@ impl Peers {
     }
 
     /// A client for votes and heartbeats.
-    pub(super) fn urgent_client(&self, peer: MemberId) -> Option<RaftClient<IdentifiedChannel>> {
+    pub(crate) fn urgent_client(&self, peer: MemberId) -> Option<RaftClient<IdentifiedChannel>> {
         self.connections(peer).map(|connections| new_raft_client(connections.urgent))
     }
 

@@ -7,7 +7,8 @@ use futures_util::future::join_all;
 use machine::Machine;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::ensemble_client::EnsembleClient;
-use proto::peer::{StandingReply, StandingRequest};
+use proto::peer::recollection_client::RecollectionClient;
+use proto::peer::{RecallRequest, StandingReply, StandingRequest};
 use proto::{ClusterId, MemberId};
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -19,6 +20,7 @@ use crate::Config;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::incarnations::{IncarnationTable, Incarnations};
+use crate::membership::processes::Processes;
 
 /// Whether the peer at `address` has been part of an ensemble. `None` if it does not answer.
 pub(crate) async fn has_data(
@@ -56,6 +58,18 @@ impl ClusterProbe {
         });
         join_all(answers).await.into_iter().flatten().collect()
     }
+
+    /// Whether a member is the only voter of its ensemble, as after a forced new one.
+    pub async fn is_only_voter(&self, peer: MemberId) -> bool {
+        let voters = async {
+            let channel = self.network.connect(peer, self.config.members.get(&peer)?)?;
+            let mut client = RecollectionClient::with_interceptor(channel, stranger(&self.config, peer));
+            let reply =
+                timeout(PEER_REPLY_TIMEOUT, client.recall(RecallRequest::default())).await.ok()?.ok()?;
+            Some(reply.into_inner().membership?.membership?.voters)
+        };
+        matches!(voters.await.as_deref(), Some([only]) if only.members == [peer.get()])
+    }
 }
 
 /// Calls as a member without a cluster id. `None` if the call does not end in time.
@@ -65,14 +79,20 @@ async fn ask_standing(
     peer: MemberId,
     address: &str,
 ) -> Option<Result<StandingReply, Status>> {
+    let channel = network.connect(peer, address)?;
+    let mut client = EnsembleClient::with_interceptor(channel, stranger(config, peer));
+    let reply = timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await.ok()?;
+    Some(reply.map(tonic::Response::into_inner))
+}
+
+/// The identity of a member without data.
+fn stranger(config: &Config, to: MemberId) -> CallIdentity {
     let own = Arc::new(MemberIdentity {
         member: config.member,
         cluster_id: KnownClusterId::new(None),
         feature_levels: FeatureLevels::new(config.feature_levels, &Machine::new()),
         incarnations: Incarnations::new(IncarnationTable::new()),
+        processes: Processes::new(config.boot),
     });
-    let channel = network.connect(peer, address)?;
-    let mut client = EnsembleClient::with_interceptor(channel, CallIdentity { own, to: peer });
-    let reply = timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await.ok()?;
-    Some(reply.map(tonic::Response::into_inner))
+    CallIdentity { own, to }
 }

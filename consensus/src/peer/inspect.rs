@@ -23,6 +23,9 @@ pub enum InspectError {
     /// It runs, but its build does not know the question.
     #[error("it runs another version")]
     OtherVersion,
+    /// It runs, but accepts no call of this member, for this reason.
+    #[error("{0}")]
+    Rejected(String),
     /// It was not reached, for this reason.
     #[error("{0}")]
     Failed(String),
@@ -44,6 +47,9 @@ impl Inspections {
         match tokio::time::timeout(INSPECT_TIMEOUT, peer.inspect(Inspection { payload })).await {
             Ok(Ok(reply)) => Ok(reply.into_inner().payload),
             Ok(Err(status)) if status.code() == Code::Unimplemented => Err(InspectError::OtherVersion),
+            Ok(Err(status)) if status.code() == Code::PermissionDenied => {
+                Err(InspectError::Rejected(status.message().to_owned()))
+            }
             Ok(Err(status)) if std::error::Error::source(&status).is_some() => {
                 Err(failed("its peer port cannot be reached"))
             }
@@ -58,7 +64,9 @@ impl Inspections {
         match inspector.inspect(request.payload).await {
             Ok(payload) => Ok(Inspection { payload }),
             Err(InspectError::OtherVersion) => Err(Status::unimplemented("unknown question")),
-            Err(InspectError::Failed(reason)) => Err(Status::unavailable(reason)),
+            Err(InspectError::Failed(reason) | InspectError::Rejected(reason)) => {
+                Err(Status::unavailable(reason))
+            }
         }
     }
 }

@@ -29,8 +29,7 @@ pub(super) fn encode_append(
         entries: request.entries.into_iter().map(encode_entry).collect(),
         committed: request.leader_commit.as_ref().map(convert::encode_log_id),
         cluster: cluster.map_or(0, ClusterId::get),
-        alone: false,
-        spare: false,
+        ..peer::AppendRequest::default()
     }
 }
 
@@ -194,6 +193,7 @@ pub(super) fn encode_vote_reply(response: &VoteResponse<TypeConfig>, time: Durat
         granted: response.vote_granted,
         needs_ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         last: response.last_log_id.as_ref().map(convert::encode_log_id),
+        committed: None,
     }
 }
 

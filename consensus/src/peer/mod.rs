@@ -29,8 +29,9 @@
 //!
 //! A stale name may lead to another member, to another ensemble, or to a machine that was replaced.
 //! Its answers must not count towards a quorum. So [`identity`] checks member ids, cluster id,
-//! feature level and incarnations. [`reopen`] replaces a connection that has led to the wrong
-//! party, and [`fence`] ends calls in flight when another machine takes the id of the peer.
+//! feature level, incarnations and processes. [`reopen`] replaces a connection that has led to the
+//! wrong party, and [`fence`] ends calls in flight when another machine takes the id of the peer.
+//! The right member may still have been restored from a copy, which [`history_check`] finds.
 //!
 //! # Signs of life
 //!
@@ -46,6 +47,7 @@ mod failed_calls;
 mod fence;
 mod handshake;
 mod heartbeats;
+mod history_check;
 mod identity;
 pub(crate) mod inspect;
 mod log_holds;

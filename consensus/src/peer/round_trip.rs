@@ -1,9 +1,12 @@
 //! Measures the round trips to the other members, and records each failed call.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::StandingRequest;
@@ -13,6 +16,7 @@ use tonic::{Code, Status};
 
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::membership::addresses::PeerAddresses;
+use crate::membership::processes::ProcessId;
 use crate::peer::connections::Peers;
 use crate::peer::failed_calls::FailedCalls;
 use crate::peer::transport::{PeerChannel, PeerConnection, Request, Response};
@@ -99,19 +103,37 @@ fn with_causes(error: &(dyn Error + 'static)) -> String {
 }
 
 /// Calls the members that have not answered lately, so that their round trips are known when
-/// the leader fails.
+/// the leader fails. Also calls those for which an unknown process has called.
 pub(crate) async fn measure(own: MemberId, addresses: PeerAddresses, peers: Peers) {
+    let processes = &peers.identity().processes;
     let mut ticks = interval(MEASURE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // Each member has at most one call, and a silent one delays no other.
+    let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
-        ticks.tick().await;
-        let mut members = addresses.other_members(own);
-        members.retain(|member| !peers.timeouts().round_trips().is_recent(*member));
-        let calls = members.into_iter().map(async |member| {
-            let mut peer = peers.ensemble_client(member)?;
-            // The connection measures the time. The reply does not matter.
-            timeout(PEER_REPLY_TIMEOUT, peer.standing(StandingRequest {})).await.ok()
-        });
-        join_all(calls).await;
+        let is_due = tokio::select! {
+            biased;
+            Some(member) = calls.next() => {
+                called.remove(&member);
+                continue;
+            }
+            () = processes.wait_for_new_caller() => false,
+            _ = ticks.tick() => true,
+        };
+        for member in addresses.other_members(own) {
+            let is_unmeasured = is_due && !peers.timeouts().round_trips().is_recent(member);
+            if !called.contains(&member) && (processes.take_doubt(member) || is_unmeasured) {
+                called.insert(member);
+                calls.push(ask_for_process(&peers, member).map(move |_| member));
+            }
+        }
     }
+}
+
+/// The connection measures the time of the call.
+async fn ask_for_process(peers: &Peers, member: MemberId) -> Option<()> {
+    let (mut peer, asked_at) = (peers.ensemble_client(member)?, Instant::now());
+    let reply = timeout(PEER_REPLY_TIMEOUT, peer.standing(StandingRequest {})).await.ok()?.ok()?;
+    peers.identity().processes.record_answer(member, ProcessId::new(reply.get_ref().process), asked_at);
+    Some(())
 }

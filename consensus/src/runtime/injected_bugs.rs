@@ -31,6 +31,14 @@ pub(crate) enum Bug {
     IncarnationNotSaved,
     /// Calls in flight continue after the peer was replaced by another machine.
     ReplacedPeerKeepsCalls,
+    /// Term and index count as the proof of a common history. Every other bug includes this one.
+    HistoryNotChecked,
+    /// A majority of new logs begins to serve with the one that is left.
+    LostMajorityIgnored,
+    /// The addresses in the log count, also after the file was edited.
+    FileEditsIgnored,
+    /// A process counts as a member, although that member's address leads to another one.
+    CloneAdmitted,
     /// A follower that lacks the entry before an append request acknowledges it, also for requests
     /// without entries. Either answer alone would be corrected by the other.
     GapAcknowledged,
@@ -108,6 +116,11 @@ pub(crate) enum Bug {
 /// Whether `bug` is injected into the current process.
 pub(crate) fn is_injected(bug: Bug) -> bool {
     sim_process::with_current(|process| process.is_some_and(|process| process.bug == Some(bug)))
+}
+
+/// Whether any bug is injected into the current process.
+pub(crate) fn has_any() -> bool {
+    sim_process::with_current(|process| process.is_some_and(|process| process.bug.is_some()))
 }
 
 /// Returns the command as altered by the injected bug, or `None` if it stays as it is.

@@ -45,6 +45,10 @@ struct Observations {
     outcomes: BTreeMap<Zxid, Applied>,
     /// For each term: the leader.
     leaders: BTreeMap<u64, u64>,
+    /// Whether disks were copied, so that the checks of one history for all times no longer hold.
+    has_copies: bool,
+    /// For each machine: the hashes of its state on disk in its current run, by log index.
+    histories: BTreeMap<u64, BTreeMap<u64, u64>>,
 }
 
 impl InvariantChecker {
@@ -95,6 +99,44 @@ impl InvariantChecker {
         self.inner.lock().violation.get_or_insert_with(|| format!("at {now} ms: {violation}"));
     }
 
+    /// Reports a violation of Raft's guarantees, which assume that no disk is copied.
+    fn report_fork(&self, violation: &str) {
+        if !self.has_copies() {
+            self.report_violation(violation);
+        }
+    }
+
+    /// Records that disks are copied from now on.
+    pub(crate) fn allow_copies(&self) {
+        self.inner.lock().has_copies = true;
+    }
+
+    /// Whether disks may have been copied.
+    pub(crate) fn has_copies(&self) -> bool {
+        self.inner.lock().has_copies
+    }
+
+    /// Records that a machine starts, perhaps with another disk.
+    pub(crate) fn forget_history(&self, machine: u64) {
+        self.inner.lock().histories.remove(&machine);
+    }
+
+    /// Checks that two machines had the same state at the last log index that both have applied.
+    pub(crate) fn check_same_history(&self, one: u64, other: u64) {
+        let inner = self.inner.lock();
+        let Some((first, second)) = inner.histories.get(&one).zip(inner.histories.get(&other)) else {
+            return;
+        };
+        let common =
+            first.iter().rev().find_map(|(index, state)| Some((*index, second.get(index)? != state)));
+        drop(inner);
+        if let Some((index, true)) = common {
+            self.report_violation(&format!(
+                "members {one} and {other} serve in one ensemble, and have different states at entry {index}"
+            ));
+        }
+    }
+
     pub(crate) fn has_violation(&self) -> bool {
         self.inner.lock().violation.is_some()
     }
@@ -136,7 +178,7 @@ impl InvariantChecker {
             *known
         };
         if known.0 != hash || before.is_some_and(|before| known.1 != Some(before)) {
-            self.report_violation(&format!(
+            self.report_fork(&format!(
                 "logs do not match: entry {index} of term {term} on member {member} differs from an earlier write \
                  ({:?} and {known:?})",
                 (hash, before)
@@ -151,14 +193,17 @@ impl InvariantChecker {
         let mut inner = self.inner.lock();
         let known = *inner.committed.entry(index).or_insert(term);
         let seen = *inner.disk_hashes.entry(index).or_insert(state);
+        if inner.has_copies {
+            inner.histories.entry(member).or_default().insert(index, state);
+        }
         drop(inner);
         if known != term {
-            self.report_violation(&format!(
+            self.report_fork(&format!(
                 "a committed entry was overwritten: member {member} applied entry {index} of term {term}, another \
                  member had applied one of term {known}"
             ));
         } else if seen != state {
-            self.report_violation(&format!(
+            self.report_fork(&format!(
                 "states differ: the records of member {member} at entry {index} are not those of another member"
             ));
         }
@@ -169,7 +214,7 @@ impl InvariantChecker {
         self.record("state digests taken", &[member, index, digest]);
         let known = *self.inner.lock().digests.entry(index).or_insert(digest);
         if known != digest {
-            self.report_violation(&format!(
+            self.report_fork(&format!(
                 "digests differ: the state of member {member} at entry {index} is not that of another member"
             ));
         }
@@ -184,7 +229,7 @@ impl InvariantChecker {
             known.outcome == applied.outcome && known.changes == applied.changes
         };
         if !is_known {
-            self.report_violation(&format!(
+            self.report_fork(&format!(
                 "transaction {:x} has another outcome on member {member} than on an earlier one",
                 zxid.get()
             ));
@@ -195,7 +240,7 @@ impl InvariantChecker {
     pub(crate) fn check_leader(&self, member: u64, term: u64) {
         let known = *self.inner.lock().leaders.entry(term).or_insert(member);
         if known != member {
-            self.report_violation(&format!("term {term} has two leaders, {known} and {member}"));
+            self.report_fork(&format!("term {term} has two leaders, {known} and {member}"));
         }
     }
 

@@ -15,7 +15,7 @@ use super::apply_recorder::{ApplyRecorder, check_leaders, state_check};
 use super::builds::{BuildSchedule, MemberBuild};
 pub(crate) use super::member::RunningMember;
 use super::member::SimMember;
-use super::requests::server_line;
+use super::requests::server_line_at;
 use super::workload::{MemberHandle, Workload};
 use crate::config::PublishedMembers;
 use crate::lifecycle::Member;
@@ -89,6 +89,7 @@ impl SimCluster {
         };
         let sim_member = |id| SimMember {
             id,
+            host_offset: 0,
             edited_file: None,
             log: log::simulated::SimLogDisk::new(bug == Some(Bug::AcknowledgedBeforeSync)),
             state: state::simulated::SimStateDisk::new(),
@@ -134,6 +135,7 @@ impl SimCluster {
             (process, sim_member.log.clone(), sim_member.state.clone())
         };
         self.checker.record("starts", &[member]);
+        self.checker.forget_history(member);
         let listener = self.workload.member_starts(MemberId::new(member), boot);
         let recorder = ApplyRecorder::new(member, self.checker.clone(), listener);
         let starting = {
@@ -209,24 +211,24 @@ impl SimCluster {
     }
 
     fn config(&self, machine: u64, boot: u64) -> Config {
-        let (member, edited_file, build) = {
+        let (member, offset, edited_file, build) = {
             let member = &self.sim_members.lock()[&machine];
-            (member.id, member.edited_file.clone(), member.build)
+            (member.id, member.host_offset, member.edited_file.clone(), member.build)
         };
-        let address = |member: u64| (MemberId::new(member), format!("member{member}:1"));
+        let address = |member: u64| (MemberId::new(member), format!("member{}:1", member + offset));
         let file = edited_file.unwrap_or_else(|| self.first_members());
         let with_vote = |votes| file.iter().filter(move |(_, it)| **it == votes).map(|(id, _)| *id);
         // A member that is to be added later has the others in its configuration, and itself as an
         // observer.
         let added = Some(member).filter(|member| !file.contains_key(member));
-        let lines = file.iter().map(|(id, votes)| server_line(*id, !votes)).collect();
+        let lines = file.iter().map(|(id, votes)| server_line_at(*id, id + offset, !votes)).collect();
         Config {
             member: MemberId::new(member),
             boot,
             members: with_vote(true).map(address).collect(),
-            published_members: Some(PublishedMembers { lines, is_authoritative: true }),
+            published_members: Some(PublishedMembers { lines }),
             observers: with_vote(false).chain(added).map(address).collect(),
-            listen: Some(format!("member{member}:1")),
+            listen: Some(address(member).1),
             data_dir: PathBuf::new(),
             log_dir: PathBuf::new(),
             timeouts: self.timeouts,
@@ -351,6 +353,9 @@ impl SimCluster {
             let stopped = raft.metrics().borrow_watched().running_state.clone();
             if running.process.has_panicked() {
                 self.checker.report_violation(&format!("a task of member {member} has panicked"));
+            }
+            if self.check_history(member, &running) {
+                continue;
             }
             let Err(fatal) = stopped else {
                 if self.needs_upgrade(member) {

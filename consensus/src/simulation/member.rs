@@ -16,6 +16,9 @@ const WAKE_UP_TIME: Duration = Duration::from_millis(500);
 pub(super) struct SimMember {
     /// The id in its configuration. It is the number of its machine, unless it replaces another.
     pub(super) id: u64,
+    /// What its file adds to a member's id to get the number of its machine. A copy of an ensemble
+    /// runs on other machines.
+    pub(super) host_offset: u64,
     /// The members in its edited configuration file, and whether each votes.
     pub(super) edited_file: Option<BTreeMap<u64, bool>>,
     pub(super) log: log::simulated::SimLogDisk,
@@ -47,6 +50,7 @@ impl RunningMember {
             && status.stall.is_none()
             && !status.stopped
             && !status.excluded
+            && !status.outvoted
     }
 
     /// Whether it is paused, or has had no time to notice what happened during a pause.

@@ -13,6 +13,9 @@
 //! An invariant checker observes every write and apply, and each client checks the results of its
 //! own requests. Bugs can be injected, and the tests check that the simulation finds them: most
 //! within a number of seeds, the others in scenarios.
+//!
+//! Old copies of disks break Raft's assumptions, and with them those invariants. Their seeds
+//! (`tests/copies.rs`) have another oracle: members that serve in one ensemble have one history.
 #![cfg_attr(not(test), allow(dead_code, reason = "only this crate's tests use scenarios and injected bugs"))]
 
 mod apply_recorder;
@@ -20,6 +23,7 @@ mod builds;
 mod client;
 mod client_connection;
 mod cluster;
+mod copies;
 mod disks;
 mod edited_files;
 mod faults;

@@ -86,6 +86,11 @@ pub(super) fn reconfig(members: &str) -> Vec<u8> {
 
 /// The server line of a member.
 pub(super) fn server_line(member: u64, observer: bool) -> String {
+    server_line_at(member, member, observer)
+}
+
+/// The same for a member on another machine than the one with its number.
+pub(super) fn server_line_at(member: u64, machine: u64, observer: bool) -> String {
     let role = if observer { "observer" } else { "participant" };
-    format!("server.{member}=member{member}:1:2:{role};0.0.0.0:2181")
+    format!("server.{member}=member{machine}:1:2:{role};0.0.0.0:2181")
 }

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::Fault;
 use crate::raft::types::SnapshotMeta;
-use crate::state::{ReadView, ReceivedSnapshot, StateStore};
+use crate::state::{AppliedPosition, ReadView, ReceivedSnapshot, StateStore};
 
 /// A snapshot of the own state or from another member, held until it is dropped.
 #[derive(Clone)]
@@ -63,6 +63,14 @@ impl SnapshotHandle {
             }
         }
         chunks
+    }
+
+    /// The position of a received state.
+    pub(crate) fn received_position(&self) -> Option<AppliedPosition> {
+        match &self.source {
+            Source::Own(_) => None,
+            Source::Received(snapshot) => snapshot.lock().as_ref().map(|state| state.progress().clone()),
+        }
     }
 
     /// Takes the received state. Returns `None` if this is a snapshot of the own state, or on a

@@ -11,8 +11,9 @@ use machine::{Machine, Record, RecordKey};
 use proto::state;
 use tokio::sync::{mpsc, oneshot};
 
-use super::database::{AppliedPosition, Database};
+use super::database::Database;
 use super::disk_store::DiskStore;
+use super::position::AppliedPosition;
 use crate::Fault;
 use crate::disk_space::SpaceGuard;
 use crate::raft::types::LogId;

@@ -18,13 +18,12 @@ use rocksdb::{
 
 use super::batch::StateBatch;
 use super::load::{decode_record, load};
+use super::position::AppliedPosition;
 use super::record::RECOVERY_HINT;
 use super::scan::{read_error, rejected_data, scan};
 use super::{history_pack, keys};
 use crate::Fault;
 use crate::disk_space::SpaceGuard;
-use crate::raft::convert;
-use crate::raft::types::{LogId, SnapshotMeta, StoredMembership};
 
 /// An open database, closed on drop.
 pub(crate) struct Database {
@@ -37,42 +36,6 @@ pub(crate) struct Database {
     last_deleted: Mutex<Vec<u8>>,
     /// Dropped last.
     in_use: Arc<()>,
-}
-
-/// The position of a state in the log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AppliedPosition {
-    /// The last applied entry.
-    pub(crate) applied: Option<LogId>,
-    /// The membership at that position.
-    pub(crate) membership: StoredMembership,
-}
-
-impl AppliedPosition {
-    /// The metadata of a snapshot of this state.
-    pub(crate) fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
-    }
-
-    pub(super) fn encode(&self) -> Vec<u8> {
-        state::Progress {
-            applied: self.applied.as_ref().map(convert::encode_log_id),
-            membership: Some(convert::encode_stored_membership(&self.membership)),
-        }
-        .encode_to_vec()
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Fault> {
-        let progress = state::Progress::decode(bytes).map_err(|error| {
-            Fault::newer_build(format_args!(
-                "the position of the state in the log cannot be decoded ({error})"
-            ))
-        })?;
-        Ok(Self {
-            applied: progress.applied.map(convert::decode_log_id),
-            membership: convert::decode_stored_membership(progress.membership.unwrap_or_default())?,
-        })
-    }
 }
 
 impl Database {

@@ -13,7 +13,8 @@ use machine::Machine;
 use proto::limits::PERSIST_RECORDS_PER_WRITE_MAX;
 
 use super::batch::StateBatch;
-use super::database::{AppliedPosition, Database};
+use super::database::Database;
+use super::position::AppliedPosition;
 use crate::Fault;
 use crate::disk_space::SpaceGuard;
 use crate::runtime::create_private_dir;

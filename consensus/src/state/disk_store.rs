@@ -14,10 +14,11 @@ use tracing::error;
 
 use super::backend::{PendingView, ReadView, ReceivedSnapshot, SnapshotWriter, StateBackend};
 use super::batch::StateBatch;
-use super::database::{AppliedPosition, Database};
+use super::database::Database;
 use super::directory::DatabaseDirs;
 use super::keys;
 use super::load::StateBuilder;
+use super::position::AppliedPosition;
 use super::read_view::DiskView;
 use super::sst_files::SstFiles;
 use super::write_buffer::{Changes, WriteBuffer};

@@ -46,6 +46,7 @@ mod history_pack;
 mod keys;
 mod load;
 mod offline;
+mod position;
 mod read_view;
 mod reclaim;
 mod record;
@@ -59,9 +60,9 @@ use std::sync::Weak;
 use std::time::{Duration, Instant};
 
 pub(crate) use backend::{PendingView, ReadView, ReceivedSnapshot, SnapshotWriter, StateStore};
-pub(crate) use database::AppliedPosition;
 pub(crate) use load::decode_record;
 pub(crate) use offline::{StateDraft, create, database_dirs, exists_in, progress, read};
+pub(crate) use position::AppliedPosition;
 pub(crate) use reclaim::reclaim_space;
 
 /// Waits up to 5 seconds until the database is closed, so that the next process can open it.

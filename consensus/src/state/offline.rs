@@ -6,8 +6,9 @@ use machine::{Machine, Record, RecordKey};
 use proto::limits::PERSIST_RECORDS_PER_WRITE_MAX;
 
 use super::batch::StateBatch;
-use super::database::{AppliedPosition, Database};
+use super::database::Database;
 use super::directory::DatabaseDirs;
+use super::position::AppliedPosition;
 use crate::Fault;
 
 /// Whether `root` holds a state, even a damaged one.

@@ -9,7 +9,8 @@ use proto::{limits, state};
 use tokio::sync::oneshot;
 
 use super::backend::{ChunkSender, ReadView};
-use super::database::{AppliedPosition, Database};
+use super::database::Database;
+use super::position::AppliedPosition;
 use crate::runtime::lower_priority;
 use crate::{Fault, runtime};
 

@@ -66,8 +66,8 @@ impl TestState {
         });
         assert!(matches!(applied.outcome, Outcome::Answered { result: Ok(_), .. }), "{applied:?}");
         let index = self.progress.applied.map_or(0, |applied| applied.index() + 1);
-        self.progress =
-            AppliedPosition { applied: Some(LogId::new_term_index(1, index)), membership: membership() };
+        let applied = Some(LogId::new_term_index(1, index));
+        self.progress = AppliedPosition { applied, membership: membership(), ..AppliedPosition::default() };
         store.write(self.machine.take_changes(), self.progress.clone()).await.unwrap();
     }
 }

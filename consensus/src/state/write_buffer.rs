@@ -7,7 +7,7 @@ use machine::{Record, RecordKey};
 use proto::limits::{PERSIST_DELAY_MAX, PERSIST_RECORDS_PER_WRITE_MAX};
 use tokio::time::Instant;
 
-use super::database::AppliedPosition;
+use super::position::AppliedPosition;
 
 /// Changes of log entries, in order. The last change of a key counts.
 pub(super) type Changes = Vec<(RecordKey, Option<Record>)>;

@@ -12,7 +12,7 @@ mod follower_progress;
 mod leader_log;
 mod reporter;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use proto::server_line::ServerLine;
@@ -72,6 +72,16 @@ pub struct Status {
     /// Whether the peers have a leader and do not know this member. It was removed, or is to be
     /// added.
     pub excluded: bool,
+    /// Whether this member has a new log and waits for the operator, because a majority of the
+    /// voters has lost its logs.
+    pub majority_lost: bool,
+    /// The peers in which this member has found another history than its own.
+    pub other_history: BTreeSet<MemberId>,
+    /// The members whose digest was not that of the majority at the last comparison.
+    pub other_data: BTreeSet<MemberId>,
+    /// Whether a majority has another history. This member must then stop, and start again after
+    /// [`set_history_aside`](crate::offline::set_history_aside).
+    pub outvoted: bool,
     /// On the leader: number of followers and observers that respond.
     pub responding: usize,
     /// On the leader: number of voting followers that are in sync.
@@ -88,6 +98,11 @@ impl Status {
     /// Whether this member still catches up or recovers its vote.
     pub(crate) fn is_recovering(&self) -> bool {
         !self.recovered || !self.vote_recovered
+    }
+
+    /// Whether this member knows of members with different data.
+    pub fn members_differ(&self) -> bool {
+        self.outvoted || !self.other_history.is_empty() || !self.other_data.is_empty()
     }
 
     /// Raft has ended on this member.

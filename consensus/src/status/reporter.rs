@@ -19,6 +19,7 @@ use super::{Role, Status};
 use crate::apply::{ApplyFailure, Raft};
 use crate::election::Election;
 use crate::election::quorum_view::QuorumView;
+use crate::lineage::Differences;
 use crate::log::LogStore;
 use crate::membership::addresses::{self, PeerAddresses};
 use crate::raft::progress::{is_in_sync, is_responding};
@@ -43,6 +44,7 @@ pub(crate) struct StatusReporter {
     /// Receives the members' addresses.
     pub(crate) addresses: PeerAddresses,
     pub(crate) excluded: Arc<AtomicBool>,
+    pub(crate) differences: Differences,
     pub(crate) apply_failure: ApplyFailure,
 }
 
@@ -141,6 +143,7 @@ impl StatusReporter {
             Err(_) => observations.own_lag = CommitLag::default(),
         }
         let published = self.status.borrow().leaderless_since;
+        let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(&id.get()).is_some();
         let mut status = Status {
             role: view.map_or(Role::Looking, |known| known.role),
             leader: view.ok().map(|known| known.leader),
@@ -154,6 +157,10 @@ impl StatusReporter {
             cut_off: view == Err(NoLeader::Unreachable) && self.election.is_spare_follower(),
             vote_recovered: !self.log.is_recovering(),
             excluded: self.excluded.load(Ordering::Acquire),
+            majority_lost: self.election.voter_recovery.is_majority_lost(),
+            other_history: self.differences.peers().into_keys().filter(is_member).collect(),
+            other_data: self.differences.digests().into_iter().filter(is_member).collect(),
+            outvoted: self.differences.is_outvoted(),
             ..Status::default()
         };
         self.count_followers(&mut status, &mut observations.followers, metrics);
@@ -165,6 +172,9 @@ impl StatusReporter {
             .is_none_or(|last| !Arc::ptr_eq(&last, membership));
         if has_new_members {
             self.list_members(&mut status, membership);
+        }
+        if status.recovered {
+            self.addresses.settle();
         }
         self.status.send_if_modified(|published| {
             if has_new_members {
@@ -189,7 +199,9 @@ impl StatusReporter {
         let role = match metrics.state {
             ServerState::Leader if quorum.is_some_and(QuorumView::has_quorum) => Role::Leader,
             ServerState::Leader => return Err(NoLeader::NoQuorum),
-            _ if heartbeat.is_none() => return Err(NoLeader::Silent),
+            _ if heartbeat.is_none() || self.differences.rejects_leader(leader, term) => {
+                return Err(NoLeader::Silent);
+            }
             _ if heartbeat.is_some_and(|last| last.has_no_quorum) => {
                 return Err(NoLeader::LeaderWithoutQuorum);
             }

@@ -86,7 +86,7 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
             followers_in_sync: 2,
             observers_in_sync: 0,
             stopped: false,
-            failure: None,
+            ..Status::default()
         },
         members_version: 0,
         zxid: Zxid::new(0x2a),

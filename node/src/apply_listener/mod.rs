@@ -171,10 +171,6 @@ impl consensus::ApplyListener for ApplyListener {
                 summaries.snapshottime.record_duration(took);
                 self.stats.record_flush(Flush { zxid, wall: consensus::wall() });
             }
-            Measurement::MembersCompared { differ } => {
-                self.metrics.members_differ.set(i64::from(differ));
-                counts.digest_mismatches_count.inc_by(u64::from(differ));
-            }
             Measurement::SnapshotInstalled(took) => {
                 counts.snap_count.inc();
                 summaries.follower_sync_time.record_duration(took);

@@ -6,20 +6,41 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::{getgid, getuid};
 
-/// Checks a directory, or the one in which it would be created.
+/// Checks directories with the files in them, or those in which they would be created.
 ///
 /// # Errors
-/// The command that gives it to this user. Docker creates the folder of a bind mount for root.
-pub(super) fn check_writable(dir: &Path) -> Result<(), String> {
-    let Some(existing) = dir.ancestors().find(|dir| dir.exists()) else { return Ok(()) };
-    if access(existing, Access::WRITE_OK | Access::EXEC_OK) != Err(Errno::ACCESS) {
+/// The command that gives them to this user. Docker creates the folder of a bind mount for root,
+/// and a member that has once run as root leaves files of root.
+pub(super) fn check_writable(dirs: &[impl AsRef<Path>]) -> Result<(), String> {
+    let needs_change = |dir: &&Path| match dir.ancestors().find(|dir| dir.exists()) {
+        // `dataDir` itself may have files of others, such as those of ZooKeeper.
+        Some(found) if found.join("CURRENT").exists() => is_closed(found) || has_closed_entry(found),
+        found => found.is_some_and(is_closed),
+    };
+    let mut closed: Vec<String> =
+        dirs.iter().map(AsRef::as_ref).filter(needs_change).map(|dir| dir.display().to_string()).collect();
+    closed.dedup();
+    if closed.is_empty() {
         return Ok(());
     }
-    let (user, group, dir) = (getuid().as_raw(), getgid().as_raw(), dir.display());
+    let (user, group, list) = (getuid().as_raw(), getgid().as_raw(), closed.join(" "));
     Err(format!(
-        "user {user} may not write to {dir}: run `mkdir -p {dir} && chown -R {user}:{group} {dir}`, for a \
-         container on the mounted folder of the host"
+        "user {user} may not write to {}: run `mkdir -p {list} && chown -R {user}:{group} {list}`, for a \
+         container on the mounted folder of the host",
+        closed.join(" and ")
     ))
+}
+
+fn has_closed_entry(dir: &Path) -> bool {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    entries
+        .filter(|path| !path.ends_with("lost+found"))
+        .any(|path| is_closed(&path) || has_closed_entry(&path))
+}
+
+fn is_closed(path: &Path) -> bool {
+    let needed = if path.is_dir() { Access::EXEC_OK } else { Access::READ_OK };
+    access(path, Access::WRITE_OK | needed) == Err(Errno::ACCESS)
 }
 
 /// The file by which `zkServer.sh stop` finds the process. It is removed on drop.

@@ -169,8 +169,12 @@ fn describe_stopped(comparison: &Comparison, lines: &mut Vec<String>) -> DigestR
         return DigestResult::Differ;
     }
     if outcome == DigestResult::Same && members.len() > 1 {
-        let position =
-            position.map_or_else(|| "the start of the log".to_owned(), |position| position.to_string());
+        let Some(position) = position else {
+            lines.push(
+                "not compared: no state or log has an entry. With `dataLogDir`, name each zoo.cfg".to_owned(),
+            );
+            return DigestResult::Unknown;
+        };
         lines.push(format!("all {} members are identical at {position}", members.len()));
     }
     outcome

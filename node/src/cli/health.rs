@@ -91,8 +91,11 @@ fn check(address: &str, in_sync: Option<Members>) -> ExitCode {
         };
         match health {
             Health::Serves(text) => {
-                // A single server never gives up, also while its disk hangs.
-                match is_single.then(cause).flatten().filter(|cause| cause.contains("has not ended")) {
+                // A single server never gives up, also while its disk hangs. And members with
+                // different data serve, because a restart would not cure them.
+                let hangs =
+                    || is_single.then(cause).flatten().filter(|cause| cause.contains("has not ended"));
+                match hangs().or_else(|| runtime.block_on(find_difference(address))) {
                     Some(cause) => print(format_args!("{text}, but {cause}")),
                     None => print(text),
                 }
@@ -112,6 +115,12 @@ fn check(address: &str, in_sync: Option<Members>) -> ExitCode {
     // member.
     print(RUNNING);
     ExitCode::SUCCESS
+}
+
+/// The member's knowledge of different histories or data. Older builds give no answer.
+async fn find_difference(address: &str) -> Option<String> {
+    let answer = send_word("idif", address, ANSWER_WAIT).await.ok()?;
+    answer.trim().strip_prefix("not in sync: ").map(str::to_owned)
 }
 
 async fn check_in_sync(address: &str, members: Members) -> ExitCode {

@@ -2,6 +2,7 @@
 use std::fs;
 use std::path::Path;
 
+use node::config::container::ZOOKEEPER_LINK;
 use node::config::{self, ConfigError, LoadedConfig, LocalHost};
 
 use super::data_dir::check_writable;
@@ -29,7 +30,13 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
     }
     if let Some(file) = config::container::installed_file(&LocalHost) {
         tracing::info!(file = %file.display(), "reading the installed configuration");
-        return config::load(file, &LocalHost);
+        return config::load(file, &LocalHost).map_err(|error| match file.starts_with(ZOOKEEPER_LINK) && !file.exists() {
+            true => ConfigError::general(format!(
+                "{error}. This member uses the files of ZooKeeper's package. Install that package again without \
+                 starting it, and run `corral migrate --finish` before you remove it"
+            )),
+            false => error,
+        });
     }
     let (myid, number) = config::container::myid(&LocalHost);
     if myid.exists() {
@@ -37,12 +44,13 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
     }
     let folder = myid.parent().unwrap_or(&myid);
     // Before the folder exists, so that `datadir.autocreate=false` finds it missing.
-    if let Err(error) = config::container::load(&LocalHost)
-        && !error.is_about(&myid)
-    {
-        return Err(error);
+    match config::container::load(&LocalHost) {
+        Err(error) if !error.is_about(&myid) => return Err(error),
+        // A file names another folder. A stray `myid` would make this host look like a container.
+        Ok(loaded) if loaded.config.consensus.data_dir != folder => return Ok(loaded),
+        _ => {}
     }
-    check_writable(folder).map_err(ConfigError::general)?;
+    check_writable(&[folder]).map_err(ConfigError::general)?;
     fs::create_dir_all(folder)
         .and_then(|()| fs::write(&myid, number))
         .map_err(|error| ConfigError::general(format!("cannot write {}: {error}", myid.display())))?;

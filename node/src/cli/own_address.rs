@@ -1,5 +1,5 @@
 //! Finds the ports that `corral serve` opens on the same host or in the same container.
-use node::config::{Config, ListenAddress, with_brackets};
+use node::config::{Config, ListenAddress, LocalHost, container, with_brackets};
 
 use super::load_config::read_config;
 
@@ -31,6 +31,11 @@ pub(super) fn own_admin_address() -> String {
 /// The configuration of the member on this host, if this user can read it.
 pub(super) fn own_config() -> Option<Config> {
     Some(read_config(None).ok()?.config)
+}
+
+/// Whether this host has a member that a package has configured.
+pub(super) fn is_installed() -> bool {
+    container::installed_file(&LocalHost).is_some()
 }
 
 /// The address at which this host reaches one of its own ports.

@@ -4,8 +4,9 @@ use std::process::ExitCode;
 
 use clap::Args;
 use consensus::offline::{self, NewEnsemble, Recovered, Survivor};
-use proto::ClusterId;
+use proto::{ClusterId, Zxid};
 
+use super::backup::parse_zxid;
 use super::load_config::load_config;
 use super::output::{print, print_error};
 use super::{EXIT_FAILURE, EXIT_USAGE};
@@ -40,6 +41,10 @@ pub(super) struct RecoverOptions {
     /// Confirm the loss of writes that only the lost members had
     #[arg(long, requires = "force_new_ensemble")]
     accept_data_loss: bool,
+
+    /// Give zxids above this one, if clients have seen a later epoch than this member
+    #[arg(long, value_name = "ZXID", requires = "force_new_ensemble", value_parser = parse_zxid)]
+    zxids_above: Option<Zxid>,
 }
 
 /// Runs the recovery and prints what was changed.
@@ -51,6 +56,7 @@ pub(super) fn run(options: &RecoverOptions) -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
+    let zxids_above = options.zxids_above.unwrap_or_default();
     let result = match (options.force_new_ensemble, options.accept_data_loss) {
         (false, _) => offline::recover(&config, options.even_if_well).map(|recovered| {
             print_recovered(config.member.get(), &recovered);
@@ -61,11 +67,13 @@ pub(super) fn run(options: &RecoverOptions) -> ExitCode {
             print_error("nothing was changed; to continue, add --accept-data-loss");
             ExitCode::from(EXIT_FAILURE)
         }),
-        (true, true) => offline::force_new_ensemble(&config, random_cluster_id()).map(|forced| {
-            print_survivor(&forced.survivor);
-            print_new_ensemble(&forced);
-            ExitCode::SUCCESS
-        }),
+        (true, true) => {
+            offline::force_new_ensemble(&config, random_cluster_id(), zxids_above).map(|forced| {
+                print_survivor(&forced.survivor);
+                print_new_ensemble(&forced);
+                ExitCode::SUCCESS
+            })
+        }
     };
     result.unwrap_or_else(|fault| {
         print_error(fault);
@@ -126,7 +134,7 @@ fn print_survivor(survivor: &Survivor) {
     );
     print("that were never acknowledged.");
     print(format_args!(
-        "ALL {sessions} SESSIONS END, with their ephemeral znodes and watches: their clients may have seen lost writes."
+        "ALL SESSIONS END ({sessions}), with their ephemeral znodes and watches: their clients may have seen lost writes."
     ));
 }
 
@@ -139,6 +147,6 @@ fn print_new_ensemble(forced: &NewEnsemble) {
         forced.survivor.member, forced.cluster, forced.zxid
     ));
     print(
-        "the new ensemble rejects the lost members with their old data: empty their directories before adding them",
+        "empty the directories of the other members before they start: with their old data they would serve by themselves",
     );
 }

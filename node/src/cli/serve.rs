@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use consensus::offline::DataDirs;
+use consensus::offline::{self, DataDirs};
 use futures_util::future::OptionFuture;
 use machine::Machine;
 use node::config::{Config, LoadedConfig, Note, NoteKind};
@@ -16,10 +16,12 @@ use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::data_dir::{PidFile, check_writable};
+use super::last_data_dir::LastDataDir;
 use super::load_config::load_config;
 use super::migration::exit_code;
 use super::output::{flush_log, print, print_error};
-use super::{EXIT_FAILURE, EXIT_USAGE, server_lines};
+use super::own_address::is_installed;
+use super::{EXIT_FAILURE, EXIT_USAGE, dynamic_file, server_lines};
 use crate::telemetry;
 
 /// Longest graceful shutdown. After it the process ends anyway: all acknowledged writes are on
@@ -76,10 +78,13 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
         }
     };
     let DataDirs { log, state, .. } = DataDirs::of(&config.consensus);
-    for (dir, parent) in [(&log, &config.consensus.log_dir), (&state, &config.consensus.data_dir)] {
-        if let Err(advice) = check_writable(if dir.exists() { dir } else { parent }) {
-            return print_failure(advice);
-        }
+    let dirs = [(&log, &config.consensus.log_dir), (&state, &config.consensus.data_dir)];
+    if let Err(advice) = check_writable(&dirs.map(|(dir, parent)| if dir.exists() { dir } else { parent })) {
+        return print_failure(advice);
+    }
+    if let Some(Err(advice)) = last_data_dir(zoo_cfg).map(|last| last.check(&config)) {
+        print_error(advice);
+        return ExitCode::from(EXIT_USAGE);
     }
     // It is never dropped, because a read of standard input or the follower of ZooKeeper may still
     // use it when the process ends.
@@ -108,6 +113,11 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
     runtime.block_on(serve(config, zoo_cfg, supervision, in_memory, terminate, until_stdin_ends))
 }
 
+/// Only the installed member is one of a kind on its host.
+fn last_data_dir(zoo_cfg: Option<&Path>) -> Option<LastDataDir> {
+    (zoo_cfg.is_none() && is_installed()).then(LastDataDir::of_this_host)
+}
+
 /// Raises the soft limit of open files to the hard limit, because every client takes a file
 /// descriptor. The soft limit is usually 1,024, for the sake of programs that use `select`. The
 /// operator sets the hard limit.
@@ -127,6 +137,24 @@ fn restart() -> ExitCode {
     let mut arguments = std::env::args_os();
     let error = Command::new(arguments.next().unwrap_or_default()).args(arguments).exec();
     print_failure(format_args!("cannot start anew ({error}): run the same command again"))
+}
+
+/// Moves the data of a stopped member aside, so that the leader can send its own.
+fn restart_without_data(config: &consensus::Config) -> ExitCode {
+    match offline::set_history_aside(config) {
+        Ok(directories) => {
+            tracing::warn!(
+                ?directories,
+                "the outvoted history was moved aside; starting again with a new log"
+            );
+            restart()
+        }
+        Err(fault) => print_failure(format_args!(
+            "member {} has another history than the majority, and cannot move it aside: {fault}. Run `corral \
+             recover --even-if-well`",
+            config.member
+        )),
+    }
 }
 
 /// Ends a member whose shutdown is incomplete, without waiting for any of its threads.
@@ -156,7 +184,7 @@ async fn serve(
         return print_failure("cannot install signal handlers");
     };
 
-    let (member, data_dir) = (config.member, config.consensus.data_dir.clone());
+    let (member, consensus, ensemble) = (config.member, config.consensus.clone(), config.ensemble.clone());
     let reloaded = config.consensus.published_members.clone().filter(|_| config.reloads_server_lines);
     // A start can take long, for example while a disk or a name lookup is slow. A signal ends it
     // too.
@@ -168,13 +196,16 @@ async fn serve(
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => return ExitCode::SUCCESS,
     };
 
-    let pid_file = PidFile::create(&data_dir);
+    let pid_file = PidFile::create(&consensus.data_dir);
+    last_data_dir(zoo_cfg).inspect(|last| last.record(&consensus.data_dir));
     let cause = tokio::select! {
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => ShutdownCause::Signal,
         () = server.wait_for_fault() => ShutdownCause::Fault,
         Some(()) = OptionFuture::from(supervision.as_mut().map(|it| it.run(&server))) => ShutdownCause::Migration,
         Some(()) = OptionFuture::from(reloaded.map(|lines| server_lines::follow(&server, zoo_cfg, lines))) => ShutdownCause::Fault,
+        () = dynamic_file::follow(&server, member, ensemble) => ShutdownCause::Fault,
     };
+    let is_outvoted = cause == ShutdownCause::Fault && server.status().borrow().outvoted;
     tracing::info!(%member, "shutting down");
     // Shut down after a fault too. RocksDB aborts a process that ends with an open database, and
     // that abort would be the last line in the log instead of the fault.
@@ -183,6 +214,9 @@ async fn serve(
             if cause == ShutdownCause::Migration {
                 drop(pid_file);
                 restart()
+            } else if is_outvoted {
+                drop(pid_file);
+                restart_without_data(&consensus)
             } else if cause == ShutdownCause::Fault {
                 let failure = server.status().borrow().failure.clone();
                 let cause = failure.as_deref().unwrap_or("see the error logged above");

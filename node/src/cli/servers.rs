@@ -4,13 +4,14 @@
 //! member that is configured on this host, and last the members of `corral ensemble`.
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
-use node::admin::send_word;
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use node::admin::{ServerIdentity, send_word};
+use tokio::time::timeout;
 
-use super::admin_client::{HTTPS, with_admin_port};
+use super::admin_client::{HTTPS, get, with_admin_port};
 use super::four_letter::with_client_port;
 use super::output::print_error;
-use super::own_address::{OwnAddress, own_address, own_admin_address};
+use super::own_address::{OwnAddress, is_installed, own_address, own_admin_address};
 
 /// The client ports of `corral ensemble`.
 const LOCAL_CLIENT_PORTS: [&str; 3] = ["127.0.0.1:2181", "127.0.0.1:2182", "127.0.0.1:2183"];
@@ -36,7 +37,9 @@ impl ConnectString {
     /// The servers for the value of `--server`.
     pub(super) fn find(option: Option<&str>) -> Self {
         match named(option).map_or_else(own_address, OwnAddress::Plain) {
-            OwnAddress::Plain(own) if named(option).is_none() && own == LOCAL_CLIENT_PORTS[0] => {
+            OwnAddress::Plain(own)
+                if named(option).is_none() && !is_installed() && own == LOCAL_CLIENT_PORTS[0] =>
+            {
                 Self::parse(&LOCAL_CLIENT_PORTS.join(","))
             }
             OwnAddress::Plain(text) => Self::parse(&text),
@@ -64,13 +67,10 @@ pub(super) async fn first_admin_server<T>(
     option: Option<&str>,
     request: impl AsyncFn(&str) -> Result<T>,
 ) -> Result<T> {
-    let servers = named(option).unwrap_or_else(|| match own_admin_address() {
-        own if own == LOCAL_ADMIN_SERVERS[0] => {
-            LOCAL_ADMIN_SERVERS.map(|it| format!("http://{it}")).join(",")
-        }
-        own if own.starts_with(HTTPS) => own,
-        own => format!("http://{own}"),
-    });
+    let servers = match named(option) {
+        Some(servers) => servers,
+        None => own_admin_servers().await?,
+    };
     let mut failures = Vec::new();
     for entry in entries(&servers) {
         match async { request(&admin_server_of(entry).await?).await }.await {
@@ -79,6 +79,37 @@ pub(super) async fn first_admin_server<T>(
         }
     }
     Err(no_answer(failures))
+}
+
+/// The AdminServer of this host's member, or those of `corral ensemble`.
+async fn own_admin_servers() -> Result<String> {
+    let own = own_admin_address();
+    if is_installed() {
+        // A member also runs if another server has taken the port of its AdminServer.
+        if let OwnAddress::Plain(client_address) = own_address() {
+            check_identity(&client_address, &own).await?;
+        }
+    } else if own == LOCAL_ADMIN_SERVERS[0] {
+        return Ok(LOCAL_ADMIN_SERVERS.map(|it| format!("http://{it}")).join(","));
+    }
+    Ok(if own.starts_with(HTTPS) { own } else { format!("http://{own}") })
+}
+
+/// Checks that the AdminServer belongs to the server on this client port. It may not if a port is
+/// mapped to another number. Older builds do not tell.
+async fn check_identity(client_address: &str, admin_address: &str) -> Result<()> {
+    let answer = send_word("adid", client_address, DISCOVERY_WAIT).await.unwrap_or_default();
+    let Some(named) = ServerIdentity::parse(&answer) else { return Ok(()) };
+    let advice = "name its AdminServer as `http://HOST:PORT`, or map that port to the same number";
+    let response = timeout(DISCOVERY_WAIT, get(admin_address, "/", "ip")).await;
+    let response = response.context("no answer in time").flatten();
+    let response = response.with_context(|| format!("the AdminServer at {admin_address}"))?;
+    let header = response.headers().get(ServerIdentity::HEADER).and_then(|value| value.to_str().ok());
+    ensure!(
+        header.and_then(ServerIdentity::parse).is_some_and(|found| named.is_served_by(found)),
+        "{admin_address} belongs to another server than {client_address}: {advice}"
+    );
+    Ok(())
 }
 
 /// The error of a command that has tried all these servers.
@@ -138,14 +169,15 @@ async fn admin_server_of(entry: &str) -> Result<String> {
         answer => answer.unwrap_or_default(),
     };
     let host = client_address.rsplit_once(':').map_or(entry, |(host, _)| host);
-    Ok(match answer.trim().split_once(' ') {
+    let admin_address = match answer.trim().split_once(' ') {
         Some(("http", port)) => format!("{host}:{port}"),
         Some(("https", port)) => format!("{HTTPS}{host}:{port}"),
         _ if answer.trim() == "off" => {
             bail!("this command needs the AdminServer: set `admin.enableServer=true`")
         }
-        _ => with_admin_port(entry),
-    })
+        _ => return Ok(with_admin_port(entry)),
+    };
+    check_identity(&client_address, &admin_address).await.map(|()| admin_address)
 }
 
 #[cfg(test)]

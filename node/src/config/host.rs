@@ -43,7 +43,9 @@ pub struct LocalHost;
 
 impl HostEnvironment for LocalHost {
     fn read(&self, file: &Path) -> io::Result<String> {
-        std::fs::read(file).map(|bytes| decode(&bytes))
+        // A missing file may be optional, but a link shows that this one is meant.
+        let explain = |error: io::Error| dangling_link(file).unwrap_or(error);
+        std::fs::read(file).map(|bytes| decode(&bytes)).map_err(explain)
     }
 
     fn variables(&self) -> BTreeMap<String, String> {
@@ -78,6 +80,18 @@ impl HostEnvironment for LocalHost {
     }
 }
 
+/// The error for a path that leads through a link to nothing.
+fn dangling_link(file: &Path) -> Option<io::Error> {
+    let link =
+        file.ancestors().find(|path| path.is_symlink() && path.try_exists().is_ok_and(|exists| !exists))?;
+    let target = link.read_link().ok()?;
+    Some(io::Error::other(format!(
+        "{} is a link to {}, which does not exist",
+        link.display(),
+        target.display()
+    )))
+}
+
 /// Decodes a text file by its byte order mark, or as UTF-8. A line that is not UTF-8 is read as
 /// ISO-8859-1, as by Java, so that comments may have any encoding.
 fn decode(bytes: &[u8]) -> String {
@@ -98,6 +112,15 @@ mod tests {
         assert!(decode(b"# \xd0\xc4\xcc\xf8\na=1").ends_with("\na=1"));
         assert_eq!(decode(b"\xef\xbb\xbfa=1"), "a=1");
         assert_eq!(decode(b"\xff\xfea\0=\x001\0"), "a=1");
+    }
+
+    #[test]
+    fn file_behind_a_dangling_link_is_not_absent() {
+        let folder = tempfile::tempdir().unwrap();
+        let kind = |name| LocalHost.read(&folder.path().join(name)).unwrap_err().kind();
+        std::os::unix::fs::symlink("removed", folder.path().join("link")).unwrap();
+        assert_eq!([kind("link"), kind("link/zoo.cfg")], [io::ErrorKind::Other; 2]);
+        assert_eq!(kind("other/zoo.cfg"), io::ErrorKind::NotFound);
     }
 
     #[test]

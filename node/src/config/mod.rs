@@ -32,6 +32,7 @@ mod listen_address;
 mod members;
 mod memory;
 mod properties;
+pub mod rewrite;
 mod security;
 mod settings;
 mod shell_file;
@@ -112,7 +113,7 @@ fn load_text(
     });
     settings.add_defaults(Settings::from_properties(known_flags.cloned())?);
     let mut config = validate::validate(&mut settings, &flags, host)?;
-    config.text = properties::redact_passwords(text);
+    (config.text, config.file) = (properties::redact_passwords(text), Some(file.to_owned()));
     notes.extend(settings.into_notes());
     Ok(LoadedConfig { config, notes })
 }
@@ -134,6 +135,8 @@ fn accept_misplaced(Property { key, location, .. }: &Property, notes: &mut Vec<N
 pub struct Config {
     /// The text of `zoo.cfg` without passwords. Every client of the AdminServer can read it.
     pub text: String,
+    /// That file; `None` if the text comes from the variables of a container.
+    pub file: Option<PathBuf>,
     /// This member's id from `myid`, which names one of the `server.N` lines. 0 for a standalone
     /// server without `myid`.
     pub member: MemberId,
@@ -268,6 +271,8 @@ pub struct EnsembleConfig {
     pub sync_limit: i32,
     /// The `server.N` lines.
     pub servers: BTreeMap<MemberId, ServerLine>,
+    /// The file with these lines, if it is not `zoo.cfg` itself.
+    pub dynamic_file: Option<PathBuf>,
 }
 
 #[cfg(test)]

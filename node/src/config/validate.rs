@@ -84,6 +84,7 @@ pub(super) fn validate(
     let session_timeout_min = session.timeout_min;
     Ok(Config {
         text: String::new(),
+        file: None,
         member,
         standalone,
         client_listen,
@@ -122,7 +123,7 @@ pub(super) fn validate(
             boot: rand::random(),
             members: voters,
             observers,
-            published_members: (!standalone).then(|| published_members(member, &servers)),
+            published_members: (!standalone).then(|| published_members(&servers)),
             listen: if standalone { None } else { peer_address(settings, own, host)? },
             data_dir,
             log_dir,
@@ -148,6 +149,7 @@ pub(super) fn validate(
                 init_limit: settings.number("initLimit", 1..=i32::MAX)?.unwrap_or(10),
                 sync_limit,
                 servers,
+                dynamic_file: settings.text("dynamicConfigFile").map(Into::into),
             })
         },
     })
@@ -175,15 +177,9 @@ fn entry_flags(settings: &Settings) -> Result<EntryFlags, ConfigError> {
 }
 
 /// The member list for clients.
-fn published_members(
-    member: MemberId,
-    servers: &BTreeMap<MemberId, ServerLine>,
-) -> consensus::PublishedMembers {
-    let own = servers.get(&member);
-    consensus::PublishedMembers {
-        lines: servers.iter().map(|(id, line)| format!("server.{id}={line}")).collect(),
-        is_authoritative: !own.is_some_and(|own| own.address().is_wildcard()),
-    }
+fn published_members(servers: &BTreeMap<MemberId, ServerLine>) -> consensus::PublishedMembers {
+    let lines = servers.iter().map(|(id, line)| format!("server.{id}={line}")).collect();
+    consensus::PublishedMembers { lines }
 }
 
 fn directory(

@@ -27,7 +27,7 @@ impl Whitelist {
 
     /// Whether this word is answered. Scripts and probes need those that always are.
     pub fn allows(&self, word: &str) -> bool {
-        matches!(word, "srvr" | "isyn" | "iown" | "iall" | "admn")
+        matches!(word, "srvr" | "isyn" | "iown" | "iall" | "idif" | "admn" | "adid")
             || self.words.iter().any(|allowed| allowed == word || allowed == "*")
     }
 }

@@ -105,6 +105,13 @@ impl ZooKeeperConfig {
             .transpose()
     }
 
+    /// Whether the JAAS file in this flag has a section. One that cannot be read may have it.
+    pub fn has_jaas_section(flag: &str, section: &str, host: &dyn HostEnvironment) -> bool {
+        let file = jaas::path(flag);
+        let sections = host.read(&file).ok().and_then(|text| jaas::parse(&text, &file).ok());
+        sections.is_none_or(|sections| sections.contains_key(section))
+    }
+
     /// User and password for the leader; `None` if it requires no SASL.
     ///
     /// # Errors

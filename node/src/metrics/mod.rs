@@ -56,8 +56,10 @@ pub(crate) struct Metrics {
     /// Writes rejected because memory or disk space is short. The name is our own. All members
     /// count those in the log, and each one those that it has kept out of the log.
     pub(crate) writes_rejected: Counter,
-    /// 1 after this member, as the leader, has found that the states of the members differ.
+    /// 1 while this member knows of members with another history or other data.
     pub(crate) members_differ: Gauge,
+    /// The outvoted histories that this member has moved aside, until the operator deletes them.
+    pub(crate) histories_aside: Gauge,
     /// 1 while the ZooKeeper ensemble that Corral has replaced serves again.
     pub(crate) zookeeper_serves: Gauge,
     /// The certificate of each port with TLS.
@@ -125,8 +127,13 @@ impl Metrics {
             ),
             Sample {
                 name: "corral_members_differ",
-                help: "1 if the leader has found that the states of the members differ",
+                help: "1 while this member knows of members with another history or other data",
                 value: Value::Level(self.members_differ.get()),
+            },
+            Sample {
+                name: "corral_histories_aside",
+                help: "Directories with writes of this member that a majority does not have",
+                value: Value::Level(self.histories_aside.get()),
             },
             Sample {
                 name: "corral_zookeeper_serves",

@@ -46,7 +46,8 @@ impl Import<'_> {
         let member = (!self.is_rehearsal).then(|| NewMember::create(&new.consensus)).transpose()?;
         let ServerData { mut mirror, accepted_epoch, .. } = self.newest_server(&old)?;
         check_digest(&mirror, self.ignores_digest)?;
-        for finding in [review_state(&mirror, &old, new)?, review_settings(|key| old.text(key), new)].concat()
+        for finding in
+            [review_state(&mirror, &old, new)?, review_settings(&old.entries().collect(), new)].concat()
         {
             self.warn(&finding.text);
         }

@@ -30,11 +30,13 @@
 //! The way back uses the same parts: the members retire (`retirement`) and [`export`] their state,
 //! and a majority promises not to serve again. Then the agents give the newest export to
 //! ZooKeeper's servers. [`import`] converts the files of stopped servers instead of following.
+//! [`finish`] ends the way back, and frees the member from ZooKeeper's package.
 
 pub mod agent;
 mod control;
 pub mod coordinator;
 pub mod export;
+pub mod finish;
 mod follow;
 pub mod import;
 #[cfg(test)]

@@ -110,13 +110,27 @@ pub(super) async fn running_at(server: &ZooKeeperConfig) -> Option<String> {
 
 /// The client port at the host of the quorum port, and at its own host if the line names another.
 /// A loopback address there would lead to this host instead. `port` counts if the line has none.
-pub(super) fn client_addresses(line: &ServerLine, port: Option<u16>) -> Vec<String> {
+///
+/// A wildcard stands for the server of this host, whose client port may be bound to `bound_host`.
+pub(super) fn client_addresses(
+    line: &ServerLine,
+    port: Option<u16>,
+    bound_host: Option<&str>,
+) -> Vec<String> {
     let (client, host) = (line.client.as_ref().or(line.secure.as_ref()), &line.address().host);
     let port = client.map(|client| client.port).or(port).unwrap_or(2181);
-    let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let own_host = client.map(|client| &client.host);
-    let own_host = own_host.filter(|own| *own != host && !is_wildcard(own) && !is_local(own));
+    let bound_host = own_host.map(String::as_str).into_iter().chain(bound_host).find(|it| !is_wildcard(it));
+    if let Some(bound_host) = bound_host.filter(|_| is_wildcard(host)) {
+        return vec![format!("{}:{port}", with_brackets(bound_host))];
+    }
+    let own_host = own_host.filter(|own| *own != host && !is_wildcard(own) && !is_loopback(own));
     [host].into_iter().chain(own_host).map(|host| format!("{}:{port}", with_brackets(host))).collect()
+}
+
+/// Whether a host name means the host on which it is used.
+pub(super) fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -146,7 +160,9 @@ mod tests {
             (";front1:2182", "zoo1:2182 front1:2182"),
         ] {
             let line = ServerLine::parse(&format!("zoo1:2888:3888{client}")).unwrap();
-            assert_eq!(client_addresses(&line, Some(2199)).join(" "), expected);
+            assert_eq!(client_addresses(&line, Some(2199), Some("10.0.0.2")).join(" "), expected);
         }
+        let own = ServerLine::parse("0.0.0.0:2888:3888").unwrap();
+        assert_eq!(client_addresses(&own, None, Some("10.0.0.2")), ["10.0.0.2:2181"]);
     }
 }

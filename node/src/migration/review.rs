@@ -7,7 +7,10 @@ use serde::{Deserialize, Serialize};
 use zookeeper_data::convert::Requirements;
 use zookeeper_data::{Mirror, Verification};
 
-use crate::config::{Config, RolloutStage, ZooKeeperConfig};
+use crate::config::{Config, LocalHost, RolloutStage, ZooKeeperConfig};
+
+/// The Java flag that names the JAAS file.
+const JAAS_FLAG: &str = "java.security.auth.login.config";
 
 /// One result of a review.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -56,11 +59,28 @@ pub(super) fn review_state(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config)
             max >> 20
         ))
     });
-    Ok(notes.chain(memory).collect())
+    let logins = [
+        (
+            "sasl",
+            new.auth.sasl.is_some(),
+            "no client can log in by SASL: give Corral the JAAS file of ZooKeeper",
+        ),
+        (
+            "x509",
+            new.tls.is_some(),
+            "no client can show a certificate: set `secureClientPort` and its stores",
+        ),
+    ];
+    let missing =
+        logins.into_iter().filter(|(scheme, is_offered, _)| !is_offered && mirror.uses_scheme(scheme));
+    let logins = missing
+        .map(|(scheme, _, text)| FindingKind::Change.with(format!("ACLs name `{scheme}`, but {text}")));
+    Ok(notes.chain(memory).chain(logins).collect())
 }
 
-/// Compares the settings of a server of ZooKeeper, which `old` looks up, with those of a member.
-pub(super) fn review_settings<'a>(old: impl Fn(&str) -> Option<&'a str>, new: &Config) -> Vec<Finding> {
+/// Compares the settings of a server of ZooKeeper with those of a member.
+pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> Vec<Finding> {
+    let old = |key: &str| settings.get(key).copied();
     let number = |key| old(key)?.parse::<u128>().ok();
     let is_on = |key| old(key).is_some_and(|value| value.eq_ignore_ascii_case("true") || value == "yes");
     let set = |key: &str, value: &dyn std::fmt::Display, consequence: &str| {
@@ -111,7 +131,12 @@ pub(super) fn review_settings<'a>(old: impl Fn(&str) -> Option<&'a str>, new: &C
     if old(super_digest).is_some() && new.auth.super_digest.is_none() {
         findings.push(set(super_digest, &"…", "there will be no super user"));
     }
-    if old("authProvider.1").is_some_and(|class| class.contains("SASL")) && new.auth.sasl.is_none() {
+    let has_provider =
+        settings.iter().any(|(key, class)| key.starts_with("authProvider.") && class.contains("SASL"));
+    let has_users = old(JAAS_FLAG).is_some_and(|file| {
+        ZooKeeperConfig::has_jaas_section(file, old("sasl.serverconfig").unwrap_or("Server"), &LocalHost)
+    });
+    if (has_provider || has_users) && new.auth.sasl.is_none() {
         let text = "give Corral the JAAS file of ZooKeeper: clients cannot log in by SASL";
         findings.push(FindingKind::Change.with(text));
     }
@@ -200,10 +225,30 @@ mod tests {
         ] {
             let lines = ["tickTime=2000"].into_iter().chain(lines.split(' '));
             let old: BTreeMap<_, _> = lines.filter_map(|line| line.split_once('=')).collect();
-            let findings = review_settings(|key| old.get(key).copied(), &new);
+            let findings = review_settings(&old, &new);
             let settings: Vec<_> =
                 findings.iter().filter_map(|finding| finding.text.split('`').nth(1)).collect();
             assert_eq!(settings.join(" "), expected, "{old:?}");
+        }
+
+        let jaas = |section: &str| {
+            let file = folder.path().join(section);
+            std::fs::write(&file, format!("{section} {{ Module required user_a=\"b\"; }};")).unwrap();
+            file.display().to_string()
+        };
+        for (key, value, needs_users) in [
+            ("authProvider.sasl", "a.SASLAuthenticationProvider", true),
+            ("authProvider.2", "a.SASLAuthenticationProvider", true),
+            ("authProvider.1", "a.X509AuthenticationProvider", false),
+            (JAAS_FLAG, &jaas("Server"), true),
+            (JAAS_FLAG, &jaas("QuorumLearner"), false),
+        ] {
+            let findings = review_settings(&[("tickTime", "2000"), (key, value)].into(), &new);
+            assert_eq!(
+                findings.iter().any(|finding| finding.text.contains("JAAS")),
+                needs_users,
+                "{key}={value}"
+            );
         }
     }
 

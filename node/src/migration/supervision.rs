@@ -6,6 +6,7 @@ use std::fs::File;
 use std::time::Duration;
 
 use consensus::LogLimiter;
+use proto::ClusterId;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{error, info};
@@ -76,6 +77,7 @@ impl Supervision {
                 self.control.publish(&report);
                 self.report = report;
             }
+            self.follow_cluster_id(server);
             if let Some(request) = self.control.open_request() {
                 match self.handle(request) {
                     Ok(true) => return true,
@@ -86,6 +88,18 @@ impl Supervision {
             sleep(REQUEST_INTERVAL).await;
         }
         false
+    }
+
+    /// A restore or a forced new ensemble changes the cluster id, by which the way back finds its
+    /// majority.
+    fn follow_cluster_id(&mut self, server: &Server) {
+        let cluster = server.status().borrow().cluster_id.map(ClusterId::get);
+        if let Some((origin, cluster)) = self.record.origin.as_mut().zip(cluster)
+            && std::mem::replace(&mut origin.cluster, cluster) != cluster
+            && let Err(error) = self.control.save(&self.record)
+        {
+            error!(error = format!("{error:#}"), "the way back to ZooKeeper may not find this member");
+        }
     }
 
     fn handle(&mut self, request: Request) -> anyhow::Result<bool> {

@@ -19,6 +19,7 @@
 //! flight need `consensus` for their replies.
 
 pub(crate) mod builder;
+mod differences;
 mod peer_handshake;
 #[cfg(feature = "simulation")]
 pub mod simulated;
@@ -39,7 +40,7 @@ use tokio_util::task::TaskTracker;
 use crate::admin::{HttpServer, admin_routes, metrics_routes};
 use crate::audit::AuditLog;
 use crate::client::{ClientListener, connect_in_memory};
-use crate::config::{Config, ListenAddress, TlsConfig, with_brackets};
+use crate::config::{Config, ListenAddress, ServerLine, TlsConfig, with_brackets};
 use crate::context::ServerContext;
 use crate::explain::{inspect::Inspector, sampler};
 use crate::server::builder::ServerBuilder;
@@ -104,6 +105,7 @@ impl Server {
         tasks.spawn(background_tasks);
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(sampler::run(context.clone())));
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(stuck_work::log_changes(context.clone())));
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(differences::report(context.clone())));
         context.consensus.set_inspector(Box::new(Inspector::new(&context)));
         for tls in [client_tls, peer_tls, admin_tls.clone()].into_iter().flatten() {
             tasks.spawn(shutdown.clone().run_until_cancelled_owned(tls.run(context.metrics.clone())));
@@ -141,6 +143,11 @@ impl Server {
         self.context.consensus.request_members(members);
     }
 
+    /// The server lines that this member's file should have; `None` if the file decides.
+    pub fn server_lines(&self) -> Option<BTreeMap<MemberId, ServerLine>> {
+        self.context.consensus.server_lines()
+    }
+
     /// Checks the files that a start would need, and starts nothing.
     ///
     /// # Errors
@@ -160,10 +167,10 @@ impl Server {
         self.context.metrics.zookeeper_serves.set(serves.into());
     }
 
-    /// Waits until a local fault stops this member's consensus.
+    /// Waits until a local fault stops this member's consensus, or a majority outvotes its history.
     pub async fn wait_for_fault(&self) {
         // An error means that the sender is gone, and with it consensus.
-        let _ = self.context.consensus.status().wait_for(|status| status.stopped).await;
+        let _ = self.context.consensus.status().wait_for(|status| status.stopped || status.outvoted).await;
     }
 
     /// Stops the member. A leader first transfers its leadership. Then the member accepts no more

@@ -84,6 +84,12 @@ impl Mirror {
         Ok(warnings.into_iter().flatten().collect())
     }
 
+    /// Whether any ACL names this scheme.
+    pub fn uses_scheme(&self, scheme: &str) -> bool {
+        let acls = self.znodes.values().filter_map(|znode| znode.acl.as_deref());
+        acls.flat_map(|acl| acl.iter()).any(|entry| &*entry.id.scheme == scheme)
+    }
+
     /// Converts up to `count` records that have changed since they were last taken.
     pub fn take_changes(&mut self, count: usize) -> Changes {
         let keys: Vec<_> = std::iter::from_fn(|| self.changed.pop_first()).take(count).collect();

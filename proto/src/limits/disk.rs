@@ -20,9 +20,9 @@ pub const LOG_BYTES_PER_SYNC_MAX: usize = 8 << 20;
 /// At the limit: new entries wait, and share the next sync.
 pub const LOG_SYNCS_IN_FLIGHT_MAX: usize = 4;
 
-/// Time without a write after which the log writer adds an empty frame. Only a frame that follows
-/// distinguishes a damaged frame from an interrupted write. The writer adds four times the duration
-/// of its last sync, so that the next write rarely waits for that frame on a slow disk.
+/// Time without a write after which the log writer adds a frame with the commit index. Only a
+/// frame that follows distinguishes a damaged frame from an interrupted write. The writer adds four
+/// times the duration of its last sync, so that the next write rarely waits for it on a slow disk.
 /// On timeout: the frame is written, which costs one sync after each burst of writes.
 pub const LOG_IDLE_FRAME_DELAY: Duration = Duration::from_millis(100);
 
@@ -121,3 +121,7 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
 
 /// Chunks of a snapshot that are read before the network takes them. At the limit: reading waits.
 pub const SNAPSHOT_CHUNKS_AHEAD_MAX: usize = 4;
+
+/// Terms whose beginning a state remembers. At the limit: the oldest is forgotten. A member whose
+/// last entry is older and purged receives a snapshot, and its history is not compared.
+pub const TERMS_REMEMBERED_MAX: usize = 64;

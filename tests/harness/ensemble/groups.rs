@@ -19,9 +19,10 @@ impl Ensemble {
         self.wait_until_serving();
     }
 
-    /// Kills all ordinary members, which must run.
+    /// Kills all ordinary members that run.
     #[track_caller]
     pub fn kill_all(&mut self) {
-        self.ids().for_each(|id| self.kill(id));
+        let running: Vec<usize> = self.ids().filter(|id| self.pid(*id).is_some()).collect();
+        running.into_iter().for_each(|id| self.kill(id));
     }
 }

@@ -5,6 +5,7 @@ mod admin;
 mod auth;
 mod backup;
 mod catch_up;
+mod copies;
 mod digest;
 mod disk;
 mod distance;

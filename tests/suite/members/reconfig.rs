@@ -143,19 +143,41 @@ fn reconfig_to_unreachable_majority_is_rejected() {
 }
 
 #[test]
-fn leader_that_moves_to_a_port_where_it_does_not_listen_hands_over() {
+fn leader_that_moves_to_a_port_where_it_cannot_listen_hands_over() {
     if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper listens on the new port at once.
+        return; // ZooKeeper ends.
     }
     let ensemble = start_first(3, 3);
     ensemble.wait_until_recovered();
     let leader = ensemble.wait_for_leader();
-    let line = format!("server.{leader}=127.0.0.1:1:2:participant;{}", ensemble.address(leader).port());
+    let used = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let line = format!(
+        "server.{leader}={}:2:participant;{}",
+        used.local_addr().unwrap(),
+        ensemble.address(leader).port()
+    );
     assert_eq!(open_as_super_user(&ensemble, leader).call(&join(&line).to_op()).err, 0);
     harness::wait::until("another member led", || ensemble.leader().filter(|id| *id != leader));
     for id in ensemble.others(leader) {
         harness::wait::until("it served", || harness::accepts_sessions(ensemble.address(id)).then_some(()));
     }
+}
+
+#[test]
+fn running_member_listens_on_the_port_that_a_reconfig_gives_it() {
+    let mut ensemble = start_first(3, 3);
+    ensemble.wait_until_recovered();
+    let (moved, mut ports) = (ensemble.follower(), harness::ports::PortRange::reserve().unwrap());
+    let (port, election_port) = (ports.take().unwrap(), ports.take().unwrap());
+    let line =
+        format!("server.{moved}=127.0.0.1:{port}:{election_port}:participant;{}", ensemble.address(moved));
+    assert_eq!(open_as_super_user(&ensemble, ensemble.wait_for_leader()).call(&join(&line).to_op()).err, 0);
+    harness::wait::until("it listened", || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
+    // Its file still has the old port, and the ensemble needs its vote.
+    ensemble.kill(ensemble.wait_for_leader());
+    ensemble.stop(moved);
+    ensemble.start_member(moved);
+    ensemble.wait_until_serving();
 }
 
 #[test]

@@ -8,7 +8,8 @@
 //! Until it has caught up with a leader, it may do only what follows from their answers.
 //! `docs/voter-recovery.md` has the proof.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod assessment;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,14 +17,16 @@ use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use proto::limits::VOTE_TIMEOUT_MAX;
+use proto::peer::NewLog;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
+pub(crate) use self::assessment::{PeerLogState, assess};
 use crate::apply::Raft;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::election::eligibility::{Eligibility, LogCompleteness, is_bootstrap_log};
 use crate::log::LogStore;
-use crate::raft::types::{LogId, TypeConfig, term_of};
+use crate::raft::types::{LogId, TypeConfig};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
@@ -58,6 +61,8 @@ struct Restrictions {
     peer_answered: bool,
     /// When a leader first called in this run.
     first_called: Option<Instant>,
+    /// Whether a majority of the voters has lost its logs.
+    is_majority_lost: bool,
 }
 
 /// The candidates for which a member with a new log may vote.
@@ -66,69 +71,6 @@ pub(crate) enum VotePolicy {
     Nobody,
     /// Candidates whose log ends at this position or after it.
     AtLeast(Option<LogId>),
-}
-
-/// A peer's answer to a recovery request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PeerLogState {
-    /// The peer's current term.
-    pub(crate) term: u64,
-    /// The last entry of the peer's log.
-    pub(crate) last_log_id: Option<LogId>,
-    /// Whether the peer is known to have lost entries that it had acknowledged.
-    pub(crate) lost_entries: bool,
-    /// Whether the peer's own log is new too.
-    pub(crate) is_recovering: bool,
-}
-
-/// The conclusions from all answers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RecoveryAssessment {
-    /// The highest term among the answers.
-    pub(crate) term: u64,
-    /// Whether enough peers have answered to cover every term in which this member may have voted
-    /// or acknowledged.
-    pub(crate) covers_terms: bool,
-    /// Whether no voter has its log any more, and acknowledged entries may be lost with them.
-    pub(crate) all_logs_lost: bool,
-    /// The last position of the most complete log, if all peers have answered. That log has every
-    /// committed entry that this member has ever acknowledged.
-    pub(crate) required_log: Option<Option<LogId>>,
-}
-
-/// Assesses the answers for member `own`. `configs` are the sets of voters: one, or two during a
-/// joint membership. `may_have_lost_votes` means that `own` is known to have voted before.
-pub(crate) fn assess(
-    own: u64,
-    configs: &[BTreeSet<u64>],
-    answers: &BTreeMap<u64, PeerLogState>,
-    may_have_lost_votes: bool,
-) -> RecoveryAssessment {
-    let voters: BTreeSet<u64> = configs.iter().flatten().copied().filter(|id| *id != own).collect();
-    let from_voters: Vec<&PeerLogState> =
-        answers.iter().filter(|(id, _)| voters.contains(id)).map(|(_, peer)| peer).collect();
-    // A peer that has lost only its log knows a term from its state alone.
-    let term = from_voters.iter().map(|peer| peer.term.max(term_of(peer.last_log_id))).max().unwrap_or(0);
-    let voters_known = !configs.is_empty();
-    let count = |config: &BTreeSet<u64>, counts: &dyn Fn(&PeerLogState) -> bool| {
-        config.iter().filter(|id| **id != own && answers.get(id).is_some_and(counts)).count()
-    };
-    let quorum = |config: &BTreeSet<u64>| config.len() / 2 + 1;
-    let all_answered = voters_known && voters.iter().all(|id| answers.contains_key(id));
-    // A peer whose own log is new may have lost the same terms.
-    let enough =
-        |config: &BTreeSet<u64>| count(config, &|peer| !peer.is_recovering) > config.len() - quorum(config);
-    let all_logs_lost = all_answered
-        && from_voters.iter().all(|peer| peer.is_recovering)
-        && (may_have_lost_votes || from_voters.iter().any(|peer| peer.lost_entries));
-    let most_complete = from_voters.iter().map(|peer| peer.last_log_id).max().flatten();
-    // If no log has any entries, a member that has voted before must not help to bootstrap a new
-    // ensemble.
-    let required_log =
-        (all_answered && !all_logs_lost && !(may_have_lost_votes && is_bootstrap_log(most_complete)))
-            .then_some(most_complete);
-    let covers_terms = required_log.is_some() || (voters_known && configs.iter().all(enough));
-    RecoveryAssessment { term, covers_terms, all_logs_lost, required_log }
 }
 
 impl VoterRecovery {
@@ -140,6 +82,7 @@ impl VoterRecovery {
             vote_policy: VotePolicy::Nobody,
             peer_answered: false,
             first_called: None,
+            is_majority_lost: false,
         };
         Self {
             restrictions: Arc::new(Mutex::new(restrictions)),
@@ -163,6 +106,29 @@ impl VoterRecovery {
     /// Whether this member was part of an ensemble and has lost its data.
     pub(crate) fn may_have_lost_votes(&self) -> bool {
         self.may_have_lost_votes
+    }
+
+    /// What this member's log may lack, if it is new.
+    pub(crate) fn new_log(&self, log: &LogStore) -> NewLog {
+        if log.is_cleared() {
+            return NewLog::Cleared;
+        }
+        // Before it may follow, a log has a position only from the state.
+        let is_beside_state = !self.may_have_lost_votes
+            && !self.restrictions.lock().may_follow
+            && !is_bootstrap_log(log.last());
+        if is_beside_state { NewLog::BesideState } else { NewLog::Lost }
+    }
+
+    /// Whether this member waits for the operator, because a majority has lost its logs.
+    pub(crate) fn is_majority_lost(&self) -> bool {
+        let restrictions = *self.restrictions.lock();
+        restrictions.is_recovering && restrictions.is_majority_lost
+    }
+
+    /// Records whether a majority has lost its logs.
+    pub(crate) fn set_majority_lost(&self, is_lost: bool) {
+        self.restrictions.lock().is_majority_lost = is_lost;
     }
 
     /// Whether this member may vote for a candidate whose log ends at this position. Raft's own
@@ -213,10 +179,11 @@ impl VoterRecovery {
     }
 
     /// Allows this member to follow a leader. This is recorded on disk. The term that belongs to it
-    /// is durable already, because Raft has saved it.
-    pub(crate) async fn allow_following(&self, log: &LogStore) -> std::io::Result<()> {
+    /// is durable already, because Raft has saved it. `lacks_nothing` says that this member cannot
+    /// have acknowledged a write before.
+    pub(crate) async fn allow_following(&self, log: &LogStore, lacks_nothing: bool) -> std::io::Result<()> {
         if !self.restrictions.lock().may_follow {
-            log.save_may_promise(self.may_have_lost_votes).await?;
+            log.save_may_promise(lacks_nothing || self.new_log(log) == NewLog::BesideState).await?;
             self.restrictions.lock().may_follow = true;
         }
         Ok(())

@@ -1,23 +1,44 @@
 //! Tests what a member with a new log concludes from its peers' answers.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::assessment::RecoveryAssessment;
 use super::*;
+
+/// Member 1 with an empty disk.
+const EMPTY: (u64, PeerLogState) = (
+    1,
+    PeerLogState {
+        term: 0,
+        last_log_id: None,
+        lost_entries: false,
+        new_log: Some(NewLog::Lost),
+        is_origin: false,
+    },
+);
 
 fn log_id(term: u64, index: u64) -> Option<LogId> {
     Some(LogId::new_term_index(term, index))
 }
 
 fn peer_with_log(term: u64, last: Option<LogId>) -> PeerLogState {
-    PeerLogState { term, last_log_id: last, lost_entries: false, is_recovering: false }
+    PeerLogState { term, last_log_id: last, lost_entries: false, new_log: None, is_origin: false }
 }
 
 /// The answer of a peer that is about to bootstrap an ensemble.
 fn bootstrapping_peer(term: u64) -> PeerLogState {
-    PeerLogState { term, last_log_id: log_id(0, 0), lost_entries: false, is_recovering: true }
+    PeerLogState {
+        term,
+        last_log_id: log_id(0, 0),
+        lost_entries: false,
+        new_log: Some(NewLog::Lost),
+        is_origin: false,
+    }
 }
 
 /// The conclusions of member 1, in an ensemble of `size` members, from these answers.
 fn assess_answers(size: u64, answers: impl IntoIterator<Item = (u64, PeerLogState)>) -> RecoveryAssessment {
-    assess(1, &[(1..=size).collect()], &answers.into_iter().collect(), false)
+    assess(EMPTY, &[(1..=size).collect()], &answers.into_iter().collect())
 }
 
 #[test]
@@ -58,21 +79,49 @@ fn member_of_a_new_ensemble_needs_all_peers() {
 }
 
 #[test]
-fn states_without_logs_suffice_only_if_all_are_complete() {
-    let complete = PeerLogState { last_log_id: log_id(3, 9), ..bootstrapping_peer(3) };
-    let crashed = PeerLogState { lost_entries: true, ..complete };
-    assert_eq!(assess_answers(3, [(2, complete), (3, complete)]).required_log, Some(log_id(3, 9)));
-    let assessment = assess_answers(3, [(2, complete), (3, crashed)]);
-    assert_eq!((assessment.all_logs_lost, assessment.required_log), (true, None));
+fn majority_of_new_logs_continues_only_if_no_write_can_be_lost() {
+    use NewLog::{BesideState, Cleared, Lost};
+    // The logs of this member and its peers, and whether the majority is lost.
+    let rows: [(&[Option<NewLog>], bool); 10] = [
+        (&[Some(Lost), None, None], false),
+        (&[Some(Lost), Some(Lost), None], true),
+        (&[Some(Lost), Some(BesideState), None], true),
+        (&[Some(BesideState), Some(BesideState), None], false),
+        (&[Some(BesideState), Some(BesideState), Some(BesideState)], false),
+        (&[Some(BesideState), Some(BesideState), Some(Lost)], true),
+        (&[Some(Lost), Some(Cleared), None], false),
+        (&[Some(Lost), Some(Lost), None, None], false),
+        (&[Some(Lost), Some(Lost), None, None, None], false),
+        (&[Some(Lost), Some(Lost), Some(Lost), None, None], true),
+    ];
+    for (logs, is_lost) in rows {
+        let state = |new_log: &Option<NewLog>| {
+            let last = log_id(3, 9).filter(|_| *new_log != Some(Lost));
+            PeerLogState { new_log: *new_log, ..peer_with_log(3, last) }
+        };
+        let answers = (2..).zip(logs[1..].iter().map(state)).collect();
+        let assessment = assess((1, state(&logs[0])), &[(1..=logs.len() as u64).collect()], &answers);
+        let may_continue = assessment.covers_terms || assessment.required_log.is_some();
+        assert_eq!((assessment.is_majority_lost, may_continue), (is_lost, !is_lost), "{logs:?}");
+    }
+}
+
+#[test]
+fn empty_majority_has_lost_nothing_beside_an_import() {
+    let imported = PeerLogState { is_origin: true, ..peer_with_log(1, log_id(1, 1)) };
+    let joined = PeerLogState { lost_entries: true, ..EMPTY.1 };
+    let assessment = assess_answers(3, [(2, joined), (3, imported)]);
+    assert_eq!((assessment.is_majority_lost, assessment.required_log), (false, Some(log_id(1, 1))));
 }
 
 #[test]
 fn member_that_voted_before_does_not_bootstrap() {
+    let own = (1, PeerLogState { lost_entries: true, ..EMPTY.1 });
     let answers = BTreeMap::from([(2, bootstrapping_peer(1)), (3, bootstrapping_peer(1))]);
-    let assessment = assess(1, &[(1..=3).collect()], &answers, true);
+    let assessment = assess(own, &[(1..=3).collect()], &answers);
     assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
-    let answers = BTreeMap::from([(2, bootstrapping_peer(1)), (3, peer_with_log(1, log_id(1, 4)))]);
-    let assessment = assess(1, &[(1..=3).collect()], &answers, true);
+    let answers = BTreeMap::from([(2, peer_with_log(1, log_id(0, 0))), (3, peer_with_log(1, log_id(1, 4)))]);
+    let assessment = assess(own, &[(1..=3).collect()], &answers);
     assert_eq!((assessment.covers_terms, assessment.required_log), (true, Some(log_id(1, 4))));
 }
 
@@ -81,7 +130,7 @@ fn single_member_recovers_without_peers() {
     let assessment = assess_answers(1, []);
     assert_eq!((assessment.covers_terms, assessment.term, assessment.required_log), (true, 0, Some(None)));
     // A member that does not know the voters cannot conclude anything.
-    let assessment = assess(1, &[], &BTreeMap::new(), false);
+    let assessment = assess(EMPTY, &[], &BTreeMap::new());
     assert_eq!((assessment.covers_terms, assessment.required_log), (false, None));
 }
 
@@ -93,13 +142,13 @@ fn joint_membership_needs_both_voter_sets() {
         (3, peer_with_log(1, None)),
         (4, peer_with_log(5, None)),
     ]);
-    assert!(!assess(1, &configs, &answers, false).covers_terms);
+    assert!(!assess(EMPTY, &configs, &answers).covers_terms);
     answers.insert(5, peer_with_log(2, None));
-    assert_eq!(assess(1, &configs, &answers, false).term, 5);
-    assert!(assess(1, &configs, &answers, false).covers_terms);
+    assert_eq!(assess(EMPTY, &configs, &answers).term, 5);
+    assert!(assess(EMPTY, &configs, &answers).covers_terms);
     // Answers of members that do not vote are ignored.
     answers.insert(6, peer_with_log(9, log_id(9, 9)));
-    assert_eq!(assess(1, &configs, &answers, false).term, 5);
+    assert_eq!(assess(EMPTY, &configs, &answers).term, 5);
 }
 
 #[test]

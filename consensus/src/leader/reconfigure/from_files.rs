@@ -1,4 +1,5 @@
-//! Changes the membership as the configuration files request, until the first `reconfig`.
+//! Changes the membership as the configuration files request. After the first `reconfig` they can
+//! request only new addresses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,6 +14,8 @@ use tracing::{info, warn};
 use super::plan::{MemberView, Obstacle, Step};
 use super::{ReconfigError, Reconfigurer};
 use crate::entry;
+use crate::membership::addresses::nodes_of;
+use crate::membership::announcements::AnnouncedFile;
 use crate::membership::server_list::ServerList;
 use crate::raft::progress::{is_in_sync, is_responding};
 use crate::runtime::log_limiter::LogLimiter;
@@ -25,27 +28,27 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(50);
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 impl Reconfigurer {
-    /// Publishes the first member list, or new addresses of the same members.
-    pub(super) async fn publish_own_lines(&self, term: u64) -> Result<(), ReconfigError> {
-        let (mut own, published) = (self.announcements.own(), self.published());
-        if published.0.is_empty() {
-            let membership = self.membership();
-            let is_new = |id: &u64| own.is_observer(*id) && membership.get_node(id).is_none();
-            let observers = own.0.keys().copied().filter(is_new);
-            self.add_learners(term, observers.filter_map(|id| Some((id, own.address(id)?))).collect())
-                .await?;
-            // The file of a server that becomes an ensemble names members that do not vote yet.
-            own.0.retain(|id, line| line.observer || membership.voter_ids().any(|voter| voter == *id));
-        } else if !(self.has_authoritative_lines && own.has_same_members(&published)) {
+    /// Publishes the first member list, from this member's own file.
+    pub(super) async fn publish_first_list(&self, term: u64) -> Result<(), ReconfigError> {
+        if !self.published().0.is_empty() {
             return Ok(());
         }
+        let (mut own, membership) = (self.announcements.own(), self.membership());
+        let is_new = |id: &u64| own.is_observer(*id) && membership.get_node(id).is_none();
+        let observers = own.0.keys().copied().filter(is_new);
+        self.add_learners(term, observers.filter_map(|id| Some((id, own.address(id)?))).collect()).await?;
+        // The file of a server that becomes an ensemble names members that do not vote yet.
+        own.0.retain(|id, line| line.observer || membership.voter_ids().any(|voter| voter == *id));
         if own.0.is_empty() { Ok(()) } else { self.publish(&own).await }
     }
 
     /// Waits until the files request a step that can be taken.
     pub(super) async fn wait_for_step(&self, term: u64, leads_since: Instant) -> Step {
-        if self.log_has_server_lines() || self.announcements.own().0.is_empty() {
+        if self.announcements.own().0.is_empty() {
             return std::future::pending().await;
+        }
+        if self.log_has_server_lines() {
+            return self.wait_for_new_addresses(term, leads_since).await;
         }
         let membership = self.membership();
         // An earlier leader has failed halfway, or this one has lost its vote and still leads.
@@ -57,7 +60,8 @@ impl Reconfigurer {
         let (started_at, log_limiter) = (Instant::now(), LogLimiter::default());
         loop {
             let view = self.view(term, leads_since);
-            let obstacle = match view.next_step() {
+            let step = view.next_address_step().map_or_else(|| view.next_step(), |step| Ok(Some(step)));
+            let obstacle = match step {
                 // At feature level 0, the published list is read without member 0.
                 Ok(Some(Step::Publish(list))) if self.is_published(&list) => None,
                 Ok(Some(step)) => return step,
@@ -72,6 +76,17 @@ impl Reconfigurer {
         }
     }
 
+    async fn wait_for_new_addresses(&self, term: u64, leads_since: Instant) -> Step {
+        loop {
+            match self.view(term, leads_since).next_address_step() {
+                Some(Step::Publish(list)) if self.is_published(&list) => {}
+                Some(step) => return step,
+                None => {}
+            }
+            self.announcements.wait().await;
+        }
+    }
+
     /// Takes a step, and returns when it is committed.
     pub(super) async fn take_step(&self, term: u64, step: Step) -> Result<(), ReconfigError> {
         match step {
@@ -83,6 +98,11 @@ impl Reconfigurer {
             Step::RemoveLearners(members) => {
                 info!(?members, "removing members that the server lines no longer name");
                 self.change_membership(term, &ChangeMembers::RemoveNodes(members)).await
+            }
+            Step::SetAddresses(members) => {
+                info!(?members, "members have new addresses, as the edited server lines request");
+                let nodes = members.into_iter().map(|(id, text)| (id, BasicNode::new(text))).collect();
+                self.change_membership(term, &ChangeMembers::SetNodes(nodes)).await
             }
             Step::Publish(list) => self.publish(&list).await,
         }
@@ -122,13 +142,16 @@ impl Reconfigurer {
                 && !is_responding(&metrics, *id, UNLISTED_OBSERVER_TIMEOUT)
         };
         let mut files = self.announcements.of_followers(term);
-        files.insert(self.own_id.get(), self.announcements.own());
+        let own = AnnouncedFile { lines: self.announcements.own(), edited: self.addresses.edited() };
+        files.insert(self.own_id.get(), own);
         MemberView {
             voters: membership.voter_ids().collect(),
             learners: membership.learner_ids().collect(),
             in_sync: members().filter(|id| is_in_sync(&metrics, *id, self.silence_max(*id))).collect(),
             gone: members().filter(is_gone).collect(),
-            files,
+            logged: nodes_of(&metrics.membership_config),
+            edited: files.iter().map(|(id, file)| (*id, file.edited.clone())).collect(),
+            files: files.into_iter().map(|(id, file)| (id, file.lines)).collect(),
             requests: self.announcements.observer_requests(),
             published: self.published(),
         }

@@ -6,6 +6,7 @@
 //! does nothing if it is already done.
 
 mod from_files;
+mod new_addresses;
 mod new_quorum;
 mod plan;
 
@@ -52,8 +53,6 @@ pub(crate) struct Reconfigurer {
     pub(crate) own_id: MemberId,
     /// The server lines of the configuration files, which count until the log has its own.
     pub(crate) announcements: Arc<Announcements>,
-    /// Whether all members would publish the same lines as this one.
-    pub(crate) has_authoritative_lines: bool,
     pub(crate) raft: Raft,
     pub(crate) replica: Arc<Replica>,
     pub(crate) sequencer: Sequencer,
@@ -161,7 +160,7 @@ impl Reconfigurer {
             return Ok(());
         }
         if !self.log_has_server_lines() {
-            return self.publish_own_lines(term).await;
+            return self.publish_first_list(term).await;
         }
         let members = parse_server_lines(&self.replica.read(Machine::member_list));
         if members.is_empty() { Ok(()) } else { self.remove_others(term, &members).await }

@@ -6,6 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::server_line::ServerLine;
+
+use crate::membership::addresses::LoggedNodes;
 use crate::membership::server_list::ServerList;
 
 /// The leader's view of the members.
@@ -18,6 +21,9 @@ pub(super) struct MemberView {
     pub(super) gone: BTreeSet<u64>,
     /// The server lines of each member that has announced them, and those of the leader.
     pub(super) files: BTreeMap<u64, ServerList>,
+    /// The members for which each of these files overrules the log.
+    pub(super) edited: BTreeMap<u64, BTreeSet<u64>>,
+    pub(super) logged: LoggedNodes,
     /// Observers that ask to be added, with their addresses.
     pub(super) requests: BTreeMap<u64, String>,
     /// The list in `/zookeeper/config`.
@@ -30,6 +36,7 @@ pub(super) enum Step {
     AddLearners(BTreeMap<u64, String>),
     ReplaceVoters(BTreeSet<u64>),
     RemoveLearners(BTreeSet<u64>),
+    SetAddresses(LoggedNodes),
     Publish(ServerList),
 }
 
@@ -64,7 +71,8 @@ impl MemberView {
         if !removed.is_empty() {
             return Ok(Some(Step::RemoveLearners(removed)));
         }
-        Ok((!self.published.has_same_members(wanted)).then(|| Step::Publish(self.without_wildcards(wanted))))
+        let list = ServerList(wanted.0.keys().map(|id| (*id, self.line_to_publish(*id, wanted))).collect());
+        Ok((list != self.published).then_some(Step::Publish(list)))
     }
 
     fn check_new_voters(&self, wanted: &ServerList) -> Result<(), Obstacle> {
@@ -92,19 +100,26 @@ impl MemberView {
             || !self.gone.contains(&id) && by_own_file.unwrap_or(!self.published.contains(id))
     }
 
-    /// A file with the wanted members that has a real address for this one. In containers each
-    /// member often knows itself as `0.0.0.0`.
-    fn file_with_address(&self, id: u64, wanted: &ServerList) -> Option<&ServerList> {
-        self.files.values().find(|file| file.has_same_members(wanted) && file.address(id).is_some())
+    /// The files that have the wanted members.
+    fn files_like<'a>(&'a self, wanted: &'a ServerList) -> impl Iterator<Item = &'a ServerList> {
+        self.files.values().filter(|file| file.has_same_members(wanted))
     }
 
+    /// A real address of a member. In containers each member often knows itself as `0.0.0.0`.
     fn address(&self, id: u64, wanted: &ServerList) -> Option<String> {
-        self.file_with_address(id, wanted)?.address(id)
+        self.files_like(wanted).find_map(|file| file.address(id))
     }
 
-    fn without_wildcards(&self, wanted: &ServerList) -> ServerList {
-        let line = |id: &u64| self.file_with_address(*id, wanted).unwrap_or(wanted).0[id].clone();
-        ServerList(wanted.0.keys().map(|id| (*id, line(id))).collect())
+    /// The real line that most files have. The published one wins a tie, so that the list does not
+    /// change with each leader if the members know each other by different names.
+    fn line_to_publish(&self, id: u64, wanted: &ServerList) -> ServerLine {
+        let published = self.published.0.get(&id).filter(|line| line.observer == wanted.is_observer(id));
+        let lines = || self.files_like(wanted).map(|file| &file.0[&id]);
+        let support = |line: &&ServerLine| {
+            (!line.address().is_wildcard(), lines().filter(|other| other == line).count())
+        };
+        // Of equals, the last one is the maximum.
+        lines().chain(published).max_by_key(support).unwrap_or(&wanted.0[&id]).clone()
     }
 }
 
@@ -180,5 +195,21 @@ mod tests {
         let mut view = MemberView { published: list("1 2 3"), ..view("1 2", &["1 2", "1 2"]) };
         view.files.insert(1, ServerList::parse(&["server.1=0.0.0.0:1:2", "server.2=zoo2:1:2"]));
         assert_eq!(view.next_step(), Ok(Some(Step::Publish(list("1 2")))));
+    }
+
+    #[test]
+    fn published_list_follows_the_names_in_most_files() {
+        let renamed = |own: u64| {
+            let host = |id| if id == own { "0.0.0.0".to_owned() } else { format!("new{id}") };
+            ServerList::parse(&[1, 2, 3].map(|id| format!("server.{id}={}:1:2", host(id))))
+        };
+        let mut view = view("1 2 3", &["1 2 3"; 3]);
+        view.files.insert(1, renamed(1));
+        assert_eq!(view.next_step(), Ok(None));
+        view.files.extend([(2, renamed(2)), (3, renamed(3))]);
+        assert_eq!(view.next_step(), Ok(Some(Step::Publish(renamed(0)))));
+        view.published = renamed(0);
+        view.files.remove(&3);
+        assert_eq!(view.next_step(), Ok(None));
     }
 }

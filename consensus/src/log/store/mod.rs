@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto::limits;
+use proto::{limits, log};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -19,6 +19,7 @@ use super::disk::EntryReader;
 use super::entry_cache::{EntryCache, Ticket};
 use super::recovery::LogContents;
 use super::writer::{LogJob, WriteProgress};
+use crate::lineage::Lineage;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::incarnations::Incarnations;
 use crate::raft::types::{Entry, LogId, Vote};
@@ -35,6 +36,7 @@ pub(crate) struct LogStore {
     metadata: Arc<Mutex<LogMetadata>>,
     known_cluster_id: KnownClusterId,
     incarnations: Incarnations,
+    lineage: Lineage,
     jobs: mpsc::Sender<LogJob>,
 }
 
@@ -78,6 +80,10 @@ struct LogMetadata {
     /// When the log was opened, this member already knew the terms of enough peers to follow a
     /// leader.
     may_promise: bool,
+    /// This log is new, but lacks no acknowledged write.
+    is_cleared: bool,
+    /// The record that was found when the log was opened.
+    file_edits: Option<log::FileEdits>,
     last_ticket: Ticket,
 }
 
@@ -103,13 +109,16 @@ impl LogStore {
     pub(super) fn new(contents: LogContents, disk: Arc<dyn EntryReader>) -> (Self, mpsc::Receiver<LogJob>) {
         let LogContents {
             cache,
+            fingerprints,
             vote,
             committed,
             is_recovering,
             may_have_lost_votes,
             may_promise,
+            is_cleared,
             cluster,
             incarnations,
+            file_edits,
         } = contents;
         let known_cluster_id = KnownClusterId::new(cluster);
         known_cluster_id.search(cache.entries());
@@ -130,10 +139,13 @@ impl LogStore {
             is_recovering,
             may_have_lost_votes,
             may_promise,
+            is_cleared,
+            file_edits,
             last_ticket: 0,
         }));
         let incarnations = Incarnations::new(incarnations);
-        (Self { disk, cache, metadata, known_cluster_id, incarnations, jobs }, receiver)
+        let lineage = Lineage::new(fingerprints, committed);
+        (Self { disk, cache, metadata, known_cluster_id, incarnations, lineage, jobs }, receiver)
     }
 
     /// The newest entries.
@@ -166,6 +178,12 @@ impl LogStore {
     /// The last entry, or the purge point if no entry follows it.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.cache.entries.lock().last()
+    }
+
+    /// Tells whether no entry follows the purge point.
+    pub(crate) fn has_no_entries(&self) -> bool {
+        let entries = self.cache.entries.lock();
+        entries.last() == entries.purged()
     }
 
     /// The position up to which entries must be purged to keep half of `bytes_max`; `None` if all
@@ -206,9 +224,31 @@ impl LogStore {
         self.metadata.lock().may_promise
     }
 
+    /// Tells whether this log is new, but lacks no acknowledged write.
+    pub(crate) fn is_cleared(&self) -> bool {
+        self.metadata.lock().is_cleared
+    }
+
     /// Records that this member knows the terms of enough peers to follow a leader.
-    pub(crate) async fn save_may_promise(&self, may_have_lost_votes: bool) -> Result<(), io::Error> {
-        self.send_job(LogJob::MayPromise { may_have_lost_votes }).await
+    pub(crate) async fn save_may_promise(&self, is_cleared: bool) -> Result<(), io::Error> {
+        let may_have_lost_votes = self.may_have_lost_votes();
+        self.metadata.lock().is_cleared = is_cleared;
+        self.send_job(LogJob::MayPromise { may_have_lost_votes, is_cleared }).await
+    }
+
+    /// The evidence of this member's history.
+    pub(crate) fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// The edits of the server lines that the last run has recorded.
+    pub(crate) fn file_edits(&self) -> Option<log::FileEdits> {
+        self.metadata.lock().file_edits.clone()
+    }
+
+    /// Records the edits of the server lines.
+    pub(crate) async fn save_file_edits(&self, edits: log::FileEdits) -> Result<(), io::Error> {
+        self.send_job(LogJob::SaveFileEdits(edits)).await
     }
 
     /// Restarts the log after `applied`, the last entry in the state, if the log has another entry

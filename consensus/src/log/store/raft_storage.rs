@@ -81,9 +81,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    /// Written to disk with the next entries, or at the end.
+    /// Written to disk with the next entries, after a pause, or at the end.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.metadata.lock().committed = committed;
+        committed.inspect(|committed| self.lineage.commit(*committed));
         Ok(())
     }
 
@@ -99,6 +100,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let (ticket, committed, won_vote) = self.next_ticket();
         self.known_cluster_id.search(&entries);
+        self.lineage.append(&entries);
         // openraft may read the entries when this returns, before they are on disk.
         let has_grown = self.cache.entries.lock().append(entries.iter().cloned(), ticket);
         if has_grown {
@@ -111,10 +113,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.map_or(0, |last| last.index() + 1);
         self.cache.entries.lock().truncate(last);
+        self.lineage.truncate(from);
         self.send_job(LogJob::Truncate { from }).await
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
+        self.lineage.purge(upto);
         let from = {
             let mut cache = self.cache.entries.lock();
             let from = cache.start();

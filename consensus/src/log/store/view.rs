@@ -37,6 +37,14 @@ impl LogView {
         self.cache.entries.lock().last()
     }
 
+    /// The commit index, and whether it is the end of the log. `None` while it lies beyond that
+    /// end, because the entries here may then be others than the committed ones.
+    pub(in crate::log) fn commit_index(&self) -> (Option<LogId>, bool) {
+        let committed = self.metadata.lock().committed;
+        let last = self.last();
+        (committed.filter(|_| committed <= last), committed >= last)
+    }
+
     /// The writes of the log, each with its sync.
     pub(crate) fn syncs(&self) -> &WorkClock {
         &self.cache.syncs

@@ -53,7 +53,7 @@ impl PeerClient {
     {
         let fence = self.peers.fence(self.target);
         let (mut client, moved) = self.peers.log_client(self.target).ok_or_else(|| self.no_address())?;
-        let cluster_id = self.peers.cluster_id().clone();
+        let (cluster_id, history) = (self.peers.cluster_id().clone(), self.peers.history().clone());
         // Entries that were purged meanwhile can only be replaced by a snapshot. openraft notices
         // that when the stream ends with an error. It does not check again what it has begun to
         // send, and would otherwise never send anything.
@@ -65,7 +65,8 @@ impl PeerClient {
             set_purged.fetch_or(has_gap, Ordering::Relaxed);
             std::future::ready(!has_gap)
         });
-        let requests = input.map(move |request| message::encode_append(request, cluster_id.claimed()));
+        let requests =
+            input.map(move |request| history.sign(message::encode_append(request, cluster_id.claimed())));
         let (requests, requests_owner) = revocable(Box::pin(requests));
         let replies = client.append(requests).await.inspect_err(|status| self.stream_broke(status));
         let replies = replies.map_err(|status| self.call_failed(&status))?;
@@ -75,6 +76,7 @@ impl PeerClient {
         let this = self.clone();
         let replies = replies.into_inner().map(move |reply| {
             let reply = reply.inspect_err(|status| this.stream_broke(status));
+            let reply = this.peers.history().check_append_reply(this.target, reply);
             let reply = fence.check().and(reply).and_then(message::decode_append_reply);
             let reply = reply.map_err(|status| to_unreachable(&status))?;
             if let Ok(upto) = &reply {

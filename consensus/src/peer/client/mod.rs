@@ -96,7 +96,17 @@ impl PeerClient {
         &self,
         reply: Result<proto::peer::VoteReply, Status>,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let reply = reply.and_then(|reply| self.peers.history().check_vote_reply(self.target, reply));
         reply.and_then(message::decode_vote_reply).map_err(|status| self.call_failed(&status))
+    }
+
+    /// Checks that the follower may receive entries. Heartbeats show when one with another history
+    /// has a new log.
+    fn check_history(&self) -> Result<(), RpcError> {
+        if self.peers.history().differences.contains(self.target) {
+            return Err(unreachable(format!("member {} has another history", self.target)));
+        }
+        Ok(())
     }
 
     /// Sends a heartbeat, and records its answer. A late answer counts too: it shows a slow link.
@@ -107,19 +117,22 @@ impl PeerClient {
         let election = self.peers.election();
         let last = message::last_log_id(&rpc);
         let term = rpc.vote.leader_id.term;
-        let mut request = message::encode_append(rpc, self.peers.cluster_id().claimed());
+        let history = self.peers.history();
+        let mut request = history.sign(message::encode_append(rpc, self.peers.cluster_id().claimed()));
         request.alone = election.leader_contact.reports_no_quorum();
         request.spare = election.quorum(term).is_spare(self.target.get());
         let fence = self.peers.fence(self.target);
         let mut client = self.urgent_client()?;
         let sent = election.heartbeat_acks.next_heartbeat();
         let limit = election.timeouts.patience();
-        let (response, health) = with_timeout(limit, client.heartbeat(with_deadline(request, limit)))
-            .await
+        let reply = with_timeout(limit, client.heartbeat(with_deadline(request, limit))).await;
+        let (response, health) = history
+            .check_append_reply(self.target, reply)
             .and_then(|reply| message::decode_heartbeat_reply(reply, last))
             .map_err(|status| self.call_failed(&status))?;
         // A conflict counts too: the follower lacks entries, but it has accepted the term.
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) && fence.check().is_ok() {
+            history.differences.clear(self.target);
             election.heartbeat_acks.record(self.target.get(), term, sent, health);
         }
         Ok(response)
@@ -130,6 +143,7 @@ impl PeerClient {
     }
 
     fn call_failed(&self, status: &Status) -> RpcError {
+        self.peers.history().record_rejection(self.target, status);
         if status.code() == Code::PermissionDenied && self.peers.log_limiter().allows(&self.target) {
             warn!(
                 peer = %self.target, address = self.peers.addresses().address(self.target), reason = status.message(),
@@ -145,6 +159,7 @@ impl PeerClient {
         snapshot: Snapshot,
     ) -> Result<SnapshotResponse<TypeConfig>, SnapshotError> {
         let unreachable = |error: RpcError| SnapshotError::Peer(error.into());
+        self.check_history().map_err(unreachable)?;
         let mut client =
             self.peers.snapshot_client(self.target).ok_or_else(|| unreachable(self.no_address()))?;
         let head = message::encode_snapshot_head(&vote, &snapshot.meta);
@@ -216,6 +231,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             let Some(first) = Pin::new(&mut input).peek().await else {
                 return Ok(stream::empty().boxed());
             };
+            self.check_history()?;
             let progress = ReplicationProgress::after(first.prev_log_id);
             self.peers.holds().replication_started(self.target);
             let needs_purged = progress.clone().needs_purged_entries(self.peers.replication_floor());
@@ -276,7 +292,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
                 call.await
             }
         };
-        self.read_vote_reply(reply)
+        let response = self.read_vote_reply(reply)?;
+        if response.vote_granted && !self.peers.identity().processes.is_reachable() {
+            return Err(unreachable("pre-vote not counted: no peer has called this process".to_owned()));
+        }
+        Ok(response)
     }
 
     async fn full_snapshot(

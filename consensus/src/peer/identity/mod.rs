@@ -1,5 +1,5 @@
 //! Identifies caller and callee in the metadata of each call, and checks their ids, cluster,
-//! incarnations and feature levels.
+//! incarnations, processes and feature levels.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use tracing::warn;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::{FeatureLevels, ReportedLevels};
 use crate::membership::incarnations::{Incarnation, Incarnations};
+use crate::membership::processes::{ProcessId, Processes};
 use crate::peer::fence::IncarnationFence;
 use crate::runtime::log_limiter::LogLimiter;
 
@@ -35,6 +36,8 @@ const CLUSTER_KEY: &str = "corral-cluster";
 /// The caller's incarnation, and the highest one that it knows of the callee. Absent for the first.
 const FROM_INCARNATION_KEY: &str = "corral-from-incarnation";
 const TO_INCARNATION_KEY: &str = "corral-to-incarnation";
+/// The random id of the caller's process. Absent from older builds.
+const PROCESS_KEY: &str = "corral-process";
 
 /// The facts about this member that calls carry, and against which they are checked.
 #[derive(Clone, Debug)]
@@ -43,6 +46,7 @@ pub(crate) struct MemberIdentity {
     pub(crate) cluster_id: KnownClusterId,
     pub(crate) feature_levels: FeatureLevels,
     pub(crate) incarnations: Incarnations,
+    pub(crate) processes: Processes,
 }
 
 /// Adds the caller's identity to each call.
@@ -72,6 +76,9 @@ impl Interceptor for CallIdentity {
             if incarnation > Incarnation::FIRST {
                 metadata.insert(key, incarnation.0.into());
             }
+        }
+        if let Some(process) = self.own.processes.own() {
+            metadata.insert(PROCESS_KEY, process.get().into());
         }
         if let Some(cluster) = claimed {
             metadata.insert(CLUSTER_KEY, cluster.get().into());
@@ -189,6 +196,25 @@ impl IdentityCheck {
         }
         Ok(())
     }
+
+    /// Rejects a caller that is not the process at its member's address.
+    fn check_process(&self, from: u64, metadata: &MetadataMap) -> Result<(), Status> {
+        let caller = MemberId::new(from);
+        let process = read_number(metadata, PROCESS_KEY).ok().and_then(ProcessId::new);
+        if process.is_none_or(|process| self.own.processes.admits(caller, process)) {
+            return Ok(());
+        }
+        if self.log_limiter.allows(&caller) {
+            warn!(
+                peer = from,
+                "two processes call as this peer; rejecting the one that is not at its address"
+            );
+        }
+        Err(Status::permission_denied(format!(
+            "another process answers at the address of member {caller}. If this one runs on a copy of a disk, \
+             stop it, or give it peers of its own"
+        )))
+    }
 }
 
 impl Interceptor for IdentityCheck {
@@ -200,6 +226,8 @@ impl Interceptor for IdentityCheck {
         }
         self.check_feature_levels(from, request.metadata())?;
         self.check_incarnations(from, request.metadata())?;
+        self.check_process(from, request.metadata())?;
+        self.own.processes.set_reachable();
         Ok(request)
     }
 }
@@ -217,6 +245,7 @@ impl Interceptor for RecoveryIdentityCheck {
             self.0.own.incarnations.record_call(cluster);
         }
         self.0.check_feature_levels(from, request.metadata())?;
+        self.0.own.processes.set_reachable();
         Ok(request)
     }
 }

@@ -13,6 +13,7 @@ fn member(id: u64, cluster: u64) -> MemberIdentity {
         cluster_id: KnownClusterId::new(ClusterId::new(cluster)),
         feature_levels: FeatureLevels::new(crate::FeatureLevelConfig::default(), &Machine::new()),
         incarnations: Incarnations::new(IncarnationTable::new()),
+        processes: Processes::new(id),
     }
 }
 

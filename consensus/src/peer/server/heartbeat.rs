@@ -26,7 +26,7 @@ impl PeerService {
     ) -> Result<(StreamAppendResult<TypeConfig>, MemberHealth), Status> {
         let election = &self.parts.election;
         let (has_no_quorum, is_spare) = (request.alone, request.spare);
-        let request = message::decode_append(request)?;
+        let request = self.parts.peers.history().admit_append(request)?;
         if !request.entries.is_empty() {
             return Err(Status::invalid_argument("a heartbeat has no entries"));
         }
@@ -39,6 +39,7 @@ impl PeerService {
         let leader = MemberId::new(request.vote.leader_id.voted_for);
         let heartbeat = ReceivedHeartbeat { leader, term, at: Instant::now(), has_no_quorum, is_spare };
         let health = election.heartbeat_accepted(heartbeat);
+        self.parts.peers.history().differences.clear_all();
         if election.stall_detector.log_hangs() {
             return Err(Status::failed_precondition("an fsync of the log has not ended within syncLimit"));
         }

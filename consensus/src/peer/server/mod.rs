@@ -1,34 +1,29 @@
 //! Serves the calls of the other members.
 
+mod ensemble;
 mod heartbeat;
 mod recovery;
 
-use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt};
-use openraft::async_runtime::WatchReceiver;
-use openraft::raft::VoteResponse;
+use openraft::raft::{StreamAppendError, VoteResponse};
 use parking_lot::Mutex;
 use proto::limits::PEER_MESSAGE_BYTES_MAX;
 use proto::peer;
-use proto::peer::ensemble_server::{Ensemble, EnsembleServer};
+use proto::peer::ensemble_server::EnsembleServer;
 use proto::peer::raft_server::{Raft as RaftService, RaftServer};
 use proto::peer::recollection_server::RecollectionServer;
-use proto::{ClusterId, MemberId, SessionId};
+use proto::{ClusterId, MemberId};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
-use tracing::debug;
 
 use crate::apply::Raft;
 use crate::election::leadership::Leadership;
-use crate::election::stall::UnfinishedWork;
-use crate::election::voter_recovery::had_leader;
 use crate::election::{Election, NoVote};
-use crate::leader::{self, DiskLimit, FeatureLevelRaise, Sequencer, SessionTracker};
+use crate::leader::{DiskLimit, FeatureLevelRaise, Sequencer, SessionTracker};
 use crate::log::LogStore;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
@@ -40,7 +35,7 @@ use crate::peer::identity::{IdentityCheck, MemberIdentity, RecoveryIdentityCheck
 use crate::peer::inspect::Inspections;
 use crate::peer::message;
 use crate::peer::receive_snapshot::{install_snapshot, receive_snapshot};
-use crate::raft::{convert, types::TypeConfig};
+use crate::raft::types::TypeConfig;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::tasks::Tasks;
@@ -109,11 +104,15 @@ impl PeerService {
     fn encode_vote(
         &self,
         response: Result<VoteResponse<TypeConfig>, NoVote>,
+        committed: Option<peer::Landmark>,
     ) -> Result<Response<peer::VoteReply>, Status> {
         let Election { timeouts, log, .. } = &self.parts.election;
         let own_time = timeouts.near().election_min.max(SYNCS_PER_ELECTION * log.syncs().duration());
         match response {
-            Ok(response) => Ok(Response::new(message::encode_vote_reply(&response, own_time))),
+            Ok(response) => Ok(Response::new(peer::VoteReply {
+                committed,
+                ..message::encode_vote_reply(&response, own_time)
+            })),
             Err(reason @ NoVote::Recovering) => Err(Status::failed_precondition(reason.to_string())),
             Err(NoVote::RaftStopped(fatal)) => Err(raft_stopped(fatal)),
         }
@@ -149,12 +148,12 @@ impl RaftService for PeerService {
         // gap in the log.
         let decode_error = Arc::new(Mutex::new(None));
         let set_error = decode_error.clone();
-        let identity_check = self.identity_check.clone();
+        let (identity_check, history) = (self.identity_check.clone(), self.parts.peers.history().clone());
         let decode = move |request: peer::AppendRequest| {
             // This is checked for each request, because the call may have begun before either side
             // knew its cluster id.
             identity_check.check_cluster_id(from, ClusterId::new(request.cluster))?;
-            message::decode_append(request)
+            history.admit_append(request)
         };
         let requests = request.into_inner().map(move |request| request.and_then(&decode)).scan(
             (),
@@ -172,13 +171,17 @@ impl RaftService for PeerService {
         // Both directions must end: openraft waits for more requests otherwise, and a call lasts
         // until both are closed.
         let requests = requests.take_until(self.stopping.clone().cancelled_owned());
-        let replies = append_all(self.parts.raft.clone(), coalesce(requests)).map(|reply| match reply {
+        let history = self.parts.peers.history().clone();
+        let replies = append_all(self.parts.raft.clone(), coalesce(requests)).map(move |reply| match reply {
             #[cfg(any(test, feature = "simulation"))]
-            Ok(Err(openraft::raft::StreamAppendError::Conflict(gap)))
-                if is_injected(Bug::GapAcknowledged) =>
-            {
+            Ok(Err(StreamAppendError::Conflict(gap))) if is_injected(Bug::GapAcknowledged) => {
                 Ok(message::encode_append_reply(&Ok(Some(gap))))
             }
+            // The leader must not step down for a member with another history.
+            Ok(result @ Err(StreamAppendError::HigherVote(_))) => Ok(peer::AppendReply {
+                committed: history.committed(),
+                ..message::encode_append_reply(&result)
+            }),
             Ok(result) => Ok(message::encode_append_reply(&result)),
             Err(fatal) => Err(Status::unavailable(fatal.to_string())),
         });
@@ -196,9 +199,10 @@ impl RaftService for PeerService {
         self.check_may_promise()?;
         self.record_call(&request)?;
         let fence = self.identity_check.fence(&request)?;
+        let committed = self.parts.peers.history().committed();
         let (result, health) = self.answer_heartbeat(request.into_inner()).await?;
         fence.check()?;
-        Ok(Response::new(message::encode_heartbeat_reply(&result, health)))
+        Ok(Response::new(peer::AppendReply { committed, ..message::encode_heartbeat_reply(&result, health) }))
     }
 
     async fn pre_vote(
@@ -207,15 +211,17 @@ impl RaftService for PeerService {
     ) -> Result<Response<peer::VoteReply>, Status> {
         let PeerServiceParts { election, raft, .. } = &*self.parts;
         let request = message::decode_vote_request(request.into_inner())?;
-        self.encode_vote(election.answer_pre_vote(raft, request).await)
+        let committed = self.parts.peers.history().committed();
+        self.encode_vote(election.answer_pre_vote(raft, request).await, committed)
     }
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteReply>, Status> {
         let fence = self.identity_check.fence(&request)?;
         let request = message::decode_vote_request(request.into_inner())?;
+        let committed = self.parts.peers.history().committed();
         let response = self.parts.election.answer_vote(&self.parts.raft, request).await;
         fence.check()?;
-        self.encode_vote(response)
+        self.encode_vote(response, committed)
     }
 
     async fn install_snapshot(
@@ -229,6 +235,9 @@ impl RaftService for PeerService {
             () = self.stopping.cancelled() => return Err(Status::unavailable("stopping")),
             received = receive => received?,
         };
+        if let Some(position) = snapshot.snapshot.received_position() {
+            self.parts.peers.history().admit_snapshot(vote, &position)?;
+        }
         let response = install_snapshot(&self.parts.raft, vote, snapshot).await.map_err(raft_stopped)?;
         Ok(Response::new(message::encode_snapshot_reply(&response)))
     }
@@ -247,139 +256,14 @@ impl RaftService for PeerService {
         let response = self.parts.raft.handle_transfer_leader(request).await.map_err(raft_stopped)?;
         Ok(Response::new(message::encode_transfer_reply(&response)))
     }
-}
 
-#[tonic::async_trait]
-impl Ensemble for PeerService {
-    async fn forward(
+    async fn set_aside(
         &self,
-        request: Request<Streaming<peer::Proposals>>,
-    ) -> Result<Response<peer::ForwardEnded>, Status> {
-        let sender =
-            self.parts.sequencer.try_sender().ok_or_else(|| Status::failed_precondition("not the leader"))?;
-        let mut proposals = request.into_inner();
-        let receive = async {
-            while let Some(proposals) = proposals.message().await? {
-                for transaction in proposals.transactions {
-                    sender.push(transaction).await.map_err(|ended| Status::aborted(ended.to_string()))?;
-                }
-            }
-            Ok(Response::new(peer::ForwardEnded {}))
-        };
-        tokio::select! {
-            biased;
-            () = self.stopping.cancelled() => Err(Status::unavailable("stopping")),
-            () = sender.ended() => Err(Status::aborted("leadership has changed")),
-            received = receive => received,
-        }
+        request: Request<peer::SetAsideRequest>,
+    ) -> Result<Response<peer::SetAsideReply>, Status> {
+        self.parts.peers.history().set_aside(MemberId::new(caller_id(&request)?), request.into_inner());
+        Ok(Response::new(peer::SetAsideReply {}))
     }
-
-    async fn touch(&self, request: Request<peer::Touches>) -> Result<Response<peer::TouchesNoted>, Status> {
-        let from = self.record_call(&request)?;
-        let peer::Touches { sessions, ago_ms, low_disk, interval_ms } = request.into_inner();
-        debug!(sessions = sessions.len(), "session heartbeats received from a peer");
-        self.parts.disk_limit.record(from, low_disk);
-        let millis = |millis: u32| Duration::from_millis(millis.into());
-        let ago = ago_ms.into_iter().chain(std::iter::repeat(0)).map(millis);
-        let sessions = sessions.into_iter().map(SessionId::from_wire).zip(ago);
-        let interval = (interval_ms > 0).then(|| millis(interval_ms));
-        match self.parts.expiry.report(from, interval, sessions) {
-            Some(age) => Ok(Response::new(peer::TouchesNoted { quorum_age_ms: convert::encode_millis(age) })),
-            None => Err(Status::failed_precondition("not the leader")),
-        }
-    }
-
-    async fn read_index(
-        &self,
-        _request: Request<peer::ReadIndexRequest>,
-    ) -> Result<Response<peer::ReadIndexReply>, Status> {
-        match self.parts.election.confirm_leadership(&self.parts.raft).await {
-            Ok(index) => Ok(Response::new(peer::ReadIndexReply { index })),
-            Err(unconfirmed) => Err(Status::failed_precondition(unconfirmed.to_string())),
-        }
-    }
-
-    async fn standing(
-        &self,
-        request: Request<peer::StandingRequest>,
-    ) -> Result<Response<peer::StandingReply>, Status> {
-        let from = self.record_call(&request)?;
-        if self.parts.disk_limit.is_own_disk_full() {
-            return Err(Status::resource_exhausted("this member waits for disk space"));
-        }
-        // From the metrics: Raft may wait for the disk, and a silent member counts as stopped.
-        let metrics = self.parts.raft.metrics().borrow_watched().clone();
-        metrics.running_state.map_err(raft_stopped)?;
-        let decided = metrics.committed_membership_config;
-        let latest = metrics.membership_config;
-        let unfinished = UnfinishedWork {
-            log_sync: self.parts.election.stall_detector.log_sync_age(),
-            state_write: self.parts.store.unfinished_for(),
-            ..UnfinishedWork::default()
-        };
-        let voters: Vec<u64> = latest.voter_ids().collect();
-        let status = self.parts.status.borrow();
-        Ok(Response::new(peer::StandingReply {
-            begun: had_leader(metrics.cluster_committed),
-            led: status.leader.is_some(),
-            recovering: status.is_recovering(),
-            decided: decided.log_id().as_ref().map(convert::encode_log_id),
-            member: decided.membership().get_node(&from).is_some(),
-            overdue: unfinished.overdue().map(message::encode_overdue),
-            membership: Some(convert::encode_stored_membership(&latest)),
-            voters: if voters.is_empty() {
-                Vec::from_iter(self.parts.announcements.own().voters())
-            } else {
-                voters
-            },
-        }))
-    }
-
-    async fn mark(&self, request: Request<peer::MarkRequest>) -> Result<Response<peer::MarkReply>, Status> {
-        let marker = parse_marker(request.into_inner().mark)?;
-        leader::append_digest_marker(&self.parts.raft, marker).await.map_err(Status::failed_precondition)?;
-        Ok(Response::new(peer::MarkReply {}))
-    }
-
-    async fn feature_levels(
-        &self,
-        request: Request<peer::FeatureLevelsRequest>,
-    ) -> Result<Response<peer::FeatureLevelsReply>, Status> {
-        if !self.parts.leadership.borrow().is_self {
-            return Err(Status::failed_precondition("not the leader"));
-        }
-        let raise = &self.parts.feature_level_raise;
-        Ok(Response::new(if request.into_inner().raise { raise.request().await } else { raise.report() }))
-    }
-
-    async fn inspect(
-        &self,
-        request: Request<peer::Inspection>,
-    ) -> Result<Response<peer::Inspection>, Status> {
-        self.parts.inspections.answer(request.into_inner()).await.map(Response::new)
-    }
-
-    async fn digest(
-        &self,
-        request: Request<peer::DigestRequest>,
-    ) -> Result<Response<peer::DigestReply>, Status> {
-        let marker = parse_marker(request.into_inner().mark)?;
-        let digest = tokio::select! {
-            biased;
-            () = self.stopping.cancelled() => return Err(Status::unavailable("stopping")),
-            digest = self.parts.digests.wait_for(marker) => digest.map_err(Status::not_found)?,
-        };
-        Ok(Response::new(peer::DigestReply {
-            at: Some(proto::state::Position { term: digest.term, index: digest.index }),
-            zxid: digest.zxid.get(),
-            digest: digest.digest,
-            records: digest.records,
-        }))
-    }
-}
-
-fn parse_marker(marker: u64) -> Result<NonZeroU64, Status> {
-    NonZeroU64::new(marker).ok_or_else(|| Status::invalid_argument("a digest marker must not be 0"))
 }
 
 fn raft_stopped(error: impl std::fmt::Display) -> Status {

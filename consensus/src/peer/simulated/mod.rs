@@ -36,7 +36,7 @@ use crate::runtime::sim_process::SimProcess;
 use crate::runtime::watch_channel;
 
 /// The largest message that passes a link with a wrong MTU: an append request without entries.
-const SMALL_MESSAGE_BYTES: usize = 48;
+const SMALL_MESSAGE_BYTES: usize = 104;
 /// Time without an answer after which a connection is closed, like the keep-alive of a real one.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// How often a blocked message checks whether the partition has healed.

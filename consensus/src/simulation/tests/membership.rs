@@ -27,7 +27,7 @@ async fn start_ensemble(observers: u64) -> (Arc<SimCluster>, u64) {
 }
 
 /// The server lines of these members, in the order of their ids.
-fn lines(voters: &[u64], observers: &[u64]) -> Vec<String> {
+pub(super) fn lines(voters: &[u64], observers: &[u64]) -> Vec<String> {
     let mut members = [voters, observers].concat();
     members.sort_unstable();
     members.into_iter().map(|member| server_line(member, observers.contains(&member))).collect()
@@ -41,7 +41,7 @@ async fn request(cluster: &SimCluster, through: u64, lines: &[String]) -> Client
 }
 
 /// Changes the member list through a member, and checks that the answer has the new list.
-async fn reconfigure(cluster: &SimCluster, through: u64, lines: &[String]) {
+pub(super) async fn reconfigure(cluster: &SimCluster, through: u64, lines: &[String]) {
     let reply = answer(&mut request(cluster, through, lines).await).await;
     let Ok(Reply::Data(Some(data), _)) = reply else { panic!("expected the member list: {reply:?}") };
     let text = std::str::from_utf8(&data).unwrap();

@@ -1,6 +1,7 @@
 //! Runs random seeds, and scenarios for what random faults would rarely reveal.
 
 mod cluster_id;
+mod copies;
 mod disk_loss;
 mod distance;
 mod election;
@@ -10,6 +11,7 @@ mod idle;
 mod log_stream;
 mod log_truncation;
 mod membership;
+mod moves;
 mod names;
 mod outages;
 mod overrides;

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::super::run::runtime;
 use super::scenario;
-use super::scenario::{all_serve, all_votes_recovered, leader, others, start, write};
+use super::scenario::{all_serve, all_votes_recovered, leader, others, start, wait_for, write};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
 
@@ -184,7 +184,7 @@ fn new_ensemble_waits_for_all_voters() {
 }
 
 #[test]
-fn two_emptied_members_wait_for_the_data_of_the_third() {
+fn two_emptied_members_begin_no_ensemble_of_their_own() {
     runtime().block_on(async {
         let cluster = three(None);
         start(&cluster, 1..=3);
@@ -199,8 +199,10 @@ fn two_emptied_members_wait_for_the_data_of_the_third() {
         sleep(OBSERVATION_TIME).await;
         assert_eq!(cluster.leader(), None);
         start(&cluster, [3]);
-        all_serve(&cluster, &[1, 2, 3]).await;
-        assert_eq!(cluster.running(1).unwrap().consensus.read(|machine| machine.stats().sessions), 4);
+        let knows_of_loss = |member| scenario::status(&cluster, member).majority_lost;
+        wait_for(&cluster, "both report the loss", || (knows_of_loss(1) && knows_of_loss(2)).then_some(()))
+            .await;
+        assert_eq!(cluster.running(3).unwrap().consensus.read(|machine| machine.stats().sessions), 4);
     });
 }
 

@@ -8,8 +8,8 @@ use machine::{FeatureLevel, GlobalsRecord, Machine, Record, RecordKey};
 
 use crate::Fault;
 use crate::runtime::invariant_checker::{hash_bytes, mix_hash};
-use crate::state::database::AppliedPosition;
 use crate::state::load::decode_record;
+use crate::state::position::AppliedPosition;
 use crate::state::{keys, record};
 
 /// An encoded key, shared because images are copied often.

@@ -13,7 +13,7 @@ use machine::Machine;
 use parking_lot::Mutex;
 
 use super::backend::StateStore;
-use super::database::AppliedPosition;
+use super::position::AppliedPosition;
 use crate::Fault;
 use crate::raft::types::LogId;
 use crate::runtime::injected_bugs::Bug;
@@ -117,6 +117,13 @@ impl SimStateDisk {
         let mut disk = self.0.lock();
         disk.written.clear();
         disk.durable = StateImage::initial();
+    }
+
+    /// Takes the content of another disk, including what is not synced.
+    pub(crate) fn copy_from(&self, other: &Self) {
+        let (mut disk, other) = (self.0.lock(), other.0.lock());
+        disk.durable.clone_from(&other.durable);
+        disk.written.clone_from(&other.written);
     }
 
     /// Opens the state for one run of its member.

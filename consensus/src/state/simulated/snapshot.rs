@@ -15,7 +15,7 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::rng::{SimRng, sleep_unless_zero};
 use crate::runtime::watch_channel;
 use crate::state::backend::{ChunkSender, ReadView, ReceivedSnapshot, SnapshotWriter};
-use crate::state::database::AppliedPosition;
+use crate::state::position::AppliedPosition;
 use crate::state::read_view;
 use crate::{Fault, runtime};
 

@@ -17,7 +17,7 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::rng::{SimRng, sleep_unless_zero};
 use crate::runtime::watch_channel;
 use crate::state::backend::{PendingView, ReadView, SnapshotWriter, StateBackend};
-use crate::state::database::AppliedPosition;
+use crate::state::position::AppliedPosition;
 use crate::state::{keys, record};
 use crate::{Fault, runtime};
 

@@ -12,12 +12,15 @@ use super::watch_listing::WatchFormat;
 use crate::config::Whitelist;
 use crate::serving::Serving;
 
+use super::ServerIdentity;
 pub use client::send_word;
 pub(crate) use serve::answer_four_letter_word;
 
 /// A four-letter word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FourLetterWord {
+    /// Tells by which identity its AdminServer is recognised. ZooKeeper has no such word.
+    Adid,
     /// Tells the port of the AdminServer. ZooKeeper has no such word.
     Admn,
     /// Prints the configuration.
@@ -57,7 +60,8 @@ pub(crate) enum FourLetterWord {
 }
 
 /// All words with their names.
-const WORDS: [(FourLetterWord, &str); 22] = [
+const WORDS: [(FourLetterWord, &str); 24] = [
+    (FourLetterWord::Adid, "adid"),
     (FourLetterWord::Admn, "admn"),
     (FourLetterWord::Conf, "conf"),
     (FourLetterWord::Cons, "cons"),
@@ -68,6 +72,7 @@ const WORDS: [(FourLetterWord, &str); 22] = [
     (FourLetterWord::Gtmk, "gtmk"),
     (FourLetterWord::Hash, "hash"),
     (FourLetterWord::InSync(SyncScope::AllVoters), "iall"),
+    (FourLetterWord::InSync(SyncScope::Differences), "idif"),
     (FourLetterWord::InSync(SyncScope::Own), "iown"),
     (FourLetterWord::Isro, "isro"),
     (FourLetterWord::InSync(SyncScope::Running), "isyn"),
@@ -125,6 +130,7 @@ pub(crate) fn answer_at_once(word: FourLetterWord, allowed: &Whitelist) -> Optio
 /// afterwards.
 pub(crate) fn answer_word(word: FourLetterWord, report: &Report<'_>) -> WordAnswer {
     WordAnswer::Text(match (word, report.serving) {
+        (FourLetterWord::Adid, _) => format!("{}\n", ServerIdentity::of(report.config, &report.status)),
         (FourLetterWord::Admn, _) => {
             let security = &report.config.admin_security;
             let scheme =

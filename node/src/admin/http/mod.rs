@@ -26,6 +26,7 @@ use super::prometheus;
 use super::report::Report;
 use super::streamed_listing::{StreamedListing, stream_listing};
 use super::watch_listing::{Chunks, WatchListing};
+use crate::admin::ServerIdentity;
 use crate::config::AdminConfig;
 use crate::context::ServerContext;
 pub(crate) use server::HttpServer;
@@ -47,11 +48,20 @@ pub(crate) fn admin_routes(
         .route(&format!("{commands_url}/{{*name}}"), get(command).post(command))
         .with_state(context.clone())
         .merge(metrics_routes(context.clone()))
-        .layer(middleware::from_fn_with_state(context, access::restrict))
+        .layer(middleware::from_fn_with_state(context.clone(), access::restrict))
         // As the fallback, so that no `admin.commandURL` can collide with its routes.
         .fallback(move |request: Request| console.serve(request))
         .layer(middleware::from_fn(reject_trace))
         .layer(middleware::map_response(browsers::add_protective_headers))
+        .layer(middleware::map_response_with_state(context, add_identity))
+}
+
+async fn add_identity(State(context): State<Arc<ServerContext>>, mut response: Response) -> Response {
+    let identity = ServerIdentity::of(&context.config, &context.consensus.status().borrow());
+    if let Ok(value) = identity.to_string().try_into() {
+        response.headers_mut().insert(ServerIdentity::HEADER, value);
+    }
+    response
 }
 
 /// The route of the metrics.

@@ -14,7 +14,7 @@ use consensus::offline::BackupDescription;
 
 use super::output::{print, print_error};
 use super::{EXIT_FAILURE, small_runtime};
-pub(super) use restore::{RestoreOptions, restore};
+pub(super) use restore::{RestoreOptions, parse_zxid, restore};
 
 /// Options of `corral backup`.
 #[derive(Debug, Args)]

@@ -40,11 +40,12 @@ pub(crate) struct RestoreOptions {
     replace: bool,
 
     /// Give zxids above this one, the newest that clients may have seen
-    #[arg(long, value_name = "ZXID", conflicts_with = "check", value_parser = zxid)]
+    #[arg(long, value_name = "ZXID", conflicts_with = "check", value_parser = parse_zxid)]
     zxids_above: Option<Zxid>,
 }
 
-fn zxid(text: &str) -> Result<Zxid, String> {
+/// Reads a zxid from the command line.
+pub(crate) fn parse_zxid(text: &str) -> Result<Zxid, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     u64::from_str_radix(digits, 16).map(Zxid::new).map_err(|_| "must be a hexadecimal number".to_owned())
 }
@@ -105,8 +106,8 @@ mod tests {
 
     #[test]
     fn zxid_prefix_is_optional() {
-        assert_eq!(zxid("0x1f"), Ok(Zxid::new(0x1f)));
-        assert_eq!(zxid("1f"), Ok(Zxid::new(0x1f)));
-        assert!(zxid("thirty").is_err());
+        assert_eq!(parse_zxid("0x1f"), Ok(Zxid::new(0x1f)));
+        assert_eq!(parse_zxid("1f"), Ok(Zxid::new(0x1f)));
+        assert!(parse_zxid("thirty").is_err());
     }
 }

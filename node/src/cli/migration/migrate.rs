@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 use clap::{ArgGroup, Args};
 use node::config::Config;
 use node::migration::coordinator::{CommandTemplate, Coordinator, Host, SwitchOptions};
-use node::migration::{Request, agent};
+use node::migration::{Request, agent, finish};
 
 use super::{exit_code, print_line};
 use crate::cli::load_config::load_config;
@@ -22,6 +22,7 @@ Steps:
   2. corral migrate --check  --via 'ssh {host} sudo corral migrate'
   3. corral migrate --switch --via 'ssh {host} sudo corral migrate' \\
        --stop 'ssh {host} sudo systemctl disable --now zookeeper'
+  4. Days later, on one host after the other: sudo corral migrate --finish
 
 A COMMAND runs without a shell, once for each server. {host} stands for the host in its
 server line, {name} for that up to the first dot, and {id} for its id. With --via, the last
@@ -53,6 +54,10 @@ pub(crate) struct MigrateOptions {
     /// Stop serving, give the data to ZooKeeper, and start it
     #[arg(long, group = "action", requires_all = ["via", "start"])]
     back: bool,
+
+    /// End this member's migration, and move it out of ZooKeeper's folders
+    #[arg(long, group = "action", conflicts_with_all = ["via", "ignore_digest"])]
+    finish: bool,
 
     /// Carry out the order on standard input: --via adds this
     #[arg(long, group = "action", hide = true)]
@@ -102,6 +107,9 @@ pub(crate) fn run(options: &MigrateOptions) -> ExitCode {
     }
     if options.agent {
         return exit_code(agent::run(zoo_cfg, || load(zoo_cfg), io::stdin().lock(), io::stdout().lock()));
+    }
+    if options.finish {
+        return exit_code(load(zoo_cfg).and_then(|config| finish::run(&config, zoo_cfg, print_line)));
     }
     match &options.via {
         None => exit_code(control_one(options)),

@@ -19,8 +19,10 @@ use variables::ContainerVariables;
 /// Where other images read a mounted `zoo.cfg`.
 const OTHER_FILES: [&str; 2] = ["/opt/bitnami/zookeeper/conf/zoo.cfg", "/opt/zookeeper-3.4.13/conf/zoo.cfg"];
 
-/// Where packages have their `zoo.cfg`. The first is a link, which Corral's package makes if it
-/// finds ZooKeeper installed.
+/// The link to ZooKeeper's configuration, which Corral's package makes if it finds one.
+pub const ZOOKEEPER_LINK: &str = "/etc/corral/zookeeper";
+
+/// Where packages have their `zoo.cfg`.
 const INSTALLED_FILES: [&str; 3] =
     ["/etc/corral/zookeeper/zoo.cfg", "/etc/corral/zoo.cfg", "/etc/zookeeper/conf/zoo.cfg"];
 
@@ -62,6 +64,7 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
         )));
     }
     loaded.notes.extend(variables.unread()?);
+    loaded.config.file = None;
     Ok(loaded)
 }
 
@@ -78,7 +81,10 @@ pub fn installed_file(host: &dyn HostEnvironment) -> Option<&'static Path> {
     if variables.has_effect() || files.any(|file| exists(&file)) {
         return None;
     }
-    let found = INSTALLED_FILES.map(Path::new).into_iter().find(exists)?;
+    // The link is meant, also if ZooKeeper's file is gone. The next file is a sample.
+    let is_linked =
+        |file: &&Path| file.starts_with(ZOOKEEPER_LINK) && host.has_directory(Path::new(ZOOKEEPER_LINK));
+    let found = INSTALLED_FILES.map(Path::new).into_iter().find(|file| exists(file) || is_linked(file))?;
     (found.starts_with("/etc/corral") || !exists(&myid(host).0.as_path())).then_some(found)
 }
 

@@ -61,6 +61,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         consensus,
         ensemble,
         text: _,
+        file: _,
         migrate_from: _,
         zookeeper_passwords: _,
         metrics_total_suffix,

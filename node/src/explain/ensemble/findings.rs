@@ -16,6 +16,12 @@ const CERTIFICATE_WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
 /// The health of a member whose clients wait for a write.
 const WRITES_WAIT: &str = "writes wait";
 
+/// The health of a member in a majority of new logs.
+const LOGS_LOST: &str = "logs lost";
+
+/// The health of a member that knows no leader.
+const NO_LEADER: &str = "no leader";
+
 /// One thing that is wrong with a member.
 struct Finding {
     /// One or two words for the table of members.
@@ -37,8 +43,14 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
         findings(&state).into_iter().map(|it| (*id, it))
     });
     let mut findings: Vec<(MemberId, Finding)> = silent.chain(reported).collect();
-    // Writes wait because of one of the other findings, if there is any.
-    findings.sort_by_key(|(_, finding)| finding.health == WRITES_WAIT);
+    // Writes wait because of one of the other findings, and lost logs cause all others.
+    findings.sort_by_key(|(_, finding)| (finding.health == WRITES_WAIT, finding.health != LOGS_LOST));
+    // Then no leader is elected, although enough voters answer.
+    let is_blocked = |state: &MemberState| state.is_majority_lost || !state.other_history.is_empty();
+    let needs_operator = roster.leader().is_none() && roster.states.values().any(is_blocked);
+    if needs_operator {
+        findings.retain(|(_, finding)| finding.health != NO_LEADER);
+    }
 
     let voters = roster.members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id);
     let is_up = |id: &&MemberId| match roster.states.get(id) {
@@ -62,6 +74,8 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
             let needed = all / 2 + 1;
             let but = if stuck > 0 {
                 format!(", but a disk or a thread hangs on {stuck} of them")
+            } else if needs_operator {
+                ", but their logs are lost or differ".to_owned()
             } else {
                 String::new()
             };
@@ -100,6 +114,12 @@ pub(super) fn judge(roster: &Roster) -> Conclusion {
 
 /// The finding of a member that gives no answer.
 fn silence(roster: &Roster, id: MemberId, error: &InspectError) -> Finding {
+    if let InspectError::Rejected(reason) = error {
+        let remedy = "A member that rejects calls runs: ask it with `--server`. If it has another ensemble, both may \
+                      serve: correct the addresses, or stop the members with the old data.";
+        let text = format!("rejects the member that was asked: {reason}");
+        return Finding { health: "rejects", tone: Tone::Bad, text, remedy };
+    }
     let overdue = roster.states.values().flat_map(|state| &state.overdue);
     let link = WorkKind::OneWayLink(id);
     if let Some(millis) = overdue.filter(|(kind, _)| *kind == link).map(|(_, millis)| *millis).max() {
@@ -135,8 +155,28 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     let sync = state.stage(WriteStage::Sync);
     let certificate_left = state.certificate_seconds_left.unwrap_or(i64::MAX);
 
-    let text = "has found that the members have different data";
-    check(state.members_differ, "data differs", bad, text, "Run `corral digest`, and see docs/upgrades.md.");
+    let text = "has a new log, like a majority of the voters: acknowledged writes may be lost";
+    let remedy =
+        "Stop all members, and run `corral recover --force-new-ensemble` on the one with the newest data.";
+    check(state.is_majority_lost, LOGS_LOST, bad, text, remedy);
+    for peer in &state.other_history {
+        let text = format!("has another history than member {peer}: a disk was restored or copied");
+        let remedy = "A leader replaces the history of a minority. If all voters run and none leads, stop them, and \
+                      choose one with `corral recover --force-new-ensemble`.";
+        check(true, "other history", bad, &text, remedy);
+    }
+    let remedy =
+        "Run `corral digest`. Stop a member that differs, run `corral recover --even-if-well`, and start it.";
+    check(
+        state.other_data.contains(&state.id),
+        "data differs",
+        bad,
+        "has other data than the majority",
+        remedy,
+    );
+    // Older builds name no member.
+    let is_unnamed = state.members_differ && state.other_history.is_empty() && state.other_data.is_empty();
+    check(is_unnamed, "data differs", bad, "has found that the members have different data", remedy);
     let text = "sees that the old ZooKeeper ensemble serves again";
     check(state.zookeeper_serves, "split brain", bad, text, "Stop ZooKeeper: see docs/migration.md.");
     check(state.is_disk_full, "disk full", bad, "waits for disk space", free_space);
@@ -147,21 +187,36 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         check(true, health, tone, &text, remedy);
     }
     let text = "is unknown to the other members";
-    check(state.is_excluded, "excluded", bad, text, "Add it with `corral member add`, or stop it.");
+    check(
+        state.is_excluded && !state.is_majority_lost,
+        "excluded",
+        bad,
+        text,
+        "Add it with `corral member add`, or stop it.",
+    );
     let remedy = match state.is_stuck() {
         true => "A leader needs a majority of the voters whose disks and threads work.",
         false => {
             "A leader needs a majority of the voters. Check that they run and reach each other's peer ports."
         }
     };
-    check(state.leader.is_none(), "no leader", bad, "has no leader", remedy);
+    check(state.leader.is_none(), NO_LEADER, bad, "has no leader", remedy);
+    let text = "has moved a history aside: it may have acknowledged writes that the ensemble has lost";
+    let remedy = "Save what you need from `diverged-*` in its `dataDir` and `dataLogDir`, and delete both: see docs/operations.md.";
+    check(state.has_history_aside, "writes lost", warning, text, remedy);
     check(state.is_lagging, "lagging", bad, "has lacked committed entries for longer than syncLimit", disk);
     let is_catching_up =
         state.leader.is_some() && !state.serves_writes && !state.is_lagging && state.overdue.is_empty();
     let remedy = "Stop no other member until this one has caught up.";
     check(is_catching_up, "catching up", warning, "is catching up, and serves no clients yet", remedy);
     let remedy = "A member with a new log votes when it has reached all other voters. Replace no other disk.";
-    check(state.lacks_vote, "no vote", warning, "has a new log, and no vote yet", remedy);
+    check(
+        state.lacks_vote && !state.is_majority_lost,
+        "no vote",
+        warning,
+        "has a new log, and no vote yet",
+        remedy,
+    );
     let text = format!("has a low disk: {} are free", Cell::Bytes(state.disk_free.unwrap_or_default()));
     check(state.is_disk_low && !state.is_disk_full, "disk low", warning, &text, free_space);
     let text = format!("uses {memory_share} % of its memory limit");

@@ -109,6 +109,7 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
         let role = Cell::text(if roster.leader() == Some(id) { "leader" } else { "" });
         return match roster.missing.get(&id) {
             Some(InspectError::OtherVersion) => vec![role, Cell::State("older version", Tone::Neutral)],
+            Some(InspectError::Rejected(_)) => vec![role, Cell::State("rejects", Tone::Bad)],
             _ => vec![role, Cell::State("no answer", Tone::Bad)],
         };
     };

@@ -1,6 +1,8 @@
 //! Joins the findings of all members into one list.
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::server_line::is_wildcard;
+
 use super::survey::Survey;
 use crate::migration::report::Report;
 use crate::migration::review::{Finding, FindingKind};
@@ -47,6 +49,12 @@ pub(super) fn findings(survey: &Survey, are_clients_prepared: bool) -> Vec<Findi
             "the members {down:?} do not answer: start them with `corral.migrateFrom`"
         )));
     }
+    for (id, server) in survey.old_servers().iter().filter(|(_, server)| is_wildcard(&server.host)) {
+        findings.push(change(format!(
+            "ZooKeeper's server {id} is known only as {}: name its host in the file of `corral.migrateFrom`",
+            server.host
+        )));
+    }
     findings.sort();
     findings
 }
@@ -54,6 +62,7 @@ pub(super) fn findings(survey: &Survey, are_clients_prepared: bool) -> Vec<Findi
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::migration::record::OldServer;
     use crate::migration::report::Phase;
 
     /// The changes after member 3 of a healthy ensemble was altered.
@@ -78,5 +87,21 @@ mod tests {
         assert!(changes(|it| it.build = "other".to_owned())[0].starts_with("the members differ"));
         assert!(changes(|it| it.voters = [3].into())[0].contains("different voters"));
         assert!(changes(|it| it.phase = Phase::Stopped)[0].contains("[3] do not answer"));
+    }
+
+    #[test]
+    fn host_of_an_old_server_comes_from_a_member_that_knows_its_name() {
+        let survey = |hosts: &[&str]| {
+            let report = |(member, host): (u64, &&str)| {
+                let mut report = Report { member, phase: Phase::Following, ..Report::default() };
+                let server = OldServer { host: (*host).to_owned(), addresses: Vec::new(), is_voter: true };
+                report.record.old_servers.insert(1, server);
+                (member, report)
+            };
+            Survey { reports: (1..).zip(hosts).map(report).collect() }
+        };
+        assert_eq!(survey(&["0.0.0.0", "zoo1", "::"]).old_servers()[&1].host, "zoo1");
+        assert_eq!(survey(&["zoo1", "localhost"]).old_servers()[&1].host, "zoo1");
+        assert!(findings(&survey(&["0.0.0.0"; 2]), false)[0].text.contains("known only as 0.0.0.0"));
     }
 }

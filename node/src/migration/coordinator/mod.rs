@@ -26,6 +26,7 @@ use super::report::{Phase, Report, Request};
 use super::review::FindingKind;
 use plan::Step;
 pub use remote::{CommandTemplate, Host};
+use stop::STOP_WAIT;
 use survey::Survey;
 use verdict::{Serves, verdict};
 
@@ -220,6 +221,14 @@ impl Coordinator {
                 Step::Arm if taken.contains(&step) => Duration::ZERO,
                 Step::StartZooKeeper if self.start.is_none() => ELECTION_PATIENCE,
                 Step::Wait => PATIENCE,
+                // The command has reported a success, and the leader still runs.
+                Step::StopLeader(_) if taken.contains(&step) && self.start.is_some() => {
+                    if changed_at.elapsed() >= STOP_WAIT {
+                        self.abandon_switch(&mut taken).await?;
+                        changed_at = Instant::now();
+                    }
+                    PATIENCE
+                }
                 // A request may have to be repeated, but a command of the operator runs only once.
                 Step::Ask(..) if taken.iter().filter(|earlier| **earlier == step).count() >= 3 => PATIENCE,
                 Step::Ask(..) => Duration::MAX,
@@ -260,7 +269,10 @@ impl Coordinator {
                 taken.extend(has_stopped_leader.then_some(Step::StopLeader(*leader)));
             }
             (Step::StopLeader(leader), Goal::Corral { stop, .. }) => {
-                self.stop_leader(answers, *leader, stop).await?;
+                let is_stopped = self.stop_leader(answers, *leader, stop).await?;
+                if !is_stopped && self.start.is_some() {
+                    self.abandon_switch(taken).await?;
+                }
             }
             (Step::HandOver(member, export), Goal::ZooKeeper { old_via }) => {
                 self.hand_over(answers, *member, export, old_via).await?;

@@ -8,16 +8,17 @@ use futures_util::future::{join_all, maybe_done};
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{sleep, timeout};
 
+use super::plan::{self, Step};
 use super::{Answers, CommandTemplate, Coordinator, Host};
 use crate::migration::agent::Order;
-use crate::migration::report::{Phase, Report};
+use crate::migration::report::{Phase, Report, Request};
 
 /// Longest wait for the other members after the first has the leader's last commit. One that comes
 /// too late joins the others.
 const STRAGGLER_WAIT: Duration = Duration::from_millis(100);
 
 /// Longest time between the end of the stop commands and the end of ZooKeeper's majority.
-const STOP_WAIT: Duration = Duration::from_secs(10);
+pub(super) const STOP_WAIT: Duration = Duration::from_secs(10);
 
 impl Coordinator {
     /// Stops all old servers, the leader last. Clients wait from the first stop on, so the members
@@ -65,6 +66,26 @@ impl Coordinator {
     ) -> Result<bool> {
         // A failure shows in the verdict, unless the server has ended anyway.
         Ok(self.run_all("stopping", stop, &old_hosts(answers, |id| id == leader)?).await)
+    }
+
+    /// Gives ZooKeeper its followers back, because its leader cannot be stopped. Does nothing if
+    /// that leader has ended after all.
+    pub(super) async fn abandon_switch(&self, taken: &mut Vec<Step>) -> Result<()> {
+        let answers = self.ask_for_reports().await?;
+        if !matches!(plan::switch(&answers.survey), Step::StopLeader(_)) {
+            return Ok(());
+        }
+        // One attempt only.
+        taken.push(Step::Arm);
+        let following = answers.survey.members(|report| report.runs() && !report.has_data);
+        self.ask_and_report(&answers, &following, Request::Cancel).await;
+        let answers = self.ask_for_reports().await?;
+        // Otherwise the plan first collects the promises of a majority.
+        if answers.survey.is_disarmed() {
+            self.start_old_servers(&answers, |_| true).await?;
+            taken.push(Step::StartZooKeeper);
+        }
+        Ok(())
     }
 
     /// Starts the selected servers, if there is a command for it. Returns `false` if it has failed

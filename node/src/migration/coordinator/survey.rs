@@ -2,8 +2,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ClusterId;
+use proto::server_line::is_wildcard;
 use zookeeper_data::convert::epoch_of;
 
+use crate::migration::old_servers::is_loopback;
 use crate::migration::record::{Consent, Export, OldServer};
 use crate::migration::report::{Phase, Report};
 
@@ -76,10 +78,18 @@ impl Survey {
         pairs.any(|(epoch, export)| epoch >= export.zxid >> 32) && !self.can_resume()
     }
 
-    /// ZooKeeper's servers, as the member with the newest knowledge has them.
+    /// ZooKeeper's servers, as the member with the newest knowledge has them. A server often knows
+    /// itself as `0.0.0.0` or `localhost`, so its host may come from another member.
     pub(super) fn old_servers(&self) -> BTreeMap<u64, OldServer> {
         let newest = self.reports.values().max_by_key(|report| (report.zxid, report.record.epoch));
-        newest.map(|report| report.record.old_servers.clone()).unwrap_or_default()
+        let mut servers = newest.map(|report| report.record.old_servers.clone()).unwrap_or_default();
+        for (id, server) in &mut servers {
+            let known = self.reports.values().filter_map(|report| report.record.old_servers.get(id));
+            let hosts = [&server.host].into_iter().chain(known.map(|other| &other.host));
+            let best = hosts.min_by_key(|host| (is_wildcard(host), is_loopback(host))).cloned();
+            server.host = best.unwrap_or_default();
+        }
+        servers
     }
 
     /// Whether a majority has the data of one takeover. Then Corral may have accepted writes.
@@ -92,6 +102,12 @@ impl Survey {
     /// Whether a majority has promised to join no takeover. Then ZooKeeper may be started.
     pub(super) fn is_abandoned(&self) -> bool {
         self.is_majority(|report| !report.has_data && report.record.consent == Consent::Withdrawn)
+    }
+
+    /// Whether all members answer, and none has taken over or can still do so.
+    pub(super) fn is_disarmed(&self) -> bool {
+        let is_idle = |report: &Report| matches!(report.phase, Phase::Following | Phase::Searching);
+        self.members_except(|report| is_idle(report) && !report.has_data).is_empty()
     }
 
     /// Whether a member has the data of a takeover that a majority will never join.

@@ -93,7 +93,9 @@ fn without_service(survey: &Survey) -> String {
     let (holders, down) = (survey.members(|it| survey.holds_data(it)), survey.members_except(Report::runs));
     let drained = survey.reports.values().find(|report| report.phase == Phase::Drained);
     if let Some(leader) = drained.and_then(|report| report.leader) {
-        format!("Stop ZooKeeper's server {leader}, and the members take over")
+        format!(
+            "Stop ZooKeeper's server {leader}, and the members take over. Or run --cancel, and start its followers"
+        )
     } else if survey.is_abandoned() {
         "Start ZooKeeper, which has lost nothing".to_owned()
     } else if survey.is_going_back() {

@@ -5,6 +5,7 @@ use std::net::UdpSocket;
 use futures_util::future::join_all;
 use tokio::net::lookup_host;
 
+use super::process_flags;
 use crate::admin::send_word;
 use crate::config::{Config, ZooKeeperConfig};
 use crate::migration::old_servers::{ANSWER_WAIT, ServerState};
@@ -22,8 +23,18 @@ pub(super) async fn inspect(
     file: &ZooKeeperConfig,
     new: &Config,
 ) -> Vec<Finding> {
-    let of_servers = join_all(servers.iter().map(|(id, server)| inspect_server(*id, server, file, new)));
+    let flags = process_flags::find(file);
+    let known =
+        flags.iter().flatten().map(|(key, value)| (key.as_str(), value.as_str())).chain(file.entries());
+    let known: BTreeMap<&str, &str> = known.collect();
+    let of_servers = join_all(servers.iter().map(|(id, server)| inspect_server(*id, server, &known, new)));
     let mut findings = of_servers.await.concat();
+    findings.extend(flags.is_none().then(|| {
+        FindingKind::Note.with(
+            "the Java flags of ZooKeeper's process were not seen: compare its JAAS file, `skipACL`, `superDigest` \
+             and `jute.maxbuffer` yourself",
+        )
+    }));
     if !takes_over_an_address(servers, new).await {
         let mut text =
             "clients do not find Corral at ZooKeeper's addresses. Add the members to each connect \
@@ -40,15 +51,20 @@ pub(super) async fn inspect(
     findings
 }
 
-async fn inspect_server(id: u64, server: &OldServer, file: &ZooKeeperConfig, new: &Config) -> Vec<Finding> {
+async fn inspect_server(
+    id: u64,
+    server: &OldServer,
+    known: &BTreeMap<&str, &str>,
+    new: &Config,
+) -> Vec<Finding> {
     let name = format!("server {id} at {}", server.addresses.join(" or "));
     let ask_settings =
         join_all(server.addresses.iter().map(|address| send_word("conf", address, ANSWER_WAIT)));
     let (state, answers) = tokio::join!(ServerState::at_any(&server.addresses), ask_settings);
-    // Most servers do not allow this word. Then the file stands for them.
+    // Most servers do not allow this word. Then the file and the local process stand for them.
     let lines = answers.iter().flatten().flat_map(|answer| answer.lines());
-    let settings: BTreeMap<_, _> = lines.filter_map(|line| line.split_once('=')).collect();
-    let mut findings = review_settings(|key| settings.get(key).copied().or_else(|| file.text(key)), new);
+    let settings = known.clone().into_iter().chain(lines.filter_map(|line| line.split_once('='))).collect();
+    let mut findings = review_settings(&settings, new);
     findings.push(match state {
         ServerState::Serving { version, .. } if !KNOWN_VERSIONS.iter().any(|it| version.starts_with(it)) => {
             FindingKind::Change.with(format!("{name} has the version {version}; only 3.4 to 3.9 are known"))

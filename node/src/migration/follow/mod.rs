@@ -13,6 +13,7 @@ mod follower;
 mod inspection;
 mod leader_link;
 mod old_ensemble;
+mod process_flags;
 pub(super) mod proof;
 mod quorum_login;
 mod quorum_watch;

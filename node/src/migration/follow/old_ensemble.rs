@@ -50,7 +50,8 @@ impl OldEnsemble {
     }
 
     pub(super) fn server(&self, line: &ServerLine) -> OldServer {
-        let addresses = client_addresses(line, self.config.client_port());
+        let addresses =
+            client_addresses(line, self.config.client_port(), self.config.text("clientPortAddress"));
         OldServer { host: line.address().host.clone(), addresses, is_voter: !line.observer }
     }
 

@@ -216,7 +216,12 @@ impl Supervisor<'_> {
 
     /// Decides whether to follow the takeover of another member.
     fn find_takeover(&self, progress: &Progress) -> Option<Outcome> {
-        let Some(Sighting::Members(others)) = &progress.sighting else { return None };
+        let others = match progress.sighting.as_ref()? {
+            Sighting::Members(others) => others,
+            // That member is its own majority, and serves with or without this one.
+            Sighting::Forced(cluster) => return Some(Outcome::Join(*cluster)),
+            Sighting::ZooKeeper(_) => return None,
+        };
         let Process { config, record, .. } = &self.process;
         let mut record = record.clone();
         // An operator who runs `corral serve` wants the member to join.

@@ -22,6 +22,8 @@ pub(super) enum Sighting {
     ZooKeeper(String),
     /// It does not, and these voters of the new ensemble have data.
     Members(BTreeMap<MemberId, ClusterId>),
+    /// It does not, and the operator has forced one member to go on alone, as this ensemble.
+    Forced(ClusterId),
 }
 
 /// Keeps `progress.sighting` current. Never returns.
@@ -38,7 +40,7 @@ pub(super) async fn run(probe: ClusterProbe, shared: Arc<Mutex<Progress>>) {
             // The members are asked only afterwards, because their ports may be those of ZooKeeper.
             Some(servers) => Some(match find_serving(&servers).await {
                 Some(server) => Sighting::ZooKeeper(server.address),
-                None => Sighting::Members(probe.ask().await),
+                None => ask_members(&probe).await,
             }),
         };
         with_progress(&mut |progress| {
@@ -47,4 +49,14 @@ pub(super) async fn run(probe: ClusterProbe, shared: Arc<Mutex<Progress>>) {
         sleep(if matches!(sighting, Some(Sighting::ZooKeeper(_))) { PAUSE_BESIDE_ZOOKEEPER } else { PAUSE })
             .await;
     }
+}
+
+async fn ask_members(probe: &ClusterProbe) -> Sighting {
+    let members = probe.ask().await;
+    for (member, cluster) in &members {
+        if probe.is_only_voter(*member).await {
+            return Sighting::Forced(*cluster);
+        }
+    }
+    Sighting::Members(members)
 }

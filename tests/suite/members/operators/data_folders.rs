@@ -92,7 +92,7 @@ fn ensemble_continues_without_its_logs_only_after_a_clean_stop() {
     ensemble.kill_all();
     ensemble.ids().for_each(|id| remove_log(&ensemble, id));
     ensemble.ids().for_each(|id| ensemble.start_member(id));
-    ensemble.ids().for_each(|id| ensemble.wait_for_line(id, &["all voters have lost their logs"]));
+    ensemble.ids().for_each(|id| ensemble.wait_for_line(id, &["a majority of the voters has lost its logs"]));
     assert_eq!(ensemble.leader(), None);
     ensemble.stop_all();
     force_new_ensemble(&ensemble, 2);

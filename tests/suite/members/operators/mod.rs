@@ -1,6 +1,8 @@
 //! Tests what operators of ZooKeeper do with their files and folders, and what their tools expect.
 
 mod data_folders;
+mod mapped_ports;
+mod other_users;
 mod probes;
 mod server_lines;
 

@@ -15,7 +15,7 @@ pub(super) const MEMBERS: Topic = Topic {
             &["dynamicConfigFile"],
             "none",
             "file with the keys `server.N`, `group.N` and `weight.N`. `zoo.cfg` must then have no server \
-             lines",
+             lines. After a reconfig, a member writes the members there if it may",
         ),
         row(
             &["corral.reloadServerLines"],

@@ -4,6 +4,8 @@
 //! frame detects a torn write, and nothing after it was durable.
 #![cfg_attr(not(test), allow(dead_code, reason = "only the tests of this crate use all of it"))]
 
+mod accidents;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -111,18 +113,6 @@ impl SimLogDisk {
         self.0.lock().health = LogDiskHealth::Healthy;
     }
 
-    /// Flips one bit of the last entry, because an older one could soon be purged. Returns false if
-    /// there is no entry.
-    pub(crate) fn flip_bit(&self, rng: &SimRng) -> bool {
-        let mut disk = self.0.lock();
-        let Some(mut last) = disk.durable.entries.last_entry() else { return false };
-        let record = last.get_mut();
-        let bit = rng.in_range(0..8 * record.len() as u64);
-        record[usize::try_from(bit / 8).unwrap_or(0)] ^= 1 << (bit % 8);
-        disk.current = disk.durable.clone();
-        true
-    }
-
     /// Sets the milliseconds that a write takes.
     pub(crate) fn set_write_millis(&self, write_millis: Range<u64>) {
         self.0.lock().write_millis = write_millis;
@@ -157,14 +147,6 @@ impl SimLogDisk {
         disk.current = disk.durable.clone();
     }
 
-    /// Replaces the disk by an empty one.
-    pub(crate) fn replace(&self) {
-        let mut disk = self.0.lock();
-        disk.cached.clear();
-        disk.durable = LogImage::empty();
-        disk.current = LogImage::empty();
-    }
-
     /// The index of the first entry.
     pub(crate) fn first(&self) -> Option<u64> {
         self.0.lock().current.entries.keys().next().copied()
@@ -175,52 +157,6 @@ impl SimLogDisk {
         let disk = self.0.lock();
         let (index, record) = disk.durable.entries.last_key_value()?;
         Some(record::decode(*index, record).ok()?.log_id())
-    }
-
-    /// Turns the log into that of a member in voter recovery that has received the entries up to
-    /// `upto`. The member must be stopped.
-    pub(crate) fn start_recovery(&self, upto: u64) {
-        let mut disk = self.0.lock();
-        assert!(disk.durable.entries.contains_key(&0), "nothing was purged");
-        disk.durable.entries.retain(|index, _| *index <= upto);
-        disk.durable.metadata.retain(|key, _| *key == keys::VOTE_KEY.as_slice());
-        disk.durable.metadata.insert(keys::RECOVERY_KEY.as_slice(), vec![keys::MAY_PROMISE]);
-        disk.current = disk.durable.clone();
-    }
-
-    /// Replaces the entries of the last term by entries of the term before, and adds one more, as
-    /// if the last term had never been written here. The member must be stopped.
-    pub(crate) fn replace_last_term(&self) {
-        let mut disk = self.0.lock();
-        let durable = &mut disk.durable;
-        let read =
-            |(index, record): (&u64, &Vec<u8>)| record::decode(*index, record).expect("the record is valid");
-        let last = durable.entries.last_key_value().map(read).expect("there is an entry");
-        let term = |entry: &Entry| **entry.log_id.committed_leader_id();
-        let first = durable
-            .entries
-            .iter()
-            .map(read)
-            .find(|entry| term(entry) == term(&last))
-            .expect("the last entry has this term");
-        let before =
-            durable.entries.range(..first.index()).next_back().map(read).expect("there is an older term");
-        for index in first.index()..=last.index() + 1 {
-            let log_id = LogId::new_term_index(term(&before), index);
-            let entry: Entry = RaftEntry::new(log_id, openraft::EntryPayload::Blank);
-            let mut bytes = Vec::new();
-            record::encode(&entry, &mut bytes);
-            durable.entries.insert(index, bytes);
-        }
-        durable.metadata.remove(keys::COMMITTED_KEY.as_slice());
-        disk.current = disk.durable.clone();
-    }
-
-    /// Removes the commit index. The member must be stopped.
-    pub(crate) fn remove_committed(&self) {
-        let mut disk = self.0.lock();
-        disk.durable.metadata.remove(keys::COMMITTED_KEY.as_slice());
-        disk.current = disk.durable.clone();
     }
 
     /// Tells whether its member has not finished voter recovery.

@@ -1,0 +1,36 @@
+//! Logs and stores which addresses of this member's file overrule those in the log.
+
+use proto::MemberId;
+use tracing::{info, warn};
+
+use crate::log::LogStore;
+use crate::membership::addresses::PeerAddresses;
+
+/// Logs the edits that a start has found.
+pub(super) fn report(addresses: &PeerAddresses, members: impl Iterator<Item = u64>) {
+    let edited = addresses.edited();
+    for member in members.filter(|id| edited.contains(id)).map(MemberId::new) {
+        match addresses.address(member) {
+            Some(address) => {
+                info!(%member, address, "the edited server line overrules the address in the log");
+            }
+            None => warn!(
+                %member,
+                "all peers have new addresses, and the file does not name this member, so it is not called. If it \
+                 has moved too, add its server line. Otherwise remove it from the ensemble"
+            ),
+        }
+    }
+}
+
+/// Stores each change of the edits, until the log stops.
+pub(super) async fn store(addresses: PeerAddresses, log: LogStore) {
+    let (mut changes, mut stored) = (addresses.changes(), log.file_edits().unwrap_or_default());
+    while changes.wait_for(|_| addresses.edits_record() != stored).await.is_ok() {
+        stored = addresses.edits_record();
+        // The log thread reports its own faults.
+        if log.save_file_edits(stored.clone()).await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Asks the members with another history to set their data aside, while this member leads.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use proto::MemberId;
+use proto::limits::PEER_REPLY_TIMEOUT;
+use proto::peer::SetAsideRequest;
+use tokio::time::{sleep, timeout};
+
+use crate::election::leadership::Leadership;
+use crate::forward::read_index::ReadIndex;
+use crate::lineage::Landmark;
+use crate::peer::Peers;
+use crate::runtime::watch_channel;
+
+/// Pause between two requests to a member that still differs.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Runs until this member stops.
+pub(super) async fn outvote(
+    peers: Peers,
+    read_index: ReadIndex,
+    mut leadership: watch_channel::Receiver<Leadership>,
+) {
+    let history = peers.history();
+    loop {
+        history.differences.wait_for_peer().await;
+        let Ok(leading) = leadership.wait_for(|now| now.is_self).await.map(|now| *now) else { return };
+        let differing = history.differences.peers();
+        // A read index proves that a majority has this leader's entries, and follows it now.
+        // Without that, one member from an old copy could make all others give up their data.
+        if read_index.wait().await.is_ok() && *leadership.borrow() == leading {
+            let still_differs =
+                |lacking: &Option<Landmark>| lacking.is_none_or(|it| history.lineage.lacks(it));
+            let members = differing.into_iter().filter(|(_, lacking)| still_differs(lacking));
+            join_all(members.map(|(member, lacking)| ask(&peers, member, leading.term, lacking))).await;
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+async fn ask(peers: &Peers, member: MemberId, term: u64, lacking: Option<Landmark>) {
+    let Some(mut peer) = peers.urgent_client(member) else { return };
+    let request = SetAsideRequest { term, lacking: lacking.map(Landmark::encode) };
+    // The next heartbeat shows whether it has worked.
+    let _ = timeout(PEER_REPLY_TIMEOUT, peer.set_aside(request)).await;
+}

@@ -1,0 +1,94 @@
+//! Listens for peers at the address of this member's file, and at a new one that the log gives it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto::MemberId;
+use proto::server_line::{is_wildcard, with_brackets};
+use tonic::service::Routes;
+use tracing::{info, warn};
+
+use super::raft_node::RaftNode;
+use crate::membership::addresses::{PeerAddresses, host_of};
+use crate::peer::{self, PeerServiceParts, Transport};
+use crate::runtime::tasks::Tasks;
+use crate::runtime::watch_channel;
+use crate::{Config, Fault, Status};
+
+/// Serves the peers. A standalone server must have none in its log.
+pub(super) async fn listen(
+    config: &Config,
+    tasks: &Tasks,
+    node: &RaftNode,
+    network: Arc<dyn Transport>,
+    service: PeerServiceParts,
+) -> Result<(), Fault> {
+    let Some(listen) = config.listen.clone() else { return check_is_alone(node).await };
+    let status = service.status.clone();
+    let routes = peer::services(tasks, service);
+    network.listen(tasks, &listen, routes.clone()).await?;
+    let configured = config.members.get(&config.member).or(config.observers.get(&config.member)).cloned();
+    let port = MovingPort { own: config.member, addresses: node.addresses.clone(), configured, listen };
+    tasks.spawn("follow the peer port", port.run(tasks.clone(), network, routes, status));
+    Ok(())
+}
+
+async fn check_is_alone(node: &RaftNode) -> Result<(), Fault> {
+    let voters = node.raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect());
+    let voters: Vec<u64> = voters.await.map_err(|error| Fault::Other(error.to_string()))?;
+    if voters.iter().all(|voter| *voter == node.member.get()) {
+        return Ok(());
+    }
+    Err(Fault::Other(format!(
+        "the configuration is that of a single server, but the log belongs to an ensemble with the voters \
+         {voters:?}. They may have acknowledged writes that are missing here. Restore the server lines, or \
+         make this member a single server: `corral recover --force-new-ensemble`"
+    )))
+}
+
+/// The peer port of a member that a `reconfig` may move.
+struct MovingPort {
+    own: MemberId,
+    addresses: PeerAddresses,
+    /// This member's address in its file.
+    configured: Option<String>,
+    /// Where it listens for that address.
+    listen: String,
+}
+
+impl MovingPort {
+    /// Runs until this member stops. Earlier ports stay open, because the change may be undone.
+    async fn run(
+        self,
+        tasks: Tasks,
+        network: Arc<dyn Transport>,
+        routes: Routes,
+        mut status: watch_channel::Receiver<Status>,
+    ) {
+        let mut tried = BTreeSet::from([self.listen.clone()]);
+        loop {
+            // A new log may still name the machine that this one replaces.
+            let is_untried = |status: &Status| {
+                status.vote_recovered && self.wanted().is_some_and(|wanted| !tried.contains(&wanted))
+            };
+            if status.wait_for(is_untried).await.is_err() {
+                return;
+            }
+            let Some(address) = self.wanted() else { continue };
+            match network.listen(&tasks, &address, routes.clone()).await {
+                Ok(()) => info!(address, "listening for peers at the address that a reconfig has set"),
+                Err(fault) => warn!(%fault, "a reconfig has given this member an address that it cannot use"),
+            }
+            tried.insert(address);
+        }
+    }
+
+    /// Where to listen for an address in the log that is not the one of the file.
+    fn wanted(&self) -> Option<String> {
+        let address = self.addresses.address(self.own).filter(|it| Some(it) != self.configured.as_ref())?;
+        match host_of(&self.listen).filter(|host| is_wildcard(host)) {
+            Some(wildcard) => Some(format!("{}:{}", with_brackets(wildcard), address.rsplit_once(':')?.1)),
+            None => Some(address),
+        }
+    }
+}

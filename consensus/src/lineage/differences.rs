@@ -1,0 +1,111 @@
+//! Records which members differ from this one, until they are cured.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto::MemberId;
+use tracing::error;
+
+use super::fingerprint::Landmark;
+use crate::runtime::log_limiter::LogLimiter;
+use crate::runtime::watch_channel;
+
+/// The differences that this member knows. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct Differences {
+    found: Arc<watch_channel::Sender<Found>>,
+    log_limiter: LogLimiter<MemberId>,
+}
+
+#[derive(Debug, Default)]
+struct Found {
+    /// The peers with another history, each with its committed entry that this member lacks, if
+    /// that is how it was found.
+    peers: BTreeMap<MemberId, Option<Landmark>>,
+    /// The last leader that this member has rejected, and its term.
+    rejected_leader: Option<(MemberId, u64)>,
+    /// Whether a leader with a majority has asked this member to set its data aside.
+    is_outvoted: bool,
+    /// The members whose digest differed at the last comparison in the log.
+    digests: BTreeSet<MemberId>,
+}
+
+impl Default for Differences {
+    fn default() -> Self {
+        let found = Arc::new(watch_channel::Sender::new(Found::default()));
+        Self { found, log_limiter: LogLimiter::default() }
+    }
+}
+
+impl Differences {
+    /// Records that a peer has another history.
+    pub(crate) fn record(&self, peer: MemberId, lacking: Option<Landmark>) {
+        let is_new = self.found.send_if_modified(|found| found.peers.insert(peer, lacking).is_none());
+        if is_new && self.log_limiter.allows(&peer) {
+            error!(
+                %peer,
+                "this member and its peer have different histories, because a disk was restored or copied: \
+                 acknowledged writes may be lost. The history of a majority prevails. If all voters run and no \
+                 member serves, choose one with `corral recover --force-new-ensemble`"
+            );
+        }
+    }
+
+    /// Records that this member rejects a leader, for the whole term.
+    pub(crate) fn reject_leader(&self, leader: MemberId, term: u64) {
+        self.found.send_if_modified(|found| found.rejected_leader.replace((leader, term)).is_none());
+        self.record(leader, None);
+    }
+
+    /// Whether this member has rejected this leader.
+    pub(crate) fn rejects_leader(&self, leader: MemberId, term: u64) -> bool {
+        self.found.borrow().rejected_leader == Some((leader, term))
+    }
+
+    /// Records that a peer shares this member's history.
+    pub(crate) fn clear(&self, peer: MemberId) {
+        self.found.send_if_modified(|found| found.peers.remove(&peer).is_some());
+    }
+
+    /// Records that this member follows a leader, which judges the others from now on.
+    pub(crate) fn clear_all(&self) {
+        self.found.send_if_modified(|found| !std::mem::take(&mut found.peers).is_empty());
+    }
+
+    /// Whether a peer has another history.
+    pub(crate) fn contains(&self, peer: MemberId) -> bool {
+        self.found.borrow().peers.contains_key(&peer)
+    }
+
+    /// The peers with another history, each with the entry that this member lacks, if one is known.
+    pub(crate) fn peers(&self) -> BTreeMap<MemberId, Option<Landmark>> {
+        self.found.borrow().peers.clone()
+    }
+
+    /// Waits until a peer has another history.
+    pub(crate) async fn wait_for_peer(&self) {
+        // An error is impossible: `self` keeps the sender alive.
+        let _ = self.found.subscribe().wait_for(|found| !found.peers.is_empty()).await;
+    }
+
+    /// Records that this member must set its data aside.
+    pub(crate) fn set_outvoted(&self) {
+        self.found.send_modify(|found| found.is_outvoted = true);
+    }
+
+    /// Whether this member must set its data aside.
+    pub(crate) fn is_outvoted(&self) -> bool {
+        self.found.borrow().is_outvoted
+    }
+
+    /// Records the result of a comparison of the digests.
+    pub(crate) fn set_digests(&self, differing: &BTreeSet<MemberId>) {
+        self.found
+            .send_if_modified(|found| std::mem::replace(&mut found.digests, differing.clone()) != *differing);
+    }
+
+    /// The members whose digest differed at the last comparison.
+    pub(crate) fn digests(&self) -> BTreeSet<MemberId> {
+        self.found.borrow().digests.clone()
+    }
+}

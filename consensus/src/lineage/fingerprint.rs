@@ -1,0 +1,79 @@
+//! Tells log entries apart that have the same term and index.
+
+use prost::Message;
+use proto::peer;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::raft::convert;
+use crate::raft::types::{Batch, Entry, LogId, Payload, term_of};
+
+/// The bytes of a batch that are hashed. They begin with the leader's clock in milliseconds, and
+/// with the session and the sequence number of the first transaction. More would only cost time.
+const BATCH_BYTES_HASHED: usize = 256;
+
+/// A hash that identifies an entry, and with it the history before that entry.
+///
+/// A batch is written once, by one leader and on top of one history, so its own bytes are enough.
+/// Other entries can look alike in two histories, and include the fingerprint before them. The
+/// values are on disk and on the wire, and must never change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Fingerprint(pub(super) u64);
+
+impl Fingerprint {
+    /// Differs from no fingerprint. An older build has left none, or the entry is purged.
+    pub(super) const UNKNOWN: Self = Self(0);
+
+    /// The fingerprint of `entry`, if this is the one of the entry before it.
+    pub(super) fn next(self, entry: &Entry) -> Self {
+        let term = term_of(Some(entry.log_id));
+        let hash = |content: &[u8], context: u64| {
+            let numbers = [term, entry.log_id.index(), context].map(u64::to_le_bytes);
+            Self(xxh3_64_with_seed(numbers.as_flattened(), xxh3_64_with_seed(content, 0)))
+        };
+        match &entry.payload {
+            Payload::Normal(Batch(batch)) => {
+                hash(&batch[..batch.len().min(BATCH_BYTES_HASHED)], batch.len() as u64)
+            }
+            // Each member writes the first entry itself, with the addresses of its own file.
+            _ if term == 0 => hash(&[], 0),
+            _ if self == Self::UNKNOWN => Self::UNKNOWN,
+            Payload::Blank => hash(&[], self.0),
+            Payload::Membership(members) => {
+                hash(&convert::encode_membership(members).encode_to_vec(), self.0)
+            }
+        }
+    }
+
+    /// Whether both are known and not equal.
+    pub(super) fn differs_from(self, other: Self) -> bool {
+        self != other && self != Self::UNKNOWN && other != Self::UNKNOWN
+    }
+}
+
+/// A log entry, with evidence of the history to which it belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Landmark {
+    pub(crate) at: LogId,
+    pub(super) fingerprint: Fingerprint,
+    /// The fingerprint of the second entry of its term, which tells two uses of that term apart.
+    pub(super) leadership: Fingerprint,
+}
+
+impl Landmark {
+    /// The landmark of an entry of which only term and index are known.
+    pub(crate) fn bare(at: LogId) -> Self {
+        Self { at, fingerprint: Fingerprint::UNKNOWN, leadership: Fingerprint::UNKNOWN }
+    }
+
+    /// Encodes the landmark for a peer.
+    pub(crate) fn encode(self) -> peer::Landmark {
+        let at = Some(convert::encode_log_id(&self.at));
+        peer::Landmark { at, fingerprint: self.fingerprint.0, leadership: self.leadership.0 }
+    }
+
+    /// Decodes the landmark of a peer. `None` if it names no entry.
+    pub(crate) fn decode(peer::Landmark { at, fingerprint, leadership }: peer::Landmark) -> Option<Self> {
+        let (fingerprint, leadership) = (Fingerprint(fingerprint), Fingerprint(leadership));
+        Some(Self { at: convert::decode_log_id(at?), fingerprint, leadership })
+    }
+}

@@ -1,0 +1,148 @@
+//! Creates the landmarks of this member's history, and judges those of its peers.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::applied::AppliedLineage;
+use super::entries::EntryFingerprints;
+use super::fingerprint::{Fingerprint, Landmark};
+use crate::raft::types::{Entry, LogId, term_of};
+
+/// The history of this member, which log and state keep up to date. Clones share it.
+///
+/// Missing evidence is no difference: an entry that is too old to be known counts as equal.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lineage(Arc<Mutex<History>>);
+
+#[derive(Debug, Default)]
+struct History {
+    log: EntryFingerprints,
+    applied: Option<LogId>,
+    state: AppliedLineage,
+    /// At least `applied`.
+    committed: Option<LogId>,
+}
+
+impl Lineage {
+    /// Creates the history of a log with these entries.
+    pub(crate) fn new(log: EntryFingerprints, committed: Option<LogId>) -> Self {
+        Self(Arc::new(Mutex::new(History { log, committed, ..History::default() })))
+    }
+
+    /// The history of a state without a log, such as a snapshot.
+    pub(crate) fn of_state(applied: Option<LogId>, state: &AppliedLineage) -> Self {
+        let lineage = Self::default();
+        lineage.set_applied(applied, state);
+        lineage
+    }
+
+    /// Records new entries of the log.
+    pub(crate) fn append(&self, entries: &[Entry]) {
+        let log = &mut self.0.lock().log;
+        entries.iter().for_each(|entry| log.push(entry));
+    }
+
+    /// Records that the entries from `index` on are removed.
+    pub(crate) fn truncate(&self, index: u64) {
+        self.0.lock().log.truncate(index);
+    }
+
+    /// Records that the log is purged. The purge point stays, because requests name it.
+    pub(crate) fn purge(&self, upto: LogId) {
+        self.0.lock().log.purge(upto.index());
+    }
+
+    /// Records a commit index. That of a snapshot counts when the snapshot is installed.
+    pub(crate) fn commit(&self, committed: LogId) {
+        let mut history = self.0.lock();
+        if history.log.contains(committed) {
+            history.committed = history.committed.max(Some(committed));
+        }
+    }
+
+    /// Records the position of the state. A log that does not lead there is obsolete.
+    pub(crate) fn set_applied(&self, applied: Option<LogId>, state: &AppliedLineage) {
+        let Some(at) = applied else { return };
+        let mut history = self.0.lock();
+        if !history.log.contains(at) && at.index() >= history.log.start() {
+            history.log = EntryFingerprints::only(at, state.fingerprint);
+        }
+        (history.applied, history.state) = (applied, state.clone());
+        history.committed = history.committed.max(applied);
+    }
+
+    /// The landmark of an entry of this member.
+    pub(crate) fn landmark(&self, at: LogId) -> Landmark {
+        self.0.lock().landmark(at)
+    }
+
+    /// The landmark of the last entry that this member knows as committed.
+    pub(crate) fn committed(&self) -> Option<Landmark> {
+        let history = self.0.lock();
+        history.committed.map(|committed| history.landmark(committed))
+    }
+
+    /// Whether this entry is not in this member's history, or not yet.
+    pub(crate) fn lacks(&self, landmark: Landmark) -> bool {
+        let history = self.0.lock();
+        history.excludes(landmark)
+            || match history.find(landmark.at.index()) {
+                Some(own) => own.at != landmark.at,
+                None => landmark.at.index() >= history.log.end(),
+            }
+    }
+
+    /// Whether no log that has this member's committed entries can have this entry.
+    pub(crate) fn excludes(&self, landmark: Landmark) -> bool {
+        self.0.lock().excludes(landmark)
+    }
+
+    /// The same for the entries of an append request, and for the one before them.
+    pub(crate) fn excludes_any(&self, previous: Option<Landmark>, entries: &[Entry]) -> bool {
+        let history = self.0.lock();
+        // New entries are hashed when they are appended. Most requests have no others.
+        let known = entries.iter().take_while(|entry| entry.log_id.index() < history.log.end());
+        let before = previous.map_or(Fingerprint::UNKNOWN, |previous| previous.fingerprint);
+        let landmarks = known.scan(before, |fingerprint, entry| {
+            *fingerprint = fingerprint.next(entry);
+            Some(Landmark { fingerprint: *fingerprint, ..Landmark::bare(entry.log_id) })
+        });
+        previous.into_iter().chain(landmarks).any(|landmark| history.excludes(landmark))
+    }
+}
+
+impl History {
+    /// All that is known about the entry at `index`.
+    fn find(&self, index: u64) -> Option<Landmark> {
+        let applied = self.applied.filter(|applied| index <= applied.index());
+        let recalled = applied.and_then(|_| self.state.recall(index));
+        let last_applied = applied.filter(|at| at.index() == index).map(|at| (at, Fingerprint::UNKNOWN));
+        let Some((at, fingerprint)) = self.log.get(index).or(last_applied) else { return recalled };
+        let is_only_in_state = fingerprint == Fingerprint::UNKNOWN && Some(at) == self.applied;
+        Some(Landmark {
+            at,
+            fingerprint: if is_only_in_state { self.state.fingerprint } else { fingerprint },
+            leadership: recalled.map_or(Fingerprint::UNKNOWN, |recalled| recalled.leadership),
+        })
+    }
+
+    fn landmark(&self, at: LogId) -> Landmark {
+        self.find(at.index()).filter(|own| own.at == at).unwrap_or(Landmark::bare(at))
+    }
+
+    fn excludes(&self, landmark: Landmark) -> bool {
+        let (term, index) = (term_of(Some(landmark.at)), landmark.at.index());
+        let is_committed = self.committed.is_some_and(|committed| index <= committed.index());
+        match self.find(index) {
+            Some(own) if own.at == landmark.at => {
+                own.fingerprint.differs_from(landmark.fingerprint)
+                    || own.leadership.differs_from(landmark.leadership)
+            }
+            Some(_) if is_committed => true,
+            // Terms never decrease along a log.
+            _ if is_committed => term > term_of(self.committed),
+            _ => term < term_of(self.committed),
+        }
+    }
+}

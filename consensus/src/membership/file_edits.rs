@@ -1,0 +1,191 @@
+//! Decides which server lines of this member's file overrule the addresses in the log.
+//!
+//! The log owns the addresses, but it can change them only while a leader is elected. A file that
+//! differs from the log is either out of date, or was edited because the members have moved or are
+//! copies. The two look alike, so the member remembers the lines of its last start:
+//!
+//! * A line that was not edited is out of date, and the log counts.
+//! * An edited line counts until the log agrees, or until the log gets a later address. The leader
+//!   writes a line into the log when a majority has the same edit.
+//! * If all peers have new addresses, the member has *moved*. It then calls no member that its file
+//!   does not name, because that one belongs to the original.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::log;
+use proto::server_line::ServerLine;
+
+use super::addresses::{LoggedNodes, logged_address, parse_node};
+use super::server_list::ServerList;
+
+/// The lines of the file, and the members for which they count instead of the log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FileEdits {
+    lines: ServerList,
+    /// The edited members, and those that were left behind. Each has the address that it overrules,
+    /// from the time at which this member is first in sync. Until then its log may be old, and an
+    /// address that arrives need not be later than the edit.
+    edits: BTreeMap<u64, Option<String>>,
+    /// Whether this member has moved, and has not been in sync since.
+    has_moved: bool,
+}
+
+impl FileEdits {
+    /// Compares the file of this start with the record of the last one.
+    pub(crate) fn at_start(
+        own: u64,
+        file: ServerList,
+        last: Option<log::FileEdits>,
+        log: &LoggedNodes,
+    ) -> Self {
+        let last = last.map(Self::decode);
+        let is_known_at = |id: u64, address: &String| {
+            logged_address(log, id).as_ref() == Some(address)
+                || last.as_ref().is_some_and(|last| last.lines.address(id).as_ref() == Some(address))
+        };
+        let addresses = || file.0.keys().filter_map(|id| Some((*id, file.address(*id)?)));
+        let has_old_peer = addresses().any(|(id, address)| id != own && is_known_at(id, &address));
+        let is_edited = |id: &u64| match &last {
+            Some(last) => !last.lines.0.get(id).is_some_and(|line| has_same_addresses(line, &file.0[id])),
+            // An older build has left no record. A file that is only out of date has an old peer.
+            None => !has_old_peer && log.contains_key(id),
+        };
+        let edited: Vec<u64> = addresses().map(|(id, _)| id).filter(is_edited).collect();
+        let has_new_address =
+            addresses().any(|(id, address)| edited.contains(&id) && !is_known_at(id, &address));
+        let has_moved = has_new_address && !has_old_peer;
+
+        let Self { lines, mut edits, has_moved: had_moved } = last.unwrap_or_default();
+        // Without its line, an edit would leave the member behind.
+        edits.retain(|id, _| file.address(*id).is_some() || !lines.contains(*id));
+        edits.extend(edited.into_iter().map(|id| (id, None)));
+        let mut result = Self { lines: file, edits, has_moved: has_moved || had_moved };
+        result.follow(log);
+        result
+    }
+
+    /// Ends the edits with which the log agrees, and those that it has overtaken.
+    pub(crate) fn follow(&mut self, log: &LoggedNodes) {
+        if self.has_moved {
+            let left_behind = log.keys().filter(|id| !self.lines.contains(**id));
+            self.edits.extend(left_behind.map(|id| (*id, None)));
+        }
+        self.edits.retain(|id, overruled| {
+            let logged = logged_address(log, *id);
+            let agrees = match (self.lines.0.get(id), log.get(id).and_then(|text| parse_node(text))) {
+                (Some(line), Some(logged)) => has_same_addresses(line, &logged),
+                _ => self.lines.address(*id) == logged,
+            };
+            !agrees && overruled.as_ref().is_none_or(|overruled| *overruled == logged.unwrap_or_default())
+        });
+    }
+
+    /// Records that this member is in sync, so that each further address is later than the edits.
+    pub(crate) fn settle(&mut self, log: &LoggedNodes) {
+        self.has_moved = false;
+        for (id, overruled) in &mut self.edits {
+            overruled.get_or_insert_with(|| logged_address(log, *id).unwrap_or_default());
+        }
+    }
+
+    /// Whether [`Self::settle`] would change nothing.
+    pub(crate) fn is_settled(&self) -> bool {
+        !self.has_moved && self.edits.values().all(Option::is_some)
+    }
+
+    /// The members for which the file counts.
+    pub(crate) fn members(&self) -> BTreeSet<u64> {
+        self.edits.keys().copied().collect()
+    }
+
+    /// Whether the file counts for this member.
+    pub(crate) fn overrules(&self, id: u64) -> bool {
+        self.edits.contains_key(&id)
+    }
+
+    /// The record for the next start.
+    pub(crate) fn encode(&self) -> log::FileEdits {
+        let edit = |(id, overruled): (&u64, &Option<String>)| log::FileEdit {
+            member: *id,
+            overruled: overruled.clone(),
+        };
+        let edits = self.edits.iter().map(edit).collect();
+        log::FileEdits { lines: self.lines.lines(), edits, has_moved: self.has_moved }
+    }
+
+    fn decode(log::FileEdits { lines, edits, has_moved }: log::FileEdits) -> Self {
+        let edits = edits.into_iter().map(|edit| (edit.member, edit.overruled)).collect();
+        Self { lines: ServerList::parse(&lines), edits, has_moved }
+    }
+}
+
+/// Whether two lines differ at most in the role.
+pub(crate) fn has_same_addresses(one: &ServerLine, other: &ServerLine) -> bool {
+    (one.addresses(), &one.client, &one.secure) == (other.addresses(), &other.client, &other.secure)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses `a b c` as the hosts of the members 1, 2 and 3. `*` is the wildcard.
+    fn file(hosts: &str) -> ServerList {
+        let line = |(id, host): (u64, &str)| format!("server.{id}={}:1:2", host.replace('*', "0.0.0.0"));
+        ServerList::parse(&(1..).zip(hosts.split(' ')).map(line).collect::<Vec<_>>())
+    }
+
+    fn log(hosts: &str) -> LoggedNodes {
+        file(hosts).0.into_iter().map(|(id, line)| (id, line.to_string())).collect()
+    }
+
+    /// Member 1 has run with the file `last`, or with an older build.
+    fn start(last: Option<&str>, now: &str, logged: &str) -> FileEdits {
+        let last = last.map(|last| FileEdits::at_start(1, file(last), None, &LoggedNodes::new()).encode());
+        FileEdits::at_start(1, file(now), last, &log(logged))
+    }
+
+    fn overruled(edits: &FileEdits) -> Vec<u64> {
+        edits.members().into_iter().collect()
+    }
+
+    #[test]
+    fn only_edited_lines_overrule_the_log() {
+        // The last file, this one, the log, and the members for which the file counts.
+        let rows: [(Option<&str>, &str, &str, &[u64]); 12] = [
+            (Some("a b c"), "a b c", "a y z d", &[]),
+            (Some("a b c"), "a y z", "a y z d", &[]),
+            (Some("a b c"), "a b z", "a b c d", &[3]),
+            (Some("a b c"), "x b c", "a b c d", &[1]),
+            (Some("a b c"), "a b c w", "a b c d", &[4]),
+            // It has moved, and leaves member 4 behind.
+            (Some("a b c"), "x y z", "a b c d", &[1, 2, 3, 4]),
+            (Some("* b c"), "* y z", "a b c d", &[2, 3, 4]),
+            (Some("a b c"), "x", "a b c", &[1, 2, 3]),
+            (None, "x y z", "a b c d", &[1, 2, 3, 4]),
+            (None, "* y z", "a b c", &[2, 3]),
+            (None, "a b z", "a b c d", &[]),
+            (None, "a", "a b c", &[]),
+        ];
+        for (last, now, logged, expected) in rows {
+            assert_eq!(overruled(&start(last, now, logged)), expected, "{last:?}, {now}, {logged}");
+        }
+    }
+
+    #[test]
+    fn edit_outlasts_restarts_and_an_old_log() {
+        let edits = start(Some("a b c"), "x y z", "a b c");
+        let mut edits = FileEdits::at_start(1, file("x y z"), Some(edits.encode()), &log("a b c"));
+        edits.follow(&log("a b q d"));
+        assert_eq!(overruled(&edits), [1, 2, 3, 4], "these changes were made before the move");
+        edits.follow(&log("x y z *"));
+        assert_eq!(overruled(&edits), [0; 0]);
+    }
+
+    #[test]
+    fn later_address_in_the_log_ends_an_edit() {
+        let mut edits = start(Some("a b c"), "x y z", "a b c");
+        edits.settle(&log("a b c"));
+        edits.follow(&log("a b q d"));
+        assert_eq!(overruled(&edits), [1, 2]);
+    }
+}

@@ -1,0 +1,156 @@
+//! Tells a member's process from that of a copy, so that two processes never act as one voter.
+//!
+//! A copy of a disk has the id and the incarnation of the original. Only the address tells them
+//! apart: the member is the process that answers there. So each process has a random id, which it
+//! sends with its calls and reports when it is called. Two rules follow:
+//!
+//! * A member rejects a caller while another process answers at the caller's address.
+//! * A process wins no election before a peer has called it. This also stops a copy while the
+//!   original is down or cut off.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use proto::MemberId;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
+/// Unconfirmed processes that are remembered for each member. At the limit the oldest is forgotten.
+const UNCONFIRMED_MAX: usize = 8;
+
+/// The random id of one run of a member. Older builds have none.
+pub(crate) type ProcessId = NonZeroU64;
+
+/// The processes of this member and its peers. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct Processes(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    own: Option<ProcessId>,
+    is_reachable: AtomicBool,
+    peers: Mutex<BTreeMap<MemberId, PeerProcesses>>,
+    new_caller: Notify,
+}
+
+#[derive(Debug, Default)]
+struct PeerProcesses {
+    /// The process that last answered at the member's address, and when it was asked.
+    answering: Option<(ProcessId, Instant)>,
+    /// The other processes that have called as this member, each with its first call.
+    unconfirmed: Vec<(ProcessId, Instant)>,
+    /// Whether one of them has called since the member was last asked.
+    is_in_doubt: bool,
+}
+
+impl Processes {
+    /// Creates the state of the process with this random number.
+    pub(crate) fn new(boot: u64) -> Self {
+        let (is_reachable, peers, new_caller) = Default::default();
+        Self(Arc::new(Shared { own: ProcessId::new(boot), is_reachable, peers, new_caller }))
+    }
+
+    /// The id of this process.
+    pub(crate) fn own(&self) -> Option<ProcessId> {
+        self.0.own
+    }
+
+    /// Records that this member's address leads to this process, or that the peers cannot know it.
+    pub(crate) fn set_reachable(&self) {
+        self.0.is_reachable.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether this process may win an election.
+    pub(crate) fn is_reachable(&self) -> bool {
+        #[cfg(any(test, feature = "simulation"))]
+        if is_injected(Bug::CloneAdmitted) {
+            return true;
+        }
+        self.0.is_reachable.load(Ordering::Relaxed)
+    }
+
+    /// Records a call. Returns `false` if another process has answered at the member's address
+    /// since the first call of this one. An earlier answer may be that of its predecessor.
+    pub(crate) fn admits(&self, member: MemberId, caller: ProcessId) -> bool {
+        #[cfg(any(test, feature = "simulation"))]
+        if is_injected(Bug::CloneAdmitted) {
+            return true;
+        }
+        let mut peers = self.0.peers.lock();
+        let peer = peers.entry(member).or_default();
+        if peer.answering.is_some_and(|(process, _)| process == caller) {
+            return true;
+        }
+        peer.is_in_doubt = true;
+        if let Some((_, first_call)) = peer.unconfirmed.iter().find(|(process, _)| *process == caller) {
+            return peer.answering.is_none_or(|(_, asked_at)| asked_at < *first_call);
+        }
+        peer.unconfirmed.drain(..peer.unconfirmed.len().saturating_sub(UNCONFIRMED_MAX - 1));
+        peer.unconfirmed.push((caller, Instant::now()));
+        self.0.new_caller.notify_one();
+        true
+    }
+
+    /// Waits until a process calls for the first time.
+    pub(crate) async fn wait_for_new_caller(&self) {
+        self.0.new_caller.notified().await;
+    }
+
+    /// Whether a member should be asked for its process. The caller must do so.
+    pub(crate) fn take_doubt(&self, member: MemberId) -> bool {
+        self.0.peers.lock().get_mut(&member).is_some_and(|peer| std::mem::take(&mut peer.is_in_doubt))
+    }
+
+    /// Records the answer to a call that began at `asked_at`.
+    pub(crate) fn record_answer(&self, member: MemberId, process: Option<ProcessId>, asked_at: Instant) {
+        let mut peers = self.0.peers.lock();
+        let peer = peers.entry(member).or_default();
+        if peer.answering.is_none_or(|(_, known_since)| known_since <= asked_at) {
+            peer.answering = process.map(|process| (process, asked_at));
+            peer.unconfirmed.retain(|(unconfirmed, _)| Some(*unconfirmed) != process);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const PEER: MemberId = MemberId::new(2);
+    const FIRST: ProcessId = ProcessId::new(7).unwrap();
+    const SECOND: ProcessId = ProcessId::new(8).unwrap();
+    const MOMENT: Duration = Duration::from_millis(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn restarted_member_is_admitted_despite_a_late_answer_of_its_predecessor() {
+        let (processes, asked_at) = (Processes::new(1), Instant::now());
+        sleep(MOMENT).await;
+        assert!(processes.admits(PEER, SECOND));
+        processes.record_answer(PEER, Some(FIRST), asked_at);
+        assert!(processes.admits(PEER, SECOND));
+        assert!(processes.take_doubt(PEER));
+        processes.record_answer(PEER, Some(SECOND), Instant::now());
+        assert!(processes.admits(PEER, SECOND) && !processes.take_doubt(PEER));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn copy_is_rejected_until_the_address_leads_to_it() {
+        let processes = Processes::new(1);
+        assert!(processes.admits(PEER, SECOND));
+        processes.record_answer(PEER, Some(FIRST), Instant::now());
+        assert!(processes.admits(PEER, FIRST) && !processes.admits(PEER, SECOND));
+        sleep(MOMENT).await;
+        processes.record_answer(PEER, Some(SECOND), Instant::now());
+        assert!(processes.admits(PEER, SECOND));
+    }
+}

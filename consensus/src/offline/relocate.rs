@@ -1,0 +1,45 @@
+//! Gives the data of a stopped member another place or another owner.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use super::data_dirs::{DataDirs, change_owner, io_fault};
+use crate::Fault;
+
+/// Files that a start creates again. To close a `LOCK` would also release it.
+const NOT_COPIED: [&str; 2] = ["LOCK", "ballast"];
+
+/// Copies log and state, unless they have their place already, and gives them to `owner`, as user
+/// and group. Data at the new place is renamed. The copy is durable on return.
+///
+/// # Errors
+/// A [`Fault`] if the member runs, or of the disk.
+pub fn relocate(from: &DataDirs, to: &DataDirs, owner: (u32, u32)) -> Result<(), Fault> {
+    let _locks = from.lock()?;
+    for (old, new) in [(&from.state, &to.state), (&from.log, &to.log)] {
+        if !new.exists() || fs::canonicalize(old).ok() != fs::canonicalize(new).ok() {
+            let draft = DataDirs::new_sibling(new)?;
+            copy(old, &draft).map_err(|error| io_fault("copy", old, error))?;
+            to.replace(new, &draft)?;
+        }
+        let changed = fs::canonicalize(new).and_then(|dir| change_owner(&dir, owner));
+        changed.map_err(|error| io_fault("change the owner of", new, error))?;
+    }
+    Ok(())
+}
+
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    crate::runtime::create_private_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
+        if kind.is_dir() {
+            copy(&entry.path(), &target)?;
+        } else if kind.is_file() && !NOT_COPIED.iter().any(|name| entry.file_name() == *name) {
+            fs::copy(entry.path(), &target)?;
+            File::open(&target)?.sync_all()?;
+        }
+    }
+    File::open(to)?.sync_all()
+}

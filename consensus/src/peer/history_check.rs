@@ -1,0 +1,170 @@
+//! Exchanges landmarks with each request and reply, and keeps members with different histories
+//! apart. [`lineage`](crate::lineage) has the idea.
+
+use openraft::raft::AppendEntriesRequest;
+use proto::{MemberId, peer};
+use tonic::{Code, Status};
+use tracing::error;
+
+use super::message;
+use crate::lineage::{Differences, Landmark, Lineage};
+use crate::log::{LogStore, LogView};
+use crate::raft::convert;
+use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs;
+use crate::state::AppliedPosition;
+
+/// Compares this member's history with those of its peers. Clones share what it has found.
+#[derive(Clone, Debug)]
+pub(crate) struct HistoryCheck {
+    pub(crate) lineage: Lineage,
+    pub(crate) differences: Differences,
+    log: LogView,
+}
+
+/// The side of a leader or a candidate.
+impl HistoryCheck {
+    pub(super) fn new(log: &LogStore) -> Self {
+        Self { lineage: log.lineage().clone(), differences: Differences::default(), log: log.view() }
+    }
+
+    /// Adds this member's landmarks to its request.
+    pub(super) fn sign(&self, request: peer::AppendRequest) -> peer::AppendRequest {
+        let landmark = |position| self.lineage.landmark(convert::decode_log_id(position));
+        let committed = request.committed.map(landmark).or_else(|| self.lineage.committed());
+        peer::AppendRequest {
+            previous_landmark: request.previous.map(landmark).map(Landmark::encode),
+            committed_landmark: committed.map(Landmark::encode),
+            ..request
+        }
+    }
+
+    /// Judges the reply to an append request or a heartbeat.
+    pub(super) fn check_append_reply(
+        &self,
+        follower: MemberId,
+        reply: Result<peer::AppendReply, Status>,
+    ) -> Result<peer::AppendReply, Status> {
+        let reply = reply.inspect_err(|status| self.record_rejection(follower, status))?;
+        // A member in a later term may have committed entries of a later leader.
+        let follows = !matches!(reply.result, Some(peer::append_reply::Result::Higher(_)));
+        self.check_committed(follower, reply.committed, |_| follows).map(|()| reply)
+    }
+
+    /// Judges the reply to a request for a vote or a pre-vote.
+    pub(super) fn check_vote_reply(
+        &self,
+        voter: MemberId,
+        reply: peer::VoteReply,
+    ) -> Result<peer::VoteReply, Status> {
+        // The voter has compared the ends of the logs. Its state may be further, after a snapshot.
+        let last = reply.last.map(convert::decode_log_id);
+        self.check_committed(voter, reply.committed, |at| reply.granted && Some(at) <= last).map(|()| reply)
+    }
+
+    /// Records a follower that has rejected this leader for its history.
+    pub(super) fn record_rejection(&self, follower: MemberId, status: &Status) {
+        if status.code() == Code::DataLoss {
+            self.differences.record(follower, None);
+        }
+    }
+
+    /// `must_have` tells whether Raft guarantees that this member's log has a committed entry.
+    fn check_committed(
+        &self,
+        peer: MemberId,
+        committed: Option<peer::Landmark>,
+        must_have: impl FnOnce(LogId) -> bool,
+    ) -> Result<(), Status> {
+        let Some(landmark) = committed.and_then(Landmark::decode).filter(|_| is_checked()) else {
+            return Ok(());
+        };
+        let differs = if must_have(landmark.at) {
+            self.lineage.lacks(landmark)
+        } else {
+            self.lineage.excludes(landmark)
+        };
+        if differs {
+            self.differences.record(peer, Some(landmark));
+            return Err(Status::aborted(format!("member {peer} has another history")));
+        }
+        Ok(())
+    }
+}
+
+/// The side of a follower or a voter.
+impl HistoryCheck {
+    /// The landmark for a reply. It must be taken before the term or the log is compared.
+    pub(super) fn committed(&self) -> Option<peer::Landmark> {
+        self.lineage.committed().map(Landmark::encode)
+    }
+
+    /// Decodes an append request or a heartbeat, unless its leader has another history.
+    pub(super) fn admit_append(
+        &self,
+        request: peer::AppendRequest,
+    ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+        let [previous, committed] =
+            [request.previous_landmark, request.committed_landmark].map(|it| it.and_then(Landmark::decode));
+        let request = message::decode_append(request)?;
+        let previous = previous.or(request.prev_log_id.map(Landmark::bare));
+        let committed = committed.or(request.leader_commit.map(Landmark::bare));
+        let commits_otherwise = committed.is_some_and(|committed| self.lineage.excludes(committed));
+        self.admit(request.vote, commits_otherwise, previous, &request.entries).map(|()| request)
+    }
+
+    /// Checks a received snapshot, before it replaces the state.
+    pub(super) fn admit_snapshot(&self, vote: Vote, snapshot: &AppliedPosition) -> Result<(), Status> {
+        let received = Lineage::of_state(snapshot.applied, &snapshot.lineage);
+        let differs = |one: &Lineage, other: &Lineage| one.committed().is_some_and(|it| other.excludes(it));
+        self.admit(vote, differs(&received, &self.lineage) || differs(&self.lineage, &received), None, &[])
+    }
+
+    fn admit(
+        &self,
+        vote: Vote,
+        commits_otherwise: bool,
+        previous: Option<Landmark>,
+        entries: &[Entry],
+    ) -> Result<(), Status> {
+        let (leader, term) = (MemberId::new(vote.leader_id.voted_for), vote.leader_id.term);
+        let contradicts_log = self.lineage.excludes_any(previous, entries);
+        // After the log, so that the vote is at least that of the leader who committed it.
+        let own = self.log.vote();
+        let is_second_leader = own.committed && own.leader_id.term == term && own.leader_id != vote.leader_id;
+        // A deposed leader may have entries that were replaced since.
+        let differs =
+            commits_otherwise || is_second_leader || (contradicts_log && term >= own.leader_id.term);
+        if is_checked() && (differs || self.differences.rejects_leader(leader, term)) {
+            self.differences.reject_leader(leader, term);
+            return Err(Status::data_loss("this member has another history than the leader"));
+        }
+        Ok(())
+    }
+
+    /// Obeys a leader that has a majority. The request may be late, so the difference must still
+    /// be there.
+    pub(super) fn set_aside(&self, leader: MemberId, request: peer::SetAsideRequest) {
+        let lacking = request.lacking.and_then(Landmark::decode);
+        let still_differs = self.differences.rejects_leader(leader, request.term)
+            || lacking.is_some_and(|lacking| self.lineage.committed() == Some(lacking));
+        if still_differs && !self.differences.is_outvoted() {
+            error!(
+                %leader, committed = self.lineage.committed().map(|own| own.at.index()),
+                "a majority has another history than this member: writes that only this member has are lost for \
+                 the ensemble. Moving the data aside to receive that of the leader"
+            );
+            self.differences.set_outvoted();
+        }
+    }
+}
+
+fn is_checked() -> bool {
+    // Other bugs split the history too. The oracles must find them without this check.
+    #[cfg(any(test, feature = "simulation"))]
+    if injected_bugs::has_any() {
+        return false;
+    }
+    true
+}

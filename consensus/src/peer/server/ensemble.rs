@@ -1,0 +1,160 @@
+//! Serves the calls around Raft: forwarded writes, sessions, membership and digests.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use proto::peer::ensemble_server::Ensemble;
+use proto::{SessionId, peer};
+use tonic::{Request, Response, Status, Streaming};
+use tracing::debug;
+
+use super::{PeerService, raft_stopped};
+use crate::election::stall::UnfinishedWork;
+use crate::election::voter_recovery::had_leader;
+use crate::leader;
+use crate::peer::message;
+use crate::raft::convert;
+
+#[tonic::async_trait]
+impl Ensemble for PeerService {
+    async fn forward(
+        &self,
+        request: Request<Streaming<peer::Proposals>>,
+    ) -> Result<Response<peer::ForwardEnded>, Status> {
+        let sender =
+            self.parts.sequencer.try_sender().ok_or_else(|| Status::failed_precondition("not the leader"))?;
+        let mut proposals = request.into_inner();
+        let receive = async {
+            while let Some(proposals) = proposals.message().await? {
+                for transaction in proposals.transactions {
+                    sender.push(transaction).await.map_err(|ended| Status::aborted(ended.to_string()))?;
+                }
+            }
+            Ok(Response::new(peer::ForwardEnded {}))
+        };
+        tokio::select! {
+            biased;
+            () = self.stopping.cancelled() => Err(Status::unavailable("stopping")),
+            () = sender.ended() => Err(Status::aborted("leadership has changed")),
+            received = receive => received,
+        }
+    }
+
+    async fn touch(&self, request: Request<peer::Touches>) -> Result<Response<peer::TouchesNoted>, Status> {
+        let from = self.record_call(&request)?;
+        let peer::Touches { sessions, ago_ms, low_disk, interval_ms } = request.into_inner();
+        debug!(sessions = sessions.len(), "session heartbeats received from a peer");
+        self.parts.disk_limit.record(from, low_disk);
+        let millis = |millis: u32| Duration::from_millis(millis.into());
+        let ago = ago_ms.into_iter().chain(std::iter::repeat(0)).map(millis);
+        let sessions = sessions.into_iter().map(SessionId::from_wire).zip(ago);
+        let interval = (interval_ms > 0).then(|| millis(interval_ms));
+        match self.parts.expiry.report(from, interval, sessions) {
+            Some(age) => Ok(Response::new(peer::TouchesNoted { quorum_age_ms: convert::encode_millis(age) })),
+            None => Err(Status::failed_precondition("not the leader")),
+        }
+    }
+
+    async fn read_index(
+        &self,
+        _request: Request<peer::ReadIndexRequest>,
+    ) -> Result<Response<peer::ReadIndexReply>, Status> {
+        match self.parts.election.confirm_leadership(&self.parts.raft).await {
+            Ok(index) => Ok(Response::new(peer::ReadIndexReply { index })),
+            Err(unconfirmed) => Err(Status::failed_precondition(unconfirmed.to_string())),
+        }
+    }
+
+    async fn standing(
+        &self,
+        request: Request<peer::StandingRequest>,
+    ) -> Result<Response<peer::StandingReply>, Status> {
+        let from = self.record_call(&request)?;
+        if self.parts.disk_limit.is_own_disk_full() {
+            return Err(Status::resource_exhausted("this member waits for disk space"));
+        }
+        // From the metrics: Raft may wait for the disk, and a silent member counts as stopped.
+        let metrics = self.parts.raft.metrics().borrow_watched().clone();
+        metrics.running_state.map_err(raft_stopped)?;
+        let decided = metrics.committed_membership_config;
+        let latest = metrics.membership_config;
+        let unfinished = UnfinishedWork {
+            log_sync: self.parts.election.stall_detector.log_sync_age(),
+            state_write: self.parts.store.unfinished_for(),
+            ..UnfinishedWork::default()
+        };
+        let voters: Vec<u64> = latest.voter_ids().collect();
+        let status = self.parts.status.borrow();
+        Ok(Response::new(peer::StandingReply {
+            begun: had_leader(metrics.cluster_committed),
+            led: status.leader.is_some(),
+            recovering: status.is_recovering(),
+            decided: decided.log_id().as_ref().map(convert::encode_log_id),
+            member: decided.membership().get_node(&from).is_some(),
+            overdue: unfinished.overdue().map(message::encode_overdue),
+            membership: Some(convert::encode_stored_membership(&latest)),
+            process: self.parts.identity.processes.own().map_or(0, NonZeroU64::get),
+            other_history: status.other_history.iter().map(|member| member.get()).collect(),
+            voters: if voters.is_empty() {
+                Vec::from_iter(self.parts.announcements.own().voters())
+            } else {
+                voters
+            },
+        }))
+    }
+
+    async fn mark(&self, request: Request<peer::MarkRequest>) -> Result<Response<peer::MarkReply>, Status> {
+        let marker = parse_marker(request.into_inner().mark)?;
+        leader::append_digest_marker(&self.parts.raft, marker).await.map_err(Status::failed_precondition)?;
+        Ok(Response::new(peer::MarkReply {}))
+    }
+
+    async fn report_comparison(
+        &self,
+        request: Request<peer::ComparisonReport>,
+    ) -> Result<Response<peer::ComparisonNoted>, Status> {
+        let appended = leader::append_comparison(&self.parts.raft, request.into_inner().differing).await;
+        appended.map(|()| Response::new(peer::ComparisonNoted {})).map_err(Status::failed_precondition)
+    }
+
+    async fn feature_levels(
+        &self,
+        request: Request<peer::FeatureLevelsRequest>,
+    ) -> Result<Response<peer::FeatureLevelsReply>, Status> {
+        if !self.parts.leadership.borrow().is_self {
+            return Err(Status::failed_precondition("not the leader"));
+        }
+        let raise = &self.parts.feature_level_raise;
+        Ok(Response::new(if request.into_inner().raise { raise.request().await } else { raise.report() }))
+    }
+
+    async fn inspect(
+        &self,
+        request: Request<peer::Inspection>,
+    ) -> Result<Response<peer::Inspection>, Status> {
+        self.parts.inspections.answer(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn digest(
+        &self,
+        request: Request<peer::DigestRequest>,
+    ) -> Result<Response<peer::DigestReply>, Status> {
+        let marker = parse_marker(request.into_inner().mark)?;
+        let digest = tokio::select! {
+            biased;
+            () = self.stopping.cancelled() => return Err(Status::unavailable("stopping")),
+            digest = self.parts.digests.wait_for(marker) => digest.map_err(Status::not_found)?,
+        };
+        Ok(Response::new(peer::DigestReply {
+            at: Some(proto::state::Position { term: digest.term, index: digest.index }),
+            zxid: digest.zxid.get(),
+            digest: digest.digest,
+            records: digest.records,
+        }))
+    }
+}
+
+fn parse_marker(marker: u64) -> Result<NonZeroU64, Status> {
+    NonZeroU64::new(marker).ok_or_else(|| Status::invalid_argument("a digest marker must not be 0"))
+}

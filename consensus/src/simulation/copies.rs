@@ -1,0 +1,93 @@
+//! Copies and restores the disks of simulated machines, and checks that one history is served.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::cluster::{RunningMember, SimCluster};
+use crate::log::simulated::SimLogDisk;
+use crate::state::simulated::SimStateDisk;
+
+/// The interval at which the histories of serving members are compared.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The disks of a machine at one moment, as a snapshot of its volume has them.
+pub(super) struct DiskCopy {
+    id: u64,
+    log: SimLogDisk,
+    state: SimStateDisk,
+}
+
+impl SimCluster {
+    /// Copies the disks of a machine, which may run.
+    pub(super) fn copy_disks(&self, machine: u64) -> DiskCopy {
+        self.checker.allow_copies();
+        let id = self.sim_members.lock()[&machine].id;
+        let copy = DiskCopy { id, log: SimLogDisk::new(false), state: SimStateDisk::new() };
+        copy.log.copy_from(&self.log(machine));
+        copy.state.copy_from(&self.state(machine));
+        copy
+    }
+
+    /// Stops a machine, and gives it the disks and the id of a copy.
+    pub(super) fn restore_disks(&self, machine: u64, copy: &DiskCopy) {
+        self.checker.record_fault("disks restored", &[machine, copy.id]);
+        self.crash(machine);
+        self.sim_members.lock().get_mut(&machine).expect("the machine exists").id = copy.id;
+        self.log(machine).copy_from(&copy.log);
+        self.log(machine).crash(&self.rng);
+        self.state(machine).copy_from(&copy.state);
+        self.state(machine).crash(&self.rng, None);
+    }
+
+    /// Does what `corral recover --even-if-well` and a restart do.
+    pub(super) fn recover(self: &Arc<Self>, machine: u64) {
+        self.crash(machine);
+        self.log(machine).recover();
+        self.state(machine).replace();
+        self.start_after(machine, Duration::ZERO);
+    }
+
+    /// Restarts an outvoted member as its process would, and returns whether it was one. Without
+    /// copies, each report of a difference is a false alarm.
+    pub(super) fn check_history(self: &Arc<Self>, machine: u64, running: &RunningMember) -> bool {
+        let status = running.consensus.status().borrow().clone();
+        if (status.members_differ() || status.majority_lost)
+            && !self.checker.has_copies()
+            && self.bug.is_none()
+        {
+            self.checker.report_violation(&format!("false alarm on member {machine}: {status:?}"));
+        }
+        if status.outvoted {
+            self.checker.record("histories set aside", &[machine]);
+            self.recover(machine);
+        }
+        status.outvoted
+    }
+}
+
+/// Checks that the members that serve under one leader have one history.
+pub(super) async fn check_one_history(cluster: Arc<SimCluster>) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let leadership = |running: &RunningMember| {
+            let status = running.consensus.status().borrow().clone();
+            status
+                .leader
+                .zip(status.members.get(&status.leader?).cloned())
+                .map(|leader| (leader, status.term))
+        };
+        let running = cluster.all_running();
+        let serving: Vec<_> = running
+            .iter()
+            .filter(|(_, it)| it.serves())
+            .map(|(machine, it)| (*machine, leadership(it)))
+            .collect();
+        for (at, (one, leader)) in serving.iter().enumerate() {
+            for (other, _) in serving[..at].iter().filter(|(_, other)| other == leader) {
+                cluster.checker.check_same_history(*one, *other);
+            }
+        }
+    }
+}

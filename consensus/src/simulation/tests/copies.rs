@@ -1,0 +1,270 @@
+//! Machines start from old copies of their disks, and clones run beside their originals.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::Machine;
+use proto::MemberId;
+use tokio::time::{Instant, sleep};
+
+use super::scenario::{
+    TIMEOUT, all_serve, all_votes_recovered, commits_within, ensemble, leader, others, start,
+    start_at_newest_level, status, wait_for_status, write,
+};
+use crate::runtime::injected_bugs::Bug;
+use crate::runtime::invariant_checker::InvariantChecker;
+use crate::runtime::rng::SimRng;
+use crate::simulation::client_connection::SessionClient;
+use crate::simulation::cluster::{RunningMember, SimCluster};
+use crate::simulation::copies::{DiskCopy, check_one_history};
+use crate::simulation::faults::{FaultSchedule, end_faults};
+use crate::simulation::run::{SimResult, record_run, runtime, supervise};
+use crate::simulation::seed_runner::{run_seed, run_seeds};
+use crate::simulation::workload::NoWorkload;
+
+/// How long a test watches for a forbidden event.
+const OBSERVATION_TIME: Duration = Duration::from_secs(5);
+
+/// A machine that no file names.
+const SPARE: u64 = 6;
+
+/// Returns the leader too.
+async fn start_three(bug: Option<Bug>) -> (Arc<SimCluster>, u64) {
+    let cluster = ensemble(bug, 3, 0);
+    let members = start_at_newest_level(&cluster).await;
+    all_votes_recovered(&cluster).await;
+    supervise(cluster.clone());
+    let leader = leader(&cluster, &members).await;
+    (cluster, leader)
+}
+
+fn serves(cluster: &SimCluster, machine: u64) -> bool {
+    cluster.running(machine).is_some_and(|running| running.serves())
+}
+
+/// Members 1 and 2 return to older copies, and write. Member 3 is down, after this many elections.
+async fn leave_third_with_another_history(elections: u64) -> Arc<SimCluster> {
+    let (cluster, _) = start_three(None).await;
+    let copies = [1, 2].map(|member| (member, cluster.copy_disks(member)));
+    for _ in 0..elections {
+        let old = leader(&cluster, &[1, 2, 3]).await;
+        cluster.crash(old);
+        write(&cluster, others(old).0).await;
+        start(&cluster, [old]);
+    }
+    write(&cluster, 3).await;
+    all_serve(&cluster, &[1, 2, 3]).await;
+    sleep(Duration::from_secs(1)).await;
+    write(&cluster, 3).await;
+    cluster.crash(3);
+    copies.iter().for_each(|(member, copy)| cluster.restore_disks(*member, copy));
+    start(&cluster, [1, 2]);
+    write(&cluster, 1).await;
+    cluster
+}
+
+#[test]
+fn history_of_the_majority_prevails_also_over_a_later_term() {
+    for elections in [0, 1, 3] {
+        runtime().block_on(async {
+            let cluster = leave_third_with_another_history(elections).await;
+            let before = status(&cluster, 1);
+            start(&cluster, [3]);
+            all_serve(&cluster, &[1, 2, 3]).await;
+            assert_eq!(
+                cluster.checker.counts().1.get("histories set aside"),
+                Some(&1),
+                "{elections} elections"
+            );
+            assert_eq!(status(&cluster, 1).term, before.term, "the leader was disturbed");
+            for member in 1..=3 {
+                wait_for_status(&cluster, member, "knows no difference", |it| !it.members_differ()).await;
+            }
+        });
+    }
+}
+
+#[test]
+fn two_histories_without_a_majority_elect_nobody_and_say_why() {
+    for elections in [0, 3] {
+        runtime().block_on(async {
+            let cluster = leave_third_with_another_history(elections).await;
+            cluster.crash(1);
+            cluster.crash(2);
+            start(&cluster, [1, 3]);
+            sleep(OBSERVATION_TIME).await;
+            assert!(!serves(&cluster, 1) && !serves(&cluster, 3));
+            assert!(status(&cluster, 1).members_differ() || status(&cluster, 3).members_differ());
+            assert!(!cluster.checker.has_recorded("histories set aside"));
+            start(&cluster, [2]);
+            all_serve(&cluster, &[1, 2, 3]).await;
+        });
+    }
+}
+
+/// Whether the ensemble serves after the leader and a follower have lost their disks.
+async fn serves_without_two_disks(bug: Option<Bug>) -> bool {
+    let (cluster, first) = start_three(bug).await;
+    let (second, survivor) = others(first);
+    cluster.checker.allow_copies();
+    cluster.crash(survivor);
+    write(&cluster, first).await;
+    for member in [first, second] {
+        cluster.crash(member);
+        cluster.wipe_disks(member);
+    }
+    start(&cluster, 1..=3);
+    sleep(OBSERVATION_TIME).await;
+    let serves = serves(&cluster, survivor);
+    assert_ne!(status(&cluster, first).majority_lost, serves);
+    serves
+}
+
+#[test]
+fn majority_of_new_logs_waits_for_the_operator() {
+    assert!(!runtime().block_on(serves_without_two_disks(None)));
+    assert!(runtime().block_on(serves_without_two_disks(Some(Bug::LostMajorityIgnored))));
+}
+
+/// Whether a clone of the leader commits with one follower, while the original does so with the
+/// other. All files are the same, so the name of the member leads to the original.
+async fn clone_forms_a_quorum(bug: Option<Bug>) -> bool {
+    let (cluster, original) = start_three(bug).await;
+    cluster.restore_disks(SPARE, &cluster.copy_disks(original));
+    let follower = others(original).0;
+    cluster.partition(&BTreeSet::from([follower, SPARE]));
+    // The follower would not win, and the clone stands again and again.
+    let raft = cluster.running(follower).unwrap().consensus.member.raft().unwrap();
+    cluster.running(follower).unwrap().consensus.member.election.eligibility.set_excluded(&raft, true);
+    start(&cluster, [SPARE]);
+    sleep(Duration::from_millis(100)).await;
+    commits_within(&cluster, &[SPARE], OBSERVATION_TIME).await
+}
+
+#[test]
+fn clone_that_no_member_calls_wins_no_election() {
+    assert!(!runtime().block_on(clone_forms_a_quorum(None)));
+    assert!(runtime().block_on(clone_forms_a_quorum(Some(Bug::CloneAdmitted))));
+}
+
+/// Opens sessions on all members that serve. Their answers are not checked, because restored disks
+/// lose writes.
+async fn keep_writing(cluster: Arc<SimCluster>) {
+    for number in 1_000_000.. {
+        sleep(cluster.rng.millis(1..150)).await;
+        if cluster.is_over() {
+            return;
+        }
+        if let Some(running) =
+            cluster.running(cluster.rng.in_range(1..cluster.size + 1)).filter(RunningMember::serves)
+        {
+            let cluster = cluster.clone();
+            tokio::spawn(async move {
+                SessionClient::new(number, 2_000).connect(&cluster, running).await.is_ok()
+            });
+        }
+    }
+}
+
+/// Restores one, two or all machines from copies of any age, and may start a clone.
+async fn simulate_copies(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>) {
+    let rng = SimRng::new(seed);
+    let cluster = SimCluster::new(rng.clone(), checker, bug, true, Arc::new(NoWorkload));
+    let members = start_at_newest_level(&cluster).await;
+    all_votes_recovered(&cluster).await;
+    supervise(cluster.clone());
+    tokio::spawn(check_one_history(cluster.clone()));
+    tokio::spawn(keep_writing(cluster.clone()));
+    let faults = FaultSchedule::new(&rng, true).with_own_names();
+    let mut copies: BTreeMap<u64, Vec<DiskCopy>> = BTreeMap::new();
+    for _ in 0..rng.in_range(1..4) {
+        for member in &members {
+            copies.entry(*member).or_default().push(cluster.copy_disks(*member));
+            sleep(rng.millis(0..400)).await;
+        }
+        if rng.chance(600) {
+            faults.inject(&cluster, rng.millis(200..2_000)).await;
+        }
+        let any_copy = |member: u64| {
+            &copies[&member][usize::try_from(rng.in_range(0..copies[&member].len() as u64)).unwrap()]
+        };
+        let mut order = members.clone();
+        order.sort_by_cached_key(|_| rng.next_u64());
+        let (restored, others) = order.split_at(rng.choose(&[1, 2, order.len()]));
+        restored.iter().for_each(|member| cluster.restore_disks(*member, any_copy(*member)));
+        others.iter().filter(|_| rng.chance(600)).for_each(|member| cluster.crash(*member));
+        order.iter().for_each(|member| cluster.start_after(*member, rng.millis(0..3_000)));
+        if rng.chance(300) {
+            cluster.restore_disks(cluster.size, any_copy(order[0]));
+            cluster.start_later(cluster.size);
+        }
+        sleep(rng.millis(1_000..5_000)).await;
+    }
+    end_faults(&cluster);
+    wait_for_service_or_advice(&cluster, &members).await;
+}
+
+/// Waits until all members serve with one state, or until the operator must choose a history.
+async fn wait_for_service_or_advice(cluster: &Arc<SimCluster>, members: &[u64]) {
+    let mut waits_since = Instant::now();
+    while !cluster.checker.has_violation() {
+        sleep(Duration::from_millis(100)).await;
+        if members.iter().all(|member| serves(cluster, *member)) {
+            cluster.finish();
+            let digests = || {
+                members
+                    .iter()
+                    .filter_map(|it| cluster.running(*it))
+                    .map(|it| it.consensus.read(Machine::digest))
+            };
+            if digests().collect::<BTreeSet<u64>>().len() == 1 {
+                return cluster.checker.record("ends in service", &[]);
+            }
+        }
+        if waits_since.elapsed() < TIMEOUT {
+            continue;
+        }
+        if let Some(replaced) = members.iter().find(|member| is_replaced(cluster, **member)) {
+            cluster.checker.record("old copies recovered", &[*replaced]);
+            cluster.recover(*replaced);
+            waits_since = Instant::now();
+            continue;
+        }
+        let statuses: Vec<_> = members.iter().map(|member| status(cluster, *member)).collect();
+        let has_advice = statuses.iter().any(|it| it.majority_lost || !it.other_history.is_empty());
+        if has_advice && statuses.iter().all(|it| !it.recovered) {
+            return cluster.checker.record("ends with advice", &[]);
+        }
+        cluster.checker.report_violation(&format!("neither service nor advice: {statuses:?}"));
+    }
+}
+
+/// Whether a peer knows a later log of this member. Its log then names `corral recover`.
+fn is_replaced(cluster: &SimCluster, member: u64) -> bool {
+    let known = |running: &RunningMember| {
+        running.consensus.member.sync_check.peers.identity().incarnations.of(MemberId::new(member))
+    };
+    let running = cluster.all_running();
+    let own = running.get(&member).map(known);
+    running.iter().any(|(machine, it)| *machine != cluster.size && Some(known(it)) > own)
+}
+
+fn run_copies(seed: u64, bug: Option<Bug>) -> Result<SimResult, String> {
+    run_seed(seed, "simulate SIMULATION=old_copies", |verbose| {
+        record_run(verbose, async |checker| simulate_copies(seed, checker, bug).await)
+    })
+}
+
+#[test]
+fn old_copies_and_clones_leave_one_history() {
+    run_seeds(30, &|seed| run_copies(seed, None));
+}
+
+#[test]
+fn oracle_finds_a_history_that_is_not_checked() {
+    let has_two_histories = |failure: String| failure.contains("serve in one ensemble");
+    assert!(
+        (0..100).any(|seed| run_copies(seed, Some(Bug::HistoryNotChecked)).is_err_and(has_two_histories))
+    );
+}

@@ -1,0 +1,54 @@
+//! Remembers where the installed member keeps its data, so that it never begins with an empty tree
+//! because a file or a disk is missing.
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use consensus::offline::DataDirs;
+use node::config::Config;
+
+/// The folder of the service. It outlives ZooKeeper's package and any `dataDir` elsewhere.
+const SERVICE_DIR: &str = "/var/lib/corral";
+
+/// The file with the `dataDir` of the last start.
+pub(super) struct LastDataDir(PathBuf);
+
+impl LastDataDir {
+    pub(super) fn of_this_host() -> Self {
+        let named = std::env::var("STATE_DIRECTORY").ok();
+        let folder = named.as_deref().and_then(|folders| folders.split(':').next()).unwrap_or(SERVICE_DIR);
+        Self(Path::new(folder).join("last-data-dir"))
+    }
+
+    /// Checks a member that is about to start.
+    ///
+    /// # Errors
+    /// The advice for one that has had data, and has none now. A member of an ensemble may have a
+    /// new disk, which its peers fill, so there only data in another place counts.
+    pub(super) fn check(&self, config: &Config) -> Result<(), String> {
+        let Ok(text) = fs::read_to_string(&self.0) else { return Ok(()) };
+        let last = Path::new(text.trim_end_matches('\n'));
+        let is_alone = config.consensus.members.len() + config.consensus.observers.len() == 1;
+        if DataDirs::of(&config.consensus).exist() || !(is_alone || last.join("state").exists()) {
+            return Ok(());
+        }
+        Err(format!(
+            "this host has had data in {}, and there is none in {}: correct `dataDir`, mount its disk, or move the \
+             data. To start without it, delete {}",
+            last.display(),
+            config.consensus.data_dir.display(),
+            self.0.display()
+        ))
+    }
+
+    /// Records the folder of a member that has opened its data.
+    pub(super) fn record(&self, data_dir: &Path) {
+        let text = format!("{}\n", std::path::absolute(data_dir).unwrap_or_default().display());
+        if fs::read_to_string(&self.0).is_ok_and(|known| known == text) {
+            return;
+        }
+        // A host without the package has no such folder.
+        if let Err(error) = fs::write(&self.0, text) {
+            tracing::debug!(file = %self.0.display(), %error, "the place of the data is not recorded");
+        }
+    }
+}

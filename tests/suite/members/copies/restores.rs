@@ -1,0 +1,114 @@
+//! Restores machines from snapshots of their disks.
+
+use std::fs;
+use std::path::PathBuf;
+
+use harness::op::flags::PERSISTENT;
+use harness::{Ensemble, EnsembleOptions, Op, output_text, run_corral, wait};
+
+use super::{copy, create, data_dir, run_on, take_snapshot, tree, wait_until_served};
+
+/// Members 1 and 2 return to snapshots from before `/lost`, and go on without member 3.
+fn restore_majority(options: EnsembleOptions) -> Ensemble {
+    let mut ensemble = Ensemble::start_voting(&options.with_admin());
+    create(&ensemble, 1, "/kept");
+    let snapshots = [1, 2].map(|id| take_snapshot(&mut ensemble, id, "snapshot"));
+    create(&ensemble, 3, "/lost");
+    create(&ensemble, 3, "/lost-too");
+    ensemble.kill_all();
+    for (id, snapshot) in (1..).zip(snapshots) {
+        copy(&snapshot, &data_dir(&ensemble, id));
+        ensemble.start_member(id);
+    }
+    create(&ensemble, 1, "/new");
+    ensemble
+}
+
+#[test]
+fn newest_snapshot_that_boots_last_keeps_its_writes_aside_and_serves_the_tree_of_the_others() {
+    // With a short log, the leader has long purged the entries in which the histories differ.
+    let short_log = EnsembleOptions::members(3).with_config_line("snapCount=10\ncorral.logKeep=1");
+    for (options, further_writes) in [(EnsembleOptions::members(3), 0), (short_log, 30)] {
+        let mut ensemble = restore_majority(options);
+        for number in 0..further_writes {
+            create(&ensemble, 1, &format!("/new/{number}"));
+        }
+        ensemble.start_member(3);
+        assert_eq!(tree(&ensemble, 3), ["kept", "new"]);
+        assert_eq!(ensemble.compare_digests(), Ok(()));
+        ensemble.wait_for_line(3, &["ERROR", "a majority has another history"]);
+
+        ensemble.wait_for_metric(3, "corral_histories_aside", 1);
+        let status = ensemble.wait_for_verdict(1, &["status"], "degraded").to_string();
+        assert!(status.contains("Member 3 has moved a history aside"), "{status}");
+        let aside = history_aside(&ensemble, 3);
+        let inspected = output_text(&run_corral(&["inspect", "state", aside.to_str().unwrap()]));
+        assert!(inspected.contains("/lost"), "{inspected}");
+        fs::remove_dir_all(aside).unwrap();
+        ensemble.wait_for_verdict(1, &["status"], "healthy");
+    }
+}
+
+#[test]
+fn different_histories_show_everywhere_until_a_majority_cures_them() {
+    let mut ensemble = restore_majority(EnsembleOptions::members(3));
+    ensemble.kill_all();
+    ensemble.start_member(1);
+    ensemble.start_member(3);
+    // The later term lets only member 1 stand, so it finds the difference.
+    ensemble.wait_for_line(1, &["ERROR", "different histories", "corral recover"]);
+    let status = ensemble.wait_for_verdict(3, &["status"], "unavailable").to_string();
+    assert!(status.contains("Member 1 has another history than member 3"), "{status}");
+    let health = output_text(&run_corral(&["health", &ensemble.address(1).to_string()]));
+    assert!(health.contains("members 1 and 3 have different histories"), "{health}");
+    let metrics = format!("http://{}/metrics", ensemble.admin_address(1).unwrap());
+    let has_alarm = |value: u8| {
+        let page = output_text(&std::process::Command::new("curl").args(["-s", &metrics]).output().unwrap());
+        page.lines().any(|line| line.starts_with(&format!("corral_members_differ {value}"))).then_some(())
+    };
+    wait::until("the metric showed the difference", || has_alarm(1));
+
+    ensemble.start_member(2);
+    assert_eq!(tree(&ensemble, 3), ["kept", "new"]);
+    wait::until("the metric was cleared", || has_alarm(0));
+}
+
+#[test]
+fn last_write_of_an_idle_ensemble_is_kept_aside_and_can_be_served_again() {
+    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+    let mut client = ensemble.open(3);
+    let snapshots = [1, 2].map(|id| take_snapshot(&mut ensemble, id, "snapshot"));
+    assert_eq!(client.call(&Op::create("/only", b"", PERSISTENT)).err, 0);
+    let newest = wait::until("the disk had the commit", || {
+        let snapshot = take_snapshot(&mut ensemble, 3, "snapshot");
+        let listed = output_text(&run_corral(&["inspect", "transactions", snapshot.to_str().unwrap()]));
+        (listed.contains("/only") && !listed.contains("xpire")).then_some(snapshot)
+    });
+    ensemble.kill_all();
+    for (id, snapshot) in (1..).zip(snapshots) {
+        copy(&snapshot, &data_dir(&ensemble, id));
+        ensemble.start_member(id);
+    }
+    wait_until_served(&ensemble, 1);
+    copy(&newest, &data_dir(&ensemble, 3));
+    ensemble.start_member(3);
+    wait_until_served(&ensemble, 3);
+    ensemble.wait_for_metric(3, "corral_histories_aside", 1);
+
+    let mut reader = Ensemble::prepare(&EnsembleOptions::members(1));
+    copy(&history_aside(&ensemble, 3), &data_dir(&reader, 1));
+    fs::write(data_dir(&reader, 1).join("myid"), "3").unwrap();
+    run_on(
+        &reader,
+        1,
+        &["recover", "--force-new-ensemble", "--accept-data-loss", "--zxids-above=0x700000009"],
+    );
+    reader.start_all();
+    assert_eq!(tree(&reader, 1), ["only"]);
+    assert_eq!(create(&reader, 1, "/next") >> 32, 8);
+}
+
+fn history_aside(ensemble: &Ensemble, id: usize) -> PathBuf {
+    let mut entries = fs::read_dir(data_dir(ensemble, id)).unwrap().map(|entry| entry.unwrap().path());
+    entries.find(|path| path.to_str().unwrap().contains("/diverged-")).unwrap()
+}

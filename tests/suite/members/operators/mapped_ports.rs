@@ -1,0 +1,27 @@
+//! Names a member by a client port that is published under another number.
+
+use harness::relay::Relay;
+use harness::{Ensemble, EnsembleOptions, output_text, run_corral};
+
+#[test]
+fn command_by_a_mapped_port_does_not_reach_another_ensemble() {
+    let mut other = Ensemble::prepare(&EnsembleOptions::members(1).with_admin());
+    other.append_config_line(1, "admin.serverAddress=127.0.0.1");
+    // The AdminServer of the container has the same port at another address.
+    let mut container = Ensemble::prepare(&EnsembleOptions::members(1).with_admin());
+    let port = other.admin_address(1).unwrap().port();
+    container.append_config_line(1, &format!("admin.serverAddress=127.0.0.2\nadmin.serverPort={port}"));
+    other.start_all();
+    container.start_all();
+    let mapped = Relay::to(container.address(1)).unwrap();
+    let backup = other.directory(1).join("backup").display().to_string();
+    for command in [&["backup", &backup][..], &["status"], &["digest"], &["level"]] {
+        let output = run_corral(&[command, &["--server", &mapped.address().to_string()]].concat());
+        assert!(
+            !output.status.success() && output_text(&output).contains("belongs to another server"),
+            "{output:?}"
+        );
+    }
+    let mapped = Relay::to(other.address(1)).unwrap();
+    assert!(run_corral(&["status", "--server", &mapped.address().to_string()]).status.success());
+}
