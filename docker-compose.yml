@@ -23,10 +23,10 @@ x-environment: &environment
   ZOO_INIT_LIMIT: "10"
   ZOO_SYNC_LIMIT: "5"
   ZOO_4LW_COMMANDS_WHITELIST: srvr,ruok,stat,mntr,conf,isro,envi
-  # A published port is not localhost to the member. `corral.adminHosts` makes it check the host
-  # name of every request, so that no web page reaches it through a browser.
-  ZOO_CFG_EXTRA: admin.serverAddress=0.0.0.0 corral.adminHosts=localhost
 
+# A published port is not localhost to the member. `corral.adminHosts` makes it check the host name
+# of every request, so that no web page reaches it through a browser. Each AdminServer has one port
+# inside and outside, because commands ask a member for that port.
 services:
   corral1:
     <<: *member
@@ -35,29 +35,38 @@ services:
       context: .
       dockerfile: deploy/docker/Dockerfile
     hostname: corral1
-    ports: ["${CORRAL_ADDRESS:-127.0.0.1}:${CORRAL_PORT_1:-2181}:2181", "127.0.0.1:${CORRAL_CONSOLE_PORT_1:-8080}:8080"]
+    ports:
+      - "${CORRAL_ADDRESS:-127.0.0.1}:${CORRAL_PORT_1:-2181}:2181"
+      - "127.0.0.1:${CORRAL_CONSOLE_PORT_1:-8080}:${CORRAL_CONSOLE_PORT_1:-8080}"
     volumes: ["data1:/data", "log1:/datalog"]
     environment:
       <<: *environment
       ZOO_MY_ID: "1"
+      ZOO_CFG_EXTRA: admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=${CORRAL_CONSOLE_PORT_1:-8080}
 
   corral2:
     <<: *member
     hostname: corral2
-    ports: ["${CORRAL_ADDRESS:-127.0.0.1}:${CORRAL_PORT_2:-2182}:2181", "127.0.0.1:${CORRAL_CONSOLE_PORT_2:-8081}:8080"]
+    ports:
+      - "${CORRAL_ADDRESS:-127.0.0.1}:${CORRAL_PORT_2:-2182}:2181"
+      - "127.0.0.1:${CORRAL_CONSOLE_PORT_2:-8081}:${CORRAL_CONSOLE_PORT_2:-8081}"
     volumes: ["data2:/data", "log2:/datalog"]
     environment:
       <<: *environment
       ZOO_MY_ID: "2"
+      ZOO_CFG_EXTRA: admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=${CORRAL_CONSOLE_PORT_2:-8081}
 
   corral3:
     <<: *member
     hostname: corral3
-    ports: ["${CORRAL_ADDRESS:-127.0.0.1}:${CORRAL_PORT_3:-2183}:2181", "127.0.0.1:${CORRAL_CONSOLE_PORT_3:-8082}:8080"]
+    ports:
+      - "${CORRAL_ADDRESS:-127.0.0.1}:${CORRAL_PORT_3:-2183}:2181"
+      - "127.0.0.1:${CORRAL_CONSOLE_PORT_3:-8082}:${CORRAL_CONSOLE_PORT_3:-8082}"
     volumes: ["data3:/data", "log3:/datalog"]
     environment:
       <<: *environment
       ZOO_MY_ID: "3"
+      ZOO_CFG_EXTRA: admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=${CORRAL_CONSOLE_PORT_3:-8082}
 
 volumes:
   data1:

@@ -173,9 +173,18 @@ groups:
         annotations:
           summary: "The members of {{ $labels.job }} have different data"
           action: >-
-            Run `corral digest`, and repair the members in the minority with
-            `corral recover --even-if-well`. See "Problems" in docs/upgrades.md. The alert ends when
-            {{ $labels.instance }} restarts, or with its next hourly comparison as the leader.
+            `corral status` names the members and the command. See "Compare members" and "Restore
+            machines from snapshots" in docs/operations.md. The alert ends when they are equal again.
+
+      - alert: CorralHistorySetAside
+        expr: corral_histories_aside > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} had writes that the ensemble has lost"
+          action: >-
+            Disks of other members were restored from copies. Read the directory `diverged-*` in
+            `dataDir` with `corral inspect state`, write again what is needed, and delete it.
 
       - alert: CorralZooKeeperServesAgain
         expr: max by (job) (corral_zookeeper_serves) == 1

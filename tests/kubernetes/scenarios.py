@@ -83,17 +83,14 @@ def member_down(zk: Release) -> None:
         wait_until("member 1 was unready", lambda: not zk.pods()["zk-corral-0"][1])
         assert "only 2 of 3 voters are in sync" in zk.refuses("config=maxClientCnxns=99")
 
-    # No job guards this command. Its first restart takes the majority away until DNS has the new
-    # address, which can outlast the clients' sessions.
-    before = zk.pods()
-    zk.kubectl("rollout", "restart", "statefulset/zk-corral")
-    wait_until(
-        "the new pod named the cause", lambda: "member 1 does not answer" in zk.kubectl("get", "events")
-    )
-    zk.kubectl("rollout", "status", "statefulset/zk-corral", "--timeout=20s", fails=True)
-    assert zk.pods()["zk-corral-1"] == before["zk-corral-1"]
-    run(*sandbox, "up")
-    zk.kubectl("rollout", "status", "statefulset/zk-corral", "--timeout=5m")
+        # No job guards this command, so the first pod to end must wait by itself.
+        before = zk.pods()
+        zk.kubectl("rollout", "restart", "statefulset/zk-corral")
+        zk.kubectl("rollout", "status", "statefulset/zk-corral", "--timeout=45s", fails=True)
+        assert all(uid == before[name][0] for name, (uid, _) in zk.pods().items())
+        zk.corral("create", "/written-meanwhile", pod=2)
+        run(*sandbox, "up")
+        zk.kubectl("rollout", "status", "statefulset/zk-corral", "--timeout=5m")
 
 
 def network_of(address: str) -> Path:

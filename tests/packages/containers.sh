@@ -24,5 +24,6 @@ packages=$(dirname "$binary")/packages
     tests/packages/render-chart.sh >/dev/null
 } >&2
 debian=$(tests/packages/debian-image.sh)
+zookeeper=$(tests/packages/debian-image.sh zookeeperd)
 printf 'export %s=%q\n' CORRAL_IMAGE corral:under-test CORRAL_ZKCLI_IMAGE corral:zkcli-under-test \
-    CORRAL_DEBIAN_IMAGE "$debian" CORRAL_PACKAGES "$packages"
+    CORRAL_DEBIAN_IMAGE "$debian" CORRAL_DEBIAN_ZOOKEEPER_IMAGE "$zookeeper" CORRAL_PACKAGES "$packages"

@@ -1,20 +1,22 @@
 #!/usr/bin/env bash
 # Creates a container image of a bare Debian 12 with systemd and rpm, once, and prints its name.
+# Usage: debian-image.sh [FURTHER_PACKAGE]
 set -euo pipefail
 
-image=corral-test-debian:12
-archive=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/debian-12.tar
-if ! docker image inspect $image >/dev/null 2>&1; then
+image=corral-test-debian:12${1:+-$1}
+archive=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/debian-12${1:+-$1}.tar
+if ! docker image inspect "$image" >/dev/null 2>&1; then
     if [ ! -e "$archive" ]; then
         root=()
         [ "$(id -u)" = 0 ] || root=(sudo)
         folder=$(mktemp -d)
         trap '"${root[@]}" rm -rf --one-file-system "$folder"' EXIT
-        "${root[@]}" /usr/sbin/debootstrap --variant=minbase --include=systemd,rpm bookworm "$folder/system" >&2
+        "${root[@]}" /usr/sbin/debootstrap --variant=minbase --include="systemd,rpm${1:+,$1}" bookworm \
+            "$folder/system" >&2
         mkdir -p "$(dirname "$archive")"
         "${root[@]}" tar --create --directory "$folder/system" --exclude '*.deb' . >"$archive.part"
         mv "$archive.part" "$archive"
     fi
-    docker import "$archive" $image >&2
+    docker import "$archive" "$image" >&2
 fi
-echo $image
+echo "$image"

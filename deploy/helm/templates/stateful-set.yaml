@@ -1,4 +1,6 @@
 {{- $values := .Values -}}
+{{- $ports := include "corral.ports" . | fromJson -}}
+{{- $waits := and .Values.rollout.waitForVoters (empty .Values.migrateFrom) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -21,7 +23,7 @@ spec:
       annotations: {{ merge (include "corral.annotations" . | fromYaml) .Values.podAnnotations | toJson }}
     spec:
       {{- include "corral.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 15
+      terminationGracePeriodSeconds: {{ $waits | ternary 600 15 }}
       {{- $affinity := deepCopy .Values.affinity }}
       {{- if eq .Values.spread "OnePerNode" }}
       {{- $key := "requiredDuringSchedulingIgnoredDuringExecution" }}
@@ -47,16 +49,34 @@ spec:
           {{- include "corral.container" . | nindent 10 }}
           resources: {{ toJson .Values.resources }}
           {{- $action := empty .Values.migrateFrom | ternary "serve" "migrate --from /conf/old.cfg" }}
-          command: [sh, -c, "ZOO_MY_ID=$((${HOSTNAME##*-} + 1)) exec corral {{ $action }}"]
+          command: [sh, -c, "rm -f /data/leaving; ZOO_MY_ID=$((${HOSTNAME##*-} + 1)) exec corral {{ $action }}"]
           env: {{- include "corral.env" . | nindent 12 }}
           ports:
-            {{- range $name, $port := include "corral.ports" . | fromJson }}
+            {{- range $name, $port := $ports }}
             - { name: {{ $name }}, containerPort: {{ $port }} }
             {{- end }}
           lifecycle:
-            # The Service drops the pod first, so that its clients reconnect to other members.
+            # The member keeps its vote while another voter is down. That is useless if it does not
+            # serve, or if all members end, as in a restore: then the Service has no pod left.
+            # The last pause lets the Service drop the pod, so that its clients go to other members.
             preStop:
-              exec: { command: [sleep, "3"] }
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    {{- if $waits }}
+                    touch /data/leaving
+                    failures=0
+                    until corral health --in-sync=all || [ $failures -ge 5 ]; do
+                      failures=$((failures + 1))
+                      if corral health && corral health {{ include "corral.name" . }}-client:{{ $ports.secure | default $ports.client }}; then
+                        failures=0
+                      fi
+                      sleep 2
+                    done
+                    {{- end }}
+                    sleep 3
           {{- /* The client port is closed while a member follows ZooKeeper. */}}
           {{- if not .Values.migrateFrom }}
           startupProbe:
@@ -79,6 +99,7 @@ spec:
                 - -c
                 - |
                   {{- if .Values.rollout.waitForVoters }}
+                  [ ! -e /data/leaving ] || exit
                   if [ "$(cat /data/ready-revision 2>/dev/null)" != "$REVISION" ]; then
                     corral health --in-sync=all || exit
                     echo "$REVISION" >/data/ready-revision

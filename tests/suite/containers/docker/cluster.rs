@@ -19,6 +19,7 @@ pub(crate) struct Cluster {
     project: String,
     /// Client addresses of the members.
     pub(crate) addresses: Vec<SocketAddr>,
+    consoles: Vec<SocketAddr>,
     image_file: PathBuf,
     _ports: PortRange,
 }
@@ -28,12 +29,13 @@ impl Cluster {
         let mut ports = PortRange::reserve().unwrap_or_else(|error| panic!("{error:#}"));
         let mut address = |_| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.take().expect("a free port")));
         let addresses = SERVICES.iter().map(&mut address).collect();
+        let consoles = SERVICES.iter().map(&mut address).collect();
         let project = format!("corral-test-{}", std::process::id());
         let image_file = scratch_directory().join(format!("{project}.yml"));
         let image = |name: &&str| format!("  {name}:\n    image: {}\n", prepared("CORRAL_IMAGE"));
         let services: String = SERVICES.iter().map(image).collect();
         std::fs::write(&image_file, format!("services:\n{services}")).expect("write a compose file");
-        let cluster = Self { project, addresses, image_file, _ports: ports };
+        let cluster = Self { project, addresses, consoles, image_file, _ports: ports };
         run_successfully(cluster.compose().args(["up", "--detach", "--no-build"]));
         cluster
     }
@@ -42,10 +44,9 @@ impl Cluster {
         let mut command = compose_command().expect("`docker compose` or `docker-compose` is installed");
         command.arg("--project-name").arg(&self.project).arg("--file").arg(root().join("docker-compose.yml"));
         command.arg("--file").arg(&self.image_file);
-        for (address, index) in self.addresses.iter().zip(1..) {
+        for ((address, console), index) in self.addresses.iter().zip(&self.consoles).zip(1..) {
             command.env(format!("CORRAL_PORT_{index}"), address.port().to_string());
-            // Docker chooses a free port.
-            command.env(format!("CORRAL_CONSOLE_PORT_{index}"), "0");
+            command.env(format!("CORRAL_CONSOLE_PORT_{index}"), console.port().to_string());
         }
         command
     }

@@ -7,9 +7,9 @@ mod manifests;
 use std::time::Instant;
 
 use cluster::Cluster;
-use harness::Load;
 use harness::containers::docker;
 use harness::load_check::check_load;
+use harness::{Load, output_text, run_corral};
 
 /// A fault of one container.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +53,10 @@ fn containers_survive_kills_pauses_partitions_and_volume_loss() {
     let cluster = Cluster::up();
     cluster.wait_until_serving();
     log("three containers serve");
+    for address in &cluster.addresses {
+        let status = run_corral(&["status", "--server", &address.to_string()]);
+        assert!(output_text(&status).contains("leads"), "{status:?}");
+    }
     let load = Load::start(&cluster.addresses, 3);
     load.wait_for_progress(30);
 

@@ -1,7 +1,8 @@
 //! Renders the chart, and runs its pods as containers. `tests/kubernetes` uses a real cluster.
 
 use std::fs;
-use std::process::Command;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
 
 use harness::containers::{Container, Network, docker, root, run_successfully};
 use harness::load_check::check_load;
@@ -150,6 +151,7 @@ fn rollout_under_load_loses_no_write() {
             name,
             "--network-alias",
             SERVICE,
+            "--network-alias=zk-corral-client",
             &alias,
             &config,
             &servers,
@@ -177,6 +179,23 @@ fn rollout_under_load_loses_no_write() {
             wait_until_ready(pod);
         }
     }
+
+    // `kubectl rollout restart` begins with the last pod, although the first one is down.
+    docker(&["stop", &pods[0].0]);
+    let hook = command(&member["lifecycle"]["preStop"]["exec"]);
+    let mut leaving =
+        Command::new("docker").args(["exec", &pods[2].0]).args(hook).stderr(Stdio::piped()).spawn().unwrap();
+    let mut reasons = BufReader::new(leaving.stderr.take().unwrap()).lines().map(Result::unwrap);
+    // More rounds than a hook takes that gives up.
+    assert!(
+        reasons.by_ref().filter(|line| line.contains("not in sync")).nth(7).is_some(),
+        "the hook has ended"
+    );
+    load.wait_for_progress(100);
+    docker(&["start", &pods[0].0]);
+    reasons.for_each(drop);
+    assert!(leaving.wait().unwrap().success());
+    pods[0].wait_for(&["corral", "health", "--in-sync=all"]);
     check_load(&addresses, &load.pause());
 
     let job = &chart["CronJob/zk-corral-backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]

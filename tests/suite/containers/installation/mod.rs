@@ -3,6 +3,7 @@
 mod cargo_install;
 mod chart;
 mod image;
+mod migration;
 mod packages;
 
 use std::net::SocketAddr;

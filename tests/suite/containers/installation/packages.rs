@@ -17,7 +17,12 @@ const CONFIGURE: &str = "sed -i '/^clientPortAddress/d; s/^#server/server/' /etc
                          hostname | tr -d a-z >/var/lib/corral/myid";
 
 fn boot(network: &Network, name: &str) -> Container {
-    let image = prepared("CORRAL_DEBIAN_IMAGE");
+    boot_image(network, name, "CORRAL_DEBIAN_IMAGE")
+}
+
+/// Boots the image that this variable names.
+pub(super) fn boot_image(network: &Network, name: &str, variable: &str) -> Container {
+    let image = prepared(variable);
     // The unit's sandbox needs mount namespaces.
     let systemd = ["--cap-add=SYS_ADMIN", "--cgroupns=private", "--tmpfs=/run", "--env=container=docker"];
     let names = ["--network", &network.0, "--network-alias", name, "--hostname", name];
