@@ -12,6 +12,7 @@ use super::zkcli;
 /// An ensemble whose users are in a file that only ZooKeeper's user can read.
 const CONFIGURE: &str = r#"cd /etc/zookeeper/conf
     hostname | tr -d a-z >myid
+    sed -i 's|^dataDir=.*|dataDir=/var/lib/zookeeper|' zoo.cfg
     for id in 1 2 3; do echo "server.$id=zoo$id:2888:3888"; done >>zoo.cfg
     echo 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_app="secret"; };' >jaas.conf
     chown zookeeper jaas.conf; chmod 600 jaas.conf

@@ -25,6 +25,8 @@ pub(super) fn boot_image(network: &Network, name: &str, variable: &str) -> Conta
     let image = prepared(variable);
     // The unit's sandbox needs mount namespaces.
     let systemd = ["--cap-add=SYS_ADMIN", "--cgroupns=private", "--tmpfs=/run", "--env=container=docker"];
+    // An init script finds its process by `/proc/PID/exe`.
+    let systemd = [&systemd[..], &["--cap-add=SYS_PTRACE"]].concat();
     let names = ["--network", &network.0, "--network-alias", name, "--hostname", name];
     let packages = format!("--volume={}:/packages:ro", prepared("CORRAL_PACKAGES"));
     let host = Container::run(&[&systemd[..], &names, &[&packages, &image, "sh", "-ec", BOOT]].concat());
