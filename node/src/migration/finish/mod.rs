@@ -1,8 +1,8 @@
 //! Ends the migration of one member, so that ZooKeeper can be removed.
 //!
 //! A member that Corral's package has installed beside ZooKeeper uses ZooKeeper's `zoo.cfg`, user
-//! and `dataDir`. A removal of that package would take them away. So [`own_files`] finds new places
-//! for all of them, and this module moves the member there while its [`service`] is stopped.
+//! and `dataDir`. A removal of that package would take them away. So `own_files` finds new places
+//! for all of them, and this module moves the member there while its `service` is stopped.
 //!
 //! Nothing of the old installation changes until the new one is complete and has passed a check.
 //! So the command can fail or be interrupted at any point, and be repeated.
