@@ -30,12 +30,14 @@
 //! So the history of a majority wins, whichever is longer. Without such a majority no member
 //! serves, and the operator chooses. `peer/history_check.rs` takes steps 1 to 3.
 
+mod announced;
 mod applied;
 mod differences;
 mod entries;
 mod fingerprint;
 mod judge;
 
+pub(crate) use announced::AnnouncedCommit;
 pub(crate) use applied::AppliedLineage;
 pub(crate) use differences::Differences;
 pub(crate) use entries::EntryFingerprints;

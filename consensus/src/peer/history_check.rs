@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 use tracing::error;
 
 use super::message;
-use crate::lineage::{Differences, Landmark, Lineage};
+use crate::lineage::{AnnouncedCommit, Differences, Landmark, Lineage};
 use crate::log::{LogStore, LogView};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
@@ -20,13 +20,15 @@ use crate::state::AppliedPosition;
 pub(crate) struct HistoryCheck {
     pub(crate) lineage: Lineage,
     pub(crate) differences: Differences,
+    announced: AnnouncedCommit,
     log: LogView,
 }
 
 /// The side of a leader or a candidate.
 impl HistoryCheck {
     pub(super) fn new(log: &LogStore) -> Self {
-        Self { lineage: log.lineage().clone(), differences: Differences::default(), log: log.view() }
+        let (differences, announced) = Default::default();
+        Self { lineage: log.lineage().clone(), differences, announced, log: log.view() }
     }
 
     /// Adds this member's landmarks to its request.
@@ -110,8 +112,16 @@ impl HistoryCheck {
         let request = message::decode_append(request)?;
         let previous = previous.or(request.prev_log_id.map(Landmark::bare));
         let committed = committed.or(request.leader_commit.map(Landmark::bare));
-        let commits_otherwise = committed.is_some_and(|committed| self.lineage.excludes(committed));
-        self.admit(request.vote, commits_otherwise, previous, &request.entries).map(|()| request)
+        let term = request.vote.leader_id.term;
+        let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
+        let commits_otherwise = committed.is_some_and(|committed| self.lineage.excludes(committed))
+            || self.announced.excludes_any(term, entries);
+        self.admit(request.vote, commits_otherwise, previous, &request.entries)?;
+        // Raft ignores a deposed leader.
+        if let Some(committed) = request.leader_commit.filter(|_| term >= self.log.vote().leader_id.term) {
+            self.announced.record(term, committed);
+        }
+        Ok(request)
     }
 
     /// Checks a received snapshot, before it replaces the state.

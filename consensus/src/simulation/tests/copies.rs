@@ -261,6 +261,12 @@ fn old_copies_and_clones_leave_one_history() {
     run_seeds(30, &|seed| run_copies(seed, None));
 }
 
+/// With this seed a restored member hears of a commit that the next leader lacks.
+#[test]
+fn announced_commit_of_a_lost_history_stops_no_apply() {
+    assert_eq!(run_copies(103, None).err(), None);
+}
+
 #[test]
 fn oracle_finds_a_history_that_is_not_checked() {
     let has_two_histories = |failure: String| failure.contains("serve in one ensemble");

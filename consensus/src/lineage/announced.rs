@@ -1,0 +1,57 @@
+//! Remembers a commit index that a leader has announced, also if this log does not reach it yet.
+//!
+//! Raft applies up to that index as soon as the log has any later entry. If restored disks have
+//! elected a leader without it, this member would skip that leader's entries and serve old data.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::raft::types::{LogId, term_of};
+
+/// The term of the newest leader that has announced a commit index, and that index.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AnnouncedCommit(Arc<Mutex<Option<(u64, LogId)>>>);
+
+impl AnnouncedCommit {
+    /// Records the commit index of the leader of `term`.
+    pub(crate) fn record(&self, term: u64, committed: LogId) {
+        let mut announced = self.0.lock();
+        *announced = (*announced).max(Some((term, committed)));
+    }
+
+    /// Whether the leader of `term` must have the announced entry, and these entries of its log
+    /// leave no place for it. Terms never decrease along a log.
+    pub(crate) fn excludes_any(&self, term: u64, mut entries: impl Iterator<Item = LogId>) -> bool {
+        let Some((_, committed)) = self.0.lock().filter(|(since, _)| term >= *since) else { return false };
+        let committed_term = term_of(Some(committed));
+        entries.any(|entry| {
+            (entry.index() <= committed.index() && term_of(Some(entry)) > committed_term)
+                || (entry.index() >= committed.index() && term_of(Some(entry)) < committed_term)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_leader_must_have_a_place_for_the_announced_entry() {
+        let announced = AnnouncedCommit::default();
+        announced.record(6, LogId::new_term_index(4, 73));
+        for (leader, (term, index), is_excluded) in [
+            (7, (4, 73), false),
+            (7, (3, 72), false),
+            (7, (7, 74), false),
+            (7, (7, 53), true),
+            (7, (5, 73), true),
+            (7, (3, 73), true),
+            // A deposed leader may have entries that were replaced since.
+            (5, (5, 53), false),
+        ] {
+            let entries = [LogId::new_term_index(term, index)].into_iter();
+            assert_eq!(announced.excludes_any(leader, entries), is_excluded, "{leader}: {term}.{index}");
+        }
+    }
+}
