@@ -54,6 +54,8 @@ struct Observations {
     /// at or before it.
     last_index_at_open: Option<u64>,
     own_lag: CommitLag,
+    /// The term in which `own_lag` was measured.
+    term: u64,
     /// Empty unless this member leads.
     followers: BTreeMap<u64, FollowerProgress>,
     reported_at: Instant,
@@ -69,6 +71,7 @@ impl StatusReporter {
         let observations = Observations {
             last_index_at_open: last_at_open.map(|last| last.index()),
             own_lag: CommitLag::default(),
+            term: 0,
             followers: BTreeMap::new(),
             reported_at: Instant::now(),
             leader_log: LeaderLog::new(self.election.leader_contact.clone()),
@@ -137,6 +140,10 @@ impl StatusReporter {
         observations.reported_at = Instant::now();
         let explained = view.map_err(|cause| if was_paused { NoLeader::Paused } else { cause });
         observations.leader_log.update(explained, quorum.and_then(|quorum| quorum.heard_at()));
+        // Also without a gap between two leaders, because the new one may have another history.
+        if std::mem::replace(&mut observations.term, metrics.current_term) != metrics.current_term {
+            observations.own_lag = CommitLag::default();
+        }
         match view {
             Ok(_) => self.update_own_lag(observations, metrics),
             // The ensemble may continue without this member, so it must catch up again.

@@ -261,10 +261,13 @@ fn old_copies_and_clones_leave_one_history() {
     run_seeds(30, &|seed| run_copies(seed, None));
 }
 
-/// With this seed a restored member hears of a commit that the next leader lacks.
+/// With seed 103 a restored member hears of a commit that the next leader lacks. With 142 a member
+/// that serves gets a leader with another history, and never misses one.
 #[test]
-fn announced_commit_of_a_lost_history_stops_no_apply() {
-    assert_eq!(run_copies(103, None).err(), None);
+fn rare_restores_leave_one_history() {
+    for seed in [103, 142] {
+        assert_eq!(run_copies(seed, None).err(), None);
+    }
 }
 
 #[test]
