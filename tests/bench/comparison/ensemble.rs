@@ -8,9 +8,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use harness::{Ensemble, EnsembleOptions, ServerKind};
+use harness::{Ensemble, EnsembleOptions, Op, ServerKind};
 
+use crate::client::{ClientGroup, SESSION_TIMEOUT_MS};
 use crate::resource_usage::Process;
+use crate::results::Side;
 
 /// Heap size of the JVMs.
 pub(crate) const HEAP: &str = "-Xmx2g";
@@ -25,6 +27,22 @@ pub(crate) fn ensemble_options(server: ServerKind, members: usize, delay: Durati
     let options = if is_slow_corral { options.with_config_line("corral.overlapSyncs=true") } else { options };
     // The delay applies to all syncs of a member, not only to those of its log, as on a slow disk.
     options.with_sync_delay(delay)
+}
+
+/// Returns the options of three members for the loads of [`crate::client`].
+pub(crate) fn options_for_clients(side: Side) -> EnsembleOptions {
+    let server = if side == Side::ZooKeeper { ServerKind::Apache39 } else { ServerKind::Corral };
+    let options = ensemble_options(server, 3, Duration::ZERO)
+        .with_config_line(&format!("maxSessionTimeout={SESSION_TIMEOUT_MS}"));
+    // The CPU time of a compiler thread can be left out only while the thread exists.
+    if server.is_apache() { options.with_jvm_flag("-XX:-UseDynamicNumberOfCompilerThreads") } else { options }
+}
+
+/// Waits until each of these members has applied all acknowledged writes.
+pub(crate) fn sync_members(servers: &[SocketAddr]) -> Result<()> {
+    let mut group = ClientGroup::open(servers, servers.len())?;
+    group.call_each(|_| [Op::sync("/")])?;
+    group.close()
 }
 
 /// Returns the client addresses, beginning with a follower and ending with the leader. So a single

@@ -112,6 +112,17 @@ impl Environment {
         Ok(())
     }
 
+    /// Describes in one paragraph when, where and with which servers a run was made.
+    pub(crate) fn summary(&self) -> String {
+        let Self { date, commit, processor, cores, load_average, corral, zookeeper, .. } = self;
+        let zookeeper = if zookeeper.is_empty() { "not measured" } else { zookeeper };
+        let small = if self.small { "**A small run: its figures mean nothing.** " } else { "" };
+        format!(
+            "{small}Measured on {date}, commit {commit}, on {processor} with {cores} cores; load average \
+             before the start {load_average}. Corral: {corral}. ZooKeeper: {zookeeper}."
+        )
+    }
+
     /// Whether the warm-up was too short for the JVMs.
     pub(crate) fn is_cold(&self) -> bool {
         self.warmup * (self.cores as f64) < JVM_WARMUP_CPU_SECONDS

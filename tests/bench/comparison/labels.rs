@@ -40,12 +40,30 @@ pub(crate) fn format_value(figure: Figure, value: f64) -> String {
 }
 
 /// Formats the median, with minimum and maximum if they differ.
-pub(crate) fn format_spread(figure: Figure, Spread { median, min, max }: Spread) -> String {
-    let [median, min, max] = [median, min, max].map(|it| format_value(figure, it));
+pub(crate) fn format_spread(figure: Figure, spread: Spread) -> String {
+    format_spread_with(spread, |value| format_value(figure, value))
+}
+
+/// Like [`format_spread`], with any format of the values.
+pub(crate) fn format_spread_with(
+    Spread { median, min, max }: Spread,
+    format: impl Fn(f64) -> String,
+) -> String {
+    let [median, min, max] = [median, min, max].map(format);
     if min == max { median } else { format!("{median} ({min}..{max})") }
 }
 
-fn thousands(value: f64) -> String {
+/// Formats a time in seconds with a unit that suits it.
+pub(crate) fn format_seconds(seconds: f64) -> String {
+    match seconds {
+        ..1e-3 => format!("{:.0} µs", seconds * 1e6),
+        ..1.0 => format!("{:.1} ms", seconds * 1e3),
+        _ => format!("{seconds:.2} s"),
+    }
+}
+
+/// Formats a whole number with commas.
+pub(crate) fn thousands(value: f64) -> String {
     let digits = format!("{value:.0}");
     let mut out = String::new();
     for (index, digit) in digits.chars().enumerate() {

@@ -3,9 +3,14 @@
 //! `comparison --turns 3` measures every scenario with each server in turn, and repeats that. It
 //! writes all results to `report/results.json`, draws charts, and writes `REPORT.md` with medians
 //! and ratios. `--report-from` recreates the report from a results file.
+//!
+//! The loads of [`applications`] have their own results file and section of the report.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
+mod applications;
+mod client;
 mod conntrack;
+mod counters;
 mod crowd;
 mod ensemble;
 mod environment;
@@ -24,6 +29,7 @@ mod resource_table;
 mod resource_usage;
 mod results;
 mod scenarios;
+mod selection;
 mod slow_disk;
 mod summary;
 
@@ -33,12 +39,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
+use clap::builder::PossibleValuesParser;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use environment::Environment;
 use measure::Scale;
-use results::{Results, Run, Side};
-use scenarios::{SCENARIOS, Scenario};
+use results::{Results, Run, Side, read_json, write_json};
+use scenarios::Scenario;
+use selection::Selection;
 
 /// Directory of the charts and results, beside the report.
 const REPORT_DIRECTORY: &str = "report";
@@ -46,8 +54,8 @@ const REPORT_DIRECTORY: &str = "report";
 /// Compares Corral with Apache ZooKeeper, etcd and the floor of the machine, under the same loads.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Scenarios to measure. Default: all
-    #[arg(long, value_delimiter = ',', value_parser = scenarios::SCENARIOS.map(|row| row.id))]
+    /// Rows to measure. `applications` stands for all rows of that kind. Default: all
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Selection::names()))]
     rows: Vec<String>,
     /// Servers to measure
     #[arg(long, value_delimiter = ',', default_value = "zookeeper,etcd,corral,floor")]
@@ -56,7 +64,8 @@ struct Arguments {
     /// memory and disturbances are measured once
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
-    /// Duration of a measurement in seconds. Default: 10, or 0.5 with --small
+    /// Duration of a measurement in seconds. Default: 10, and 2 for `applications`; less with
+    /// --small
     #[arg(long)]
     seconds: Option<f64>,
     /// Duration of ZooKeeper's warm-up in seconds; the other servers get at most 3. Default: 30, or
@@ -91,25 +100,44 @@ fn main() -> Result<()> {
     if let Some(sessions) = arguments.hold_sessions {
         return crowd::hold_sessions(sessions, &arguments.servers);
     }
+    if let Some(file) = &arguments.report_from {
+        return write_report(&arguments.out, file);
+    }
+    let selection = Selection::of(&arguments.rows);
     let folder = arguments.out.join(REPORT_DIRECTORY);
-    std::fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
-    let results = match &arguments.report_from {
-        Some(path) => Results::read(path)?,
-        None => measure(&arguments, &folder.join("results.json"))?,
-    };
-    let charts = plots::draw_all(&folder, &results)?.into_iter();
-    let charts: Vec<_> = charts.map(|(title, file)| (title, format!("{REPORT_DIRECTORY}/{file}"))).collect();
-    let path = arguments.out.join("REPORT.md");
-    let text = report::report(&results, &charts);
-    std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
-    println!("{}", path.display());
-    let failed = arguments.report_from.is_none() && !results.failures.is_empty();
-    ensure!(!failed, "measurements failed: {}", results.failures.join("; "));
+    let file = folder.join("results.json");
+    let failures = measure_selection(&arguments, &selection, &file)?;
+    // A run of the applications alone adds its section to the earlier results of the scenarios.
+    if selection.is_in_report() && file.exists() {
+        write_report(&arguments.out, &file)?;
+    }
+    ensure!(failures.is_empty(), "measurements failed: {}", failures.join("; "));
     Ok(())
 }
 
-/// Runs all measurements. The results file is updated after each one.
-fn measure(arguments: &Arguments, file: &Path) -> Result<Results> {
+/// Writes the report from this results file, and from that of the applications beside it.
+fn write_report(out: &Path, file: &Path) -> Result<()> {
+    let results: Results = read_json(file)?;
+    let applications = Some(file.with_file_name(applications::RESULTS_FILE)).filter(|it| it.exists());
+    let applications = applications.as_deref().map(read_json).transpose()?;
+    let section = applications.as_ref().map(applications::section);
+    let folder = out.join(REPORT_DIRECTORY);
+    create_directory(&folder)?;
+    let charts = plots::draw_all(&folder, &results)?.into_iter();
+    let charts: Vec<_> = charts.map(|(title, file)| (title, format!("{REPORT_DIRECTORY}/{file}"))).collect();
+    let path = out.join("REPORT.md");
+    let text = report::report(&results, section.as_deref(), &charts);
+    std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
+    println!("{}", path.display());
+    Ok(())
+}
+
+fn create_directory(path: &Path) -> Result<()> {
+    std::fs::create_dir_all(path).with_context(|| format!("create {}", path.display()))
+}
+
+/// Runs all measurements, and returns those that failed.
+fn measure_selection(arguments: &Arguments, selection: &Selection, file: &Path) -> Result<Vec<String>> {
     let seconds = |given: Option<f64>, default, small| {
         Duration::try_from_secs_f64(given.unwrap_or(if arguments.small { small } else { default }))
     };
@@ -118,11 +146,42 @@ fn measure(arguments: &Arguments, file: &Path) -> Result<Results> {
         warmup: seconds(arguments.warmup, 30.0, 0.2).context("invalid --warmup")?,
         small: arguments.small,
     };
-    let steps = planned_runs(arguments)?;
     let (measured, warmup_s) = (scale.seconds.as_secs_f64(), scale.warmup.as_secs_f64());
     let environment = Environment::collect(arguments.turns, measured, warmup_s, arguments.small)?;
-    let environment = Environment { peer_tls: arguments.peer_tls, ..environment };
-    let mut results = Results { about: environment, takes: Vec::new(), failures: Vec::new() };
+    let compared = [Side::ZooKeeper, Side::Corral].into_iter();
+    let compared: Vec<Side> = compared.filter(|side| arguments.sides.contains(side)).collect();
+    ensure!(
+        !compared.is_empty() || !selection.scenarios.is_empty(),
+        "these rows run only with Corral and ZooKeeper; add one of them to --sides"
+    );
+    create_directory(&arguments.out.join(REPORT_DIRECTORY))?;
+
+    let mut failures = Vec::new();
+    if !selection.scenarios.is_empty() {
+        let about = Environment { peer_tls: arguments.peer_tls, ..environment.clone() };
+        failures.extend(measure_scenarios(arguments, &selection.scenarios, scale, about, file)?.failures);
+    }
+    if !selection.applications.is_empty() && !compared.is_empty() {
+        let scale = Scale { seconds: seconds(arguments.seconds, 2.0, 0.2)?, ..scale };
+        let about = Environment { seconds: scale.seconds.as_secs_f64(), ..environment.clone() };
+        let file = file.with_file_name(applications::RESULTS_FILE);
+        let results = applications::measure(&selection.applications, &compared, scale, about, &file)?;
+        println!("\n{}", applications::section(&results));
+        failures.extend(results.failures);
+    }
+    Ok(failures)
+}
+
+/// Measures these scenarios. The results file is updated after each measurement.
+fn measure_scenarios(
+    arguments: &Arguments,
+    scenarios: &[&'static Scenario],
+    scale: Scale,
+    about: Environment,
+    file: &Path,
+) -> Result<Results> {
+    let steps = planned_runs(arguments, scenarios)?;
+    let mut results = Results { about, takes: Vec::new(), failures: Vec::new() };
     let bar = progress_bar(steps.len() as u64);
     for (scenario, delay_ms, turn, side) in steps {
         bar.set_message(format!("{} with {}, run {turn}", scenario.id, side.name()));
@@ -141,7 +200,7 @@ fn measure(arguments: &Arguments, file: &Path) -> Result<Results> {
                 results.failures.push(why);
             }
         }
-        results.write(file)?;
+        write_json(&results, file)?;
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -150,11 +209,10 @@ fn measure(arguments: &Arguments, file: &Path) -> Result<Results> {
 
 /// Returns the measurements in order. The servers take turns in each scenario, so that temporary
 /// load on the machine affects all of them.
-fn planned_runs(arguments: &Arguments) -> Result<Vec<(&'static Scenario, f64, u32, Side)>> {
-    let wanted: Vec<&Scenario> = match &arguments.rows[..] {
-        [] => SCENARIOS.iter().collect(),
-        named => named.iter().filter_map(|id| scenarios::find(id)).collect(),
-    };
+fn planned_runs(
+    arguments: &Arguments,
+    wanted: &[&'static Scenario],
+) -> Result<Vec<(&'static Scenario, f64, u32, Side)>> {
     let mut steps = Vec::new();
     for delay_ms in &arguments.delays {
         for scenario in wanted.iter().filter(|scenario| scenario.waits_for_syncs || *delay_ms == 0.0) {

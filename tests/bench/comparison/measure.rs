@@ -28,6 +28,14 @@ pub(crate) struct Scale {
 }
 
 impl Scale {
+    /// Shortens the warm-up for the servers that need no long one.
+    pub(crate) fn for_side(self, side: Side) -> Self {
+        match side {
+            Side::ZooKeeper => self,
+            _ => Self { warmup: self.warmup.min(NATIVE_WARMUP_MAX), ..self },
+        }
+    }
+
     /// Number of znodes to read and write in scenarios where it does not matter.
     pub(crate) fn znodes(self) -> u32 {
         if self.small { 500 } else { 10_000 }
@@ -62,10 +70,7 @@ pub(crate) fn measure(
     environment: &mut Environment,
 ) -> Result<Option<Measured>> {
     let work = if scale.small { scenario.workload.small() } else { scenario.workload };
-    let scale = match side {
-        Side::ZooKeeper => scale,
-        _ => Scale { warmup: scale.warmup.min(NATIVE_WARMUP_MAX), ..scale },
-    };
+    let scale = scale.for_side(side);
     if !scale.small && matches!(work, Workload::Bench { workload: "sessions", .. }) {
         conntrack::wait_for_room();
     }

@@ -10,8 +10,9 @@ use crate::results::{Results, Side};
 use crate::scenarios::SCENARIOS;
 use crate::summary::{FigureSummary, delays, summarize};
 
-/// Returns the report, with links to these charts. Each chart has a title and a path.
-pub(crate) fn report(results: &Results, charts: &[(String, String)]) -> String {
+/// Returns the report, with the section about applications and with links to these charts. Each
+/// chart has a title and a path.
+pub(crate) fn report(results: &Results, applications: Option<&str>, charts: &[(String, String)]) -> String {
     let mut out = String::from("# Comparison of Corral with other servers\n\n");
     out.push_str("[Measuring](README.md#what-make-compare-runs) describes the servers.\n\n");
     out.push_str(&header(&results.about));
@@ -25,6 +26,9 @@ pub(crate) fn report(results: &Results, charts: &[(String, String)]) -> String {
         out.push_str("Medians of all runs, with minimum and maximum if there were several.\n\n");
         out.push_str(&table(&summaries));
         out.push_str(&resource_table::table(results, delay_ms));
+    }
+    if let Some(section) = applications {
+        let _written = write!(out, "\n{section}");
     }
     if !charts.is_empty() {
         out.push_str("\n## Charts\n\n");
@@ -202,7 +206,11 @@ mod tests {
         };
         let failures = vec!["told-1000 with ZooKeeper, 0 ms, run 1: a watcher received no event".to_owned()];
         let charts = [("per second".to_owned(), "report/throughput-0ms.svg".to_owned())];
-        insta::assert_snapshot!(report(&Results { about: environment, takes: runs, failures }, &charts));
+        insta::assert_snapshot!(report(
+            &Results { about: environment, takes: runs, failures },
+            None,
+            &charts
+        ));
     }
 
     #[test]
@@ -212,7 +220,8 @@ mod tests {
             corral: "corral 0.1.0 (a debug build)".into(),
             ..Environment::default()
         };
-        let text = report(&Results { about: environment, takes: Vec::new(), failures: Vec::new() }, &[]);
+        let text =
+            report(&Results { about: environment, takes: Vec::new(), failures: Vec::new() }, None, &[]);
         for warning in ["**A small run", "**ZooKeeper was not warmed up**", "**Corral is a debug build.**"] {
             assert!(text.contains(warning), "the report lacks {warning}: {text}");
         }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) const SAMPLING_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Clock ticks per second in `/proc`, the same on all common Linux systems.
-const TICKS_PER_SECOND: f64 = 100.0;
+pub(crate) const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Resources that a member used.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -105,6 +105,11 @@ impl UsageLog {
     pub(crate) fn total(&self) -> Vec<MemberUsage> {
         self.between(Duration::ZERO, self.started.elapsed())
     }
+}
+
+/// Returns the CPU time of a process since its start, in seconds.
+pub(crate) fn process_cpu_s(pid: u32) -> Result<f64> {
+    read_usage(pid).map(|used| used.user_s + used.system_s)
 }
 
 fn read_usage(pid: u32) -> Result<ProcessUsage> {

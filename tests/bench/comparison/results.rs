@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -74,18 +75,16 @@ impl Side {
     }
 }
 
-impl Results {
-    /// Reads a results file.
-    pub(crate) fn read(path: &Path) -> Result<Self> {
-        let bytes = std::fs::read(path).with_context(|| format!("read {}", path.display()))?;
-        serde_json::from_slice(&bytes).with_context(|| format!("parse {}", path.display()))
-    }
+/// Reads a results file.
+pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    let bytes = std::fs::read(path).with_context(|| format!("read {}", path.display()))?;
+    serde_json::from_slice(&bytes).with_context(|| format!("parse {}", path.display()))
+}
 
-    /// Replaces the file atomically, so that an interruption leaves a complete one.
-    pub(crate) fn write(&self, path: &Path) -> Result<()> {
-        let text = serde_json::to_string(self).context("write the results as JSON")?;
-        let new = path.with_extension("new");
-        std::fs::write(&new, text).with_context(|| format!("write {}", new.display()))?;
-        std::fs::rename(&new, path).with_context(|| format!("replace {}", path.display()))
-    }
+/// Replaces a results file atomically, so that an interruption leaves a complete one.
+pub(crate) fn write_json(results: &impl Serialize, path: &Path) -> Result<()> {
+    let text = serde_json::to_string(results).context("write the results as JSON")?;
+    let new = path.with_extension("new");
+    std::fs::write(&new, text).with_context(|| format!("write {}", new.display()))?;
+    std::fs::rename(&new, path).with_context(|| format!("replace {}", path.display()))
 }

@@ -1,0 +1,44 @@
+//! Finds the rows that `--rows` names.
+
+use crate::applications::{self, Row};
+use crate::scenarios::{self, SCENARIOS, Scenario};
+
+/// The rows of a run, by their kind.
+#[derive(Debug)]
+pub(crate) struct Selection {
+    pub(crate) scenarios: Vec<&'static Scenario>,
+    pub(crate) applications: Vec<&'static Row>,
+}
+
+impl Selection {
+    /// Returns all names of rows and of their groups.
+    pub(crate) fn names() -> Vec<&'static str> {
+        let mut names: Vec<&str> = SCENARIOS.iter().map(|scenario| scenario.id).collect();
+        names.push(applications::GROUP);
+        names.extend(applications::ROWS.iter().map(|row| row.id));
+        names
+    }
+
+    /// Selects the rows with these names. Without names, it selects all rows of the report.
+    pub(crate) fn of(names: &[String]) -> Self {
+        if names.is_empty() {
+            return Self {
+                scenarios: SCENARIOS.iter().collect(),
+                applications: applications::ROWS.iter().collect(),
+            };
+        }
+        let is_named = |group: &str, id: &str| names.iter().any(|name| name == group || name == id);
+        Self {
+            scenarios: names.iter().filter_map(|id| scenarios::find(id)).collect(),
+            applications: applications::ROWS
+                .iter()
+                .filter(|it| is_named(applications::GROUP, it.id))
+                .collect(),
+        }
+    }
+
+    /// Whether the report shows any of these rows.
+    pub(crate) fn is_in_report(&self) -> bool {
+        !self.scenarios.is_empty() || !self.applications.is_empty()
+    }
+}
