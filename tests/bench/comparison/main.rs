@@ -4,7 +4,8 @@
 //! writes all results to `report/results.json`, draws charts, and writes `REPORT.md` with medians
 //! and ratios. `--report-from` recreates the report from a results file.
 //!
-//! The loads of [`applications`] have their own results file and section of the report.
+//! The loads of [`applications`] have their own results file and section of the report. The rows of
+//! [`growth`] run only on request, and their table is only printed.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
 mod applications;
@@ -16,6 +17,7 @@ mod ensemble;
 mod environment;
 mod etcd;
 mod floor;
+mod growth;
 mod labels;
 mod large_tree;
 mod load;
@@ -54,7 +56,8 @@ const REPORT_DIRECTORY: &str = "report";
 /// Compares Corral with Apache ZooKeeper, etcd and the floor of the machine, under the same loads.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Rows to measure. `applications` stands for all rows of that kind. Default: all
+    /// Rows to measure. `applications` and `growth` stand for all rows of their kind. Default: all
+    /// except those of `growth`
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Selection::names()))]
     rows: Vec<String>,
     /// Servers to measure
@@ -167,6 +170,11 @@ fn measure_selection(arguments: &Arguments, selection: &Selection, file: &Path) 
         let file = file.with_file_name(applications::RESULTS_FILE);
         let results = applications::measure(&selection.applications, &compared, scale, about, &file)?;
         println!("\n{}", applications::section(&results));
+        failures.extend(results.failures);
+    }
+    if !selection.dimensions.is_empty() && !compared.is_empty() {
+        let results = growth::measure(&selection.dimensions, &compared, environment);
+        println!("\n{}", growth::section(&results));
         failures.extend(results.failures);
     }
     Ok(failures)

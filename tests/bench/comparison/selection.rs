@@ -1,6 +1,7 @@
 //! Finds the rows that `--rows` names.
 
 use crate::applications::{self, Row};
+use crate::growth::{self, Dimension};
 use crate::scenarios::{self, SCENARIOS, Scenario};
 
 /// The rows of a run, by their kind.
@@ -8,6 +9,7 @@ use crate::scenarios::{self, SCENARIOS, Scenario};
 pub(crate) struct Selection {
     pub(crate) scenarios: Vec<&'static Scenario>,
     pub(crate) applications: Vec<&'static Row>,
+    pub(crate) dimensions: Vec<&'static Dimension>,
 }
 
 impl Selection {
@@ -16,6 +18,8 @@ impl Selection {
         let mut names: Vec<&str> = SCENARIOS.iter().map(|scenario| scenario.id).collect();
         names.push(applications::GROUP);
         names.extend(applications::ROWS.iter().map(|row| row.id));
+        names.push(growth::GROUP);
+        names.extend(growth::DIMENSIONS.iter().map(|dimension| dimension.id));
         names
     }
 
@@ -25,6 +29,7 @@ impl Selection {
             return Self {
                 scenarios: SCENARIOS.iter().collect(),
                 applications: applications::ROWS.iter().collect(),
+                dimensions: Vec::new(),
             };
         }
         let is_named = |group: &str, id: &str| names.iter().any(|name| name == group || name == id);
@@ -34,11 +39,31 @@ impl Selection {
                 .iter()
                 .filter(|it| is_named(applications::GROUP, it.id))
                 .collect(),
+            dimensions: growth::DIMENSIONS.iter().filter(|it| is_named(growth::GROUP, it.id)).collect(),
         }
     }
 
     /// Whether the report shows any of these rows.
     pub(crate) fn is_in_report(&self) -> bool {
         !self.scenarios.is_empty() || !self.applications.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn names_select_rows_and_groups() {
+        let counts = |names: &[&str]| {
+            let selection = Selection::of(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
+            [selection.scenarios.len(), selection.applications.len(), selection.dimensions.len()]
+        };
+        assert_eq!(counts(&[]), [SCENARIOS.len(), applications::ROWS.len(), 0]);
+        assert_eq!(counts(&["applications", "grow-depth"]), [0, applications::ROWS.len(), 1]);
+        assert_eq!(counts(&["set-1", "set-1MB", "growth"]), [1, 1, growth::DIMENSIONS.len()]);
+        assert_eq!(BTreeSet::from_iter(Selection::names()).len(), Selection::names().len());
     }
 }
