@@ -49,7 +49,7 @@ pub(crate) const DIMENSIONS: [Dimension; 11] = [
     Dimension {
         id: "grow-children",
         description: "children of one znode",
-        sizes: [20_000, 200_000],
+        sizes: [15_000, 150_000],
         load: znode_loads::fill_and_empty_parent,
     },
     // The work is the bytes of all paths. A chain of n levels has about n² of them, so the depth
@@ -63,13 +63,13 @@ pub(crate) const DIMENSIONS: [Dimension; 11] = [
     Dimension {
         id: "grow-ephemerals",
         description: "ephemerals of one session",
-        sizes: [20_000, 200_000],
+        sizes: [15_000, 150_000],
         load: znode_loads::own_ephemerals,
     },
     Dimension {
         id: "grow-acls",
         description: "distinct ACLs",
-        sizes: [15_000, 150_000],
+        sizes: [10_000, 100_000],
         load: znode_loads::use_distinct_acls,
     },
     Dimension {
@@ -87,7 +87,7 @@ pub(crate) const DIMENSIONS: [Dimension; 11] = [
     Dimension {
         id: "grow-lock",
         description: "waiters of a lock",
-        sizes: [400, 4_000],
+        sizes: [300, 3_000],
         load: session_loads::pass_lock,
     },
 ];

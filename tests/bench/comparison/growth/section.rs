@@ -28,9 +28,10 @@ const HEADER: [&str; 10] = [
 /// Returns the table as Markdown.
 pub(crate) fn section(results: &GrowthResults) -> String {
     let mut out = format!(
-        "## Growth\n\n{}\n\nThe larger size is ten times the work. CPU time and memory are those of all three \
-         members. A factor above {CPU_FACTOR_MAX} for CPU time or above {MEMORY_FACTOR_MAX} for memory is \
-         flagged. The ratios are those of the larger size.\n\n| {} |\n|---|---|---|{}\n",
+        "## Growth\n\n{}\n\nThe larger size is ten times the work. CPU time and memory are those of all \
+         three members. A factor above {CPU_FACTOR_MAX} for CPU time or above {MEMORY_FACTOR_MAX} for \
+         memory is flagged. \
+         The ratios are those of the larger size.\n\n| {} |\n|---|---|---|{}\n",
         results.about.summary(),
         HEADER.join(" | "),
         "---:|".repeat(HEADER.len() - 3)

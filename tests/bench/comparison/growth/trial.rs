@@ -6,6 +6,7 @@ use std::time::Instant;
 use anyhow::Result;
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, Op};
+use proto::limits::PERSIST_DELAY_MAX;
 
 use crate::client::Client;
 use crate::counters::Counters;
@@ -52,8 +53,8 @@ impl<'a> Trial<'a> {
 
         let (before, started_at) = trial.started;
         let elapsed_s = started_at.elapsed().as_secs_f64();
-        let after = Counters::read_when_idle(ensemble)?;
         trial.client.close()?;
+        let after = finish_deferred_work(ensemble, &trial.servers)?;
         Ok(TrialUsage {
             elapsed_s,
             cpu_s: after.cpu_s_since(&before),
@@ -65,8 +66,7 @@ impl<'a> Trial<'a> {
     /// Leaves the time so far out of the result, because a linear preparation would hide a part of
     /// the growth. All members have the prepared znodes on return.
     pub(super) fn end_preparation(&mut self) -> Result<()> {
-        ensemble::sync_members(&self.servers)?;
-        self.started = (Counters::read_when_idle(self.ensemble)?, Instant::now());
+        self.started = (finish_deferred_work(self.ensemble, &self.servers)?, Instant::now());
         Ok(())
     }
 
@@ -75,4 +75,15 @@ impl<'a> Trial<'a> {
         let mut random = fastrand::Rng::with_seed(count as u64);
         (0..count).map(|_| format!("{}/{:016x}", self.root, random.u64(..))).collect()
     }
+}
+
+/// Returns the counters when all members have applied and stored the writes so far.
+///
+/// Corral passes changes to its state on disk with the first log entry after a delay. Without such
+/// an entry, a short load would lack this cost, and the factor would be too large.
+fn finish_deferred_work(ensemble: &Ensemble, servers: &[SocketAddr]) -> Result<Counters> {
+    std::thread::sleep(PERSIST_DELAY_MAX);
+    // This opens sessions, which makes log entries.
+    ensemble::sync_members(servers)?;
+    Counters::read_when_idle(ensemble)
 }
