@@ -1,6 +1,6 @@
 //! Derives the events that each session must receive from its watches and from the changes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 
 use proto::EventKind;
 
@@ -207,7 +207,7 @@ fn watch_periods(log: &SessionLog, faults: &[FaultRecord]) -> Vec<WatchPeriod> {
         periods: Vec::new(),
         watches: HashMap::new(),
         highest_zxid: 0,
-        pending: None,
+        pending: VecDeque::new(),
         connection: 0,
     };
     let (mut current_member, mut connected_at) = (0, 0);
@@ -218,9 +218,9 @@ fn watch_periods(log: &SessionLog, faults: &[FaultRecord]) -> Vec<WatchPeriod> {
                 reader.connection += 1;
             }
             Observation::ReplyReceived { zxid, .. } => reader.highest_zxid = reader.highest_zxid.max(zxid),
-            Observation::SettingWatch(watch, path) => reader.pending = Some((watch, path, true)),
-            Observation::RemovingWatch(watch, path) => reader.pending = Some((watch, path, false)),
-            Observation::RequestFailed => reader.pending = None,
+            Observation::SettingWatch(watch, path) => reader.pending.push_back((watch, path, true)),
+            Observation::RemovingWatch(watch, path) => reader.pending.push_back((watch, path, false)),
+            Observation::RequestFailed => _ = reader.pending.pop_front(),
             Observation::WatchSet { watch, path, zxid, at } => {
                 reader.handle_replacement(watch, path, at, faults);
                 reader.handle_set(watch, path, zxid, at, faults);
@@ -246,8 +246,8 @@ struct WatchPeriodReader {
     watches: HashMap<(Watch, PathId), WatchState>,
     /// Highest zxid in a reply so far.
     highest_zxid: i64,
-    /// Request without an answer; `true` if it sets the watch, `false` if it removes it.
-    pending: Option<(Watch, PathId, bool)>,
+    /// Requests without an answer, oldest first; `true` sets the watch, and `false` removes it.
+    pending: VecDeque<(Watch, PathId, bool)>,
     /// Number of the connection.
     connection: u32,
 }
@@ -288,7 +288,7 @@ impl WatchPeriodReader {
         state.set_at = Some(at);
         state.late_copy.take_if(|(left_at, _)| time_without_fault(*left_at, at, faults) >= REPLICATION_MS);
         let late_from_connection = state.late_copy.map(|(_, connection)| connection);
-        self.pending = None;
+        self.pending.pop_front();
         self.close_periods(watch, path, zxid);
         self.open_period(WatchPeriod {
             watch,
@@ -302,7 +302,7 @@ impl WatchPeriodReader {
 
     /// After the answer, all members know the removal.
     fn handle_removal(&mut self, watch: Watch, path: PathId, zxid: i64) {
-        self.pending = None;
+        self.pending.pop_front();
         self.close_periods(watch, path, zxid);
         self.watches.entry((watch.slot(), path)).or_default().set_at = None;
     }
@@ -319,7 +319,7 @@ impl WatchPeriodReader {
         // There it does not resend a watch that has already fired. If the late replication arrives
         // after the client has moved on again, the event may be repeated.
         let next = self.connection + if behavior == ReconnectBehavior::Nothing { 1 } else { 2 };
-        if let Some((watch, path, is_set)) = self.pending.take() {
+        while let Some((watch, path, is_set)) = self.pending.pop_front() {
             if is_set {
                 // A frozen member answers the request when it wakes, and replicates the watch.
                 self.watches.entry((watch.slot(), path)).or_default().late_copy = Some((at, next));

@@ -101,7 +101,7 @@ pub enum Observation {
         /// Time of the observation.
         at: Millis,
     },
-    /// The last request failed.
+    /// The oldest unanswered request to set a watch failed.
     RequestFailed,
     /// A write of the session was acknowledged.
     WriteAcknowledged,

@@ -234,6 +234,24 @@ fn events_of_an_uncertain_watch_are_optional() {
 }
 
 #[test]
+fn only_the_unanswered_watches_of_a_burst_are_optional() {
+    let history = || {
+        let mut history = HistoryBuilder::new(ReconnectBehavior::SetWatches2);
+        let [a, b, c] = ["/a", "/a/b", "/a/c"].map(|path| history.path(path));
+        for path in [a, b, c] {
+            history = history.observe(Observation::SettingWatch(Watch::Data, path));
+        }
+        let first_is_set = Observation::WatchSet { watch: Watch::Data, path: a, zxid: 5, at: 0 };
+        let history = history.reply(5).observe(first_is_set).disconnect().connect(5);
+        history.write(6, "/a").write(7, "/a/b").write(8, "/a/c")
+    };
+    let first = || history().receive(6, DataChanged, "/a");
+    first().reply(9).check(1, NO_VIOLATIONS);
+    first().receive(7, DataChanged, "/a/b").receive(8, DataChanged, "/a/c").reply(9).check(1, NO_VIOLATIONS);
+    history().reply(9).check(1, &[ViolationKind::Missing]);
+}
+
+#[test]
 fn unreplicated_watch_of_a_killed_member_may_miss_events() {
     let history = |behavior| HistoryBuilder::new(behavior).write(6, "/a").set_watch(5, Watch::Data, "/a");
     let lost = |history: HistoryBuilder| history.kill_member().wait(100).disconnect().connect(5).reply(9);
