@@ -1,5 +1,6 @@
 //! Tests client sessions in simulated time: clients speak the protocol to simulated members, which
-//! crash, freeze and are partitioned, and must receive every watch event.
+//! crash, freeze and are partitioned, and must receive every watch event. Some clients also send
+//! bursts of writes and reads, and each read must show exactly the writes before it.
 //!
 //! The members are those of the `consensus` simulation, with all of `node` except sockets. The
 //! tests need the feature `corral/simulation`, and `make simulate-sessions` runs more seeds.
@@ -23,7 +24,10 @@ use workload::SessionWorkload;
 const SEEDS: u64 = 150;
 
 fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
-    run_with_workload(seed, bug, verbose, Arc::new(SessionWorkload::new(false)))
+    // Bursts hold many writes, and each write replicates the watches before it. So some seeds have
+    // no bursts, and their watches stay unreplicated for longer.
+    let has_bursts = !seed.is_multiple_of(4);
+    run_with_workload(seed, bug, verbose, Arc::new(SessionWorkload::new(has_bursts, false)))
 }
 
 #[test]
@@ -47,7 +51,7 @@ fn same_seed_gives_the_same_run() {
 /// Without this test, a simulation that detects nothing would pass.
 #[test]
 fn client_that_drops_events_is_detected() {
-    let run = |seed| run_with_workload(seed, None, false, Arc::new(SessionWorkload::new(true)));
+    let run = |seed| run_with_workload(seed, None, false, Arc::new(SessionWorkload::new(false, true)));
     let detected = (0..20).any(|seed| run(seed).violation.is_some());
     assert!(detected, "clients that drop one event in fifty were not detected");
 }

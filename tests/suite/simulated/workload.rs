@@ -19,6 +19,9 @@ use super::members::Members;
 /// The watched znodes, parents first.
 const ZNODES: [&str; 7] = ["/w", "/w/a", "/w/b", "/w/a/x", "/w/a/y", "/w/b/x", "/v"];
 
+/// Number of clients that send bursts, if the simulation has that many.
+const BURST_CLIENTS: usize = 2;
+
 /// Time during which a crash may affect the other members, in milliseconds.
 const CRASH_EFFECT_MS: Millis = 3_000;
 
@@ -27,6 +30,8 @@ pub(crate) struct SessionWorkload {
     members: Arc<Members>,
     applied: Arc<AppliedChanges>,
     znodes: Vec<PathId>,
+    /// For each client that sends bursts, the znodes that only this client writes.
+    own_znodes: Vec<Vec<PathId>>,
     end: watch::Sender<i64>,
     drops_events: bool,
     state: Arc<Mutex<State>>,
@@ -40,12 +45,23 @@ struct State {
 }
 
 impl SessionWorkload {
-    pub(crate) fn new(drops_events: bool) -> Self {
+    pub(crate) fn new(has_bursts: bool, drops_events: bool) -> Self {
         let mut paths = Paths::default();
         let znodes = ZNODES.map(|name| paths.add(name)).to_vec();
+        let own_znodes: Vec<Vec<PathId>> = (0..if has_bursts { BURST_CLIENTS } else { 0 })
+            .map(|client| ["", "/a", "/b"].map(|child| paths.add(&format!("/own{client}{child}"))).to_vec())
+            .collect();
         let (end, _) = watch::channel(0);
-        let applied = Arc::new(AppliedChanges::new(paths, znodes.clone()));
-        Self { members: Arc::default(), applied, znodes, end, drops_events, state: Arc::default() }
+        let applied = Arc::new(AppliedChanges::new(paths, [znodes.clone(), own_znodes.concat()].concat()));
+        Self {
+            members: Arc::default(),
+            applied,
+            znodes,
+            own_znodes,
+            end,
+            drops_events,
+            state: Arc::default(),
+        }
     }
 }
 
@@ -84,8 +100,10 @@ impl Workload for SessionWorkload {
         });
         let clients = sim.rng().in_range(2..6);
         let mut state = self.state.lock().unwrap();
-        state.clients =
-            (0..clients).map(|number| tokio::spawn(Client::new(context.clone(), number).run())).collect();
+        let mut own_znodes = self.own_znodes.iter().cloned();
+        state.clients = (0..clients)
+            .map(|number| tokio::spawn(Client::new(context.clone(), number, own_znodes.next()).run()))
+            .collect();
         state.sim = Some(sim);
     }
 

@@ -1,5 +1,10 @@
 //! Simulates a client that watches, writes and reconnects, and records everything that it receives.
 
+mod burst;
+mod burst_checker;
+mod request;
+mod subtree;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +21,7 @@ use harness::{ConnectResponse, Op, Packet};
 use proto::EventKind;
 use tokio::time::{Instant, sleep};
 
+use self::burst::BurstState;
 use super::applied::{ABANDONED_TIMEOUT_MS, AppliedChanges};
 use super::connection::{ClientConnection, ConnectionLost};
 use super::members::Members;
@@ -25,6 +31,9 @@ const LOST_RACE: [i32; 5] = [NO_NODE, NO_CHILDREN_FOR_EPHEMERALS, NODE_EXISTS, N
 
 /// Maximum number of watches of a session.
 const WATCHES_MAX: usize = 8;
+
+/// Share of the actions that are bursts, per mille, if the client sends any.
+const BURST_CHANCE: u64 = 150;
 
 /// How long after the end of a session its member may still answer: the end must reach it first.
 const SESSION_END_DELAY_MAX: Duration = Duration::from_secs(1);
@@ -46,6 +55,15 @@ pub(crate) struct ClientContext {
 enum End {
     Session,
     Simulation,
+}
+
+/// A request that was sent.
+#[derive(Clone, Copy)]
+struct SentRequest {
+    xid: i32,
+    opcode: i32,
+    /// Whether the session had ended so long before that no member may answer.
+    has_long_ended: bool,
 }
 
 /// A simulated client.
@@ -71,10 +89,13 @@ pub(crate) struct Client {
     unconfirmed_removals: Vec<(Watch, PathId)>,
     events: Vec<(i64, EventKind, PathId)>,
     last_operation: i32,
+    /// `None` if it sends one request at a time.
+    bursts: Option<BurstState>,
 }
 
 impl Client {
-    pub(crate) fn new(context: Arc<ClientContext>, number: u64) -> Self {
+    /// Creates a client. If it has znodes that no other client writes, it also sends bursts.
+    pub(crate) fn new(context: Arc<ClientContext>, number: u64, own_znodes: Option<Vec<PathId>>) -> Self {
         let rng = context.sim.rng();
         let log = SessionLog {
             session: 0,
@@ -98,6 +119,7 @@ impl Client {
             unconfirmed_removals: Vec::new(),
             events: Vec::new(),
             last_operation: 0,
+            bursts: own_znodes.map(BurstState::new),
         }
     }
 
@@ -247,11 +269,22 @@ impl Client {
     /// Sends a request and waits for its reply.
     async fn call(&mut self, op: &Op) -> Result<Reply, ConnectionLost> {
         let until = Instant::now() + self.rng.millis(300..2_000);
+        let sent = self.send(op, until).await?;
+        self.wait_for_reply(sent, until).await
+    }
+
+    async fn send(&mut self, op: &Op, until: Instant) -> Result<SentRequest, ConnectionLost> {
         let ended_at = self.context.applied.session_end(self.log.session);
         let has_long_ended = ended_at.is_some_and(|at| at.elapsed() > SESSION_END_DELAY_MAX);
         let connection = self.connection.as_mut().ok_or(ConnectionLost)?;
         let Ok(xid) = connection.send(op, until).await else { return Err(self.disconnect()) };
-        self.last_operation = op.opcode;
+        Ok(SentRequest { xid, opcode: op.opcode, has_long_ended })
+    }
+
+    /// Waits for the next reply, which must be the reply to this request.
+    async fn wait_for_reply(&mut self, sent: SentRequest, until: Instant) -> Result<Reply, ConnectionLost> {
+        let SentRequest { xid, opcode, has_long_ended } = sent;
+        self.last_operation = opcode;
         loop {
             if let Some(reply) = self.receive(until).await? {
                 if reply.xid != xid {
@@ -323,6 +356,10 @@ impl Client {
             self.set_watch(watch, path).await?;
             return Ok(None);
         }
+        if self.bursts.is_some() && self.rng.chance(BURST_CHANCE) {
+            self.burst().await?;
+            return Ok(None);
+        }
         let path = self.rng.choose(&self.context.znodes);
         match self.rng.in_range(0..1_000) {
             0..25 => drop(self.disconnect()),
@@ -369,12 +406,17 @@ impl Client {
     async fn sync(&mut self, path: PathId) -> Result<(), ConnectionLost> {
         let name = self.context.applied.paths().name(path).to_owned();
         let acknowledged = self.context.sim.acknowledged();
-        let zxid = self.call(&Op::sync(&name)).await?.zxid.cast_unsigned();
+        let reply = self.call(&Op::sync(&name)).await?;
+        self.check_sync(&reply, acknowledged);
+        Ok(())
+    }
+
+    fn check_sync(&self, reply: &Reply, acknowledged: u64) {
+        let zxid = reply.zxid.cast_unsigned();
         if zxid < acknowledged {
             let text = format!("a sync was answered at {zxid:#x}, after {acknowledged:#x} was acknowledged");
             self.context.sim.report_violation(&text);
         }
-        Ok(())
     }
 
     /// Only pings for some seconds, as the holder of a lock does. Nothing but the member can then
@@ -416,19 +458,24 @@ impl Client {
             self.unconfirmed.push((watch, path));
             return Err(ConnectionLost);
         };
+        self.record_watch(watch, path, &reply);
+        Ok(())
+    }
+
+    /// Records the reply to a request that sets a watch.
+    fn record_watch(&mut self, watch: Watch, path: PathId, reply: &Reply) {
         let Some(watch) = watch.after_reply(reply.err) else {
             if reply.err != NO_NODE || !watch.is_one_shot() {
                 self.log.violations.push(format!("setting a watch ({watch:?}) failed: {reply:?}"));
             }
             self.log.observations.push(Observation::RequestFailed);
-            return Ok(());
+            return;
         };
         // Events before the reply belong to an earlier watch.
         self.remove_fired_watches();
         let (zxid, at) = (reply.zxid, self.now());
         self.log.observations.push(Observation::WatchSet { watch, path, zxid, at });
         self.watches.insert((path, watch.slot()), (watch, zxid));
-        Ok(())
     }
 
     async fn remove_random_watch(&mut self) -> Result<(), ConnectionLost> {
@@ -449,12 +496,17 @@ impl Client {
             self.unconfirmed_removals.push((watch, path));
             return Err(ConnectionLost);
         };
+        self.record_removal(watch, path, &reply);
+        Ok(())
+    }
+
+    /// Records the reply to a request that removes a watch.
+    fn record_removal(&mut self, watch: Watch, path: PathId, reply: &Reply) {
         if ![0, NO_WATCHER].contains(&reply.err) {
             self.log.violations.push(format!("removing a watch ({watch:?}) failed: {reply:?}"));
         }
         let (zxid, at) = (reply.zxid, self.now());
         self.log.observations.push(Observation::WatchRemoved { watch, path, zxid, at });
-        Ok(())
     }
 
     /// Removes the one-shot watches that the received events have fired.
