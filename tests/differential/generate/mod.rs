@@ -1,5 +1,6 @@
 //! Generates sequences of test steps from a seed.
 
+mod bursts;
 mod malformed;
 mod multi;
 mod quota;
@@ -38,6 +39,8 @@ pub enum Area {
     Sasl,
     /// Operations that clients may not send.
     Unknown,
+    /// Long bursts in which reads and their watches stand between writes to the same znodes.
+    Bursts,
 }
 
 impl Area {
@@ -162,6 +165,9 @@ fn step(rng: &mut Rng, options: &SequenceOptions, left: usize) -> Step {
     }
     if options.has(Area::SetWatches) && chance(rng, 2) {
         return Step::SetWatches { client, request: watches::set_watches_with_any_paths(rng) };
+    }
+    if options.has(Area::Bursts) && options.burst_max > 1 && chance(rng, 4) {
+        return Step::Requests { client, requests: bursts::requests(rng, options, left) };
     }
     let mut requests = Vec::new();
     for _ in 0..rng.usize(1..=options.burst_max.min(left)) {
