@@ -3,6 +3,7 @@
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
+mod bursts;
 mod connections;
 mod events;
 mod members;
