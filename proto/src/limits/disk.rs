@@ -34,6 +34,10 @@ pub const LOG_SEGMENT_BYTES_MIN: usize = 256 << 10;
 /// At the limit: the log continues in the next segment.
 pub const LOG_SEGMENT_BYTES_MAX: usize = 16 << 20;
 
+/// Average bytes of the log's recent writes from which they count as large.
+/// Above it: new segment files are not filled with zeros in advance.
+pub const LOG_LARGE_FRAME_BYTES: usize = 64 << 10;
+
 /// Segment files kept for reuse after compaction. At the limit: further ones are deleted.
 pub const LOG_SPARE_SEGMENTS_MAX: usize = 2;
 
@@ -97,6 +101,9 @@ pub const DISK_REPORT_TICKS_MAX: u32 = 10;
 /// again meanwhile are written once. A start after a crash applies that much more of the log.
 /// On timeout: the next log entry passes them on.
 pub const PERSIST_DELAY_MAX: Duration = Duration::from_millis(500);
+
+/// Bytes of a record from which it is stored in a blob file, where compactions do not move it.
+pub const BLOB_BYTES_MIN: usize = 8 << 10;
 
 /// Files of the state that stay open.
 /// At the limit: the file that was not used for the longest time is closed, and opened again when

@@ -105,6 +105,22 @@ pub const READS_PER_LOCK_MAX: usize = 64;
 /// At the limit: the rest is answered after these are sent, so that a slow reader costs no memory.
 pub const REPLY_BYTES_PER_LOCK_MAX: usize = 1 << 20;
 
+/// Names of a long list of children that are encoded while the state machine is locked once.
+/// At the limit: the read takes the lock again.
+pub const CHILDREN_PER_LOCK_MAX: usize = 8_192;
+
+/// Bytes of long lists of children that a member keeps encoded; a single larger list is allowed.
+/// At the limit: the list that was not read for the longest time is encoded again at its next read.
+pub const LISTINGS_BYTES_MAX: usize = 16 << 20;
+
+/// Reads of one connection that wait between its writes in flight, for their answer during apply.
+/// At the limit: the next write waits until the reads before it are answered.
+pub const INTERLEAVED_READS_MAX: usize = 256;
+
+/// Estimated bytes of their replies, by the state when the next write is proposed.
+/// At the limit: as for [`INTERLEAVED_READS_MAX`].
+pub const INTERLEAVED_REPLY_BYTES_MAX: usize = 4 << 20;
+
 /// Estimated bytes of the reply to one multiRead. One megabyte could request fifty gigabytes.
 /// At the limit: the server closes the connection.
 pub const MULTI_READ_BYTES_MAX: usize = 32 << 20;
@@ -248,6 +264,10 @@ pub const APPLY_TRANSACTIONS_PER_LOCK_MAX: usize = 256;
 /// Above it: another thread takes over Raft's tasks meanwhile, so that heartbeats go on.
 pub const APPLY_BULK_ITEMS: usize = 4_000;
 
+/// Time for which an apply locks the state machine; a single transaction may take longer.
+/// On timeout: the reads that wait come first, and the rest is applied as above that limit.
+pub const APPLY_LOCK_HOLD_MAX: Duration = Duration::from_millis(2);
+
 /// Time that an apply waits for readers on the thread of Raft.
 /// On timeout: as for [`APPLY_BULK_ITEMS`].
 pub const APPLY_LOCK_WAIT: Duration = Duration::from_millis(1);
@@ -256,8 +276,14 @@ pub const APPLY_LOCK_WAIT: Duration = Duration::from_millis(1);
 /// Above it: a write to the path counts as exceeding that limit.
 pub const APPLY_BULK_PATH_BYTES: usize = 1_024;
 
-/// Time to apply them. Above it: the member logs a warning, because its clients wait meanwhile.
+/// Time for which an apply has held the lock.
+/// Above it: the member logs a warning, because its clients wait meanwhile.
 pub const APPLY_WARNING_THRESHOLD: Duration = Duration::from_millis(100);
+
+/// Watches and ephemeral znodes of the sessions whose end one member has in flight; a single larger
+/// session is allowed. The end of a session is a short command, but removes all of them.
+/// At the limit: further sessions end later, so that other writes enter the log in between.
+pub const ENDING_ITEMS_MAX: usize = 16_384;
 
 /// Container and TTL znodes that the leader checks while the state machine is locked once.
 /// At the limit: the rest takes the lock again.

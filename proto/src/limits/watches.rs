@@ -38,6 +38,11 @@ pub const PENDING_WATCH_CHANGES_MAX: usize = 65_536;
 /// Bytes of the paths of those watches. At the limit: as for [`PENDING_WATCH_CHANGES_MAX`].
 pub const PENDING_WATCH_CHANGES_BYTES_MAX: usize = 8 << 20;
 
+/// Time for which new watches wait for a write, or for other watches, to share an fsync with.
+/// On timeout: they are proposed. Until then, a kill of the member loses the watches of a client
+/// that does not list them when it reconnects.
+pub const WATCH_UPDATE_DELAY_MAX: Duration = Duration::from_millis(50);
+
 /// New and removed watches in one update to all members.
 /// At the limit: the rest goes into the next update.
 pub const WATCH_CHANGES_PER_UPDATE_MAX: usize = 1_024;
