@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use machine::{Applied, Command, Machine};
+use machine::{Applied, Command, Machine, Record, RecordKey};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use proto::Zxid;
-use proto::limits::APPLY_LOCK_WAIT;
+use proto::limits::{APPLY_LOCK_HOLD_MAX, APPLY_LOCK_WAIT};
 
 use crate::runtime::beside_other_tasks;
+
+/// Changed records, in order; `None` for removed ones.
+type Changes = Vec<(RecordKey, Option<Record>)>;
 
 /// Callbacks after apply. The calls `applied` and `replaced` are made under the write lock.
 pub trait ApplyListener: Send + Sync + 'static {
@@ -109,28 +112,39 @@ impl Replica {
         read(&self.machine.read())
     }
 
-    /// Applies `commands` under one write lock, then calls `after` on the state before it unlocks.
+    /// Applies `commands`, and appends the records that they change to `changes`.
     ///
     /// All members apply an entry at about the same time. If a long apply stopped their heartbeats,
     /// they would elect a new leader, so Raft's other tasks go on beside it. They also go on while
     /// the apply waits for a long read.
-    pub(crate) fn apply<T>(&self, commands: &[Command], after: impl FnOnce(&mut Machine) -> T) -> T {
-        match self.machine.try_write_for(APPLY_LOCK_WAIT) {
-            Some(machine) if !machine.is_bulk(commands) => self.apply_locked(machine, commands, after),
-            locked => beside_other_tasks(|| {
-                self.apply_locked(locked.unwrap_or_else(|| self.machine.write()), commands, after)
-            }),
+    pub(crate) fn apply(&self, commands: &[Command], changes: &mut Changes) {
+        let (mut rest, mut locked) = (commands, self.machine.try_write_for(APPLY_LOCK_WAIT));
+        if let Some(machine) = locked.take_if(|machine| !machine.is_bulk(commands)) {
+            rest = self.apply_locked(machine, rest, changes);
+        }
+        if !rest.is_empty() {
+            beside_other_tasks(|| {
+                while !rest.is_empty() {
+                    rest = self.apply_locked(
+                        locked.take().unwrap_or_else(|| self.machine.write()),
+                        rest,
+                        changes,
+                    );
+                }
+            });
         }
     }
 
-    fn apply_locked<T>(
+    /// Applies commands until [`APPLY_LOCK_HOLD_MAX`] has passed. Returns the rest.
+    fn apply_locked<'a>(
         &self,
         mut machine: RwLockWriteGuard<'_, Machine>,
-        commands: &[Command],
-        after: impl FnOnce(&mut Machine) -> T,
-    ) -> T {
+        commands: &'a [Command],
+        changes: &mut Changes,
+    ) -> &'a [Command] {
         let started = Instant::now();
-        for command in commands {
+        let mut commands = commands.iter();
+        for command in commands.by_ref() {
             #[cfg(any(test, feature = "simulation"))]
             let altered = crate::runtime::injected_bugs::altered_command(&machine, command);
             #[cfg(any(test, feature = "simulation"))]
@@ -140,12 +154,24 @@ impl Replica {
                 hook.applied(&machine, command, &applied);
             }
             self.listener.applied(&machine, command, &applied);
+            if started.elapsed() >= APPLY_LOCK_HOLD_MAX {
+                break;
+            }
         }
-        let result = after(&mut machine);
+        if changes.is_empty() {
+            *changes = machine.take_changes();
+        } else {
+            changes.append(&mut machine.take_changes());
+        }
         let (took, zxid) = (started.elapsed(), machine.last_zxid());
-        drop(machine);
+        if commands.len() == 0 {
+            drop(machine);
+        } else {
+            // Otherwise this thread would have the lock again before a reader has woken up.
+            RwLockWriteGuard::unlock_fair(machine);
+        }
         self.measured(Measurement::Applied { took, zxid });
-        result
+        commands.as_slice()
     }
 
     /// Replaces the whole state by that of a snapshot.
@@ -192,6 +218,32 @@ mod tests {
         fn replaced(&self, _old: &Machine, _new: &Machine) {}
     }
 
+    /// Makes each transaction as long as a lock may be held, and counts the holds.
+    #[derive(Default)]
+    struct SlowApply {
+        holds: Mutex<usize>,
+    }
+
+    impl ApplyListener for SlowApply {
+        fn applied(&self, _machine: &Machine, _command: &Command, _applied: &Applied) {
+            std::thread::sleep(APPLY_LOCK_HOLD_MAX);
+        }
+
+        fn replaced(&self, _old: &Machine, _new: &Machine) {}
+
+        fn measured(&self, _measurement: Measurement) {
+            *self.holds.lock() += 1;
+        }
+    }
+
+    #[test]
+    fn long_transactions_do_not_share_a_lock() {
+        let listener = Arc::new(SlowApply::default());
+        let replica = Replica::new(Machine::new(), Vec::new(), listener.clone());
+        replica.apply(&[large_multi(), large_multi(), large_multi()], &mut Vec::new());
+        assert_eq!(*listener.holds.lock(), 3);
+    }
+
     fn large_multi() -> Command {
         let check = Write::Check { path: "/".into(), version: Version::ANY };
         let write = Some(Write::Multi(vec![check; limits::APPLY_BULK_ITEMS + 1]));
@@ -213,7 +265,7 @@ mod tests {
         let replica = Arc::new(Replica::new(Machine::new(), Vec::new(), Arc::new(listener)));
 
         let writer = replica.clone();
-        let apply = runtime.spawn(async move { writer.apply(&[large_multi()], |_| ()) });
+        let apply = runtime.spawn(async move { writer.apply(&[large_multi()], &mut Vec::new()) });
         has_begun.recv().unwrap();
         let read = runtime.spawn(async move {
             begun.send(()).unwrap();
@@ -230,14 +282,13 @@ mod tests {
     fn tasks_of_raft_go_on_while_an_apply_waits_for_a_long_read() {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
         let (signal, signals) = mpsc::channel();
-        let listener = HeldApply { begun: signal.clone(), release: Mutex::new(mpsc::channel().1) };
-        let replica = Arc::new(Replica::new(Machine::new(), Vec::new(), Arc::new(listener)));
+        let replica = Arc::new(Replica::new(Machine::new(), Vec::new(), Arc::new(SlowApply::default())));
 
         let apply = replica.read_blocking(|_| {
             let (writer, begun) = (replica.clone(), signal.clone());
             let apply = runtime.spawn(async move {
                 begun.send(()).unwrap();
-                writer.apply(&[], |_| ());
+                writer.apply(&[large_multi()], &mut Vec::new());
             });
             signals.recv().unwrap();
             runtime.spawn(async move { signal.send(()) });

@@ -110,7 +110,8 @@ fn example_reply(op: OpCode) -> Reply {
         OpCode::Create => Reply::Path(path(PATH)),
         OpCode::Multi => Reply::Multi(vec![(OpCode::SetData, Ok(example_reply(OpCode::Exists))); 10]),
         OpCode::GetChildren => {
-            Reply::Children((0..1_000).map(|child| path(&format!("{PATH}/{child:010}"))).collect())
+            let names: Vec<_> = (0..1_000).map(|child| format!("{child:010}")).collect();
+            Reply::Children(names.iter().map(String::as_str).collect())
         }
         _ => panic!("no benchmark for {op:?}"),
     }

@@ -36,6 +36,12 @@ impl<T> Deref for ArcSlice<T> {
     }
 }
 
+impl<T> AsRef<[T]> for ArcSlice<T> {
+    fn as_ref(&self) -> &[T] {
+        self
+    }
+}
+
 impl<T> Borrow<[T]> for ArcSlice<T> {
     fn borrow(&self) -> &[T] {
         self

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::{Acl, ArcSlice, Code, Id, OpCode, Stat, Text, ZnodePath};
+use crate::{Acl, ArcSlice, Code, Id, Names, OpCode, Stat, Text, ZnodePath};
 
 /// Estimated bytes of one name in a list, besides its text.
 const NAME_BYTES: usize = 32;
@@ -23,10 +23,10 @@ pub enum Reply {
     Stat(Stat),
     /// Data, which may be null, and the stat.
     Data(Option<ArcSlice<u8>>, Stat),
-    /// Full paths of the children. Clients receive only the last component of each.
-    Children(Vec<ZnodePath>),
-    /// Full paths of the children, and the parent's stat.
-    ChildrenStat(Vec<ZnodePath>, Stat),
+    /// The names of the children.
+    Children(Names),
+    /// The names of the children, and the parent's stat.
+    ChildrenStat(Names, Stat),
     /// An ACL and the stat.
     Acl(Vec<Acl>, Stat),
     /// The result of each operation of a multi or multiRead. A create is listed as `Create` if its
@@ -65,11 +65,10 @@ impl Reply {
         REPLY_BYTES
             + match self {
                 Self::Data(data, _) => data.as_ref().map_or(0, |data| data.len()),
-                Self::Children(names) | Self::ChildrenStat(names, _) | Self::Ephemerals(names) => {
-                    names.iter().map(|path| path.len() + NAME_BYTES).sum()
+                Self::Children(names) | Self::ChildrenStat(names, _) => {
+                    names.text_bytes() + names.count() * NAME_BYTES
                 }
-                // The reply is small, but the server visited each of these znodes.
-                Self::Count(znodes) => usize::try_from(*znodes).unwrap_or(0) * NAME_BYTES,
+                Self::Ephemerals(paths) => paths.iter().map(|path| path.len() + NAME_BYTES).sum(),
                 Self::Acl(list, _) => {
                     list.iter().map(|acl| acl.id.scheme.len() + acl.id.id.len() + 2 * NAME_BYTES).sum()
                 }

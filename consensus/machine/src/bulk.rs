@@ -22,6 +22,12 @@ impl Machine {
         capped_sum(commands.iter().map(|command| self.items_of_action(&command.action))) == BULK
     }
 
+    /// The watches and ephemeral znodes of a session, up to [`limits::ENDING_ITEMS_MAX`].
+    pub fn items_of_session(&self, session: SessionId) -> usize {
+        (self.watches.count_of(session) + self.tree.ephemerals_count_of(session))
+            .min(limits::ENDING_ITEMS_MAX)
+    }
+
     fn items_of_action(&self, action: &Action) -> usize {
         match action {
             Action::Write { session, operation, .. } => {
@@ -64,12 +70,12 @@ impl Machine {
         if path.starts_with(QUOTAS) {
             return self.tree.len();
         }
-        if self.watches.is_empty() {
-            return 1;
-        }
         // Hashing every ancestor of a long path takes quadratic time.
         if path.len() > limits::APPLY_BULK_PATH_BYTES {
             return BULK;
+        }
+        if self.watches.is_empty() {
+            return 1;
         }
         let watched = std::iter::once(path).chain(path::ancestors(path));
         watched.map(|path| 1 + self.watches.count_at(path)).sum()

@@ -7,33 +7,33 @@ use foldhash::fast::RandomState;
 
 use crate::incremental_table::IncrementalTable;
 
-/// A hash map for tables that clients can fill: see [`IncrementalTable`].
+/// A hash map for tables that clients can fill. No insertion moves more than a few entries.
 #[derive(Debug)]
-pub(crate) struct IncrementalMap<K, V> {
+pub struct IncrementalMap<K, V, S = RandomState> {
     entries: IncrementalTable<(K, V)>,
     // Seeded randomly in each process, so that clients cannot choose keys that collide.
-    hasher: RandomState,
+    hasher: S,
 }
 
-impl<K, V> Default for IncrementalMap<K, V> {
+impl<K, V, S: Default> Default for IncrementalMap<K, V, S> {
     fn default() -> Self {
-        Self { entries: IncrementalTable::default(), hasher: RandomState::default() }
+        Self { entries: IncrementalTable::default(), hasher: S::default() }
     }
 }
 
-impl<K: Eq + Hash, V> IncrementalMap<K, V> {
+impl<K: Eq + Hash, V, S: BuildHasher> IncrementalMap<K, V, S> {
     /// The number of entries.
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// Whether there are no entries.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Returns the value of a key.
-    pub(crate) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -41,7 +41,7 @@ impl<K: Eq + Hash, V> IncrementalMap<K, V> {
     }
 
     /// Returns a key as stored here, with its value.
-    pub(crate) fn get_key_value<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    pub fn get_key_value<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
     {
@@ -50,7 +50,7 @@ impl<K: Eq + Hash, V> IncrementalMap<K, V> {
     }
 
     /// Returns the value of a key.
-    pub(crate) fn get_mut<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    pub fn get_mut<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
@@ -59,7 +59,7 @@ impl<K: Eq + Hash, V> IncrementalMap<K, V> {
     }
 
     /// Whether there is a value for a key.
-    pub(crate) fn contains_key<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> bool
+    pub fn contains_key<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {
@@ -67,7 +67,7 @@ impl<K: Eq + Hash, V> IncrementalMap<K, V> {
     }
 
     /// Returns the value of a key. Adds the default value if there is none.
-    pub(crate) fn get_or_default(&mut self, key: &K) -> &mut V
+    pub fn get_or_default(&mut self, key: &K) -> &mut V
     where
         K: Clone,
         V: Default,
@@ -79,7 +79,7 @@ impl<K: Eq + Hash, V> IncrementalMap<K, V> {
     }
 
     /// Adds an entry, or replaces the value of a key that is there.
-    pub(crate) fn insert(&mut self, key: K, value: V) {
+    pub fn insert(&mut self, key: K, value: V) {
         let Self { entries, hasher } = self;
         let (hash, rehash) = (hasher.hash_one(&key), |(key, _): &(K, V)| hasher.hash_one(key));
         match entries.find_mut(hash, |(other, _)| *other == key) {
@@ -89,7 +89,7 @@ impl<K: Eq + Hash, V> IncrementalMap<K, V> {
     }
 
     /// Removes a key, and returns its value.
-    pub(crate) fn remove<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<V>
+    pub fn remove<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
@@ -109,17 +109,22 @@ impl<K: Eq + Hash, V> IncrementalMap<K, V> {
     }
 
     /// All entries, in no particular order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.entries.iter().map(|(key, value)| (key, value))
     }
 
     /// All keys, in no particular order.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+    pub fn keys(&self) -> impl Iterator<Item = &K> {
         self.entries.iter().map(|(key, _)| key)
     }
 
+    /// Takes all keys, in no particular order.
+    pub fn into_keys(self) -> impl Iterator<Item = K> {
+        self.entries.into_elements().map(|(key, _)| key)
+    }
+
     /// All values, in no particular order.
-    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
+    pub fn values(&self) -> impl Iterator<Item = &V> {
         self.entries.iter().map(|(_, value)| value)
     }
 }

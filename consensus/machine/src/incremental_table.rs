@@ -121,6 +121,11 @@ impl<T> IncrementalTable<T> {
         self.table.iter().chain(&self.old)
     }
 
+    /// Takes all elements, in no particular order.
+    pub(crate) fn into_elements(self) -> impl Iterator<Item = T> {
+        self.table.into_iter().chain(self.old)
+    }
+
     /// Reads an element whose hash resembles this one, which brings its slot into the CPU caches.
     pub(crate) fn peek(&self, hash: u64) -> Option<&T> {
         self.table.iter_hash(hash).next()

@@ -76,6 +76,11 @@ impl Machine {
         self.tree.get(path).map(|znode| znode.children_from(&first)).into_iter().flatten()
     }
 
+    /// The ephemeral znodes of a session whose path is at least `first`, ordered by path.
+    pub fn ephemerals_from(&self, session: SessionId, first: &str) -> impl Iterator<Item = &ZnodePath> {
+        self.tree.ephemerals_from(session, first)
+    }
+
     /// The number of the replicated watches of a session.
     pub fn watch_count_of(&self, session: SessionId) -> usize {
         self.watches.count_of(session)

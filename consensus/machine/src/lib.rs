@@ -37,6 +37,7 @@ mod apply;
 mod armed_watch;
 mod bulk;
 mod catch_up;
+mod changed_keys;
 pub mod command;
 mod config_znode;
 mod digest;
@@ -50,8 +51,10 @@ mod level;
 pub mod outcome;
 mod query;
 mod quota;
+mod read_cost;
 mod records;
 mod session;
+mod stats;
 mod tree;
 mod txn;
 mod watch;
@@ -72,6 +75,7 @@ pub use digest::Digest;
 pub use draft::MachineDraft;
 pub use entry_flags::EntryFlags;
 pub use history::{ChangeAcls, HistoryChange, HistoryLimits, HistoryRecord};
+pub use incremental_map::IncrementalMap;
 pub use inspect::{FoundChange, HistoryCursor};
 pub use level::FeatureLevel;
 pub use outcome::{Applied, Change, ChangeKind, EndedSession, Outcome, OverQuota};
@@ -79,11 +83,12 @@ pub use query::Quota;
 pub use quota::{QUOTAS, QuotaLimit, QuotaLimits};
 pub use records::{GlobalsRecord, Record, RecordKey, RestoreError, ZnodeRecord};
 pub use session::Session;
+pub use stats::StateStats;
 pub use tree::memory_size::ZNODE_BYTES;
 pub use watch::{ArmedWatch, FiredEvent, UpdateId, WatchLimits, WatchRecord, WatchTombstone};
 pub use znode::ZnodeKind;
 
-/// Reads, catch-up and statistics.
+/// Reads and catch-up.
 impl Machine {
     /// The replicated clock, which gives znodes their times.
     pub fn clock(&self) -> Millis {
@@ -289,24 +294,6 @@ impl Machine {
         self.tree.memory_bytes() + self.sessions.bytes() + self.watches.bytes()
     }
 
-    /// Statistics for operators.
-    pub fn stats(&self) -> StateStats {
-        let (watches, watched_paths, watchers) = self.watches.counts();
-        StateStats {
-            watches,
-            watched_paths,
-            watchers,
-            watches_bytes: self.watches.bytes(),
-            znodes: self.tree.len(),
-            ephemerals: self.tree.ephemerals_count(),
-            data_bytes: self.tree.data_bytes(),
-            sessions: self.sessions.len(),
-            history_changes: self.history.len(),
-            history_bytes: self.history.bytes(),
-            state_bytes: self.state_bytes(),
-        }
-    }
-
     /// Replaces the history limits of [`HistoryLimits::default`], for tests. All members must have
     /// the same.
     pub fn set_history_limits(&mut self, limits: HistoryLimits) {
@@ -420,31 +407,4 @@ impl Machine {
             records::restore(portions, znodes)?;
         Ok(Self { globals, tree, sessions, history, watches, pending_reconfig, taken_globals: Some(globals) })
     }
-}
-
-/// Statistics for operators.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct StateStats {
-    /// Znodes, including the root and the reserved ones.
-    pub znodes: usize,
-    /// Ephemeral znodes.
-    pub ephemerals: usize,
-    /// Bytes of paths and data.
-    pub data_bytes: u64,
-    /// Live sessions.
-    pub sessions: usize,
-    /// Changes in the history.
-    pub history_changes: usize,
-    /// Estimated memory of the history, in bytes.
-    pub history_bytes: u64,
-    /// Replicated watches.
-    pub watches: usize,
-    /// Paths that have a watch.
-    pub watched_paths: usize,
-    /// Sessions that have a watch.
-    pub watchers: usize,
-    /// Estimated memory of the watches, in bytes.
-    pub watches_bytes: u64,
-    /// Estimated memory of znodes, sessions and watches, in bytes.
-    pub state_bytes: u64,
 }

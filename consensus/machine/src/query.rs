@@ -29,15 +29,16 @@ pub(crate) fn answer(
             let znode = find(tree, path, permissions, Permissions::READ | Permissions::ADMIN)?;
             Reply::Acl(acl::masked(&znode.acl, permissions.identities), znode.stat())
         }
-        Read::GetChildren { path, .. } => Reply::Children(readable(path)?.children().cloned().collect()),
+        Read::GetChildren { path, .. } => Reply::Children(tree.names(readable(path)?)),
         Read::GetChildren2 { path, .. } => {
             let znode = readable(path)?;
-            Reply::ChildrenStat(znode.children().cloned().collect(), znode.stat())
+            Reply::ChildrenStat(tree.names(znode), znode.stat())
         }
         Read::GetEphemerals { prefix } => Reply::Ephemerals(ephemerals(tree, session, prefix.as_ref())),
         Read::GetAllChildrenNumber { path } => {
             readable(path)?;
-            Reply::Count(as_int(descendants(tree, path)))
+            // ZooKeeper counts `/` as a descendant of the root's other name.
+            Reply::Count(as_int(if path.is_empty() { tree.len() } else { tree.descendants(path) }))
         }
         Read::MultiRead(reads) => {
             let kinds: Vec<OpCode> =
@@ -88,16 +89,20 @@ pub(crate) fn quotas(tree: &Tree) -> impl Iterator<Item = Quota> {
     })
 }
 
-fn find<'a>(
+pub(crate) fn find<'a>(
     tree: &'a Tree,
     path: &str,
     permissions: &PermissionCheck<'_>,
     permission: Permissions,
 ) -> Result<&'a Znode, Code> {
-    // ZooKeeper stores the root under both names.
-    let znode = tree.get(if path.is_empty() { "/" } else { path }).ok_or(Code::NoNode)?;
+    let znode = lookup(tree, path).ok_or(Code::NoNode)?;
     permissions.require(&znode.acl, permission)?;
     Ok(znode)
+}
+
+pub(crate) fn lookup<'a>(tree: &'a Tree, path: &str) -> Option<&'a Znode> {
+    // ZooKeeper stores the root under both names.
+    tree.get(if path.is_empty() { "/" } else { path })
 }
 
 /// The opcode of a read in a multiRead result; `None` if the read is not allowed there.
@@ -112,7 +117,7 @@ fn result_opcode(read: &Read) -> Option<OpCode> {
 /// The prefix is compared as text: `/a` matches `/ab` too.
 fn ephemerals(tree: &Tree, session: SessionId, prefix: Option<&Text>) -> Vec<ZnodePath> {
     let prefix = effective_prefix(prefix.map_or("", |prefix| prefix));
-    tree.ephemerals(session).filter(|path| path.starts_with(prefix)).cloned().collect()
+    tree.ephemerals_from(session, prefix).take_while(|path| path.starts_with(prefix)).cloned().collect()
 }
 
 /// Treats a blank prefix and the root as no prefix. Only this test ignores what Java takes for
@@ -122,23 +127,6 @@ fn effective_prefix(prefix: &str) -> &str {
         "" | "/" => "",
         _ => prefix,
     }
-}
-
-fn descendants(tree: &Tree, path: &str) -> usize {
-    match path {
-        "/" => return tree.len() - 1,
-        // ZooKeeper counts `/` as a descendant of the root's other name.
-        "" => return tree.len(),
-        _ => {}
-    }
-    let mut count = 0;
-    let mut to_visit: Vec<&Znode> = tree.get(path).into_iter().collect();
-    while let Some(znode) = to_visit.pop() {
-        count += znode.children_count();
-        to_visit
-            .extend(znode.children().filter_map(|child| tree.get(child)).filter(|child| !child.is_leaf()));
-    }
-    count
 }
 
 #[cfg(test)]

@@ -2,13 +2,12 @@
 
 use std::fmt;
 
-use foldhash::fast::RandomState;
-use hashbrown::HashSet;
 use proto::limits::RECONNECTS_REMEMBERED_MAX;
 use proto::{Attachment, Seq, SessionId, Text, Zxid};
 use smallvec::SmallVec;
 use subtle::ConstantTimeEq;
 
+use crate::changed_keys::ChangedKeys;
 use crate::command::{ConnectionId, PASSWORD_BYTES};
 use crate::incremental_map::IncrementalMap;
 
@@ -90,7 +89,7 @@ pub(crate) enum Admission<'a> {
 pub(crate) struct Sessions {
     sessions: IncrementalMap<SessionId, Session>,
     by_connection: IncrementalMap<ConnectionId, SessionId>,
-    changed: HashSet<SessionId, RandomState>,
+    changed: ChangedKeys<SessionId>,
 }
 
 impl Sessions {
@@ -116,7 +115,7 @@ impl Sessions {
 
     /// The sessions that were added, removed or changed since the last call; not sorted.
     pub(crate) fn take_changed(&mut self) -> Vec<SessionId> {
-        self.changed.drain().collect()
+        self.changed.take()
     }
 
     /// Whether a session is attached to this connection. If so, the open or attach for it was

@@ -71,6 +71,8 @@ struct UncommonFields {
     kind: ZnodeKind,
     /// See [`LastChanges::children`].
     last_child_change: u32,
+    /// See [`Znode::deeper_descendants`].
+    deeper_descendants: u32,
     /// Complete paths, which share their text with the children.
     children: BTreeSet<ZnodePath>,
 }
@@ -176,6 +178,16 @@ impl Znode {
         self.uncommon.as_ref().map_or(0, |uncommon| uncommon.children.len())
     }
 
+    /// Its part of the number of descendants that are no children. The tree has the rest.
+    pub(crate) fn deeper_descendants(&self) -> u32 {
+        self.uncommon.as_ref().map_or(0, |uncommon| uncommon.deeper_descendants)
+    }
+
+    /// Adds to [`Self::deeper_descendants`], which wraps.
+    pub(crate) fn add_deeper_descendants(&mut self, descendants: u32) {
+        self.uncommon_mut().deeper_descendants = self.deeper_descendants().wrapping_add(descendants);
+    }
+
     /// Whether it has no children.
     pub(crate) fn is_leaf(&self) -> bool {
         self.children_count() == 0
@@ -211,7 +223,9 @@ impl Znode {
     /// Takes the children of the znode that this one replaces.
     pub(crate) fn adopt_children(&mut self, old: &mut Self) {
         if !old.is_leaf() {
-            self.uncommon_mut().children = std::mem::take(&mut old.uncommon_mut().children);
+            let (new, old) = (self.uncommon_mut(), old.uncommon_mut());
+            new.children = std::mem::take(&mut old.children);
+            new.deeper_descendants = old.deeper_descendants;
         }
     }
 
@@ -225,6 +239,7 @@ impl Znode {
                 children_created: 0,
                 kind: ZnodeKind::Persistent,
                 last_child_change: 0,
+                deeper_descendants: 0,
                 children,
             })
         })
@@ -304,5 +319,6 @@ mod tests {
     #[test]
     fn znode_stays_small() {
         assert!(size_of::<Znode>() <= 72, "{} bytes", size_of::<Znode>());
+        assert!(size_of::<UncommonFields>() <= 64, "{} bytes", size_of::<UncommonFields>());
     }
 }

@@ -180,6 +180,9 @@ impl StoredRecords {
                     assert_eq!(record.key(), key);
                     self.0.insert(key, record);
                 }
+                None if matches!(key, RecordKey::WatchesOf(_)) => {
+                    self.0.retain(|other, _| !key.covers(other))
+                }
                 None => {
                     self.0.remove(&key);
                 }

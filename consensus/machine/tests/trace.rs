@@ -223,7 +223,7 @@ impl goldenscript::Runner for Runner {
         for (key, record) in self.machine.take_changes() {
             match record {
                 Some(record) => drop(self.stored.insert(key, record)),
-                None => drop(self.stored.remove(&key)),
+                None => self.stored.retain(|other, _| !key.covers(other)),
             }
         }
         Ok(output)
@@ -406,7 +406,11 @@ impl Runner {
                 let session = client.session.unwrap_or(SessionId::NONE);
                 let identities = Identities { address: &client.address, authenticated: &client.identities };
                 let result = self.machine.read(&read, session, identities);
-                format!("{} {name} ← {}\n", self.machine.last_zxid(), format_result(&result, full))
+                format!(
+                    "{} {name} ← {}\n",
+                    self.machine.last_zxid(),
+                    format_result(&result, Some(&read), full)
+                )
             }
         };
         self.clients.insert(name.to_owned(), client);
@@ -442,7 +446,7 @@ impl Runner {
             Outcome::AttachRejected { connection, session } => {
                 format!("not attached {session} at {connection}")
             }
-            Outcome::Answered { result, .. } => format!("← {}", format_result(result, full)),
+            Outcome::Answered { result, .. } => format!("← {}", format_result(result, None, full)),
             Outcome::Closed { session, attachment, seq, .. } => {
                 let why = seq.map_or("expired".to_owned(), |seq| format!("closed by write {seq}"));
                 format!("{why}: {session} attachment={attachment}")
@@ -627,13 +631,23 @@ fn acl(text: &str) -> Fallible<Acl> {
     Ok(Acl { permissions, id: Id::new(scheme.to_owned(), id.to_owned()) })
 }
 
-fn format_result(result: &Result<Reply, Code>, full: bool) -> String {
+fn format_result(result: &Result<Reply, Code>, read: Option<&Read>, full: bool) -> String {
     let format_error = |code: &Code| format!("{code:?} ({})", code.to_wire());
     let stat = |stat: &Stat, short: String| if full { format_stat(stat) } else { short };
     let version = |it: &Stat| stat(it, format!("version={}", it.version));
     let data = |data: &Option<ArcSlice<u8>>| match data {
         None => "null".to_owned(),
         Some(data) => format!("{:?}", String::from_utf8_lossy(data)),
+    };
+    let names = |names: &proto::Names| {
+        let Some(Read::GetChildren { path, .. } | Read::GetChildren2 { path, .. }) = read else {
+            unreachable!()
+        };
+        names
+            .iter()
+            .map(|name| format!("{}/{name}", path.trim_end_matches('/')))
+            .collect::<Vec<_>>()
+            .join(" ")
     };
     let paths = |paths: &[ZnodePath]| paths.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     match result {
@@ -644,17 +658,19 @@ fn format_result(result: &Result<Reply, Code>, full: bool) -> String {
             Reply::PathStat(path, it) => format!("{path} {}", version(it)),
             Reply::Stat(it) => stat(it, format!("version={} aversion={}", it.version, it.aversion)),
             Reply::Data(it, stat) => format!("{} {}", data(it), version(stat)),
-            Reply::Children(children) => format!("[{}]", paths(children)),
+            Reply::Children(children) => format!("[{}]", names(children)),
             Reply::ChildrenStat(children, it) => {
-                format!("[{}] {}", paths(children), stat(it, format!("cversion={}", it.cversion)))
+                format!("[{}] {}", names(children), stat(it, format!("cversion={}", it.cversion)))
             }
             Reply::Acl(acl, it) => {
                 format!("{} {}", format_acl(acl), stat(it, format!("aversion={}", it.aversion)))
             }
             Reply::Multi(results) => {
-                let one =
-                    |(op, result): &(OpCode, _)| format!("\n    {op:?} {}", format_result(result, full));
-                format!("all of {}{}", results.len(), results.iter().map(one).collect::<String>())
+                let one = |(index, (op, result)): (usize, &(OpCode, _))| {
+                    let read = if let Some(Read::MultiRead(reads)) = read { reads.get(index) } else { None };
+                    format!("\n    {op:?} {}", format_result(result, read, full))
+                };
+                format!("all of {}{}", results.len(), results.iter().enumerate().map(one).collect::<String>())
             }
             Reply::MultiFailed { operations, failed_index, code } => {
                 format!("none of {operations}: operation {failed_index} {}", format_error(code))

@@ -161,16 +161,9 @@ impl Applier {
             std::mem::take(decoded);
         let Some(progress) = progress else { return Ok(()) };
         let mut changes = Vec::new();
-        let mut chunks = commands.chunks(limits::APPLY_TRANSACTIONS_PER_LOCK_MAX).peekable();
-        while let Some(chunk) = chunks.next() {
-            let last = chunks.peek().is_none();
-            self.replica.apply(chunk, |machine| {
-                // The store receives only whole entries, so the changes are taken after the last
-                // chunk.
-                if last {
-                    changes = machine.take_changes();
-                }
-            });
+        // The store receives only whole entries, so it gets the changes of all chunks together.
+        for chunk in commands.chunks(limits::APPLY_TRANSACTIONS_PER_LOCK_MAX) {
+            self.replica.apply(chunk, &mut changes);
         }
         if let Some(last) = commands.last().filter(|last| !entry::is_clock_reset(last)) {
             let delay = u64::try_from(clock::wall() - last.time).unwrap_or(0);

@@ -47,7 +47,7 @@ fn rank(key: &RecordKey) -> u8 {
     match key {
         RecordKey::Znode(_) => 0,
         RecordKey::Session(_) => 1,
-        RecordKey::Watch(..) => 2,
+        RecordKey::Watch(..) | RecordKey::WatchesOf(_) => 2,
         RecordKey::History(_) => 3,
         RecordKey::Reconfiguration => 4,
         RecordKey::Globals => 5,
@@ -68,6 +68,7 @@ fn name(key: &RecordKey) -> String {
         RecordKey::Znode(path) => format!("znode {path}"),
         RecordKey::History(zxid) => format!("history of transaction {zxid}"),
         RecordKey::Watch(session, path) => format!("watches of session {session} on {path}"),
+        RecordKey::WatchesOf(session) => format!("watches of session {session}"),
         RecordKey::Reconfiguration => "pending reconfiguration".to_owned(),
     }
 }

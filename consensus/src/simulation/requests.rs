@@ -29,7 +29,7 @@ pub(super) fn read_children(machine: &Machine, path: &str) -> Result<BTreeSet<St
     let Reply::Children(children) = read_znode(machine, &read)? else {
         return Err(format!("{path} returned no list of children"));
     };
-    Ok(children.iter().map(|child| child.as_str().to_owned()).collect())
+    Ok(children.iter().map(|name| format!("{}/{name}", path.trim_end_matches('/'))).collect())
 }
 
 /// Encodes one operation of a multi.

@@ -64,6 +64,7 @@ pub(super) fn encode(key: &RecordKey) -> Vec<u8> {
             key.extend_from_slice(path.as_str().as_bytes());
             key
         }
+        RecordKey::WatchesOf(session) => tagged(WATCH, &session.to_wire().to_be_bytes()),
         RecordKey::Reconfiguration => vec![RECONFIGURATION],
     }
 }
@@ -94,6 +95,14 @@ pub(super) fn packed_history(last: Zxid) -> Vec<u8> {
 /// All keys of history up to and including `last`, packed or not.
 pub(super) fn history_up_to(last: Zxid) -> [Range<Vec<u8>>; 2] {
     [HISTORY, PACKED_HISTORY].map(|tag| vec![tag]..tagged(tag, &last.next().get().to_be_bytes()))
+}
+
+/// All keys of the watches of a session.
+pub(super) fn watches_of(session: SessionId) -> Range<Vec<u8>> {
+    let start = encode(&RecordKey::WatchesOf(session));
+    // Every path begins with a slash.
+    let end = [&start[..], &[b'/' + 1]].concat();
+    start..end
 }
 
 /// Tells whether the key is one of packed history.

@@ -57,7 +57,7 @@ pub(super) fn encode(record: &Record) -> Vec<u8> {
         Record::Znode(znode) => {
             let open = is_open(&znode.acl);
             state::Znode {
-                data: znode.data.as_deref().map(Bytes::copy_from_slice),
+                data: znode.data.clone().map(Bytes::from_owner),
                 open,
                 acl: if open { Vec::new() } else { znode.acl.iter().map(encode_acl).collect() },
                 czxid: znode.czxid.get(),
@@ -160,6 +160,7 @@ pub(super) fn decode(key: RecordKey, bytes: Bytes) -> Result<Record, String> {
             let tombstones = record.removed.iter().map(decode_tombstone).collect::<Result<_, _>>()?;
             Record::Watch(WatchRecord { session, path, watches, tombstones })
         }
+        RecordKey::WatchesOf(_) => return Err("a range of keys has no record".to_owned()),
         RecordKey::Reconfiguration => {
             let record = state::Reconfiguration::decode(bytes).map_err(|error| error.to_string())?;
             Record::Reconfiguration(Reconfiguration {

@@ -5,10 +5,13 @@ use bytes::{Bytes, BytesMut};
 use super::read::{Malformed, Reader};
 use super::write::Writer;
 use super::{acl, frame, multi};
-use crate::{Acl, Code, EventKind, Reply, Stat, Text, Xid, ZnodePath, Zxid};
+use crate::{Acl, Code, EventKind, Names, Reply, Stat, Text, Xid, Zxid};
 
 /// The state in all watch events: connected.
 const SYNC_CONNECTED: i32 = 3;
+
+/// Bytes that are reserved beyond a large value or list, so that its stat does not move it.
+const ROOM_FOR_STAT: usize = 80;
 
 /// Writes the reply to the request `xid`. An error has no body, except for SASL.
 pub fn write_reply(out: &mut BytesMut, xid: Xid, zxid: Zxid, result: &Result<Reply, Code>) {
@@ -52,6 +55,7 @@ pub(super) fn write_body(out: &mut BytesMut, reply: &Reply) {
         }
         Reply::Stat(stat) => out.stat(stat),
         Reply::Data(data, stat) => {
+            out.reserve(data.as_ref().map_or(0, |data| data.len()) + ROOM_FOR_STAT);
             out.buffer(data.as_deref());
             out.stat(stat);
         }
@@ -89,10 +93,11 @@ pub(super) fn write_body(out: &mut BytesMut, reply: &Reply) {
     }
 }
 
-fn write_names(out: &mut BytesMut, children: &[ZnodePath]) {
-    out.count(children.len());
-    for child in children {
-        out.text(child.name());
+fn write_names(out: &mut BytesMut, names: &Names) {
+    out.reserve(names.encoded_bytes() + ROOM_FOR_STAT);
+    out.count(names.count());
+    for part in names.parts() {
+        out.extend_from_slice(part);
     }
 }
 

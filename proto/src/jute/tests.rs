@@ -498,7 +498,7 @@ fn check_body(reply: &Reply, body: &[u8]) {
 
 #[test]
 fn encodes_replies() {
-    let children = vec![path("/a/x"), path("/a/yz")];
+    let children = crate::Names::from_iter(["x", "yz"]);
     let names = concat([int(2), text("x"), text("yz")]);
     let acl = Acl { permissions: Permissions::READ, id: Id::new("digest", "alice:x") };
     let acl_bytes = concat([int(1), int(1), text("digest"), text("alice:x")]);
@@ -510,12 +510,15 @@ fn encodes_replies() {
     check_body(&Reply::Data(Some([].into()), stat()), &concat([int(0), stat_bytes()]));
     check_body(&Reply::Data(None, stat()), &concat([null(), stat_bytes()]));
     check_body(&Reply::Children(children.clone()), &names);
-    check_body(&Reply::Children(Vec::new()), &int(0));
+    check_body(&Reply::Children([].into_iter().collect()), &int(0));
     check_body(&Reply::ChildrenStat(children.clone(), stat()), &concat([names, stat_bytes()]));
     check_body(&Reply::Acl(vec![acl], stat()), &concat([acl_bytes, stat_bytes()]));
     check_body(&Reply::SyncPath(Some(Text::from_static("no path"))), &text("no path"));
     check_body(&Reply::SyncPath(None), &null());
-    check_body(&Reply::Ephemerals(children), &concat([int(2), text("/a/x"), text("/a/yz")]));
+    check_body(
+        &Reply::Ephemerals(vec![path("/a/x"), path("/a/yz")]),
+        &concat([int(2), text("/a/x"), text("/a/yz")]),
+    );
     check_body(&Reply::Count(7), &int(7));
     check_body(&Reply::NoError, &int(0));
     check_body(&Reply::SaslToken(None), &null());
@@ -556,7 +559,7 @@ fn encodes_multi_read_results() {
     let results = vec![
         (OpCode::GetData, Ok(Reply::Data(None, stat()))),
         (OpCode::GetChildren, Err(Code::NoAuth)),
-        (OpCode::GetChildren, Ok(Reply::Children(vec![path("/a/x")]))),
+        (OpCode::GetChildren, Ok(Reply::Children(["x"].into_iter().collect()))),
     ];
     check_body(
         &Reply::Multi(results),

@@ -33,8 +33,20 @@ pub enum RecordKey {
     History(Zxid),
     /// The watches of a session at a path.
     Watch(SessionId, ZnodePath),
+    /// All watches of a session that has ended. This is no record, but the removal of many.
+    WatchesOf(SessionId),
     /// The pending reconfiguration.
     Reconfiguration,
+}
+
+impl RecordKey {
+    /// Whether the removal of this key removes the record of `other`.
+    pub fn covers(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::WatchesOf(ended), Self::Watch(session, _)) => ended == session,
+            _ => self == other,
+        }
+    }
 }
 
 /// One record of the replicated state.
@@ -185,6 +197,9 @@ pub(crate) fn take_changes(
     });
     let history = history.take_changes().into_iter();
     let history = history.map(|(zxid, record)| (RecordKey::History(zxid), record.map(Record::History)));
+    let mut ended = watches.take_ended();
+    ended.sort_unstable();
+    let ended = ended.into_iter().map(|session| (RecordKey::WatchesOf(session), None));
     let mut changed_watches = watches.take_changed();
     changed_watches.sort_unstable();
     let watches = changed_watches.into_iter().map(|(session, path)| {
@@ -194,7 +209,7 @@ pub(crate) fn take_changes(
     let reconfiguration = reconfiguration
         .take_changed()
         .then(|| (RecordKey::Reconfiguration, reconfiguration.get().cloned().map(Record::Reconfiguration)));
-    sessions.chain(znodes).chain(history).chain(watches).chain(reconfiguration).collect()
+    sessions.chain(znodes).chain(history).chain(watches).chain(ended).chain(reconfiguration).collect()
 }
 
 fn to_record(znode: &Znode) -> ZnodeRecord {

@@ -12,7 +12,7 @@ use crate::history::{History, HistoryLimits, HistoryRecord};
 use crate::session::{Session, Sessions};
 use crate::tree::{PREFETCH_BATCH, RESERVED, Tree};
 use crate::watch::{ArmedWatch, WatchRecord, WatchTombstone, Watches};
-use crate::znode::Znode;
+use crate::znode::{Znode, as_int};
 
 /// Largest number of znodes for which memory is reserved in advance. A larger announced number is
 /// not trusted, and memory grows with the records.
@@ -152,6 +152,8 @@ struct PendingChildren {
     run: Option<(ZnodePath, Vec<ZnodePath>)>,
     /// Children whose parent was not there yet, by parent.
     by_missing_parent: HashMap<String, Vec<ZnodePath>, RandomState>,
+    /// The parent and the length of each added run. Its ancestors may come later.
+    added_runs: Vec<(ZnodePath, usize)>,
 }
 
 impl PendingChildren {
@@ -169,6 +171,7 @@ impl PendingChildren {
 
     fn add_run(&mut self, tree: &mut Tree) {
         if let Some((parent, children)) = self.run.take() {
+            self.added_runs.push((parent.clone(), children.len()));
             tree.add_children(&parent, children);
         }
     }
@@ -177,12 +180,16 @@ impl PendingChildren {
     /// parent is missing.
     fn finish(mut self, tree: &mut Tree) -> Option<ZnodePath> {
         self.add_run(tree);
+        for (parent, children) in self.added_runs {
+            tree.count_in_ancestors(&parent, as_int(children));
+        }
         let mut orphan: Option<ZnodePath> = None;
         for (parent, children) in self.by_missing_parent {
             if tree.get(&parent).is_none() {
                 orphan = orphan.into_iter().chain(children).min();
                 continue;
             }
+            tree.count_in_ancestors(&parent, as_int(children.len()));
             tree.add_children(&parent, children);
         }
         orphan

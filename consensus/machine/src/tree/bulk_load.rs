@@ -3,13 +3,15 @@
 use std::hash::BuildHasher;
 
 use foldhash::fast::RandomState;
-use hashbrown::HashSet;
 use proto::ZnodePath;
 use smallvec::SmallVec;
 
+use super::descendants::Uncounted;
 use super::indexes::Indexes;
+use super::listings::Listings;
 use super::{Tree, data_size};
 use crate::acl::AclCache;
+use crate::changed_keys::ChangedKeys;
 use crate::incremental_map::IncrementalMap;
 use crate::incremental_table::IncrementalTable;
 use crate::znode::Znode;
@@ -27,7 +29,9 @@ impl Tree {
             data_bytes: 0,
             parents: 0,
             acls: AclCache::default(),
-            changed: HashSet::default(),
+            changed: ChangedKeys::default(),
+            listings: Listings::default(),
+            uncounted: Uncounted::default(),
             deleted: IncrementalMap::default(),
         }
     }
@@ -83,7 +87,8 @@ impl Tree {
         }
     }
 
-    /// Adds many children to an existing znode at once.
+    /// Adds many children to an existing znode at once. When all its ancestors are there too, the
+    /// caller passes their number to [`Self::count_in_ancestors`].
     pub(crate) fn add_children(&mut self, parent: &str, children: Vec<ZnodePath>) {
         let parent = self.expect(parent);
         let was_leaf = parent.is_leaf();

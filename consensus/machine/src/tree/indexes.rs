@@ -65,6 +65,11 @@ impl Indexes {
         self.ephemerals_count
     }
 
+    /// The number of a session's ephemeral znodes.
+    pub(super) fn ephemerals_count_of(&self, owner: SessionId) -> usize {
+        self.ephemerals.get(&owner).map_or(0, BTreeSet::len)
+    }
+
     /// The number of ephemeral, container and TTL znodes.
     pub(super) fn indexed_count(&self) -> usize {
         self.ephemerals_count + self.expirable.len()
@@ -73,6 +78,12 @@ impl Indexes {
     /// A session's ephemeral znodes, ordered by path.
     pub(super) fn ephemerals(&self, owner: SessionId) -> impl Iterator<Item = &ZnodePath> {
         self.ephemerals.get(&owner).into_iter().flatten()
+    }
+
+    /// Those whose path is at least `first`.
+    pub(super) fn ephemerals_from(&self, owner: SessionId, first: &str) -> impl Iterator<Item = &ZnodePath> {
+        let range = (Bound::Included(first), Bound::Unbounded);
+        self.ephemerals.get(&owner).map(|owned| owned.range::<str, _>(range)).into_iter().flatten()
     }
 
     /// The sessions that own ephemeral znodes.

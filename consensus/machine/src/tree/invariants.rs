@@ -27,6 +27,7 @@ impl Tree {
         self.indexes.assert_invariants(self.iter().map(|(path, znode)| (path, znode.kind())));
         assert_eq!(bytes, self.data_bytes, "bytes of data");
         self.assert_memory_bytes();
+        self.assert_descendants();
         for path in RESERVED {
             assert!(self.get(path).is_some(), "the reserved znode {path} is missing");
         }

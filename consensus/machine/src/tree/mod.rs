@@ -1,9 +1,11 @@
 //! Stores the znodes by path and keeps parents and children consistent.
 
 mod bulk_load;
+mod descendants;
 mod history_links;
 mod indexes;
 mod invariants;
+mod listings;
 pub(crate) mod memory_size;
 mod rollback;
 
@@ -11,15 +13,17 @@ use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
 use foldhash::fast::RandomState;
-use hashbrown::HashSet;
 use proto::{Acl, ArcSlice, Id, Permissions, SessionId, Stat, ZnodePath, Zxid};
 
 use crate::acl::AclCache;
+use crate::changed_keys::ChangedKeys;
 use crate::command::Millis;
 use crate::incremental_map::IncrementalMap;
 use crate::incremental_table::IncrementalTable;
 use crate::znode::{LastChanges, Znode, ZnodeKind, next_version};
+use descendants::Uncounted;
 use indexes::Indexes;
+use listings::Listings;
 
 pub(crate) use bulk_load::PREFETCH_BATCH;
 pub(crate) use rollback::{SavedAcl, SavedData, SavedParent};
@@ -35,6 +39,7 @@ pub(crate) const CONFIG: &str = "/zookeeper/config";
 /// Invariants:
 /// * every znode but the root has its parent in the tree;
 /// * a parent lists exactly those children that are in the tree;
+/// * [`Tree::descendants`] equals the number of znodes below a path;
 /// * no ephemeral znode has children;
 /// * the secondary indexes list exactly the ephemeral, container and TTL znodes and the quotas in
 ///   the tree;
@@ -53,7 +58,9 @@ pub(crate) struct Tree {
     /// The number of znodes that have children.
     parents: usize,
     acls: AclCache,
-    changed: HashSet<ZnodePath, RandomState>,
+    changed: ChangedKeys<ZnodePath>,
+    listings: Listings,
+    uncounted: Uncounted,
     /// Links into the history for paths without a znode, as long as their deletion is in the
     /// history.
     deleted: IncrementalMap<ZnodePath, LastChanges>,
@@ -106,6 +113,11 @@ impl Tree {
         self.indexes.ephemerals_count()
     }
 
+    /// The number of a session's ephemeral znodes.
+    pub(crate) fn ephemerals_count_of(&self, owner: SessionId) -> usize {
+        self.indexes.ephemerals_count_of(owner)
+    }
+
     /// Bytes of paths and data.
     pub(crate) fn data_bytes(&self) -> u64 {
         self.data_bytes
@@ -114,6 +126,11 @@ impl Tree {
     /// A session's ephemeral znodes, ordered by path.
     pub(crate) fn ephemerals(&self, owner: SessionId) -> impl Iterator<Item = &ZnodePath> {
         self.indexes.ephemerals(owner)
+    }
+
+    /// Those whose path is at least `first`.
+    pub(crate) fn ephemerals_from(&self, owner: SessionId, first: &str) -> impl Iterator<Item = &ZnodePath> {
+        self.indexes.ephemerals_from(owner, first)
     }
 
     /// The sessions that own ephemeral znodes.
@@ -165,7 +182,7 @@ impl Tree {
 
     /// The paths whose znodes were created, deleted or changed since the last call; not sorted.
     pub(crate) fn take_changed(&mut self) -> Vec<ZnodePath> {
-        self.changed.drain().collect()
+        self.changed.take()
     }
 
     /// Inserts a znode. Its parent must exist, and its path must be free.
@@ -257,17 +274,22 @@ impl Tree {
     /// returns itself.
     fn link(&mut self, path: &ZnodePath) -> &mut Znode {
         let Some(parent) = path.parent() else { return self.expect(path) };
-        let Self { znodes, hasher, parents, .. } = self;
+        self.count_in_ancestors(parent, 1);
+        let Self { znodes, hasher, parents, listings, .. } = self;
         let parent = expect(znodes, hasher, parent);
         *parents += usize::from(parent.is_leaf());
         parent.add_child(path.clone());
+        listings.child_changed(parent, path);
         parent
     }
 
     fn unlink(&mut self, path: &ZnodePath) -> &mut Znode {
-        let Self { znodes, hasher, parents, .. } = self;
-        let parent = expect(znodes, hasher, path.parent().expect("the root cannot be removed"));
+        let parent = path.parent().expect("the root cannot be removed");
+        self.count_in_ancestors(parent, -1);
+        let Self { znodes, hasher, parents, listings, .. } = self;
+        let parent = expect(znodes, hasher, parent);
         parent.remove_child(path);
+        listings.child_changed(parent, path);
         *parents -= usize::from(parent.is_leaf());
         parent
     }

@@ -31,7 +31,7 @@ impl Watches {
         path: &str,
         first: SessionId,
     ) -> impl Iterator<Item = (SessionId, ArmedWatch)> + use<'a> {
-        let all = self.paths.get(path).map_or(&[][..], |path_watches| &path_watches[..]);
-        all[all.partition_point(|it| it.session() < first)..].iter().map(|it| (it.session(), it.watch()))
+        let sessions = self.paths.get(path).into_iter().flat_map(move |it| it.sessions_from(first));
+        sessions.flatten().map(|packed| (packed.session(), packed.watch()))
     }
 }

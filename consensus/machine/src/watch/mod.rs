@@ -9,21 +9,21 @@
 
 mod lookup;
 mod packed;
+mod path_watches;
 mod record;
 mod tombstones;
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use foldhash::fast::RandomState;
-use hashbrown::HashSet;
 use proto::{Attachment, EventKind, SessionId, ZnodePath, Zxid, limits};
-use smallvec::SmallVec;
 
+use crate::changed_keys::ChangedKeys;
 use crate::command::WatchKind;
 use crate::incremental_map::IncrementalMap;
 use crate::outcome::{Change, ChangeKind};
 use packed::{Mode, PackedWatch};
+use path_watches::PathWatches;
 use tombstones::Tombstones;
 
 pub use crate::armed_watch::{ArmedWatch, FiredEvent};
@@ -69,8 +69,9 @@ impl Default for WatchLimits {
 /// at the same watch.
 const WATCH_BYTES: u64 = 88;
 
-/// Ordered by session and mode. Most paths have one.
-type PathWatches = SmallVec<[PackedWatch; 1]>;
+/// Watched paths from which the records of an ended session are removed as one range. A range costs
+/// the state on disk more than a few single records.
+const RANGE_PATHS_MIN: usize = 16;
 
 /// The watches of one session.
 #[derive(Debug, Default)]
@@ -100,7 +101,9 @@ pub(crate) struct Watches {
     len: usize,
     bytes: u64,
     tombstones: Tombstones,
-    changed: HashSet<(SessionId, ZnodePath), RandomState>,
+    changed: ChangedKeys<(SessionId, ZnodePath)>,
+    /// Sessions that have ended, and whose paths are not listed in `changed`.
+    ended: Vec<SessionId>,
 }
 
 impl Watches {
@@ -138,8 +141,8 @@ impl Watches {
             // received.
             Some(_) if matches!(mode, Mode::Persistent | Mode::Recursive) => return SetResult::AlreadyKnown,
             Some(known) => {
-                let before = std::mem::replace(known, packed);
-                self.update_fired(path, before, false);
+                self.paths.get_or_default(path).insert(packed);
+                self.update_fired(path, known, false);
                 self.update_fired(path, packed, true);
                 self.changed.insert((session, path.clone()));
                 return SetResult::Set;
@@ -168,13 +171,15 @@ impl Watches {
     ) {
         let mode = Mode::of(kind);
         if self.find(session, path, mode).is_some_and(|known| known.watch().set_at <= zxid) {
-            self.remove(session, path, |it| it == mode);
+            self.remove(session, path, mode);
         }
         // During the first attachment, no update of an earlier one can be late.
         if update.attachment > Attachment::new(1) {
             let bytes_left = self.limits.bytes.saturating_sub(self.bytes);
             let dropped = self.tombstones.add(session, path, mode, update, self.limits, bytes_left);
-            self.changed.extend(dropped.into_iter().chain([path.clone()]).map(|path| (session, path)));
+            for path in dropped.into_iter().chain([path.clone()]) {
+                self.changed.insert((session, path));
+            }
         }
     }
 
@@ -184,7 +189,7 @@ impl Watches {
         let Some(session_watches) = self.sessions.get(&session) else { return };
         let received = session_watches.fired.iter().take_while(|(fired_at, ..)| *fired_at <= zxid);
         for (_, path, mode) in received.cloned().collect::<Vec<_>>() {
-            self.remove(session, &path, |it| it == mode);
+            self.remove(session, &path, mode);
         }
     }
 
@@ -194,29 +199,33 @@ impl Watches {
             return;
         }
         let kind = change.kind.event();
-        self.fire_at(&change.path, FiredEvent { zxid, kind }, |mode| {
-            mode == Mode::Data || mode == Mode::Child && change.kind == ChangeKind::Deleted
-        });
+        let is_deleted = change.kind == ChangeKind::Deleted;
+        let modes: &[Mode] = if is_deleted { &[Mode::Data, Mode::Child] } else { &[Mode::Data] };
+        self.fire_at(&change.path, FiredEvent { zxid, kind }, modes);
         if let (ChangeKind::Created | ChangeKind::Deleted, Some(parent)) = (change.kind, change.path.parent())
         {
             let event = FiredEvent { zxid, kind: EventKind::ChildrenChanged };
-            self.fire_at(parent, event, |mode| mode == Mode::Child);
+            self.fire_at(parent, event, &[Mode::Child]);
         }
     }
 
     /// Removes all watches and tombstones of a session that has ended.
     pub(crate) fn remove_session(&mut self, session: SessionId) {
-        self.changed.extend(self.tombstones.remove_session(session).into_iter().map(|path| (session, path)));
-        let Some(session_watches) = self.sessions.get(&session) else { return };
-        for path in session_watches.paths.iter().cloned().collect::<Vec<_>>() {
-            self.remove(session, &path, |_| true);
+        let tombstones = self.tombstones.remove_session(session);
+        let paths = self.sessions.remove(&session).unwrap_or_default().paths;
+        for path in &paths {
+            self.remove_at_path(session, path, None);
+        }
+        if paths.len() >= RANGE_PATHS_MIN {
+            self.ended.push(session);
+        } else {
+            paths.into_iter().chain(tombstones).for_each(|path| self.changed.insert((session, path)));
         }
     }
 
     /// The watches and tombstones of a session at a path.
     pub(crate) fn get(&self, session: SessionId, path: &ZnodePath) -> Option<WatchRecord> {
-        let packed = self.paths.get(path).map_or(&[][..], |path_watches| session_part(path_watches, session));
-        let record = self.record(session, path, packed);
+        let record = self.record(session, path, self.packed(session, path));
         (!record.watches.is_empty() || !record.tombstones.is_empty()).then_some(record)
     }
 
@@ -235,24 +244,18 @@ impl Watches {
         let session_watches = self.sessions.get(&session).into_iter();
         session_watches
             .flat_map(move |session_watches| session_watches.paths.range::<ZnodePath, _>(range))
-            .flat_map(move |path| {
-                let packed =
-                    self.paths.get(path).map_or(&[][..], |path_watches| session_part(path_watches, session));
-                packed.iter().map(move |packed| (path, packed.watch()))
-            })
+            .flat_map(move |path| self.packed(session, path).iter().map(move |packed| (path, packed.watch())))
     }
 
     /// All watches and tombstones, in no particular order.
     pub(crate) fn records(&self) -> impl Iterator<Item = WatchRecord> {
         let with_watches = self.paths.iter().flat_map(|(path, path_watches)| {
-            let by_session = path_watches.chunk_by(|one, other| one.session() == other.session());
-            by_session.map(|packed| self.record(packed[0].session(), path, packed))
+            path_watches.sessions().map(|packed| self.record(packed[0].session(), path, packed))
         });
-        let has_watch = |session, path: &str| {
-            self.paths.get(path).is_some_and(|it| !session_part(it, session).is_empty())
-        };
-        let only_tombstones =
-            self.tombstones.session_paths().filter(move |(session, path)| !has_watch(*session, path));
+        let only_tombstones = self
+            .tombstones
+            .session_paths()
+            .filter(move |(session, path)| self.packed(*session, path).is_empty());
         with_watches.chain(only_tombstones.map(|(session, path)| self.record(session, path, &[])))
     }
 
@@ -268,7 +271,13 @@ impl Watches {
 
     /// The sessions and paths whose watches have changed since the last call; not sorted.
     pub(crate) fn take_changed(&mut self) -> Vec<(SessionId, ZnodePath)> {
-        self.changed.drain().collect()
+        self.changed.take()
+    }
+
+    /// The sessions that have lost all their watches since the last call, beyond those of
+    /// [`Self::take_changed`]; not sorted.
+    pub(crate) fn take_ended(&mut self) -> Vec<SessionId> {
+        std::mem::take(&mut self.ended)
     }
 
     /// The sessions that have watches or tombstones.
@@ -295,12 +304,12 @@ impl Watches {
         self.tombstones.assert_invariants();
         let (mut bytes, mut pairs, mut watches, mut fired_watches) = (0, 0, 0, 0);
         for (path, path_watches) in self.paths.iter() {
-            assert!(!path_watches.is_empty(), "no watch at {path}");
+            assert!(path_watches.len() > 0, "no watch at {path}");
             assert!(
-                path_watches.is_sorted_by(|one, other| one.key() < other.key()),
+                path_watches.sessions().flatten().is_sorted_by(|one, other| one.key() < other.key()),
                 "order of the watches at {path}"
             );
-            for packed in path_watches.iter() {
+            for packed in path_watches.sessions().flatten() {
                 let paths = self.sessions.get(&packed.session()).map(|it| &it.paths);
                 assert!(
                     paths.is_some_and(|it| it.contains(path)),
@@ -326,7 +335,7 @@ impl Watches {
                 bytes += memory_bytes(path);
                 watches += 1;
             }
-            pairs += path_watches.chunk_by(|one, other| one.session() == other.session()).count();
+            pairs += path_watches.sessions().count();
         }
         assert_eq!(bytes, self.bytes, "memory of watches");
         assert_eq!(watches, self.len, "count of watches");
@@ -343,20 +352,17 @@ impl Watches {
         }
     }
 
-    fn find(&mut self, session: SessionId, path: &str, mode: Mode) -> Option<&mut PackedWatch> {
-        let path_watches = self.paths.get_mut(path)?;
-        let index = path_watches.binary_search_by_key(&(session, mode), PackedWatch::key).ok()?;
-        path_watches.get_mut(index)
+    /// The watches of a session at a path.
+    fn packed(&self, session: SessionId, path: &str) -> &[PackedWatch] {
+        self.paths.get(path).map_or(&[], |path_watches| path_watches.of(session))
+    }
+
+    fn find(&self, session: SessionId, path: &str, mode: Mode) -> Option<PackedWatch> {
+        self.packed(session, path).iter().find(|packed| packed.key().1 == mode).copied()
     }
 
     fn insert(&mut self, path: &ZnodePath, packed: PackedWatch) {
-        let path_watches = self.paths.get_or_default(path);
-        let index = path_watches.partition_point(|it| it.key() < packed.key());
-        // Grow by an eighth: doubling would leave up to half of the memory unused.
-        if path_watches.len() == path_watches.capacity() {
-            path_watches.reserve_exact(path_watches.len() / 8 + 1);
-        }
-        path_watches.insert(index, packed);
+        self.paths.get_or_default(path).insert(packed);
         let session_watches = self.sessions.get_or_default(&packed.session());
         session_watches.watches += 1;
         self.len += 1;
@@ -365,36 +371,17 @@ impl Watches {
         self.update_fired(path, packed, true);
     }
 
-    /// Removes the watches of a session at a path whose mode matches. Many other sessions may watch
-    /// the path, so it searches only the part of this session.
-    fn remove(&mut self, session: SessionId, path: &ZnodePath, is_removed: impl Fn(Mode) -> bool) {
-        let Some(path_watches) = self.paths.get_mut(path) else { return };
-        let first = path_watches.partition_point(|packed| packed.session() < session);
-        let mut removed_watches: SmallVec<[PackedWatch; 4]> = SmallVec::new();
-        let (mut index, mut remaining) = (first, 0);
-        while let Some(packed) = path_watches.get(index).filter(|packed| packed.session() == session).copied()
-        {
-            if is_removed(packed.key().1) {
-                removed_watches.push(path_watches.remove(index));
-            } else {
-                (index, remaining) = (index + 1, remaining + 1);
-            }
-        }
-        if path_watches.is_empty() {
-            self.paths.remove(path);
-        }
-        if removed_watches.is_empty() {
-            return;
-        }
+    /// Removes one watch of a session that lives on.
+    fn remove(&mut self, session: SessionId, path: &ZnodePath, mode: Mode) {
+        let at_path = self.packed(session, path);
+        let Some(removed) = at_path.iter().find(|packed| packed.key().1 == mode).copied() else { return };
+        let is_last_at_path = at_path.len() == 1;
+        self.remove_at_path(session, path, Some(mode));
         self.changed.insert((session, path.clone()));
-        self.len -= removed_watches.len();
-        self.bytes -= removed_watches.len() as u64 * memory_bytes(path);
-        for packed in &removed_watches {
-            self.update_fired(path, *packed, false);
-        }
+        self.update_fired(path, removed, false);
         let Some(session_watches) = self.sessions.get_mut(&session) else { return };
-        session_watches.watches -= removed_watches.len();
-        if remaining == 0 {
+        session_watches.watches -= 1;
+        if is_last_at_path {
             session_watches.paths.remove(path);
         }
         if session_watches.watches == 0 {
@@ -402,19 +389,22 @@ impl Watches {
         }
     }
 
-    fn fire_at(&mut self, path: &str, event: FiredEvent, is_concerned: impl Fn(Mode) -> bool) {
+    /// Removes the watch of this mode, or all of a session, from a path but not from the session.
+    fn remove_at_path(&mut self, session: SessionId, path: &ZnodePath, mode: Option<Mode>) {
+        let Some(path_watches) = self.paths.get_mut(path) else { return };
+        let count = path_watches.remove(session, mode);
+        if path_watches.len() == 0 {
+            self.paths.remove(path);
+        }
+        self.len -= count;
+        self.bytes -= count as u64 * memory_bytes(path);
+    }
+
+    fn fire_at(&mut self, path: &str, event: FiredEvent, modes: &[Mode]) {
         let Some((path, _)) = self.paths.get_key_value(path) else { return };
         let path = path.clone();
         let Some(path_watches) = self.paths.get_mut(&path) else { return };
-        let mut fired: SmallVec<[PackedWatch; 4]> = SmallVec::new();
-        for packed in path_watches.iter_mut() {
-            let watch = packed.watch();
-            if watch.fired.is_none() && watch.set_at < event.zxid && is_concerned(Mode::of(watch.kind)) {
-                *packed = PackedWatch::new(packed.session(), ArmedWatch { fired: Some(event), ..watch });
-                fired.push(*packed);
-            }
-        }
-        for packed in fired {
+        for packed in path_watches.fire(event, modes) {
             self.changed.insert((packed.session(), path.clone()));
             self.update_fired(&path, packed, true);
         }
@@ -433,13 +423,6 @@ impl Watches {
             session_watches.fired.remove(&key);
         }
     }
-}
-
-/// The watches of one session among all watches of a path.
-fn session_part(path_watches: &PathWatches, session: SessionId) -> &[PackedWatch] {
-    let first = path_watches.partition_point(|packed| packed.session() < session);
-    let rest = &path_watches[first..];
-    &rest[..rest.iter().take_while(|packed| packed.session() == session).count()]
 }
 
 fn memory_bytes(path: &ZnodePath) -> u64 {

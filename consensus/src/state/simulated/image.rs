@@ -1,6 +1,7 @@
 //! Holds the records of a simulated state, and their checksums.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -81,6 +82,11 @@ impl Checksums {
         let mut sums = Self { by_key: BTreeMap::new(), sum: 0 };
         image.0.iter().for_each(|(key, value)| sums.put(key, Some(value)));
         sums
+    }
+
+    pub(super) fn keys_in(&self, range: Range<Vec<u8>>) -> Vec<EncodedKey> {
+        let range = EncodedKey::from(range.start)..EncodedKey::from(range.end);
+        self.by_key.range(range).map(|(key, _)| key.clone()).collect()
     }
 
     pub(super) fn put(&mut self, key: &EncodedKey, value: Option<&Bytes>) {

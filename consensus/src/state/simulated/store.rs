@@ -92,17 +92,20 @@ impl StateBackend for SimStateStore {
         changes: Vec<(RecordKey, Option<Record>)>,
         progress: AppliedPosition,
     ) -> BoxFuture<'_, Result<(), Fault>> {
-        let mut changes: Changes = changes
-            .iter()
-            .map(|(key, value)| {
-                (keys::encode(key).into(), value.as_ref().map(|value| record::encode(value).into()))
-            })
-            .collect();
-        let sum = {
-            let mut checksums = self.checksums.lock();
-            changes.iter().for_each(|(key, value)| checksums.put(key, value.as_ref()));
-            checksums.sum
-        };
+        let (mut checksums, mut encoded) = (self.checksums.lock(), Changes::new());
+        for (key, value) in &changes {
+            let keys = match key {
+                RecordKey::WatchesOf(session) => checksums.keys_in(keys::watches_of(*session)),
+                key => vec![keys::encode(key).into()],
+            };
+            for key in keys {
+                let value = value.as_ref().map(|value| record::encode(value).into());
+                checksums.put(&key, value.as_ref());
+                encoded.push((key, value));
+            }
+        }
+        let (sum, mut changes) = (checksums.sum, encoded);
+        drop(checksums);
         // The state machine is exactly at this position, because no other task has run in between.
         progress.applied.into_iter().for_each(|applied| (self.listener)(applied, sum, true));
         changes.push((keys::PROGRESS_KEY.into(), Some(progress.encode().into())));

@@ -30,8 +30,24 @@ enum Sessions {
     WithTimeouts(Vec<(SessionId, u32)>),
 }
 
+/// Reads the ephemeral znodes of a session in portions.
+fn ephemerals_of(context: &ServerContext, session: SessionId) -> Vec<ZnodePath> {
+    let mut paths: Vec<ZnodePath> = Vec::new();
+    loop {
+        let (before, last) = (paths.len(), paths.last().cloned());
+        context.consensus.read(|machine| {
+            let rest = machine.ephemerals_from(session, last.as_deref().unwrap_or_default());
+            let rest = rest.filter(|path| Some(*path) != last.as_ref());
+            paths.extend(rest.take(limits::LISTING_WATCHES_PER_LOCK_MAX).cloned());
+        });
+        if paths.len() - before < limits::LISTING_WATCHES_PER_LOCK_MAX {
+            return paths;
+        }
+    }
+}
+
 impl SessionDump {
-    /// Collects the data. Holds the replica's lock for a limited number of sessions at a time, as
+    /// Collects the data. Holds the replica's lock for a limited number of znodes at a time, as
     /// [`super::watch_listing`] does.
     pub(crate) fn collect(context: &ServerContext) -> Self {
         let wall = consensus::wall();
@@ -41,18 +57,9 @@ impl SessionDump {
         });
         timeouts.sort_unstable();
         let mut ephemerals = Vec::new();
-        let mut rest = timeouts.iter().peekable();
-        while rest.peek().is_some() {
-            context.consensus.read(|machine| {
-                let mut budget = limits::LISTING_WATCHES_PER_LOCK_MAX;
-                while budget > 0
-                    && let Some((session, _)) = rest.next()
-                {
-                    let paths: Vec<ZnodePath> = machine.ephemerals_of(*session).cloned().collect();
-                    budget = budget.saturating_sub(1 + paths.len());
-                    ephemerals.extend((!paths.is_empty()).then_some((*session, paths)));
-                }
-            });
+        for (session, _) in &timeouts {
+            let paths = ephemerals_of(context, *session);
+            ephemerals.extend((!paths.is_empty()).then_some((*session, paths)));
         }
         let sessions = match context.consensus.session_deadlines() {
             Some(deadlines) => Sessions::ByExpiry(group_by_second(wall, deadlines)),

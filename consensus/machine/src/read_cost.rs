@@ -1,0 +1,38 @@
+//! Predicts and spreads the work of a read, so that no read holds the lock for long.
+
+use proto::request::Read;
+use proto::{Permissions, Text};
+
+use crate::acl::PermissionCheck;
+use crate::apply::Machine;
+use crate::command::Identities;
+use crate::query::{find, lookup};
+use crate::znode::Znode;
+
+/// Usual bytes of a name or of an entry of an ACL in a reply.
+const ITEM_BYTES: usize = 32;
+
+impl Machine {
+    /// Does a bounded part of the work for a long list of children in advance, so that the caller
+    /// can release the lock in between. Returns the number of children if more is left.
+    pub fn prepare_read(&self, read: &Read, identities: Identities<'_>) -> Option<usize> {
+        let (Read::GetChildren { path, .. } | Read::GetChildren2 { path, .. }) = read else { return None };
+        let znode = find(&self.tree, path, &PermissionCheck::new(identities), Permissions::READ).ok()?;
+        self.tree.prepare_names(znode).then(|| znode.children_count())
+    }
+
+    /// Estimates the bytes that the reply to a read would have beyond a stat, in constant time.
+    /// `None` for reads that allow no such estimate.
+    pub fn estimate_reply(&self, read: &Read) -> Option<usize> {
+        let size = |path: &Text, size: fn(&Znode) -> usize| lookup(&self.tree, path).map_or(0, size);
+        Some(match read {
+            Read::Exists { .. } | Read::GetAllChildrenNumber { .. } => 0,
+            Read::GetData { path, .. } => size(path, Znode::data_len),
+            Read::GetAcl { path } => size(path, |znode| znode.acl.len()) * ITEM_BYTES,
+            Read::GetChildren { path, .. } | Read::GetChildren2 { path, .. } => {
+                size(path, Znode::children_count) * ITEM_BYTES
+            }
+            Read::GetEphemerals { .. } | Read::MultiRead(_) => return None,
+        })
+    }
+}

@@ -1,0 +1,50 @@
+//! Counts what the state contains, for operators.
+
+use crate::apply::Machine;
+
+/// Statistics for operators.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StateStats {
+    /// Znodes, including the root and the reserved ones.
+    pub znodes: usize,
+    /// Ephemeral znodes.
+    pub ephemerals: usize,
+    /// Bytes of paths and data.
+    pub data_bytes: u64,
+    /// Live sessions.
+    pub sessions: usize,
+    /// Changes in the history.
+    pub history_changes: usize,
+    /// Estimated memory of the history, in bytes.
+    pub history_bytes: u64,
+    /// Replicated watches.
+    pub watches: usize,
+    /// Paths that have a watch.
+    pub watched_paths: usize,
+    /// Sessions that have a watch.
+    pub watchers: usize,
+    /// Estimated memory of the watches, in bytes.
+    pub watches_bytes: u64,
+    /// Estimated memory of znodes, sessions and watches, in bytes.
+    pub state_bytes: u64,
+}
+
+impl Machine {
+    /// Statistics for operators.
+    pub fn stats(&self) -> StateStats {
+        let (watches, watched_paths, watchers) = self.watches.counts();
+        StateStats {
+            watches,
+            watched_paths,
+            watchers,
+            watches_bytes: self.watches.bytes(),
+            znodes: self.tree.len(),
+            ephemerals: self.tree.ephemerals_count(),
+            data_bytes: self.tree.data_bytes(),
+            sessions: self.sessions.len(),
+            history_changes: self.history.len(),
+            history_bytes: self.history.bytes(),
+            state_bytes: self.state_bytes(),
+        }
+    }
+}
