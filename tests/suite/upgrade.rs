@@ -92,6 +92,9 @@ fn upgrade_and_return(old: &PathBuf) -> (Ensemble, Load) {
     load.wait_for_progress(WRITES_PER_STEP);
 
     replace_all(&mut ensemble, &load, None);
+    // The old binary must read the blob file that this value gets.
+    let large = Op::create("/large", &vec![7; 100_000], PERSISTENT);
+    assert_eq!(ensemble.open(1).call(&large).err, 0);
     replace_all(&mut ensemble, &load, Some(old));
     replace_all(&mut ensemble, &load, None);
     (ensemble, load)

@@ -26,7 +26,7 @@ use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 use crate::state::digest::MarkerDigests;
 use crate::state::durable::DurablePosition;
-use crate::state::{StateStore, reclaim_space};
+use crate::state::{StateStore, collect_garbage, reclaim_space};
 use crate::{ApplyListener, Config, Fault};
 
 /// Raft and the parts that work with it, whether this member leads or not.
@@ -137,11 +137,12 @@ impl RaftNode {
             (self.disk_space.clone(), self.store.clone(), self.replica.clone());
         let state_bytes = move || replica.read(Machine::state_bytes);
         let reclaiming = reclaim_space(store.clone(), disk_space.clone(), state_bytes.clone());
+        let collecting = collect_garbage(store.clone(), disk_space.clone());
         let state_size =
             move || StateSize { bytes: state_bytes(), compaction_bytes: store.compaction_bytes() };
         async move {
             if disk_space.has_disks() {
-                tokio::join!(disk_space.run(state_size), reclaiming);
+                tokio::join!(disk_space.run(state_size), reclaiming, collecting);
             }
         }
     }

@@ -33,6 +33,9 @@ const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// slow down a member that has to catch up.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// Largest frame. With HTTP/2's 16 KiB, a large entry takes a system call for each. Nothing can
+/// overtake a frame, so it must cross the slowest link well within the keep-alive timeout.
+const FRAME_BYTES_MAX: u32 = 64 << 10;
 /// How long to wait at shutdown until the peers have closed their connections.
 const CLOSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -131,6 +134,7 @@ impl Transport for TcpTransport {
             let server = Server::builder()
                 .http2_keepalive_interval(Some(PEER_KEEP_ALIVE_TIMEOUT))
                 .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE_TIMEOUT))
+                .max_frame_size(FRAME_BYTES_MAX)
                 .http2_max_pending_accept_reset_streams(Some(PEER_RESET_STREAMS_MAX))
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)

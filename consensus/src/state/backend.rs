@@ -88,9 +88,14 @@ pub(crate) trait StateBackend: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// The database in use. `None` if the store has closed, or is simulated.
+    fn database(&self) -> Option<Arc<Database>> {
+        None
+    }
+
     /// Bytes of disk space that the largest due compaction needs while it runs.
     fn compaction_bytes(&self) -> u64 {
-        0
+        self.database().map_or(0, |database| database.compaction_bytes())
     }
 
     /// Opens a view of the state as written so far.

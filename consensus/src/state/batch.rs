@@ -7,68 +7,93 @@ use foldhash::fast::RandomState;
 use machine::{Record, RecordKey};
 use rocksdb::WriteBatch;
 
+use super::write_buffer::{Changes, data_bytes};
 use super::{history_pack, keys, record};
 
 /// Changes that are written atomically.
 #[derive(Default)]
 pub(super) struct StateBatch {
-    batch: WriteBatch,
+    /// `None` after an attempt to write has taken it.
+    encoded: Option<WriteBatch>,
+    /// What it is encoded from, for the next attempt. These share their data with the tree.
+    added: Vec<Changes>,
     /// The key of one of the last znodes that the batch deletes.
     pub(super) last_deleted: Option<Vec<u8>>,
 }
 
 impl StateBatch {
     /// Size of the changes in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        self.batch.size_in_bytes()
+    pub(super) fn bytes(&mut self) -> usize {
+        self.encoded().size_in_bytes()
     }
 
-    /// A copy for one attempt to write it.
-    pub(super) fn to_write_batch(&self) -> WriteBatch {
-        WriteBatch::from_data(self.batch.data())
+    /// The changes for one attempt to write them.
+    pub(super) fn take_write_batch(&mut self) -> WriteBatch {
+        let batch = std::mem::take(self.encoded());
+        self.encoded = None;
+        batch
     }
 
     /// Adds the changes of log entries.
-    pub(super) fn add(&mut self, changes: &[(RecordKey, Option<Record>)]) {
-        for (key, record) in last_changes(changes) {
-            if let Some(Record::Globals(globals)) = record {
-                // An older build cannot read what follows from a newer level, or packed history.
-                self.batch.put(keys::FORMAT_KEY, keys::disk_format(globals.feature_level).to_be_bytes());
-            }
-            let encoded = keys::encode(key);
-            match record {
-                Some(record) => self.batch.put(encoded, record::encode(record)),
-                None => {
-                    self.batch.delete(&encoded);
-                    if matches!(key, RecordKey::Znode(_)) {
-                        self.last_deleted = Some(encoded);
-                    }
-                }
-            }
+    pub(super) fn add(&mut self, changes: Changes) {
+        let deleted =
+            changes.iter().rfind(|(key, record)| record.is_none() && matches!(key, RecordKey::Znode(_)));
+        if let Some((key, _)) = deleted {
+            self.last_deleted = Some(keys::encode(key));
         }
-        self.add_history(changes);
+        if let Some(batch) = &mut self.encoded {
+            encode(&changes, batch);
+        }
+        self.added.push(changes);
     }
 
-    /// Adds the history of transactions. It grows and is deleted in order, so when one transaction
-    /// is deleted, all older ones are deleted too.
-    fn add_history(&mut self, changes: &[(RecordKey, Option<Record>)]) {
-        let transactions = changes.iter().filter_map(|(key, record)| match key {
-            RecordKey::History(zxid) => Some((*zxid, record)),
-            _ => None,
-        });
-        let pruned_to =
-            transactions.clone().filter(|(_, record)| record.is_none()).map(|(zxid, _)| zxid).max();
-        if let Some(pruned_to) = pruned_to {
-            for Range { start, end } in keys::history_up_to(pruned_to) {
-                self.batch.delete_range(start, end);
-            }
+    fn encoded(&mut self) -> &mut WriteBatch {
+        self.encoded.get_or_insert_with(|| {
+            // A batch that grows would copy its large values several times.
+            let data: usize = self.added.iter().flatten().map(data_bytes).sum();
+            let mut batch = WriteBatch::with_capacity_bytes(data + data / 8);
+            self.added.iter().for_each(|changes| encode(changes, &mut batch));
+            batch
+        })
+    }
+}
+
+fn encode(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
+    for (key, record) in last_changes(changes) {
+        if let Some(Record::Globals(globals)) = record {
+            // An older build cannot read what follows from a newer level, or packed history.
+            batch.put(keys::FORMAT_KEY, keys::disk_format(globals.feature_level).to_be_bytes());
         }
-        let kept = transactions.filter(|(zxid, _)| pruned_to.is_none_or(|pruned_to| *zxid > pruned_to));
-        for (key, pack) in
-            history_pack::pack(kept.filter_map(|(zxid, record)| Some((zxid, record.as_ref()?))))
-        {
-            self.batch.put(key, pack);
+        if let RecordKey::WatchesOf(session) = key {
+            let Range { start, end } = keys::watches_of(*session);
+            batch.delete_range(start, end);
+            continue;
         }
+        let encoded = keys::encode(key);
+        match record {
+            Some(record) => batch.put(encoded, record::encode(record)),
+            None => batch.delete(encoded),
+        }
+    }
+    encode_history(changes, batch);
+}
+
+/// Adds the history of transactions. It grows and is deleted in order, so when one transaction
+/// is deleted, all older ones are deleted too.
+fn encode_history(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
+    let transactions = changes.iter().filter_map(|(key, record)| match key {
+        RecordKey::History(zxid) => Some((*zxid, record)),
+        _ => None,
+    });
+    let pruned_to = transactions.clone().filter(|(_, record)| record.is_none()).map(|(zxid, _)| zxid).max();
+    if let Some(pruned_to) = pruned_to {
+        for Range { start, end } in keys::history_up_to(pruned_to) {
+            batch.delete_range(start, end);
+        }
+    }
+    let kept = transactions.filter(|(zxid, _)| pruned_to.is_none_or(|pruned_to| *zxid > pruned_to));
+    for (key, pack) in history_pack::pack(kept.filter_map(|(zxid, record)| Some((zxid, record.as_ref()?)))) {
+        batch.put(key, pack);
     }
 }
 

@@ -12,11 +12,12 @@ use proto::limits::{DIRTY_BYTES_MAX, STATE_FILES_OPEN_MAX};
 use proto::{Zxid, state};
 use rocksdb::properties::{BASE_LEVEL, ESTIMATE_NUM_KEYS, LIVE_SST_FILES_SIZE};
 use rocksdb::{
-    BlockBasedOptions, DB, DBCompressionType, IngestExternalFileOptions, Options, SnapshotWithThreadMode,
-    WriteBatch, WriteOptions,
+    BlockBasedOptions, CStrLike, DB, DBCompressionType, IngestExternalFileOptions, Options,
+    SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 
 use super::batch::StateBatch;
+use super::blob_files::{self, BlobFiles};
 use super::load::{decode_record, load};
 use super::position::AppliedPosition;
 use super::record::RECOVERY_HINT;
@@ -34,6 +35,8 @@ pub(crate) struct Database {
     guard: Arc<SpaceGuard>,
     /// The key of a znode that was deleted recently.
     last_deleted: Mutex<Vec<u8>>,
+    /// The share of the blob files that compactions empty.
+    collected_share: Mutex<f64>,
     /// Dropped last.
     in_use: Arc<()>,
 }
@@ -80,11 +83,12 @@ impl Database {
 
     /// Reads the whole state and its position in the log.
     pub(super) fn load(&self) -> Result<(Machine, AppliedPosition), Fault> {
+        // The scan reports what cannot be read.
+        blob_files::read_ahead(&self.dir).ok();
         let snapshot = self.db().snapshot();
         let progress = read_position(&snapshot)?;
         // This counts all records; most of them are znodes.
-        let estimated_records =
-            self.db().property_int_value(ESTIMATE_NUM_KEYS).ok().flatten().unwrap_or(0) as usize;
+        let estimated_records = self.property(ESTIMATE_NUM_KEYS) as usize;
         let machine = load(
             &snapshot,
             estimated_records,
@@ -95,8 +99,8 @@ impl Database {
     }
 
     /// Writes changes and the position after them atomically. They are durable only after `flush`.
-    pub(super) fn write(&self, changes: &StateBatch, progress: &AppliedPosition) -> Result<(), Fault> {
-        let mut batch = changes.to_write_batch();
+    pub(super) fn write(&self, changes: &mut StateBatch, progress: &AppliedPosition) -> Result<(), Fault> {
+        let mut batch = changes.take_write_batch();
         batch.put(keys::PROGRESS_KEY, progress.encode());
         if let Some(key) = &changes.last_deleted {
             self.last_deleted.lock().clone_from(key);
@@ -132,13 +136,39 @@ impl Database {
 
     /// Bytes of the files with records.
     pub(super) fn file_bytes(&self) -> u64 {
-        self.db().property_int_value(LIVE_SST_FILES_SIZE).ok().flatten().unwrap_or(0)
+        self.property(LIVE_SST_FILES_SIZE) + self.blob_files().bytes
+    }
+
+    /// The files with large records.
+    pub(super) fn blob_files(&self) -> BlobFiles {
+        BlobFiles {
+            count: self.property("rocksdb.num-blob-files"),
+            bytes: self.property("rocksdb.live-blob-file-size"),
+            garbage_bytes: self.property("rocksdb.live-blob-file-garbage-size"),
+        }
+    }
+
+    /// Lets compactions empty this share of the blob files, again and again.
+    pub(super) fn collect_blob_files(&self, share: f64) -> Result<(), Fault> {
+        let mut current = self.collected_share.lock();
+        if current.total_cmp(&share).is_ne() {
+            // RocksDB may take the option and then fail to store it.
+            *current = f64::NAN;
+            let set = self.db().set_options(&[("blob_garbage_collection_age_cutoff", &share.to_string())]);
+            set.map_err(|error| self.failed("free the space of large records", error))?;
+            *current = share;
+        }
+        Ok(())
+    }
+
+    fn property(&self, name: impl CStrLike) -> u64 {
+        self.db().property_int_value(name).ok().flatten().unwrap_or(0)
     }
 
     /// Bytes that the next compaction of level 0 may write. It is the only one without a bound: it
     /// rewrites the whole base level, which grows while writes are faster than compactions.
     pub(super) fn compaction_bytes(&self) -> u64 {
-        let base_level = self.db().property_int_value(BASE_LEVEL).ok().flatten().unwrap_or(0);
+        let base_level = self.property(BASE_LEVEL);
         let files = self.db().live_files().unwrap_or_default();
         files.iter().filter(|file| file.level as u64 <= base_level).map(|file| file.size as u64).sum()
     }
@@ -238,6 +268,7 @@ impl Database {
         options.set_max_bytes_for_level_base(8 * unit);
         options.set_max_compaction_bytes(24 * unit);
         options.set_manifest_preallocation_size(unit as usize / 8);
+        blob_files::enable(&mut options, unit);
         let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
         Ok(Self::new(db, dir, guard))
     }
@@ -249,6 +280,7 @@ impl Database {
             delete_on_drop: AtomicBool::new(false),
             guard,
             last_deleted: Mutex::default(),
+            collected_share: Mutex::default(),
             in_use: Arc::default(),
         }
     }

@@ -98,8 +98,8 @@ impl DatabaseDirs {
         while records.peek().is_some() {
             let chunk: Vec<_> = records.by_ref().take(PERSIST_RECORDS_PER_WRITE_MAX).collect();
             let mut batch = StateBatch::default();
-            batch.add(&chunk);
-            database.write(&batch, progress)?;
+            batch.add(chunk);
+            database.write(&mut batch, progress)?;
         }
         database.flush()?;
         self.set_current(&database)?;

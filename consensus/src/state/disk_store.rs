@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use machine::{Machine, Record, RecordKey};
+use machine::Machine;
 use parking_lot::{Mutex, RwLock};
 use proto::{limits, state};
 use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot, watch};
@@ -143,9 +143,8 @@ impl StateBackend for DiskStore {
         self.shared.directory.guard.writes().age()
     }
 
-    fn compaction_bytes(&self) -> u64 {
-        let current = self.shared.current.read().clone();
-        current.map_or(0, |database| database.compaction_bytes())
+    fn database(&self) -> Option<Arc<Database>> {
+        self.shared.current.read().clone()
     }
 
     fn view(&self) -> BoxFuture<'_, Result<Arc<dyn ReadView>, Fault>> {
@@ -293,7 +292,7 @@ impl StateWriter {
         let mut next = self.jobs.blocking_recv();
         while let Some(job) = next {
             next = match job {
-                StateJob::Write { changes, progress } => match self.write(&changes, progress) {
+                StateJob::Write { changes, progress } => match self.write(changes, progress) {
                     Ok(other_job) => other_job,
                     Err(fault) => {
                         // The log keeps applied entries until they are in the state, so nothing is
@@ -320,11 +319,7 @@ impl StateWriter {
 
     /// Writes these changes and those that wait after them, atomically. Returns the first job of
     /// another kind, if one ended the batch.
-    fn write(
-        &mut self,
-        changes: &[(RecordKey, Option<Record>)],
-        progress: AppliedPosition,
-    ) -> Result<Option<StateJob>, Fault> {
+    fn write(&mut self, changes: Changes, progress: AppliedPosition) -> Result<Option<StateJob>, Fault> {
         let mut batch = StateBatch::default();
         let mut records = changes.len();
         let mut last = progress;
@@ -337,7 +332,7 @@ impl StateWriter {
                 match self.jobs.try_recv() {
                     Ok(StateJob::Write { changes, progress }) => {
                         records += changes.len();
-                        batch.add(&changes);
+                        batch.add(changes);
                         last = progress;
                     }
                     Ok(other) => other_job = Some(other),
@@ -347,7 +342,7 @@ impl StateWriter {
             // If the disk is full, the next attempts take more from the queue. So apply goes on,
             // and with it reads and deletes.
             limit = (usize::MAX, limits::FULL_DISK_BACKLOG_BYTES_MAX);
-            database.write(&batch, &last)
+            database.write(&mut batch, &last)
         })?;
         self.written.send_replace(last.applied);
         Ok(other_job)

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use machine::{Record, RecordKey};
 use prost::Message;
+use proto::limits::BLOB_BYTES_MIN;
 use proto::{Zxid, state};
 
 use super::keys;
@@ -14,8 +15,8 @@ use super::record;
 use crate::Fault;
 
 /// Bytes of history after which a record is full. It is small, because the record stays until its
-/// last transaction is deleted.
-const RECORD_BYTES: usize = 64 << 10;
+/// last transaction is deleted, and should not go into a blob file.
+const RECORD_BYTES: usize = BLOB_BYTES_MIN / 2;
 
 /// Packs the history of transactions, which come in order. Returns keys and values.
 pub(super) fn pack<'a>(transactions: impl Iterator<Item = (Zxid, &'a Record)>) -> Vec<(Vec<u8>, Vec<u8>)> {
@@ -67,9 +68,9 @@ mod tests {
     fn unpack_returns_all_but_deleted_transactions() {
         let transactions: Vec<_> = (1..=1_000).map(transaction).collect();
         let packs = pack(transactions.iter().map(|(zxid, record)| (*zxid, record)));
-        assert_eq!(packs.len(), 2, "the history exceeds one record");
+        assert!(packs.len() > 1 && packs.iter().all(|(_, pack)| pack.len() < BLOB_BYTES_MIN));
         assert_eq!(
-            packs[1].0,
+            packs[packs.len() - 1].0,
             keys::packed_history(Zxid::new(1_000)),
             "the key contains the last transaction"
         );

@@ -16,7 +16,7 @@
 //!    queued for the state thread. Apply waits only if that queue is full.
 //! 3. The thread writes the changes and their position in one atomic batch ([`database`]). [`keys`]
 //!    and [`record`] define the bytes. The history of many transactions shares one record
-//!    ([`history_pack`], [`history_codec`]).
+//!    ([`history_pack`], [`history_codec`]), and large records go to [`blob_files`].
 //! 4. The batch is now in RocksDB's memory, and a crash would lose it. When openraft asks for a
 //!    snapshot, the database is flushed. [`durable`] records the position, and the log may be
 //!    purged up to there.
@@ -36,6 +36,7 @@
 mod acl;
 mod backend;
 mod batch;
+mod blob_files;
 mod database;
 pub(crate) mod digest;
 mod directory;
@@ -60,6 +61,7 @@ use std::sync::Weak;
 use std::time::{Duration, Instant};
 
 pub(crate) use backend::{PendingView, ReadView, ReceivedSnapshot, SnapshotWriter, StateStore};
+pub(crate) use blob_files::collect_garbage;
 pub(crate) use load::decode_record;
 pub(crate) use offline::{StateDraft, create, database_dirs, exists_in, progress, read};
 pub(crate) use position::AppliedPosition;

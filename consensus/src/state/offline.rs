@@ -62,8 +62,8 @@ impl StateDraft {
     pub(crate) fn write(&self, changes: &[(RecordKey, Option<Record>)]) -> Result<(), Fault> {
         changes.chunks(PERSIST_RECORDS_PER_WRITE_MAX).try_for_each(|chunk| {
             let mut batch = StateBatch::default();
-            batch.add(chunk);
-            self.database.write(&batch, &self.progress)
+            batch.add(chunk.to_vec());
+            self.database.write(&mut batch, &self.progress)
         })
     }
 

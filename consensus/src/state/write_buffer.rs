@@ -54,7 +54,8 @@ impl WriteBuffer {
     }
 }
 
-fn data_bytes((_, record): &(RecordKey, Option<Record>)) -> usize {
+/// Bytes of the znode data in a change.
+pub(super) fn data_bytes((_, record): &(RecordKey, Option<Record>)) -> usize {
     match record {
         Some(Record::Znode(znode)) => znode.data.as_ref().map_or(0, |data| data.len()),
         _ => 0,

@@ -5,7 +5,8 @@
 //!
 //! Space is written before it is needed, because a sync of a file that grows or gets new blocks
 //! waits for the journal of the file system, and so for the writes of all other processes. A sync
-//! of existing blocks waits for the disk only.
+//! of existing blocks waits for the disk only. While frames are large, the space is only reserved:
+//! they need few syncs, and the zeros would halve what the disk can take.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -13,6 +14,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use proto::limits::DIRTY_BYTES_MAX;
+use rustix::fs::{FallocateFlags, fallocate};
 
 const MAGIC: &[u8; 8] = b"corrallg";
 /// Offset of the first frame.
@@ -94,6 +96,16 @@ impl SpareFile {
         let path = dir.spare_path();
         // A full disk needs the space of an unfinished file elsewhere.
         Self::fill(&path, capacity).inspect_err(|_| drop(fs::remove_file(&path)))
+    }
+
+    /// As [`Self::create`], but only reserves the space if the file system can do that.
+    pub(super) fn reserve(dir: &JournalDir, capacity: usize) -> io::Result<Self> {
+        let spare = Self::create(dir, 0)?;
+        if fallocate(&spare.file, FallocateFlags::empty(), 0, capacity as u64).is_err() {
+            fs::remove_file(&spare.path)?;
+            return Self::create(dir, capacity);
+        }
+        Ok(Self { capacity, ..spare })
     }
 
     fn fill(path: &Path, capacity: usize) -> io::Result<Self> {

@@ -39,9 +39,10 @@ impl SegmentPool {
     }
 
     /// Creates a file of `capacity` bytes in the background, unless one is ready or in progress.
-    pub(super) fn request(&self, capacity: usize) {
+    pub(super) fn request(&self, capacity: usize, has_large_frames: bool) {
         let dir = self.dir.clone();
-        self.run_in_background(1, move || SpareFile::create(&dir, capacity));
+        let create = if has_large_frames { SpareFile::reserve } else { SpareFile::create };
+        self.run_in_background(1, move || create(&dir, capacity));
     }
 
     /// Recycles a purged segment. Deletes it if there are enough files, or if its size is not among

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::limits::{DIRTY_BYTES_MAX, LOG_SEGMENT_BYTES_MIN};
+use proto::limits::{DIRTY_BYTES_MAX, LOG_LARGE_FRAME_BYTES, LOG_SEGMENT_BYTES_MIN};
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::Journal;
@@ -34,6 +34,8 @@ pub(in crate::log) struct JournalWriter {
     sync_delay: Duration,
     /// Buffer for frames, kept to reuse its memory.
     frame: Vec<u8>,
+    /// A moving average of the size of frames.
+    usual_frame_bytes: usize,
     guard: Arc<SpaceGuard>,
 }
 
@@ -65,6 +67,7 @@ impl JournalWriter {
             segment_bytes_max,
             sync_delay,
             frame,
+            usual_frame_bytes: 0,
             guard,
         })
     }
@@ -97,7 +100,7 @@ impl JournalWriter {
     /// Prepares the file of the next segment in the background. So the log can go on for a while
     /// when the disk is full or no more files can be opened.
     pub(in crate::log) fn prepare_next_segment(&self) {
-        self.segment_pool.request(self.next_capacity());
+        self.segment_pool.request(self.next_capacity(), self.usual_frame_bytes >= LOG_LARGE_FRAME_BYTES);
     }
 
     /// Starts the next segment.
@@ -160,6 +163,7 @@ impl JournalWriter {
         self.guard.record_write(self.frame.len() as u64);
         let at = self.end.at + changes.start;
         self.journal.0.index.lock().add_frame(&self.frame[changes], at)?;
+        self.usual_frame_bytes = (15 * self.usual_frame_bytes + self.frame.len()) / 16;
         self.end.next += 1;
         self.end.at += self.frame.len();
         Ok(())

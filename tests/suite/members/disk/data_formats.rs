@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, output_text, run_corral};
 
+use super::large_values::large_value;
 use super::znode_data;
 
 /// Zxid and digest of a state of format 1, beside a log of format 2.
@@ -16,6 +17,8 @@ const DATA_FORMAT_3: (&str, &str) = ("0x14", "1ee2317935c93d16");
 const FIRST_PREVIEW: (&str, &str) = ("0x14", "8decb0676b761acd");
 /// Zxid and digest of a state of format 3, at feature level 1.
 const DATA_FORMAT_4: (&str, &str) = ("0x14", "a87d3ca8e17449a9");
+/// The same format, with a value in a blob file.
+const BLOB_FILES: (&str, &str) = ("0x15", "fc3f2497a1841d55");
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures")
@@ -51,10 +54,15 @@ fn data_of_the_first_preview_build_opens() {
 
 #[test]
 fn data_format_4_opens() {
+    check_fixture("data-format-4", DATA_FORMAT_4);
+}
+
+#[test]
+fn data_with_blob_files_opens() {
     if let Some(name) = std::env::var_os("CORRAL_WRITE_FIXTURE") {
         write(&fixtures().join(name));
     }
-    check_fixture("data-format-4", DATA_FORMAT_4);
+    check_fixture("blob-files", BLOB_FILES);
 }
 
 fn check_fixture(fixture: &str, expected: (&str, &str)) {
@@ -91,6 +99,7 @@ fn write(fixture: &Path) {
     client.call(&Op::create("/filled-0/gone", b"x", PERSISTENT));
     client.call(&Op::delete("/filled-0/gone"));
     client.call(&Op::create("/ephemeral", b"", EPHEMERAL));
+    client.call(&Op::create("/large", &large_value(0, 10_000), PERSISTENT));
     client.call(&Op::create_container("/container"));
     client.call(&Op::create_ttl("/ttl", b"", 3_600_000));
     client.call(&Op::create_with_acl("/acl", 31, "digest", "ann:x"));

@@ -12,6 +12,7 @@ use harness::{
 };
 
 mod data_formats;
+mod large_values;
 mod overlapping_syncs;
 
 /// Longer than any fault of these tests.

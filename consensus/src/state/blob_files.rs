@@ -1,0 +1,118 @@
+//! Keeps large records in blob files, and frees the space of those that are garbage.
+//!
+//! A compaction rewrites every record that it meets, so a large value would be written five times
+//! on its way through the levels. RocksDB can write it once, to a blob file, and compact only a
+//! reference. A blob file is deleted when all its records are overwritten or deleted.
+//!
+//! One live record keeps a whole file, so the survivors of the oldest files must sometimes be
+//! moved. RocksDB would move a fixed share of all files in every compaction, which writes more than
+//! it saves, and needs more space than the reserve has. So [`collect_garbage`] turns that on only
+//! while it pays, and for a few files at a time.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::limits::{BLOB_BYTES_MIN, DISK_CHECK_INTERVAL};
+use rocksdb::{DBCompressionType, Options};
+use tokio::time::sleep;
+
+use super::StateStore;
+use crate::disk_space::DiskSpace;
+use crate::runtime;
+
+/// Files, of at most a unit each, from which one compaction moves the live records.
+const FILES_PER_COMPACTION_MAX: u64 = 8;
+
+/// Units of garbage that are never worth a collection.
+const GARBAGE_UNITS_MIN: u64 = 2;
+
+/// How soon a collection notices that it can end.
+const COLLECTING_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The blob files of a database.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct BlobFiles {
+    pub(super) count: u64,
+    pub(super) bytes: u64,
+    /// Bytes of the records that compactions have found overwritten or deleted.
+    pub(super) garbage_bytes: u64,
+}
+
+impl BlobFiles {
+    /// The share of the files, from the oldest on, that each compaction should empty.
+    pub(super) fn share_to_collect(self, unit: u64, is_disk_low: bool) -> f64 {
+        // With as much garbage as live data, a collection moves at most a byte for each freed one.
+        let tolerated = if is_disk_low { 0 } else { self.bytes.saturating_sub(self.garbage_bytes) };
+        if self.garbage_bytes <= tolerated + GARBAGE_UNITS_MIN * unit {
+            return 0.0;
+        }
+        // Rounded, because each change of the share writes a file.
+        (FILES_PER_COMPACTION_MAX as f64 / self.count.next_power_of_two() as f64).min(1.0)
+    }
+}
+
+/// Lets a database write blob files of a `unit` each. Every released build reads them.
+pub(super) fn enable(options: &mut Options, unit: u64) {
+    options.set_enable_blob_files(true);
+    options.set_min_blob_size(BLOB_BYTES_MIN as u64);
+    options.set_blob_file_size(unit);
+    options.set_blob_compression_type(DBCompressionType::Lz4);
+    options.set_enable_blob_gc(true);
+    options.set_blob_gc_age_cutoff(0.0);
+    // While the share is above zero, RocksDB starts compactions for it by itself.
+    options.set_blob_gc_force_threshold(0.0);
+}
+
+/// Runs until the member stops.
+pub(crate) async fn collect_garbage(store: StateStore, disk_space: Arc<DiskSpace>) {
+    let mut is_collecting = false;
+    loop {
+        sleep(if is_collecting { COLLECTING_INTERVAL } else { DISK_CHECK_INTERVAL }).await;
+        let (store, unit, is_disk_low) = (store.clone(), disk_space.state.unit(), disk_space.is_low());
+        let adjust = move || {
+            let Some(database) = store.database() else { return Ok(false) };
+            let share = database.blob_files().share_to_collect(unit, is_disk_low);
+            database.collect_blob_files(share).map(|()| share > 0.0)
+        };
+        // A failure is repeated in the next round. The next flush reports a failed disk.
+        is_collecting = runtime::blocking(adjust).await.unwrap_or(false);
+    }
+}
+
+/// Reads the blob files in `dir` into the kernel's cache. A scan reads their records one by one in
+/// the order of the keys, which would take many times as long on a disk with few IOPS.
+pub(super) fn read_ahead(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "blob") {
+            io::copy(&mut io::BufReader::with_capacity(1 << 19, File::open(path)?), &mut io::sink())?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_files_are_collected_and_only_while_it_pays() {
+        // In units: all files, garbage, and the files to empty on a sufficient and a low disk.
+        for (count, garbage_bytes, expected) in [
+            (0, 0, [0.0, 0.0]),
+            (3, 2, [0.0, 0.0]),
+            (5, 4, [5.0, 5.0]),
+            (128, 3, [0.0, 8.0]),
+            (128, 65, [0.0, 8.0]),
+            (128, 66, [8.0, 8.0]),
+            (640, 600, [5.0, 5.0]),
+        ] {
+            let files = BlobFiles { count, bytes: count, garbage_bytes };
+            let found = [false, true].map(|is_low| files.share_to_collect(1, is_low) * count as f64);
+            assert!(found.iter().zip(expected).all(|(a, b)| (a - b).abs() < 0.01), "{files:?}: {found:?}");
+        }
+    }
+}

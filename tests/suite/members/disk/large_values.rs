@@ -1,0 +1,98 @@
+//! Tests what large values cost on disk, and that they survive there.
+
+use std::fs;
+
+use harness::op::flags::PERSISTENT;
+use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
+
+use super::{TIMEOUT_MS, check_recovery, flip_bit, start_error, start_with_znodes};
+
+const VALUE_BYTES: usize = 100_000;
+
+/// Returns data that is unique to the number and does not compress.
+pub(super) fn large_value(number: usize, bytes: usize) -> Vec<u8> {
+    let mut value = vec![0; bytes];
+    fastrand::Rng::with_seed(number as u64).fill(&mut value);
+    value
+}
+
+/// Starts one member, whose state has the small files of a small disk.
+fn start() -> (Ensemble, Connection) {
+    let (ensemble, _) =
+        start_with_znodes(EnsembleOptions::members(1).with_config_line("corral.diskReserveMiB=64"), 0);
+    let (client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    (ensemble, client)
+}
+
+/// Creates a znode whose place among the others is random.
+fn create(client: &mut Connection, number: usize) -> String {
+    let path = format!("/{}", fastrand::Rng::with_seed(number as u64).u64(..));
+    assert_eq!(client.call(&Op::create(&path, &large_value(number, VALUE_BYTES), PERSISTENT)).err, 0);
+    path
+}
+
+fn state_bytes(ensemble: &Ensemble) -> usize {
+    let files = fs::read_dir(ensemble.directory(1).join("data/state/state-1")).unwrap();
+    files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len() as usize)).sum()
+}
+
+#[test]
+fn large_value_is_written_once_to_the_log_and_once_to_the_state() {
+    let (ensemble, mut client) = start();
+    let written = || -> usize {
+        let io = fs::read_to_string(format!("/proc/{}/io", ensemble.pid(1).unwrap())).unwrap();
+        io.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse().unwrap()
+    };
+    let (before, count) = (written(), 500);
+    (0..count).for_each(|number| drop(create(&mut client, number)));
+    wait::until("the state had the values", || {
+        (state_bytes(&ensemble) > count * VALUE_BYTES * 9 / 10).then_some(())
+    });
+    let percent = (written() - before) * 100 / (count * VALUE_BYTES);
+    assert!(percent <= 230, "{percent} % of the values were written");
+}
+
+/// Every tenth value survives, so hardly any blob file consists of garbage alone.
+#[test]
+fn space_of_overwritten_values_returns_and_the_others_survive() {
+    let (mut ensemble, mut client) = start();
+    let mut paths = Vec::new();
+    for number in 0..1_000 {
+        if number % 10 == 0 || paths.len() < 20 {
+            paths.push((create(&mut client, number), number));
+        } else {
+            let (path, last) = &mut paths[number % 20];
+            assert_eq!(client.call(&Op::set_data(path, &large_value(number, VALUE_BYTES), -1)).err, 0);
+            *last = number;
+        }
+    }
+    let live = paths.len() * VALUE_BYTES;
+    wait::until("the state had shrunk", || (state_bytes(&ensemble) < 3 * live).then_some(()));
+
+    ensemble.kill(1);
+    ensemble.start_member(1);
+    ensemble.wait_until_serving();
+    let mut client = ensemble.open(1);
+    for (path, number) in paths {
+        let data = client.call(&Op::get_data(&path, false)).data().0;
+        assert!(data.as_deref() == Some(&*large_value(number, VALUE_BYTES)), "{path} has other data");
+    }
+}
+
+#[test]
+fn damaged_large_value_prevents_the_start_until_recovery() {
+    let (mut ensemble, _) = start_with_znodes(EnsembleOptions::members(3), 5);
+    let damaged = ensemble.follower();
+    let (mut client, _) = Connection::open(ensemble.address(damaged), TIMEOUT_MS);
+    create(&mut client, 7);
+    super::close_session(client);
+    ensemble.stop(damaged);
+    flip_bit(
+        &ensemble.directory(damaged).join("data/state"),
+        ".blob",
+        &large_value(7, VALUE_BYTES)[500..564],
+    );
+    let last = start_error(&mut ensemble, damaged);
+    assert!(last.contains("the state") && last.contains("run `corral recover`"), "{last}");
+    check_recovery(&mut ensemble, damaged, 0..5);
+}
