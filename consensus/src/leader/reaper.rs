@@ -9,7 +9,7 @@ use std::time::Duration;
 use machine::Machine;
 use proto::ZnodePath;
 use proto::limits::REAPER_ZNODES_PER_LOCK_MAX;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info};
 
 use crate::config::ContainerCleanup;
@@ -20,6 +20,9 @@ use crate::replica::Replica;
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
+
+/// The delay that deletions make up for by following each other without a pause.
+const LATENESS_MADE_UP: Duration = Duration::from_millis(5);
 
 /// The task that looks for znodes to delete.
 pub(crate) struct Reaper {
@@ -66,6 +69,7 @@ impl Reaper {
     /// number.
     async fn propose_deletions(&self) -> usize {
         let (mut after, mut proposed) = (None, 0);
+        let mut next_at = Instant::now();
         loop {
             let now = clock::wall();
             let never_used_ms = self.config.never_used_ms;
@@ -79,7 +83,12 @@ impl Reaper {
                     return proposed;
                 }
                 proposed += 1;
-                sleep(self.config.deletion_interval()).await;
+                // A timer is late by a millisecond or more, which must not lower the rate.
+                next_at +=
+                    next_at.elapsed().saturating_sub(LATENESS_MADE_UP) + self.config.deletion_interval();
+                if next_at > Instant::now() {
+                    sleep_until(next_at).await;
+                }
             }
             if last.is_none() {
                 return proposed;

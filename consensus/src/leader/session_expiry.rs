@@ -7,6 +7,7 @@ use std::time::Duration;
 use machine::{Applied, Command, Machine, Outcome};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
+use proto::limits::ENDING_ITEMS_MAX;
 use proto::{Attachment, MemberId, SessionId};
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{debug, info};
@@ -17,6 +18,7 @@ use crate::election::leadership::Leadership;
 use crate::leader::Sequencer;
 use crate::leader::expiry_queue::ExpiryQueue;
 use crate::leader::outages::{Outages, Service};
+use crate::leader::sequencer::ProposalSender;
 use crate::replica::{ApplyHook, Replica};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
@@ -171,6 +173,9 @@ impl ApplyHook for SessionTracker {
     }
 }
 
+/// How often the leader looks whether a portion of expiries is applied.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+
 /// The task of a [`SessionTracker`].
 struct SessionExpiryTask {
     tracker: Arc<SessionTracker>,
@@ -225,21 +230,39 @@ impl SessionExpiryTask {
             if expired.is_empty() {
                 continue;
             }
-            // Without a sender the sessions are returned again one tick later.
+            // Sessions that are not proposed now are returned again one tick later.
             let Some(sender) = self.sequencer.try_sender() else { continue };
-            let few = expired.len() <= LOGGED_SESSIONS_MAX;
-            if !few {
-                info!(sessions = expired.len(), "expiring many sessions at once");
+            tokio::select! {
+                biased;
+                () = sender.ended() => {}
+                () = self.propose_expiries(&sender, expired) => {}
             }
-            for (session, attachment) in expired {
-                if few {
-                    info!(%session, %attachment, "expiring session");
-                } else {
-                    debug!(%session, %attachment, "expiring session");
+        }
+    }
+
+    /// Proposes the end of these sessions in portions, so that writes enter the log in between.
+    async fn propose_expiries(&self, sender: &ProposalSender, expired: Vec<(SessionId, Attachment)>) {
+        let few = expired.len() <= LOGGED_SESSIONS_MAX;
+        if !few {
+            info!(sessions = expired.len(), "expiring many sessions at once");
+        }
+        let mut items = 0;
+        for (session, attachment) in expired {
+            if few {
+                info!(%session, %attachment, "expiring session");
+            } else {
+                debug!(%session, %attachment, "expiring session");
+            }
+            items += self.replica.read(|machine| machine.items_of_session(session));
+            if sender.push(entry::encode_expiry(session, attachment)).await.is_err() {
+                return;
+            }
+            if items >= ENDING_ITEMS_MAX {
+                let lives = |it: &Machine| it.session(session).is_some_and(|it| it.attachment == attachment);
+                while self.replica.read(lives) {
+                    tokio::time::sleep(EXPIRY_CHECK_INTERVAL).await;
                 }
-                if sender.push(entry::encode_expiry(session, attachment)).await.is_err() {
-                    break;
-                }
+                items = 0;
             }
         }
     }

@@ -75,13 +75,13 @@ pub(crate) const DIMENSIONS: [Dimension; 11] = [
     Dimension {
         id: "grow-ttl",
         description: "TTL znodes",
-        sizes: [300, 3_000],
+        sizes: [10_000, 100_000],
         load: znode_loads::expire_ttl_znodes,
     },
     Dimension {
         id: "grow-containers",
         description: "containers",
-        sizes: [300, 3_000],
+        sizes: [10_000, 100_000],
         load: znode_loads::empty_containers,
     },
     Dimension {
