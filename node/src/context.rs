@@ -50,6 +50,8 @@ pub(crate) struct ServerContext {
     pub(crate) listing_permits: Arc<Semaphore>,
     /// Permits for client connections, one for each file descriptor that nothing else needs.
     pub(crate) connection_permits: Arc<Semaphore>,
+    /// Permits for the watches and ephemeral znodes of the sessions that their clients are closing.
+    pub(crate) ending_permits: Arc<Semaphore>,
     /// When the last backup was requested.
     pub(crate) last_backup: Mutex<Option<Instant>>,
     /// Limits the lines about logins that the AdminServer rejects, by address.
@@ -66,6 +68,8 @@ pub(crate) struct ServerContext {
     pub(crate) trace_mask: AtomicI64,
     /// Which requests this member serves.
     pub(crate) serving: watch_channel::Receiver<Serving>,
+    /// When the member started, by the clock that simulations control.
+    pub(crate) started: tokio::time::Instant,
     /// Cancelled when the member shuts down. No more connections are accepted then.
     pub(crate) shutdown: CancellationToken,
 }

@@ -25,13 +25,25 @@ const DEFAULT_TOP_PAD: i32 = 128 << 10;
 /// The environment variables `MALLOC_MMAP_THRESHOLD_` and `MALLOC_TRIM_THRESHOLD_` take precedence.
 /// With another C library this does nothing.
 pub fn limit_free_memory() {
+    set_thresholds(MMAP_THRESHOLD, TRIM_THRESHOLD);
+}
+
+/// Keeps large blocks for reuse, until [`limit_free_memory`]. Each block that comes from the kernel
+/// costs a page fault for every 4 KiB, which takes longer than filling it.
+pub fn reuse_large_blocks() {
+    set_thresholds(HEAP_BYTES_MAX / 2, HEAP_BYTES_MAX);
+}
+
+fn set_thresholds(mmap: i32, trim: i32) {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     for (option, value, name) in [
-        (libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD, "MALLOC_MMAP_THRESHOLD_"),
-        (libc::M_TRIM_THRESHOLD, TRIM_THRESHOLD, "MALLOC_TRIM_THRESHOLD_"),
+        (libc::M_MMAP_THRESHOLD, mmap, "MALLOC_MMAP_THRESHOLD_"),
+        (libc::M_TRIM_THRESHOLD, trim, "MALLOC_TRIM_THRESHOLD_"),
     ] {
         set_option(option, value, name);
     }
+    #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+    let _ = (mmap, trim);
 }
 
 /// A period in which much long-lived data is allocated, such as the start of a member.

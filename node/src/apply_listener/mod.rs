@@ -2,6 +2,8 @@
 //!
 //! Both happen while the replica is locked for writing. So a client receives an event before it can
 //! read the new state, and the events of its own write before the reply.
+mod interleaved_reads;
+mod large_values;
 mod measurements;
 
 use std::sync::Arc;
@@ -22,6 +24,7 @@ use crate::throttle::full_disks::FullDisks;
 use crate::throttle::limit_error;
 use crate::throttle::recent_writers::RecentWriters;
 use crate::watch::WatchManager;
+pub(crate) use large_values::LargeValues;
 
 /// Receives every applied transaction from `consensus`.
 pub(crate) struct ApplyListener {
@@ -33,6 +36,8 @@ pub(crate) struct ApplyListener {
     pub(crate) recent_writers: Arc<RecentWriters>,
     /// Learns whether the leader rejects writes for lack of disk space.
     pub(crate) full_disks: Arc<FullDisks>,
+    /// Tunes the allocator for large values.
+    pub(crate) large_values: LargeValues,
     /// The error that clients receive for a write beyond a limit.
     pub(crate) limit_error: Code,
     /// The audit log, if it is enabled.
@@ -62,10 +67,11 @@ impl consensus::ApplyListener for ApplyListener {
         self.count(machine, applied);
         self.recorder.applied(machine, command, applied);
         self.full_disks.applied(machine, command, applied);
+        self.large_values.applied(command);
 
         // Events precede the reply, because a client takes the zxid of a reply as seen.
         self.watches.trigger(applied.zxid, &applied.changes);
-        self.reply(command, applied);
+        self.reply(machine, command, applied);
     }
 
     fn measured(&self, measurement: Measurement) {
@@ -83,7 +89,7 @@ impl consensus::ApplyListener for ApplyListener {
 impl ApplyListener {
     /// Tells the outcome to the connection that waits for it. Every member gets here, and all but
     /// one find no such connection.
-    fn reply(&self, command: &Command, applied: &Applied) {
+    fn reply(&self, machine: &Machine, command: &Command, applied: &Applied) {
         let zxid = applied.zxid;
         match &applied.outcome {
             Outcome::Answered { session, attachment, seq, result } => {
@@ -95,13 +101,17 @@ impl ApplyListener {
                         .and_then(|write| limit_error::translate(self.limit_error, write, result)),
                     _ => None,
                 };
-                self.registry.write_applied(
+                let waiting = self.registry.write_applied(
                     *session,
                     *attachment,
                     *seq,
                     zxid,
                     translated.as_ref().unwrap_or(result),
                 );
+                if let (Some((reads, mailbox)), Action::Write { identities, .. }) = (waiting, &command.action)
+                {
+                    self.answer_reads(machine, *session, identities, &reads, &mailbox);
+                }
             }
             &Outcome::Opened { session, connection, password, timeout_ms } => {
                 let attachment = Attachment::new(1);

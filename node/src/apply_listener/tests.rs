@@ -32,6 +32,7 @@ impl Fixture {
             quota_log: QuotaLog::default(),
             stats: Arc::new(Stats::new(Default::default())),
             metrics: Arc::default(),
+            large_values: LargeValues::default(),
             slow_sync_threshold: Duration::from_millis(20),
             unreplicated_watch_log: LogLimiter::default(),
             slow_sync_log: LogLimiter::default(),
@@ -239,7 +240,8 @@ fn late_watches_reach_the_present_connection_of_a_session() {
         seen: Zxid::ZERO,
     };
     fixture.apply(update(1, 1));
-    assert_eq!(take(&mailbox).0, [Delivery::WatchUpdateApplied { number: 1 }]);
+    let (_, notices) = mailbox.take_with_notices(&mut VecDeque::new());
+    assert_eq!(notices, [crate::session::mailbox::WatchNotice::UpdateApplied(1)]);
 
     let (second, slot) = fixture.connect();
     fixture.apply(attach(slot.id(), session));

@@ -107,20 +107,25 @@ impl ClientState {
     /// If the memory limit for watches is exceeded. The client then receives only this error.
     pub(super) fn add_watch(&mut self, path: &Text, kind: WatchKind) -> Result<(), Code> {
         if self.watch_limit_reached && !self.watcher.admit(path, kind) {
-            self.metrics.watches.refused.inc();
-            if self.limit_log.allows(&"watches") {
-                tracing::warn!(
-                    session = %self.session, peer = %self.address,
-                    "memory limit for watches reached: reads that set a watch are rejected. The clients of a \
-                     member may use a quarter of `corral.memoryMaxMiB` for watches, and one client half of \
-                     that. Raise the key, or find the clients with many watches: `corral sessions`"
-                );
-            }
-            return Err(self.limit_error);
+            return Err(self.reject_watch());
         }
         self.catch_up.watch_added();
         self.new_watches.push((path.clone(), kind));
         Ok(())
+    }
+
+    /// Reports that the memory limit has rejected a watch, and returns the error for the client.
+    pub(super) fn reject_watch(&self) -> Code {
+        self.metrics.watches.refused.inc();
+        if self.limit_log.allows(&"watches") {
+            tracing::warn!(
+                session = %self.session, peer = %self.address,
+                "memory limit for watches reached: reads that set a watch are rejected. The clients of a \
+                 member may use a quarter of `corral.memoryMaxMiB` for watches, and one client half of \
+                 that. Raise the key, or find the clients with many watches: `corral sessions`"
+            );
+        }
+        self.limit_error
     }
 
     /// Records removed watches, so that all members know of them before the client gets its reply.

@@ -76,7 +76,7 @@ pub(super) fn write_delivery(
         Delivery::Connected(_)
         | Delivery::ConnectRejected
         | Delivery::MissedEvents(_)
-        | Delivery::WatchUpdateApplied { .. }
+        | Delivery::InterleavedReply { .. }
         | Delivery::ReconfigStarted
         | Delivery::LateWatches(_)
         | Delivery::SnapshotInstalled { .. } => return Err(OutOfOrder),

@@ -4,7 +4,8 @@
 //! watch event before any reply that shows the change. Two structures keep these orders:
 //!
 //! * The [`pipeline`] decides when a request may start. Writes follow each other into the log
-//!   without waiting, and a read waits until the requests before it are answered.
+//!   without waiting, and a read waits until the requests before it are answered. If a write
+//!   follows it, the read is *interleaved*: apply answers it between the two writes.
 //! * The [`Mailbox`](crate::session::mailbox::Mailbox) holds all replies and events for the client.
 //!   The connection adds replies to reads, and [`crate::apply_listener`] adds events and replies to
 //!   writes. Both hold the replica's lock meanwhile, so the mailbox has the order of the log.

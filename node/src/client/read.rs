@@ -16,6 +16,7 @@ use crate::auth::{self, AuthError};
 use crate::config::AuthConfig;
 use crate::session::mailbox::{CloseReason, Delivery};
 use crate::stats::{self, ConnectionTraffic};
+use crate::watch::watch_of;
 
 /// Answers a request. The events that belong before the reply are queued first. Returns `Break`
 /// with the reason if the connection closes after the reply.
@@ -129,28 +130,16 @@ fn query(
     read: &Read,
 ) -> Result<Reply, Code> {
     let result = machine.read(read, client.session, client.as_identities());
-    if let Ok(reply) = &result {
-        count_read(read, reply, traffic);
-    }
-    let watch = match (read, &result) {
-        // A znode that does not exist can be watched only through `exists`.
-        (Read::Exists { path, watch: true }, Err(Code::NoNode)) => Some((path, WatchKind::Exist)),
-        (Read::Exists { path, watch: true } | Read::GetData { path, watch: true }, Ok(_)) => {
-            Some((path, WatchKind::Data))
-        }
-        (Read::GetChildren { path, watch: true } | Read::GetChildren2 { path, watch: true }, Ok(_)) => {
-            Some((path, WatchKind::Child))
-        }
-        _ => None,
-    };
-    if let Some((path, kind)) = watch {
+    count_read(read, &result, traffic);
+    if let Some((path, kind)) = watch_of(read, &result) {
         client.add_watch(path, kind)?;
     }
     result
 }
 
 /// Counts the data and child names that a read returned, by top-level znode, as ZooKeeper does.
-fn count_read(read: &Read, reply: &Reply, traffic: &mut ConnectionTraffic) {
+pub(super) fn count_read(read: &Read, result: &Result<Reply, Code>, traffic: &mut ConnectionTraffic) {
+    let Ok(reply) = result else { return };
     let path = match read {
         Read::Exists { path, .. }
         | Read::GetData { path, .. }
@@ -160,20 +149,14 @@ fn count_read(read: &Read, reply: &Reply, traffic: &mut ConnectionTraffic) {
         Read::MultiRead(reads) => {
             let Reply::Multi(results) = reply else { return };
             for (read, (_, result)) in reads.iter().zip(results) {
-                if let Ok(reply) = result {
-                    count_read(read, reply, traffic);
-                }
+                count_read(read, result, traffic);
             }
             return;
         }
     };
     let bytes = match reply {
         Reply::Data(data, _) => data.as_ref().map_or(0, |data| data.len()),
-        // Each entry begins with the path of the parent and a slash.
-        Reply::Children(children) | Reply::ChildrenStat(children, _) => {
-            let parent = if path.len() == 1 { 1 } else { path.len() + 1 };
-            children.iter().map(|child| child.as_str().len().saturating_sub(parent)).sum()
-        }
+        Reply::Children(names) | Reply::ChildrenStat(names, _) => names.text_bytes(),
         _ => 0,
     };
     traffic.znode_read(path, bytes);

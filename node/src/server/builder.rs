@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
 use consensus::{Consensus, LogLimiter, watch_channel};
-use proto::limits::CONCURRENT_LISTINGS_MAX;
+use proto::limits::{CONCURRENT_LISTINGS_MAX, ENDING_ITEMS_MAX};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::TRACE_MASK;
-use crate::apply_listener::ApplyListener;
+use crate::apply_listener::{ApplyListener, LargeValues};
 use crate::audit::AuditLog;
 use crate::client::connections_max;
 use crate::config::Config;
@@ -77,6 +77,7 @@ impl ServerBuilder {
             stats: self.stats.clone(),
             recorder: self.recorder.clone(),
             metrics: self.metrics.clone(),
+            large_values: LargeValues::default(),
             slow_sync_threshold: self.config.slow_sync_threshold,
             unreplicated_watch_log: LogLimiter::default(),
             slow_sync_log: LogLimiter::default(),
@@ -106,6 +107,8 @@ impl ServerBuilder {
         let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
         let shutdown = CancellationToken::new();
         let context = Arc::new(ServerContext {
+            ending_permits: Arc::new(Semaphore::new(ENDING_ITEMS_MAX)),
+            started: tokio::time::Instant::now(),
             throttle: Arc::new(RequestThrottle::new(config.throttle)),
             config,
             consensus,

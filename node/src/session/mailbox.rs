@@ -7,10 +7,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use machine::WatchKind;
+use parking_lot::{Mutex, MutexGuard};
 use proto::limits::{MAILBOX_DELIVERIES_MAX, MAILBOX_EVENT_BYTES_MAX};
-use proto::request::SetWatches;
-use proto::{Attachment, Code, Event, Reply, Seq, SessionId, Xid, Zxid};
+use proto::request::{Read, SetWatches};
+use proto::{Attachment, Code, Event, Reply, Seq, SessionId, Text, Xid, Zxid};
 use tokio::sync::Notify;
 
 /// Deliveries for which an empty mailbox keeps its memory.
@@ -47,10 +48,12 @@ pub(crate) enum Delivery {
         /// The result of the write.
         result: Result<Reply, Code>,
     },
-    /// A watch update of this connection was applied.
-    WatchUpdateApplied {
-        /// The number of the update.
-        number: u64,
+    /// The reply to the oldest interleaved read. The request pipeline knows its xid.
+    InterleavedReply {
+        /// The last zxid after the write before it.
+        zxid: Zxid,
+        /// The result of the read; `None` if the memory limit has rejected its watch.
+        result: Option<Result<Reply, Code>>,
     },
     /// The membership change that the client requested has passed its checks and is in progress.
     ReconfigStarted,
@@ -80,6 +83,29 @@ impl Delivery {
     pub(crate) fn missed_events(events: Vec<Event>) -> Option<Self> {
         (!events.is_empty()).then(|| Self::MissedEvents(events.into()))
     }
+}
+
+/// News for the replication of a connection's watches. Replies can wait for it, so it does not
+/// queue behind them.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum WatchNotice {
+    /// An interleaved read has set a new watch, in the state at this zxid.
+    Set(Text, WatchKind, Zxid),
+    /// The watch update with this number was applied.
+    UpdateApplied(u64),
+}
+
+/// Identifies a connection in the watch table. An id is reused when its connection is gone.
+pub(crate) type WatcherId = u32;
+
+/// Interleaved reads, which apply answers right after a write of their connection.
+#[derive(Debug)]
+pub(crate) struct WaitingReads {
+    /// The write that they follow.
+    pub(crate) after: Seq,
+    pub(crate) reads: Vec<Read>,
+    /// The connection's place in the watch table.
+    pub(crate) watcher: WatcherId,
 }
 
 /// The session that a connect request opened or attached.
@@ -185,12 +211,47 @@ struct State {
     /// Bytes of the events in `queue`.
     event_bytes: usize,
     closed: Option<CloseReason>,
+    notices: Vec<WatchNotice>,
+    waiting_reads: VecDeque<WaitingReads>,
+    /// The last write that was answered.
+    last_write: Option<Seq>,
 }
 
 impl Mailbox {
     /// Enqueues one delivery and wakes the connection.
     pub(crate) fn push(&self, delivery: Delivery) {
+        self.push_and_unlock(self.state.lock(), delivery);
+    }
+
+    /// Enqueues the reply to a write. Returns the reads that the caller must answer next.
+    pub(crate) fn push_write_reply(
+        &self,
+        seq: Seq,
+        zxid: Zxid,
+        result: Result<Reply, Code>,
+    ) -> Option<WaitingReads> {
         let mut state = self.state.lock();
+        state.last_write = Some(seq);
+        let reads = state.waiting_reads.pop_front_if(|reads| reads.after == seq);
+        self.push_and_unlock(state, Delivery::WriteReply { seq, zxid, result });
+        reads
+    }
+
+    /// Leaves reads to the apply of the write before them. Returns `false` if that is over.
+    pub(crate) fn leave_to_apply(&self, reads: WaitingReads) -> bool {
+        let mut state = self.state.lock();
+        let is_in_time = state.last_write < Some(reads.after);
+        state.waiting_reads.extend(is_in_time.then_some(reads));
+        is_in_time
+    }
+
+    /// Adds a notice and wakes the connection.
+    pub(crate) fn notify(&self, notice: WatchNotice) {
+        self.state.lock().notices.push(notice);
+        self.wakeup.notify_one();
+    }
+
+    fn push_and_unlock(&self, mut state: MutexGuard<'_, State>, delivery: Delivery) {
         let was_empty = state.queue.is_empty();
         let reason_before = state.closed;
         state.push(delivery);
@@ -230,16 +291,16 @@ impl Mailbox {
     /// Moves all waiting deliveries to `into` if it is empty: what was taken before must be sent
     /// first. Returns the reason if the connection closes after them.
     pub(crate) fn take(&self, into: &mut VecDeque<Delivery>) -> Option<CloseReason> {
+        self.state.lock().take(into)
+    }
+
+    /// As [`Self::take`], and returns all notices too. None of them is missing for the deliveries.
+    pub(crate) fn take_with_notices(
+        &self,
+        into: &mut VecDeque<Delivery>,
+    ) -> (Option<CloseReason>, Vec<WatchNotice>) {
         let mut state = self.state.lock();
-        if into.is_empty() {
-            // Frees the memory that a burst of deliveries needed.
-            if into.capacity() > MAILBOX_CAPACITY_KEPT {
-                *into = VecDeque::new();
-            }
-            std::mem::swap(into, &mut state.queue);
-            state.event_bytes = 0;
-        }
-        state.closed
+        (state.take(into), std::mem::take(&mut state.notices))
     }
 
     /// Waits until a delivery is enqueued or the connection is closed.
@@ -249,6 +310,18 @@ impl Mailbox {
 }
 
 impl State {
+    fn take(&mut self, into: &mut VecDeque<Delivery>) -> Option<CloseReason> {
+        if into.is_empty() {
+            // Frees the memory that a burst of deliveries needed.
+            if into.capacity() > MAILBOX_CAPACITY_KEPT {
+                *into = VecDeque::new();
+            }
+            std::mem::swap(into, &mut self.queue);
+            self.event_bytes = 0;
+        }
+        self.closed
+    }
+
     fn push(&mut self, delivery: Delivery) {
         if self.closed.is_some() {
             return;

@@ -10,7 +10,7 @@ use proto::{Attachment, Code, MemberId, Reply, Seq, SessionId, Zxid};
 
 use super::read_only::ReadOnlyPeriod;
 use crate::random::{Hashing, secret};
-use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
+use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox, WaitingReads, WatchNotice};
 
 /// All connections of this member that have a session or are requesting one.
 ///
@@ -212,7 +212,7 @@ impl Registry {
         state.connections.get_mut(&connection_id.number)
     }
 
-    /// Delivers the result of a write.
+    /// Delivers the result of a write. Returns the reads that waited for it, with their mailbox.
     pub(crate) fn write_applied(
         &self,
         session: SessionId,
@@ -220,10 +220,10 @@ impl Registry {
         seq: Seq,
         zxid: Zxid,
         result: &Result<Reply, Code>,
-    ) {
-        if let Some(attached) = self.state.lock().attached_session(session, attachment) {
-            attached.mailbox.push(Delivery::WriteReply { seq, zxid, result: result.clone() });
-        }
+    ) -> Option<(WaitingReads, Arc<Mailbox>)> {
+        let state = self.state.lock();
+        let mailbox = &state.attached_session(session, attachment)?.mailbox;
+        Some((mailbox.push_write_reply(seq, zxid, result.clone())?, mailbox.clone()))
     }
 
     /// Records the end of a session: closed by write `seq` of its client, or expired.
@@ -266,7 +266,7 @@ impl Registry {
         let Some(attached) = state.attached_session(session, current) else { return false };
         let (attachment, number) = update;
         if attachment == current {
-            attached.mailbox.push(Delivery::WatchUpdateApplied { number });
+            attached.mailbox.notify(WatchNotice::UpdateApplied(number));
         }
         if let Some(late) = late {
             attached.mailbox.push(Delivery::LateWatches(Box::new(late.clone())));

@@ -1,8 +1,8 @@
 //! Collects the watches that a client sets and removes, and replicates them to all members.
 //!
-//! No read waits for this. The first change is proposed at once. Changes that arrive while an
-//! update is in flight are collected for the next one, so a client that sets many watches needs few
-//! log entries. Before a write, or before the reply to a removal, everything is proposed at once.
+//! No read waits for this, but each update costs an fsync on all members. So changes are collected
+//! until the member's next round of updates, and while an update is in flight. Before a write, or
+//! before the reply to a removal, everything is proposed at once.
 use std::collections::VecDeque;
 
 use machine::{WatchChange, WatchKind};
@@ -45,6 +45,8 @@ struct UpdateInFlight {
     changes: usize,
     /// Size of its paths.
     bytes: usize,
+    /// The zxid of its first change, which is the oldest.
+    first_zxid: Option<Zxid>,
 }
 
 impl WatchReplicator {
@@ -77,9 +79,20 @@ impl WatchReplicator {
         self.events_received(self.received_zxid.unwrap_or(Zxid::ZERO));
     }
 
-    /// Returns the next update, if there is one and none is in flight.
-    pub(crate) fn next_if_idle(&mut self) -> Option<WatchUpdate> {
-        if self.in_flight.is_empty() { self.next_update() } else { None }
+    /// Returns whether there is a next update, and none is in flight.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.in_flight.is_empty() && (!self.queued.is_empty() || self.received_zxid.is_some())
+    }
+
+    /// Returns whether the next update can take no more changes.
+    pub(crate) fn fills_update(&self) -> bool {
+        self.queued.len() >= WATCH_CHANGES_PER_UPDATE_MAX || self.bytes >= WATCH_UPDATE_BYTES_MAX
+    }
+
+    /// Returns whether a watch that was set before the transaction `zxid` is not replicated yet.
+    pub(crate) fn lacks_watch_before(&self, zxid: Zxid) -> bool {
+        let oldest = self.in_flight.iter().find_map(|update| update.first_zxid);
+        oldest.or(self.queued.front().map(|change| change.zxid)).is_some_and(|oldest| oldest < zxid)
     }
 
     /// Returns the next update, if there is one.
@@ -102,7 +115,13 @@ impl WatchReplicator {
         }
         self.last_number += 1;
         let bytes = changes.iter().map(|change| change.path.len()).sum();
-        self.in_flight.push_back(UpdateInFlight { number: self.last_number, changes: changes.len(), bytes });
+        let first_zxid = changes.first().map(|change| change.zxid);
+        self.in_flight.push_back(UpdateInFlight {
+            number: self.last_number,
+            changes: changes.len(),
+            bytes,
+            first_zxid,
+        });
         Some(WatchUpdate {
             number: self.last_number,
             changes,
@@ -148,6 +167,12 @@ pub(crate) const fn watch_lists(watches: &SetWatches) -> [(WatchKind, &Vec<proto
 mod tests {
     use super::*;
 
+    impl WatchReplicator {
+        fn next_if_idle(&mut self) -> Option<WatchUpdate> {
+            if self.is_ready() { self.next_update() } else { None }
+        }
+    }
+
     fn record_watch(replicator: &mut WatchReplicator, path: &str) {
         replicator.record(path, WatchKind::Data, Zxid::new(7), true);
     }
@@ -171,6 +196,18 @@ mod tests {
         assert_eq!(paths(replicator.next_if_idle()), (2, vec!["/b".into(), "/c".into()]));
         replicator.applied(2);
         assert_eq!((replicator.next_if_idle(), replicator.pending_changes()), (None, 0));
+    }
+
+    #[test]
+    fn watch_is_lacking_for_later_writes_until_its_update_is_applied() {
+        let mut replicator = WatchReplicator::default();
+        let lacks = |it: &WatchReplicator| [7, 8].map(|zxid| it.lacks_watch_before(Zxid::new(zxid)));
+        record_watch(&mut replicator, "/a");
+        assert_eq!(lacks(&replicator), [false, true]);
+        replicator.next_update();
+        assert_eq!(lacks(&replicator), [false, true]);
+        replicator.applied(1);
+        assert_eq!(lacks(&replicator), [false, false]);
     }
 
     #[test]

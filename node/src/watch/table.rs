@@ -4,14 +4,12 @@
 //! them, a persistent watch in both, and a recursive watch in the data table only.
 use std::sync::Arc;
 
-use hashbrown::{HashMap, HashSet};
-use machine::WatchKind;
+use machine::{IncrementalMap, WatchKind};
 use proto::path::ancestors;
 
+use super::path_watchers::{Modes, PathWatchers};
 use crate::random::Hashing;
-
-/// Identifies a connection in the table. An id is reused when its connection is gone.
-pub(super) type WatcherId = u32;
+use crate::session::mailbox::WatcherId;
 
 /// A kind of watch. ZooKeeper's exist watches are data watches here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,122 +56,6 @@ pub(super) enum Side {
     Data,
     /// Changes of its children.
     Child,
-}
-
-/// The set of modes in which one connection watches one path, in one table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Modes(u8);
-
-impl Modes {
-    const ONCE: Self = Self(1);
-    const PERSISTENT: Self = Self(2);
-    const RECURSIVE: Self = Self(4);
-
-    const fn has(self, other: Self) -> bool {
-        self.0 & other.0 != 0
-    }
-
-    const fn with(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-
-    const fn without(self, other: Self) -> Self {
-        Self(self.0 & !other.0)
-    }
-
-    const fn is_empty(self) -> bool {
-        self.0 == 0
-    }
-}
-
-/// The connections that watch one path, in one table. Most paths have a single one, which needs no
-/// allocation.
-#[derive(Debug, Default)]
-enum PathWatchers {
-    #[default]
-    None,
-    One(WatcherId, Modes),
-    Many(Box<HashMap<WatcherId, Modes, foldhash::fast::FixedState>>),
-}
-
-impl PathWatchers {
-    fn get(&self, id: WatcherId) -> Modes {
-        match self {
-            Self::One(one, modes) if *one == id => *modes,
-            Self::Many(many) => many.get(&id).copied().unwrap_or_default(),
-            Self::None | Self::One(..) => Modes::default(),
-        }
-    }
-
-    fn set(&mut self, id: WatcherId, modes: Modes) {
-        match self {
-            Self::None if modes.is_empty() => {}
-            Self::None => *self = Self::One(id, modes),
-            Self::One(one, _) if *one == id && modes.is_empty() => *self = Self::None,
-            Self::One(one, old) if *one == id => *old = modes,
-            Self::One(..) if modes.is_empty() => {}
-            Self::One(one, old) => {
-                *self = Self::Many(Box::new([(*one, *old), (id, modes)].into_iter().collect()));
-            }
-            Self::Many(many) => {
-                if modes.is_empty() {
-                    many.remove(&id);
-                } else {
-                    many.insert(id, modes);
-                }
-                if many.is_empty() {
-                    *self = Self::None;
-                }
-            }
-        }
-    }
-
-    /// Calls `fired` for every connection that watches in one of the `wanted` modes. Removes
-    /// one-shot watches if `remove_one_shot` is set.
-    fn fire(&mut self, wanted: Modes, remove_one_shot: bool, mut fired: impl FnMut(WatcherId, FiredEntry)) {
-        let fire_entry = |modes: &mut Modes| {
-            let had = modes.has(Modes::ONCE);
-            if remove_one_shot {
-                *modes = modes.without(Modes::ONCE);
-            }
-            FiredEntry { removed_one_shot: remove_one_shot && had, has_other_modes: !modes.is_empty() }
-        };
-        match self {
-            Self::None => {}
-            Self::One(id, modes) => {
-                if modes.has(wanted) {
-                    fired(*id, fire_entry(modes));
-                    if modes.is_empty() {
-                        *self = Self::None;
-                    }
-                }
-            }
-            Self::Many(many) => {
-                many.retain(|id, modes| {
-                    if modes.has(wanted) {
-                        fired(*id, fire_entry(modes));
-                    }
-                    !modes.is_empty()
-                });
-                if many.is_empty() {
-                    *self = Self::None;
-                }
-            }
-        }
-    }
-
-    const fn is_empty(&self) -> bool {
-        matches!(self, Self::None)
-    }
-}
-
-/// The effect of a trigger on the connection's entry.
-#[derive(Clone, Copy, Debug)]
-struct FiredEntry {
-    /// Whether a one-shot watch was removed.
-    removed_one_shot: bool,
-    /// Whether the entry has another mode left.
-    has_other_modes: bool,
 }
 
 #[derive(Debug, Default)]
@@ -223,7 +105,7 @@ pub(crate) fn unshared_bytes(path: &str) -> u64 {
 /// The paths that one connection watches.
 #[derive(Debug, Default)]
 struct WatchedPaths {
-    all: HashSet<Arc<str>, Hashing>,
+    all: IncrementalMap<Arc<str>, (), Hashing>,
     /// Their [`unshared_bytes`].
     bytes: u64,
     /// The most that `bytes` has been.
@@ -234,7 +116,9 @@ impl WatchedPaths {
     /// Returns by how much the estimated memory of the table grows.
     fn insert(&mut self, path: Arc<str>) -> u64 {
         let unshared = unshared_bytes(&path);
-        let count = u64::from(self.all.insert(path));
+        let before = self.all.len();
+        self.all.insert(path, ());
+        let count = (self.all.len() - before) as u64;
         self.bytes += count * unshared;
         self.peak_bytes = self.peak_bytes.max(self.bytes);
         count * WATCH_BYTES
@@ -242,7 +126,7 @@ impl WatchedPaths {
 
     /// Returns by how much the estimated memory of the table shrinks.
     fn remove(&mut self, path: &str) -> u64 {
-        let count = u64::from(self.all.remove(path));
+        let count = u64::from(self.all.remove(path).is_some());
         self.bytes -= count * unshared_bytes(path);
         count * WATCH_BYTES
     }
@@ -257,7 +141,7 @@ impl WatchedPaths {
 ///   `bytes` the estimated memory of `nodes` and `paths`.
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    nodes: HashMap<Arc<str>, PathEntry, Hashing>,
+    nodes: IncrementalMap<Arc<str>, PathEntry, Hashing>,
     paths: Vec<WatchedPaths>,
     recursive: usize,
     entries: usize,
@@ -267,18 +151,16 @@ pub(super) struct Table {
 impl Table {
     /// Registers a watch. Returns whether it is new. A second registration has no effect.
     pub(super) fn add(&mut self, id: WatcherId, path: &str, kind: Kind) -> bool {
-        // The common case: clients read the same znodes with a watch again and again.
-        if self.nodes.get(path).is_some_and(|node| node.has(id, kind)) {
-            return false;
-        }
         let path = match self.nodes.get_key_value(path) {
+            // The common case: clients read the same znodes with a watch again and again.
+            Some((_, node)) if node.has(id, kind) => return false,
             Some((known, _)) => known.clone(),
             None => {
                 self.bytes += path_bytes(path);
                 path.into()
             }
         };
-        let node = self.nodes.entry(path.clone()).or_default();
+        let node = self.nodes.get_or_default(&path);
         let mut is_new = false;
         for &(side, mode) in kind.entries() {
             let watchers = node.side_mut(side);
@@ -314,7 +196,7 @@ impl Table {
 
     /// Returns all watches of a connection, in no particular order.
     pub(super) fn watches_of(&self, id: WatcherId) -> impl Iterator<Item = (&str, Kind)> {
-        let paths = self.paths.get(id as usize).into_iter().flat_map(|paths| &paths.all);
+        let paths = self.paths.get(id as usize).into_iter().flat_map(|paths| paths.all.keys());
         paths.flat_map(move |path| {
             let kinds = Kind::ALL.into_iter().filter(move |kind| self.has(id, path, *kind));
             kinds.map(move |kind| (&**path, kind))
@@ -355,16 +237,15 @@ impl Table {
     /// Calls `fired` for every connection that watches the event at `path`, once for each matching
     /// mode and ancestor: the caller sends each event only once. Removes one-shot watches.
     pub(super) fn trigger(&mut self, side: Side, path: &str, mut fired: impl FnMut(WatcherId)) {
-        let any = Modes(Modes::ONCE.0 | Modes::PERSISTENT.0 | Modes::RECURSIVE.0);
         if let Some(node) = self.nodes.get_mut(path) {
             let (one, other) = match side {
                 Side::Data => (&mut node.data, &node.child),
                 Side::Child => (&mut node.child, &node.data),
             };
             let (entries, paths, bytes) = (&mut self.entries, &mut self.paths, &mut self.bytes);
-            one.fire(any, true, |id, entry| {
+            one.fire(|id, is_removed| {
                 fired(id);
-                if entry.removed_one_shot && !entry.has_other_modes {
+                if is_removed {
                     *entries -= 1;
                     if other.get(id).is_empty() {
                         *bytes -= paths[id as usize].remove(path);
@@ -378,8 +259,8 @@ impl Table {
         }
         if side == Side::Data && self.recursive > 0 {
             for ancestor in ancestors(path) {
-                if let Some(node) = self.nodes.get_mut(ancestor) {
-                    node.data.fire(Modes::RECURSIVE, false, |id, _| fired(id));
+                if let Some(node) = self.nodes.get(ancestor) {
+                    node.data.fire_recursive(&mut fired);
                 }
             }
         }
@@ -387,16 +268,23 @@ impl Table {
 
     /// Takes the paths of a connection that is gone. The caller must pass each of them to
     /// [`Self::remove_all`].
-    pub(super) fn take_paths(&mut self, id: WatcherId) -> HashSet<Arc<str>, Hashing> {
+    pub(super) fn take_paths(&mut self, id: WatcherId) -> impl Iterator<Item = Arc<str>> + use<> {
         let taken = self.paths.get_mut(id as usize).map(std::mem::take).unwrap_or_default();
         self.bytes -= taken.all.len() as u64 * WATCH_BYTES;
-        taken.all
+        taken.all.into_keys()
     }
 
     /// Removes all watches of a connection on this path.
     pub(super) fn remove_all(&mut self, id: WatcherId, path: &str) {
-        for kind in Kind::ALL {
-            self.remove(id, path, kind);
+        let Some(node) = self.nodes.get_mut(path) else { return };
+        for side in [&mut node.data, &mut node.child] {
+            let modes = side.set(id, Modes::default());
+            self.entries -= usize::from(!modes.is_empty());
+            self.recursive -= usize::from(modes.has(Modes::RECURSIVE));
+        }
+        if node.is_empty() {
+            self.bytes -= path_bytes(path);
+            self.nodes.remove(path);
         }
     }
 
@@ -414,19 +302,14 @@ impl Table {
     #[cfg(test)]
     pub(super) fn assert_invariants(&self) {
         let (mut entries, mut recursive, mut pairs) = (0, 0, 0);
-        for (path, node) in &self.nodes {
+        for (path, node) in self.nodes.iter() {
             assert!(!node.is_empty(), "{path} has no watcher");
             let mut ids = std::collections::HashSet::<WatcherId>::new();
             for side in [&node.data, &node.child] {
-                let all: Vec<_> = match side {
-                    PathWatchers::None => Vec::new(),
-                    PathWatchers::One(id, modes) => vec![(*id, *modes)],
-                    PathWatchers::Many(many) => many.iter().map(|(id, modes)| (*id, *modes)).collect(),
-                };
-                for (id, modes) in all {
+                for (id, modes) in side.iter() {
                     assert!(!modes.is_empty(), "{id} watches {path} without a mode");
                     assert!(
-                        self.paths[id as usize].all.contains(path),
+                        self.paths[id as usize].all.contains_key(path),
                         "{path} is missing from the paths of {id}"
                     );
                     entries += 1;
@@ -437,7 +320,7 @@ impl Table {
             pairs += ids.len();
         }
         assert_eq!(pairs, self.paths.iter().map(|paths| paths.all.len()).sum::<usize>());
-        let of_all = |paths: &WatchedPaths| paths.all.iter().map(|path| unshared_bytes(path)).sum::<u64>();
+        let of_all = |paths: &WatchedPaths| paths.all.keys().map(|path| unshared_bytes(path)).sum::<u64>();
         assert!(self.paths.iter().all(|paths| paths.bytes == of_all(paths)));
         let watches = self.paths.iter().map(|paths| paths.all.len() as u64).sum::<u64>();
         assert_eq!(

@@ -4,24 +4,29 @@ use proto::jute::reply::read_zxid;
 use proto::limits::{CLOSE_TIMEOUT, SEND_BUFFER_BYTES_MAX, SOCKET_READ_BYTES_MAX};
 use tokio::time::Instant;
 
-use super::Connection;
+use super::{Connection, EndTurn};
 use crate::client::catch_up::Due;
 use crate::client::close::ConnectionEnd;
 use crate::client::encode;
+use crate::client::read::count_read;
 use crate::session::mailbox::{CloseReason, Delivery};
 
 impl Connection<'_> {
     /// Encodes deliveries until the outbox is full. Returns whether the pipeline may allow more
     /// requests without a message to the client.
-    pub(super) fn encode(&mut self) -> Result<bool, ConnectionEnd> {
+    pub(super) fn encode(&mut self, may_answer: bool) -> Result<bool, ConnectionEnd> {
         let mut more = false;
-        let mut reason = self.mailbox.take(&mut self.taken);
+        let mut reason = self.take_deliveries(&mut more);
         let now = std::time::Instant::now();
         while self.outbox.len() < SEND_BUFFER_BYTES_MAX {
             if self.taken.is_empty() {
                 // Deliveries that arrived while earlier ones were left over woke no task, so they
                 // are taken here.
-                reason = self.mailbox.take(&mut self.taken);
+                reason = self.take_deliveries(&mut more);
+            }
+            if self.must_hold_next(may_answer, reason) {
+                // A closed connection does not wait: its client sees a connection loss.
+                return reason.map_or(Ok(more), |reason| Err(ConnectionEnd::ClosedByServer(reason)));
             }
             let Some(delivery) = self.taken.pop_front() else { break };
             match delivery {
@@ -46,10 +51,12 @@ impl Connection<'_> {
                 Delivery::Reply { zxid, .. } | Delivery::WriteReply { zxid, .. } => {
                     self.delivery_ack.reply_encoded(zxid);
                 }
-                Delivery::WatchUpdateApplied { number } => {
-                    self.client.watch_replicator.applied(number);
-                    more |=
-                        self.client.watch_replicator.is_all_replicated() && self.pipeline.removals_applied();
+                Delivery::InterleavedReply { zxid, result } => {
+                    let (info, read) = self.pipeline.complete_read().ok_or(ConnectionEnd::ReplyOutOfOrder)?;
+                    let result = result.unwrap_or_else(|| Err(self.client.reject_watch()));
+                    count_read(&read, &result, &mut self.traffic);
+                    self.traffic.request_answered(info.xid, info.arrived, zxid, now);
+                    self.taken.push_front(Delivery::Reply { xid: info.xid, zxid, result });
                     continue;
                 }
                 Delivery::ReconfigStarted => {
@@ -94,9 +101,34 @@ impl Connection<'_> {
                 Err(ConnectionEnd::ClosedByServer(reason))
             }
             Some(_) => {
+                // Other sessions must not wait until this client has read its last replies.
+                if !self.end_turn.is_waiting() {
+                    self.end_turn = EndTurn::None;
+                }
                 self.close_deadline.get_or_insert_with(|| Instant::now() + CLOSE_TIMEOUT);
                 Ok(more)
             }
+        }
+    }
+
+    /// Takes from the mailbox, and returns the reason if it is closed. Sets `more` if that has
+    /// released a request.
+    fn take_deliveries(&mut self, more: &mut bool) -> Option<CloseReason> {
+        let (reason, notices) = self.mailbox.take_with_notices(&mut self.taken);
+        *more |= !notices.is_empty() && self.on_watch_notices(notices);
+        reason
+    }
+
+    /// Returns whether the next delivery must wait, and all others with it.
+    fn must_hold_next(&self, may_answer: bool, closed: Option<CloseReason>) -> bool {
+        match self.taken.front() {
+            // A session that its client has closed needs no watches and no lease.
+            _ if closed == Some(CloseReason::ClosedByClient) => false,
+            // A client whose write is answered may rely on its earlier watches.
+            Some(Delivery::WriteReply { zxid, .. }) => self.client.watch_replicator.lacks_watch_before(*zxid),
+            // Apply may have answered this read long after the connection last checked its lease.
+            Some(Delivery::InterleavedReply { .. }) => !may_answer,
+            _ => false,
         }
     }
 
@@ -105,7 +137,9 @@ impl Connection<'_> {
     fn warn_large_reply(&self, bytes: usize) {
         self.context.metrics.large_replies.inc();
         let (session, peer) = (self.client.session, &self.client.address);
-        tracing::warn!(%session, %peer, bytes, "reply is larger than jute.maxbuffer; most clients will disconnect");
+        if self.context.client_limit_log.allows(&"replies") {
+            tracing::warn!(%session, %peer, bytes, "reply is larger than jute.maxbuffer; most clients will disconnect");
+        }
     }
 
     /// Returns whether the socket has accepted all encoded data.

@@ -6,6 +6,7 @@
 
 mod deliveries;
 mod requests;
+mod session_end;
 mod shutdown;
 mod socket;
 mod watch_updates;
@@ -33,6 +34,7 @@ use crate::context::ServerContext;
 use crate::session::ConnectionSlot;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
 use crate::stats::{self, ConnectionTraffic};
+use session_end::EndTurn;
 
 /// Size of the read buffer of a client that sends little. An idle connection keeps this much.
 pub(super) const SMALL_READ_BYTES: usize = 1 << 10;
@@ -96,11 +98,16 @@ pub(super) struct Connection<'a> {
     /// [`ClientStream::NEEDS_FLUSH`].
     needs_flush: bool,
     read_index: Option<ReadIndexFuture>,
+    end_turn: EndTurn,
     /// The deadline for sending the last deliveries before the server closes the connection.
     close_deadline: Option<Instant>,
     delivery_ack: DeliveryAck,
     /// When the member stops: the zxid up to which the closed mailbox has received all events.
     final_zxid: Option<Zxid>,
+    /// When the next watch update is proposed, if one waits for its time.
+    watch_update_at: Option<Instant>,
+    /// The passes that have prepared the reply to the next read, which is a long list of children.
+    preparing_passes: usize,
     /// The number of unreplicated watch changes that the metrics count for this connection.
     reported_watch_changes: i64,
     /// Whether the record of the connection says that the missed events are encoded.
@@ -134,9 +141,12 @@ impl<'a> Connection<'a> {
             outbox,
             needs_flush: false,
             read_index: None,
+            end_turn: EndTurn::None,
             close_deadline: None,
             delivery_ack,
             final_zxid: None,
+            watch_update_at: None,
+            preparing_passes: 0,
             reported_watch_changes: 0,
             is_caught_up: false,
             traffic,
@@ -163,7 +173,10 @@ impl<'a> Connection<'a> {
                 && let Ok(Ok(1..)) = timeout(FINAL_READ_WAIT, stream.read_buf(inbox)).await
             {}
             self.propose_final_writes();
+        } else if self.end_turn.is_waiting() {
+            self.propose_final_writes();
         }
+        self.end_turn = EndTurn::None;
         // Every reply that the client received also confirmed its watches, on whichever member it
         // continues.
         self.replicate_all_watches();
@@ -182,14 +195,15 @@ impl<'a> Connection<'a> {
         stream: &mut W,
         inbox: &mut BytesMut,
     ) -> Result<Infallible, ConnectionEnd> {
-        let shutdown = &self.context.shutdown;
+        // Each look at a token takes its lock, which all connections would share.
+        let shutdown = self.context.shutdown.child_token();
         let (mut reader, mut writer) = stream.split_halves();
-        // One timer serves the lease and the idle timeout. It is moved only when it is too late or
-        // has fired, because both deadlines move with each request.
+        // One timer serves the lease, the idle timeout and watch updates. It is moved only when it
+        // is too late or has fired, because deadlines move with each request.
         let timer = sleep_until(self.idle_at());
         tokio::pin!(timer);
         loop {
-            let pass = self.advance(inbox)?;
+            let pass = self.advance(inbox, shutdown.is_cancelled())?;
             if pass.reads {
                 self.reserve_inbox(inbox);
             }
@@ -213,6 +227,7 @@ impl<'a> Connection<'a> {
                     confirmed?;
                     self.pipeline.read_index_confirmed();
                 }
+                () = self.end_turn.granted() => self.propose_final_writes(),
                 read = reader.read_buf(inbox), if pass.reads => self.on_read(read?, inbox)?,
                 () = std::future::ready(()), if pass.has_more_work => {}
                 // After the read, so that data which arrived while the server was not reading
@@ -226,8 +241,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Moves each request as far as it can go without waiting.
-    fn advance(&mut self, inbox: &mut BytesMut) -> Result<Pass, ConnectionEnd> {
-        let is_shutting_down = self.context.shutdown.is_cancelled();
+    fn advance(&mut self, inbox: &mut BytesMut, is_shutting_down: bool) -> Result<Pass, ConnectionEnd> {
         // Backpressure: a client that does not read its replies gets no further ones.
         let outbox_has_space = self.outbox.len() < SEND_BUFFER_BYTES_MAX;
         let accepts_requests =
@@ -244,12 +258,10 @@ impl<'a> Connection<'a> {
         }
 
         // 3. Encode the mailbox. The reply to a write releases the reads that wait behind it.
-        let has_released_requests = self.encode()?;
+        let has_released_requests = self.encode(may_answer)?;
 
         // 4. Tell all members of the watches that the reads have set.
-        if let Some(update) = self.client.watch_replicator.next_if_idle() {
-            self.propose_watch_update(update);
-        }
+        self.replicate_due_watches();
 
         // The capacity depends on the published number of requests, and on the released permits.
         self.publish_statistics(outbox_has_space);

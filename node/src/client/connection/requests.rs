@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use consensus::Proposal;
 use machine::Machine;
 use proto::jute::{Malformed, frame, request};
-use proto::limits::{READS_PER_LOCK_MAX, REPLY_BYTES_PER_LOCK_MAX};
+use proto::limits::{CHILDREN_PER_LOCK_MAX, READS_PER_LOCK_MAX, REPLY_BYTES_PER_LOCK_MAX};
 use proto::request::WatcherType;
 use proto::{Code, OpCode, Seq, Text};
 
@@ -16,7 +16,7 @@ use crate::client::pipeline::Step;
 use crate::client::read::answer;
 use crate::context::ServerContext;
 use crate::recorder::series::WriteStage;
-use crate::session::mailbox::Delivery;
+use crate::session::mailbox::{Delivery, WaitingReads};
 use crate::stats;
 use crate::throttle::full_disks::adds_data;
 use crate::throttle::limit_error;
@@ -63,8 +63,12 @@ impl Connection<'_> {
             if self.context.full_disks.rejects() {
                 self.reject_new_data();
             }
+            if self.waits_for_end_turn() {
+                break;
+            }
             let first = self.pipeline.first_queued();
             match self.pipeline.next_step() {
+                None if self.interleave_reads() => {}
                 None => break,
                 Some(Step::Propose { seq, op, body }) => {
                     self.permits.acquire();
@@ -92,6 +96,17 @@ impl Connection<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// Leaves the reads before the next write to apply. Returns whether that write may start now.
+    fn interleave_reads(&mut self) -> bool {
+        let Self { context, client, pipeline, mailbox, .. } = self;
+        let Some(count) = pipeline.reads_before_write() else { return false };
+        let watcher = client.watcher.id();
+        let hand_over = |after, reads| mailbox.leave_to_apply(WaitingReads { after, reads, watcher });
+        context
+            .consensus
+            .read(|machine| pipeline.interleave(count, |read| machine.estimate_reply(read), hand_over))
     }
 
     /// Rejects the next request without the log, if it is a write that adds data.
@@ -131,7 +146,7 @@ impl Connection<'_> {
     }
 
     fn answer_local_requests(&mut self) {
-        let Self { context, client, pipeline, mailbox, replies, traffic, .. } = self;
+        let Self { context, client, pipeline, mailbox, replies, traffic, preparing_passes, .. } = self;
         let now = std::time::Instant::now();
         let (mut reply_bytes, mut measured) = (0, 0);
         context.consensus.read(|machine| {
@@ -139,6 +154,16 @@ impl Connection<'_> {
                 if client.must_authenticate {
                     pipeline.reject_unauthenticated(Code::SessionClosedRequireSaslAuth);
                 }
+                // A long list takes several locks. Their number has a limit, because writes in
+                // between undo some of the work.
+                if let Some(read) = pipeline.first_read()
+                    && let Some(children) = machine.prepare_read(read, client.as_identities())
+                    && *preparing_passes < children / CHILDREN_PER_LOCK_MAX
+                {
+                    *preparing_passes += 1;
+                    break;
+                }
+                *preparing_passes = 0;
                 let Some((info, request)) = pipeline.take_local_request() else { break };
                 let is_long = request.is_expensive();
                 traffic.request_answered(info.xid, info.arrived, machine.last_zxid(), now);

@@ -52,7 +52,8 @@ impl Connection<'_> {
 
     /// The time at which the timer must fire. A client whose socket is not read cannot be idle.
     pub(super) fn wake_at(&self, pass: Pass) -> Instant {
-        if pass.reads { self.lease.check_at().min(self.idle_at()) } else { self.lease.check_at() }
+        let deadlines = pass.reads.then(|| self.idle_at()).into_iter().chain(self.watch_update_at);
+        deadlines.fold(self.lease.check_at(), Instant::min)
     }
 
     /// The time at which the client has been silent for its session timeout.

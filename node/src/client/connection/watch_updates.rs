@@ -1,11 +1,57 @@
 //! Proposes the watches that the client sets and removes, so that all members know them.
+use std::time::Duration;
+
 use consensus::Proposal;
+use proto::limits::WATCH_UPDATE_DELAY_MAX;
+use tokio::time::Instant;
 
 use super::Connection;
+use crate::session::mailbox::WatchNotice;
 use crate::watch::WatchUpdate;
 
 impl Connection<'_> {
-    pub(super) fn propose_watch_update(&self, update: WatchUpdate) {
+    /// Proposes the next update if its time has come. All connections of a member wait for the same
+    /// moments, so that their updates share log entries.
+    pub(super) fn replicate_due_watches(&mut self) {
+        let replicator = &mut self.client.watch_replicator;
+        if !replicator.is_ready() {
+            self.watch_update_at = None;
+            return;
+        }
+        let now = Instant::now();
+        let due_at = *self.watch_update_at.get_or_insert_with(|| {
+            let into_round = (now - self.context.started).as_nanos() % WATCH_UPDATE_DELAY_MAX.as_nanos();
+            now + WATCH_UPDATE_DELAY_MAX - Duration::from_nanos_u128(into_round)
+        });
+        if (now >= due_at || replicator.fills_update())
+            && let Some(update) = replicator.next_update()
+        {
+            self.watch_update_at = None;
+            self.propose_watch_update(update);
+        }
+    }
+
+    /// Applies the notices of the mailbox. Returns whether a removal has waited for them.
+    pub(super) fn on_watch_notices(&mut self, notices: Vec<WatchNotice>) -> bool {
+        let (replicator, mut has_new_watch) = (&mut self.client.watch_replicator, false);
+        for notice in notices {
+            match notice {
+                WatchNotice::Set(path, kind, zxid) => {
+                    replicator.record(&path, kind, zxid, true);
+                    has_new_watch = true;
+                }
+                WatchNotice::UpdateApplied(number) => replicator.applied(number),
+            }
+        }
+        if has_new_watch {
+            self.client.catch_up.watch_added();
+            // The next write is in the log already, and its reply waits for these watches.
+            self.replicate_all_watches();
+        }
+        self.client.watch_replicator.is_all_replicated() && self.pipeline.removals_applied()
+    }
+
+    fn propose_watch_update(&self, update: WatchUpdate) {
         let metrics = &self.context.metrics.watches;
         metrics.updates.inc();
         metrics.updated_watches.inc_by(update.changes.len() as u64);

@@ -48,14 +48,8 @@ pub(crate) enum LocalRequest {
 }
 
 impl LocalRequest {
-    /// Returns whether the request may scan the whole tree or history, even for a short reply.
+    /// Returns whether the request may take long, even for a short reply.
     pub(crate) const fn is_expensive(&self) -> bool {
-        matches!(
-            self,
-            Self::SetWatches(_)
-                | Self::Read(
-                    Read::MultiRead(_) | Read::GetAllChildrenNumber { .. } | Read::GetEphemerals { .. }
-                )
-        )
+        matches!(self, Self::SetWatches(_) | Self::Read(Read::MultiRead(_)))
     }
 }

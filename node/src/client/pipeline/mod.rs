@@ -4,12 +4,14 @@
 //! * A write may be proposed while earlier writes are in flight, because the log keeps their order.
 //! * Every other request reads this member's state. It waits until all requests before it are
 //!   answered, and later writes wait for it.
+//! * Writes need not wait for plain reads, because apply can answer these: see [`interleaving`].
 //! * Requests after a `reconfig` wait for its reply, which comes later than its log entry. Only
 //!   pings are answered meanwhile, once the change has passed its checks.
 //! * Requests after a write to quotas wait for its reply too. Such a write may count a large
 //!   subtree, and many of them in a row would block all other sessions.
 //!
 //! The pipeline is pure: it has no socket, clock or lock.
+mod interleaving;
 mod local_request;
 mod rejections;
 
@@ -24,6 +26,7 @@ use proto::limits::{
 use proto::request::WatcherType;
 use proto::{Code, OpCode, Request, Seq, Text, Xid};
 
+use interleaving::InterleavedRead;
 pub(crate) use local_request::LocalRequest;
 
 /// The next thing for the connection to do.
@@ -59,14 +62,17 @@ pub(crate) struct RequestInfo<N> {
 /// The unanswered requests of one connection.
 ///
 /// Invariants:
-/// * requests in flight are older than queued ones;
-/// * a local request is taken only if nothing is in flight or queued before it. Pings are exempt
+/// * writes in flight and interleaved reads are older than queued requests;
+/// * a local request is taken only if all requests before it are answered. Pings are exempt
 ///   while a membership change is in progress;
 /// * no request is accepted after a `closeSession` or a forbidden operation.
 #[derive(Debug)]
 pub(crate) struct Pipeline<N> {
     in_flight: VecDeque<(RequestInfo<N>, Seq, usize)>,
     in_flight_bytes: usize,
+    interleaved: VecDeque<InterleavedRead<N>>,
+    /// Estimated bytes of the replies to the interleaved reads.
+    interleaved_reply_bytes: usize,
     queued: VecDeque<QueuedRequest<N>>,
     bytes: usize,
     /// Bytes of requests that are larger than `large_threshold`.
@@ -97,6 +103,10 @@ impl<N> QueuedRequest<N> {
     const fn is_ping(&self) -> bool {
         matches!(self.kind, RequestKind::Local(LocalRequest::Ping))
     }
+
+    const fn is_close(&self) -> bool {
+        matches!(self.kind, RequestKind::Write(OpCode::CloseSession, _))
+    }
 }
 
 #[derive(Debug)]
@@ -123,6 +133,8 @@ impl<N: Copy> Pipeline<N> {
         Self {
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
+            interleaved: VecDeque::new(),
+            interleaved_reply_bytes: 0,
             queued: VecDeque::new(),
             bytes: 0,
             large_bytes: 0,
@@ -149,7 +161,7 @@ impl<N: Copy> Pipeline<N> {
 
     /// Returns the number of unanswered requests.
     pub(crate) fn len(&self) -> usize {
-        self.in_flight.len() + self.queued.len()
+        self.in_flight.len() + self.interleaved.len() + self.queued.len()
     }
 
     /// Returns the number of writes, syncs and watch removals in flight.
@@ -171,6 +183,13 @@ impl<N: Copy> Pipeline<N> {
     /// Returns the first queued request.
     pub(crate) fn first_queued(&self) -> Option<RequestInfo<N>> {
         self.queued.front().map(|queued| queued.info)
+    }
+
+    /// Returns whether the next step proposes a `closeSession`.
+    pub(crate) fn closes_next(&self) -> bool {
+        self.closing
+            && self.blocking_write.is_none()
+            && self.queued.front().is_some_and(QueuedRequest::is_close)
     }
 
     /// Returns the size of all unanswered large requests.
@@ -241,6 +260,7 @@ impl<N: Copy> Pipeline<N> {
     /// Returns the next step, if one is allowed. Only [`Step::AnswerLocal`] is returned again until
     /// it is done.
     pub(crate) fn next_step(&mut self) -> Option<Step> {
+        let is_idle = self.is_idle();
         let front = self.queued.front_mut()?;
         match &mut front.kind {
             RequestKind::Write(..) if self.blocking_write.is_some() => None,
@@ -255,7 +275,12 @@ impl<N: Copy> Pipeline<N> {
                 self.read_index_in_flight = true;
                 Some(Step::ReadIndex)
             }
-            RequestKind::Removal(_, _, Progress::Needed) if self.blocking_write.is_some() => None,
+            // An interleaved read may still set the watch that is to be removed.
+            RequestKind::Removal(_, _, Progress::Needed)
+                if self.blocking_write.is_some() || !self.interleaved.is_empty() =>
+            {
+                None
+            }
             RequestKind::Removal(_, _, Progress::Needed) => Some(self.start_removals()),
             RequestKind::Sync(_, Progress::Needed | Progress::InFlight)
             | RequestKind::Removal(_, _, Progress::InFlight) => None,
@@ -264,8 +289,13 @@ impl<N: Copy> Pipeline<N> {
             RequestKind::Local(LocalRequest::Ping) if self.reconfig_started => Some(Step::AnswerLocal),
             RequestKind::Sync(_, Progress::Done)
             | RequestKind::Removal(_, _, Progress::Done)
-            | RequestKind::Local(_) => self.in_flight.is_empty().then_some(Step::AnswerLocal),
+            | RequestKind::Local(_) => is_idle.then_some(Step::AnswerLocal),
         }
+    }
+
+    /// Returns whether all requests before the queued ones are answered.
+    fn is_idle(&self) -> bool {
+        self.in_flight.is_empty() && self.interleaved.is_empty()
     }
 
     fn start_write(&mut self) -> Option<Step> {
@@ -301,7 +331,7 @@ impl<N: Copy> Pipeline<N> {
             RequestKind::Local(LocalRequest::Ping) if self.reconfig_started => true,
             RequestKind::Local(_)
             | RequestKind::Sync(_, Progress::Done)
-            | RequestKind::Removal(_, _, Progress::Done) => self.in_flight.is_empty(),
+            | RequestKind::Removal(_, _, Progress::Done) => self.is_idle(),
             RequestKind::Write(..) | RequestKind::Sync(..) | RequestKind::Removal(..) => false,
         };
         if !answerable {
@@ -369,9 +399,7 @@ impl<N: Copy> Pipeline<N> {
     /// Returns the queued writes, if the last one closes the session. The replies to all other
     /// requests are lost, because the client has disconnected.
     pub(crate) fn take_final_writes(&mut self) -> Vec<Step> {
-        let closes =
-            |queued: &QueuedRequest<N>| matches!(queued.kind, RequestKind::Write(OpCode::CloseSession, _));
-        if !self.queued.back().is_some_and(closes) {
+        if !self.queued.back().is_some_and(QueuedRequest::is_close) {
             return Vec::new();
         }
         // Writes after unprocessed credentials would run without these identities, so they are
@@ -380,7 +408,7 @@ impl<N: Copy> Pipeline<N> {
         self.queued.retain(|queued| {
             has_identities &=
                 !matches!(queued.kind, RequestKind::Local(LocalRequest::Auth(_) | LocalRequest::Sasl(_)));
-            closes(queued) || has_identities && matches!(queued.kind, RequestKind::Write(..))
+            queued.is_close() || has_identities && matches!(queued.kind, RequestKind::Write(..))
         });
         std::iter::from_fn(|| self.start_write()).collect()
     }

@@ -1,17 +1,19 @@
 //! Tests the order of requests with scripts: requests and completions on the left, the allowed
 //! steps on the right.
+use proto::limits::INTERLEAVED_REPLY_BYTES_MAX;
 use proto::request::{Auth, Read};
 
 use super::*;
 
 /// Runs a script of words. These words are requests, numbered from 1:
 /// * `w` a write, `q` a write to quotas, `m` a `reconfig`, `x` a `closeSession`;
-/// * `r` a read, `s` a sync, `p` a ping, `a` credentials, `u` the removal of a watch;
+/// * `R` a read that apply can answer, with a reply of a third of the limit for such reads;
+/// * `r` another read, `s` a sync, `p` a ping, `a` credentials, `u` the removal of a watch;
 /// * `?` an unsupported operation, `!` a body that does not parse, `i` an operation reserved for
 ///   servers.
 ///
-/// These words are completions: `+N` of write N, `|` of the read index, `:` of the replicated
-/// removals, `~` of the checks of the `reconfig`.
+/// These words are completions: `+N` of write N, `.` of an interleaved read, `|` of the read index,
+/// `:` of the replicated removals, `~` of the checks of the `reconfig`.
 ///
 /// The result has one line for each word, with the steps that it allowed.
 fn run(script: &str) -> String {
@@ -29,6 +31,7 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
             }
             "x" => Some(Ok(Request::Write(OpCode::CloseSession, Bytes::new()))),
             "r" => Some(Ok(Request::Read(Read::GetAcl { path: "/".into() }))),
+            "R" => Some(Ok(Request::Read(Read::GetData { path: "/".into(), watch: true }))),
             "s" => Some(Ok(Request::Sync(Some("/".into())))),
             "p" => Some(Ok(Request::Ping)),
             "a" => Some(Ok(Request::Auth(Auth { scheme: "ip".into(), credentials: Bytes::new() }))),
@@ -53,6 +56,7 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
             },
             (None, None) => match word {
                 "|" => pipeline.read_index_confirmed(),
+                "." => steps.push(format!("answered {}", pipeline.complete_read().unwrap().0.xid)),
                 "~" => pipeline.reconfig_started(),
                 _ => {
                     assert_eq!(word, ":");
@@ -63,7 +67,7 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
                 }
             },
         }
-        while let Some(step) = pipeline.next_step() {
+        while let Some(step) = pipeline.next_step().or_else(|| interleave(&mut pipeline, &mut steps)) {
             match step {
                 Step::Propose { seq, op, .. } => steps.push(format!("propose {seq} {op:?}")),
                 Step::ReadIndex => steps.push("read index".to_owned()),
@@ -86,6 +90,18 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
         lines.push(format!("{word}: {}", steps.join(", ")).trim_end().to_owned());
     }
     lines.join("\n")
+}
+
+/// Interleaves the next reads if possible, and returns the step that this allows.
+fn interleave(pipeline: &mut Pipeline<()>, steps: &mut Vec<String>) -> Option<Step> {
+    let count = pipeline.reads_before_write()?;
+    let estimate =
+        |read: &Read| matches!(read, Read::GetData { .. }).then_some(INTERLEAVED_REPLY_BYTES_MAX / 3);
+    pipeline.interleave(count, estimate, |after, reads| {
+        steps.push(format!("{} after {after}", reads.len()));
+        true
+    });
+    pipeline.next_step()
 }
 
 #[track_caller]
@@ -116,6 +132,47 @@ fn reads_are_answered_in_order() {
         "r: answer 1
          r: answer 2
          p: answer 3",
+    );
+}
+
+#[test]
+fn writes_pass_reads_that_apply_answers() {
+    check(
+        "w R R w R +1 . . +2",
+        "w: propose 1 SetData
+         R:
+         R:
+         w: 2 after 1, propose 2 SetData
+         R:
+         +1: answered 1
+         .: answered 2
+         .: answered 3
+         +2: answered 4, answer 5",
+    );
+}
+
+#[test]
+fn writes_pass_no_other_request() {
+    for barrier in ["r", "a", "p", "s", "u", "!", "R a", "R R R R"] {
+        assert!(!run(&format!("w {barrier} w")).contains("propose 2"), "{barrier}");
+    }
+    for blocking in ["q", "m"] {
+        assert!(!run(&format!("{blocking} R w")).contains("propose 2"), "{blocking}");
+    }
+}
+
+#[test]
+fn removal_waits_for_the_watch_of_an_interleaved_read() {
+    check(
+        "w R w u +1 . +2 :",
+        "w: propose 1 SetData
+         R:
+         w: 1 after 1, propose 2 SetData
+         u:
+         +1: answered 1
+         .: answered 2, removals 1
+         +2: answered 3
+         :: removed 4",
     );
 }
 

@@ -12,13 +12,14 @@ use proto::limits::{CLIENT_WATCHES_DIVISOR, SENT_EVENTS_DIVISOR};
 use proto::request::{SetWatches, WatcherType};
 use proto::{Acl, ArcSlice, EventKind, Id, Permissions, SessionId, Text, Zxid, jute};
 
+use super::kinds::kinds_of;
 use super::replicate::watch_lists;
 use super::sent_events::{SentEvents, SentEventsMemory};
-use super::table::{Kind, Side, Table, WatcherId};
+use super::table::{Kind, Side, Table};
 use crate::metrics::{CatchUpCause, Metrics};
 use crate::recorder::Recorder;
 use crate::recorder::connections::{NoticeKind, path_hash};
-use crate::session::mailbox::{Delivery, Mailbox};
+use crate::session::mailbox::{Delivery, Mailbox, WatchNotice, WatcherId};
 
 /// Watches that are removed under one lock when a connection closes. A client with a million
 /// watches must not delay the apply of writes.
@@ -126,6 +127,31 @@ impl WatchManager {
             self.count_fired(change.kind, own, children);
         }
         self.metrics.watches.events_fired.inc_by(all);
+    }
+
+    /// Sets the watch of an interleaved read at `zxid`, and tells its connection. Returns `false`
+    /// if the memory limit rejects it. The caller holds the write lock on the replica.
+    pub(crate) fn set_in_apply(
+        &self,
+        id: WatcherId,
+        mailbox: &Mailbox,
+        path: &Text,
+        kind: WatchKind,
+        zxid: Zxid,
+    ) -> bool {
+        let mut state = self.state.lock();
+        // The connection may have ended, and another one may have its id.
+        let watcher = state.watchers[id as usize].as_ref();
+        if !watcher.is_some_and(|watcher| std::ptr::eq(&raw const *watcher.mailbox, mailbox))
+            || !self.admit(&mut state, id, path, kind)
+        {
+            return false;
+        }
+        self.metrics.watches.armed_of(kind).inc();
+        if state.table.add(id, path, kind.into()) {
+            mailbox.notify(WatchNotice::Set(path.clone(), kind, zxid));
+        }
+        true
     }
 
     /// Records the number of events of one change. As in ZooKeeper, a change without events is not
@@ -273,19 +299,12 @@ fn watches_of(table: &Table, id: WatcherId, machine: &Machine) -> SetWatches {
     watches
 }
 
-/// Returns the kinds of watch that a request to check or remove watches covers. A data watch covers
-/// existing and missing znodes alike.
-pub(crate) const fn kinds_of(watcher_type: WatcherType) -> &'static [WatchKind] {
-    match watcher_type {
-        WatcherType::Children => &[WatchKind::Child],
-        WatcherType::Data => &[WatchKind::Data],
-        WatcherType::Persistent => &[WatchKind::Persistent],
-        WatcherType::PersistentRecursive => &[WatchKind::Recursive],
-        WatcherType::Any => &[WatchKind::Data, WatchKind::Child, WatchKind::Persistent, WatchKind::Recursive],
-    }
-}
-
 impl Watcher {
+    /// Returns the id for [`WatchManager::set_in_apply`].
+    pub(crate) const fn id(&self) -> WatcherId {
+        self.id
+    }
+
     /// Registers watches, and leaves only the new ones in `watches`. Returns whether the memory
     /// limit allows more. The caller has held the read lock on the replica since it read the
     /// watched znodes.
@@ -298,7 +317,7 @@ impl Watcher {
         }
         let mut state = self.manager.state.lock();
         watches.retain(|(path, kind)| state.table.add(self.id, path, (*kind).into()));
-        self.has_room(&state)
+        self.manager.has_room(&state, self.id)
     }
 
     /// Registers the watches that a reconnected client still has. Calls `new` for each one that was
@@ -363,7 +382,7 @@ impl Drop for Watcher {
         if let Some(mut watcher) = state.watchers[self.id as usize].take() {
             watcher.sent.reset(false, &mut state.sent_memory);
         }
-        let mut paths = state.table.take_paths(self.id).into_iter();
+        let mut paths = state.table.take_paths(self.id);
         drop(state);
         loop {
             let mut state = self.manager.state.lock();
