@@ -1,12 +1,14 @@
-//! Tests which commands are predicted to take long.
+//! Tests commands that take long, and their prediction.
 
 #[path = "../benches/client/mod.rs"]
 mod client;
 
-use machine::{Action, Command, Machine};
+use std::collections::BTreeMap;
+
+use machine::{Action, Command, Machine, RecordKey};
 use proto::limits::{APPLY_BULK_ITEMS, APPLY_TRANSACTIONS_PER_LOCK_MAX};
 use proto::request::{Create, Write};
-use proto::{Attachment, Version};
+use proto::{Attachment, SessionId, Version};
 
 use client::{Client, apply, command, create};
 
@@ -79,4 +81,36 @@ fn watches_count_for_each_change_at_or_below_their_path() {
     assert!(machine.is_bulk(&[client.write(set("/hosts")), client.write(set("/hosts/e0"))]));
     assert!(machine.is_bulk(&[expiry(&client)]));
     assert!(!machine.is_bulk(&[client.write(set("/other")), client.write(set("/other"))]));
+}
+
+/// Among many watchers, the watches of an ended session are removed later.
+#[test]
+fn crowd_that_leaves_is_gone_at_once_for_readers_and_on_disk() {
+    let (mut machine, paths) = (Machine::new(), || (0..20).map(|number| format!("/w{number}")));
+    let mut writer = Client::open(&mut machine, 1);
+    let mut crowd: Vec<_> = (0..200).map(|number| Client::open(&mut machine, 100 + number)).collect();
+    for watcher in &mut crowd {
+        let seen = machine.last_zxid();
+        apply(&mut machine, &watcher.watch(paths(), seen));
+    }
+    let mut stored = BTreeMap::new();
+    for (left, watcher) in (0..200).rev().zip(&crowd) {
+        apply(&mut machine, &expiry(watcher));
+        if left % 30 == 0 {
+            apply(&mut machine, &writer.write(Write::Create(create(&format!("/w{}", left / 30)))));
+        }
+        for (key, record) in machine.take_changes() {
+            match record {
+                Some(record) => drop(stored.insert(key, record)),
+                None if matches!(key, RecordKey::WatchesOf(_)) => {
+                    stored.retain(|other, _| !key.covers(other));
+                }
+                None => drop(stored.remove(&key)),
+            }
+        }
+        machine.assert_invariants();
+        let restored = Machine::restore(stored.values().cloned()).unwrap();
+        assert_eq!((restored.digest(), restored.stats()), (machine.digest(), machine.stats()));
+        assert_eq!(machine.watchers_at("/w9", SessionId::NONE).count(), left);
+    }
 }

@@ -181,7 +181,7 @@ impl StoredRecords {
                     self.0.insert(key, record);
                 }
                 None if matches!(key, RecordKey::WatchesOf(_)) => {
-                    self.0.retain(|other, _| !key.covers(other))
+                    self.0.retain(|other, _| !key.covers(other));
                 }
                 None => {
                     self.0.remove(&key);

@@ -15,7 +15,7 @@ impl Watches {
         self.sessions.get(&session).map_or(0, |of_session| of_session.fired.len())
     }
 
-    /// The number of watches at a path.
+    /// The number of watches at a path, with some of ended sessions.
     pub(crate) fn count_at(&self, path: &str) -> usize {
         self.paths.get(path).map_or(0, |path_watches| path_watches.len())
     }
@@ -32,6 +32,6 @@ impl Watches {
         first: SessionId,
     ) -> impl Iterator<Item = (SessionId, ArmedWatch)> + use<'a> {
         let sessions = self.paths.get(path).into_iter().flat_map(move |it| it.sessions_from(first));
-        sessions.flatten().map(|packed| (packed.session(), packed.watch()))
+        self.live(sessions).flatten().map(|packed| (packed.session(), packed.watch()))
     }
 }

@@ -7,6 +7,7 @@
 //! at which it was true, a newer one wins over an older one, and the client drops events of watches
 //! that it does not have.
 
+mod invariants;
 mod lookup;
 mod packed;
 mod path_watches;
@@ -82,12 +83,15 @@ struct SessionWatches {
     /// acknowledges events in this order.
     fired: BTreeSet<(Zxid, ZnodePath, Mode)>,
     watches: usize,
+    /// Their estimated memory.
+    bytes: u64,
 }
 
 /// The watches of all sessions.
 ///
 /// Invariants:
-/// * a session lists exactly the paths at which it has a watch;
+/// * a session lists exactly the paths at which it has a watch. Watches of a session that is not
+///   listed are left over from its end, and do not count;
 /// * a session lists exactly those of its watches that have fired;
 /// * no path and no session is listed without a watch;
 /// * a watch fires after it was set.
@@ -212,9 +216,11 @@ impl Watches {
     /// Removes all watches and tombstones of a session that has ended.
     pub(crate) fn remove_session(&mut self, session: SessionId) {
         let tombstones = self.tombstones.remove_session(session);
-        let paths = self.sessions.remove(&session).unwrap_or_default().paths;
+        let SessionWatches { paths, watches, bytes, .. } = self.sessions.remove(&session).unwrap_or_default();
+        self.len -= watches;
+        self.bytes -= bytes;
         for path in &paths {
-            self.remove_at_path(session, path, None);
+            self.shrink_path(path, |path_watches| path_watches.end_session(session));
         }
         if paths.len() >= RANGE_PATHS_MIN {
             self.ended.push(session);
@@ -225,7 +231,8 @@ impl Watches {
 
     /// The watches and tombstones of a session at a path.
     pub(crate) fn get(&self, session: SessionId, path: &ZnodePath) -> Option<WatchRecord> {
-        let record = self.record(session, path, self.packed(session, path));
+        let packed = if self.sessions.contains_key(&session) { self.packed(session, path) } else { &[] };
+        let record = self.record(session, path, packed);
         (!record.watches.is_empty() || !record.tombstones.is_empty()).then_some(record)
     }
 
@@ -250,7 +257,7 @@ impl Watches {
     /// All watches and tombstones, in no particular order.
     pub(crate) fn records(&self) -> impl Iterator<Item = WatchRecord> {
         let with_watches = self.paths.iter().flat_map(|(path, path_watches)| {
-            path_watches.sessions().map(|packed| self.record(packed[0].session(), path, packed))
+            self.live(path_watches.sessions()).map(|packed| self.record(packed[0].session(), path, packed))
         });
         let only_tombstones = self
             .tombstones
@@ -299,60 +306,15 @@ impl Watches {
             && !(record.watches.is_empty() && record.tombstones.is_empty())
     }
 
-    /// Panics if an invariant does not hold.
-    pub(crate) fn assert_invariants(&self) {
-        self.tombstones.assert_invariants();
-        let (mut bytes, mut pairs, mut watches, mut fired_watches) = (0, 0, 0, 0);
-        for (path, path_watches) in self.paths.iter() {
-            assert!(path_watches.len() > 0, "no watch at {path}");
-            assert!(
-                path_watches.sessions().flatten().is_sorted_by(|one, other| one.key() < other.key()),
-                "order of the watches at {path}"
-            );
-            for packed in path_watches.sessions().flatten() {
-                let paths = self.sessions.get(&packed.session()).map(|it| &it.paths);
-                assert!(
-                    paths.is_some_and(|it| it.contains(path)),
-                    "session {} does not list {path}",
-                    packed.session()
-                );
-                let ArmedWatch { set_at, fired, .. } = packed.watch();
-                if let Some(FiredEvent { zxid, .. }) = fired {
-                    let key = (zxid, path.clone(), packed.key().1);
-                    let is_known =
-                        self.sessions.get(&packed.session()).is_some_and(|it| it.fired.contains(&key));
-                    assert!(
-                        is_known,
-                        "session {} does not list the watch that fired at {path}",
-                        packed.session()
-                    );
-                    fired_watches += 1;
-                }
-                assert!(
-                    fired.is_none_or(|fired| fired.zxid > set_at),
-                    "a watch at {path} fired before it was set"
-                );
-                bytes += memory_bytes(path);
-                watches += 1;
-            }
-            pairs += path_watches.sessions().count();
-        }
-        assert_eq!(bytes, self.bytes, "memory of watches");
-        assert_eq!(watches, self.len, "count of watches");
-        assert_eq!(watches, self.sessions.values().map(|it| it.watches).sum(), "count of watches by session");
-        assert_eq!(
-            pairs,
-            self.sessions.values().map(|it| it.paths.len()).sum(),
-            "count of watched paths by session"
-        );
-        let known: usize = self.sessions.values().map(|it| it.fired.len()).sum();
-        assert_eq!(fired_watches, known, "count of watches that have fired, by session");
-        for (session, session_watches) in self.sessions.iter() {
-            assert!(session_watches.watches > 0, "session {session} is listed without watches");
-        }
+    /// Skips the watches that ended sessions have left at a path.
+    fn live<'a>(
+        &self,
+        by_session: impl Iterator<Item = &'a [PackedWatch]>,
+    ) -> impl Iterator<Item = &'a [PackedWatch]> {
+        by_session.filter(|packed| self.sessions.contains_key(&packed[0].session()))
     }
 
-    /// The watches of a session at a path.
+    /// The watches of a live session at a path.
     fn packed(&self, session: SessionId, path: &str) -> &[PackedWatch] {
         self.paths.get(path).map_or(&[], |path_watches| path_watches.of(session))
     }
@@ -365,6 +327,7 @@ impl Watches {
         self.paths.get_or_default(path).insert(packed);
         let session_watches = self.sessions.get_or_default(&packed.session());
         session_watches.watches += 1;
+        session_watches.bytes += memory_bytes(path);
         self.len += 1;
         session_watches.paths.insert(path.clone());
         self.bytes += memory_bytes(path);
@@ -376,11 +339,14 @@ impl Watches {
         let at_path = self.packed(session, path);
         let Some(removed) = at_path.iter().find(|packed| packed.key().1 == mode).copied() else { return };
         let is_last_at_path = at_path.len() == 1;
-        self.remove_at_path(session, path, Some(mode));
+        self.shrink_path(path, |path_watches| path_watches.remove(session, mode));
+        self.len -= 1;
+        self.bytes -= memory_bytes(path);
         self.changed.insert((session, path.clone()));
         self.update_fired(path, removed, false);
         let Some(session_watches) = self.sessions.get_mut(&session) else { return };
         session_watches.watches -= 1;
+        session_watches.bytes -= memory_bytes(path);
         if is_last_at_path {
             session_watches.paths.remove(path);
         }
@@ -389,15 +355,13 @@ impl Watches {
         }
     }
 
-    /// Removes the watch of this mode, or all of a session, from a path but not from the session.
-    fn remove_at_path(&mut self, session: SessionId, path: &ZnodePath, mode: Option<Mode>) {
+    /// Removes watches from a path, and the path with its last one.
+    fn shrink_path(&mut self, path: &ZnodePath, remove: impl FnOnce(&mut PathWatches)) {
         let Some(path_watches) = self.paths.get_mut(path) else { return };
-        let count = path_watches.remove(session, mode);
-        if path_watches.len() == 0 {
+        remove(path_watches);
+        if !path_watches.sweep(|session| self.sessions.contains_key(&session)) {
             self.paths.remove(path);
         }
-        self.len -= count;
-        self.bytes -= count as u64 * memory_bytes(path);
     }
 
     fn fire_at(&mut self, path: &str, event: FiredEvent, modes: &[Mode]) {

@@ -3,6 +3,10 @@
 //! A sorted vector takes the least memory, but each change moves the rest of it. If thousands of
 //! sessions leave together, that takes quadratic time. So many watches are split into short
 //! vectors, which a tree finds.
+//!
+//! Even so, finding one session among them misses the CPU caches several times. So the watches of
+//! sessions that have ended stay until they are half of all, and then go in one pass. Until then,
+//! readers must skip them.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +39,9 @@ pub(super) enum PathWatches {
 pub(super) struct Chunks {
     by_last_session: BTreeMap<SessionId, Chunk>,
     len: usize,
+    /// The sessions that have watches here, and those of them that have ended.
+    sessions: usize,
+    ended: usize,
     /// For each mode, whether a watch may have been set since a change last fired that mode.
     may_wait: [bool; 4],
 }
@@ -62,9 +69,7 @@ impl PathWatches {
 
     /// The watches of each session, from the session `first` on.
     pub(super) fn sessions_from(&self, first: SessionId) -> impl Iterator<Item = &[PackedWatch]> {
-        self.chunks_from(first).flat_map(move |chunk| {
-            chunk[range_of(chunk, first).start..].chunk_by(|one, other| one.session() == other.session())
-        })
+        self.chunks_from(first).flat_map(move |chunk| by_session(&chunk[range_of(chunk, first).start..]))
     }
 
     /// The watches of each session.
@@ -82,6 +87,7 @@ impl PathWatches {
             Ok(index) => return Some(std::mem::replace(&mut chunk[index], packed)),
             Err(index) => index,
         };
+        let is_new_session = range_of(chunk, packed.session()).is_empty();
         // Grow by an eighth: doubling would leave up to half of the memory unused.
         if chunk.len() == chunk.capacity() {
             chunk.reserve_exact(chunk.len() / 8 + 1);
@@ -91,38 +97,60 @@ impl PathWatches {
         match self {
             Self::Few(_) if first_half.is_none() => {}
             Self::Few(rest) => {
-                let by_last_session = first_half.into_iter().chain([(LAST, std::mem::take(rest))]).collect();
-                let chunks = Chunks { by_last_session, len: CHUNK_WATCHES_MAX + 1, may_wait: [true; 4] };
-                *self = Self::Many(Box::new(chunks));
+                let chunks = first_half.into_iter().chain([(LAST, std::mem::take(rest))]);
+                *self = Self::Many(Box::new(Chunks::new(chunks.collect())));
             }
             Self::Many(chunks) => {
                 chunks.len += 1;
+                chunks.sessions += usize::from(is_new_session);
                 chunks.by_last_session.extend(first_half);
             }
         }
         None
     }
 
-    /// Removes the watch of a session in this mode, or all of them. Returns their number.
-    pub(super) fn remove(&mut self, session: SessionId, mode: Option<Mode>) -> usize {
+    /// Removes the watch of a session in this mode. [`Self::sweep`] must follow.
+    pub(super) fn remove(&mut self, session: SessionId, mode: Mode) {
         let (key, chunk) = self.chunk_mut(session);
-        let mut removed = range_of(chunk, session);
-        if let Some(mode) = mode {
-            let Some(index) = removed.find(|index| chunk[*index].key().1 == mode) else { return 0 };
-            removed = index..index + 1;
-        }
-        let count = chunk.drain(removed).len();
+        let own = range_of(chunk, session);
+        let Some(index) = own.clone().find(|index| chunk[*index].key().1 == mode) else { return };
+        chunk.remove(index);
         let is_empty = chunk.is_empty();
         if chunk.len() * 8 < chunk.capacity() {
             chunk.shrink_to_fit();
         }
         if let Self::Many(chunks) = self {
-            chunks.len -= count;
+            chunks.len -= 1;
+            chunks.sessions -= usize::from(own.len() == 1);
             if is_empty && key != LAST {
                 chunks.by_last_session.remove(&key);
             }
         }
-        count
+    }
+
+    /// Records the end of a session that has watches here. [`Self::sweep`] must follow.
+    pub(super) fn end_session(&mut self, session: SessionId) {
+        match self {
+            Self::Few(chunk) => drop(chunk.drain(range_of(chunk, session))),
+            Self::Many(chunks) => chunks.ended += 1,
+        }
+    }
+
+    /// Removes the watches of ended sessions if these are the majority. Returns whether a session
+    /// that lives has a watch here.
+    pub(super) fn sweep(&mut self, lives: impl Fn(SessionId) -> bool) -> bool {
+        if let Self::Many(chunks) = self
+            && chunks.ended * 2 > chunks.sessions
+        {
+            let mut by_last_session = std::mem::take(&mut chunks.by_last_session);
+            by_last_session.retain(|key, chunk| {
+                chunk.retain(|packed| lives(packed.session()));
+                chunk.shrink_to_fit();
+                !chunk.is_empty() || *key == LAST
+            });
+            **chunks = Chunks::new(by_last_session);
+        }
+        self.len() > 0
     }
 
     /// Fires the watches of these one-shot modes that wait, and returns them.
@@ -171,6 +199,19 @@ impl PathWatches {
     }
 }
 
+impl Chunks {
+    /// None of the sessions may have ended.
+    fn new(by_last_session: BTreeMap<SessionId, Chunk>) -> Self {
+        let len = by_last_session.values().map(Chunk::len).sum();
+        let sessions = by_last_session.values().flat_map(|chunk| by_session(chunk)).count();
+        Self { by_last_session, len, sessions, ended: 0, may_wait: [true; 4] }
+    }
+}
+
+fn by_session(watches: &[PackedWatch]) -> impl Iterator<Item = &[PackedWatch]> {
+    watches.chunk_by(|one, other| one.session() == other.session())
+}
+
 /// Where the watches of a session are, or would be.
 fn range_of(chunk: &[PackedWatch], session: SessionId) -> std::ops::Range<usize> {
     let first = chunk.partition_point(|packed| packed.session() < session);
@@ -202,20 +243,37 @@ mod tests {
     }
 
     #[test]
+    fn ended_sessions_are_never_the_majority_and_keep_no_path_alive() {
+        let (mut watches, session) = (PathWatches::default(), SessionId::from_wire);
+        for (id, mode) in (0..1_000).flat_map(|id| MODES[..2].iter().map(move |mode| (id, mode))) {
+            let watch = ArmedWatch { kind: mode.kind(), set_at: Zxid::ZERO, fired: None };
+            watches.insert(PackedWatch::new(session(id), watch));
+        }
+        for ended in 0..999 {
+            watches.end_session(session(ended));
+            assert!(watches.sweep(|id| id > session(ended)));
+            assert!(watches.sessions().count() <= 2 * (999 - ended as usize));
+        }
+        for (mode, is_watched) in [(Mode::Data, true), (Mode::Child, false)] {
+            watches.remove(session(999), mode);
+            assert_eq!(watches.sweep(|id| id == session(999)), is_watched);
+        }
+    }
+
+    #[test]
     fn watches_behave_like_a_sorted_map_and_no_chunk_grows_long() {
         let (mut watches, mut model) = (PathWatches::default(), BTreeMap::new());
         let mut rng = SmallRng::seed_from_u64(1);
         for step in 0..20_000 {
             let session = SessionId::from_wire(rng.random_range(-200..200));
             let (mode, zxid) = (MODES[rng.random_range(0..4)], Zxid::new(step));
-            if rng.random_bool(if step % 10_000 < 4_000 { 0.8 } else { 0.01 }) {
+            if rng.random_bool(if step % 10_000 < 2_000 { 0.8 } else { 0.01 }) {
                 let watch = ArmedWatch { kind: mode.kind(), set_at: zxid, fired: None };
                 let replaced = watches.insert(PackedWatch::new(session, watch));
                 assert_eq!(replaced.map(|it| it.watch()), model.insert((session, mode), watch));
             } else if rng.random_bool(0.7) {
-                let (mode, before) = (rng.random_bool(0.5).then_some(mode), model.len());
-                model.retain(|key, _| key.0 != session || mode.is_some_and(|mode| key.1 != mode));
-                assert_eq!(watches.remove(session, mode), before - model.len());
+                model.remove(&(session, mode));
+                watches.remove(session, mode);
             } else {
                 let (event, mode) = (FiredEvent { zxid, kind: EventKind::Deleted }, MODES[step as usize % 2]);
                 let waiting = model.iter_mut().filter(|(key, watch)| key.1 == mode && watch.fired.is_none());

@@ -1,0 +1,59 @@
+//! Checks the invariants of the watches.
+
+use super::{ArmedWatch, FiredEvent, Watches, memory_bytes};
+
+impl Watches {
+    /// Panics if an invariant does not hold.
+    pub(crate) fn assert_invariants(&self) {
+        self.tombstones.assert_invariants();
+        let (mut bytes, mut pairs, mut watches, mut fired_watches) = (0, 0, 0, 0);
+        for (path, path_watches) in self.paths.iter() {
+            assert!(self.live(path_watches.sessions()).next().is_some(), "no watch at {path}");
+            assert!(
+                path_watches.sessions().flatten().is_sorted_by(|one, other| one.key() < other.key()),
+                "order of the watches at {path}"
+            );
+            for packed in self.live(path_watches.sessions()).flatten() {
+                let paths = self.sessions.get(&packed.session()).map(|it| &it.paths);
+                assert!(
+                    paths.is_some_and(|it| it.contains(path)),
+                    "session {} does not list {path}",
+                    packed.session()
+                );
+                let ArmedWatch { set_at, fired, .. } = packed.watch();
+                if let Some(FiredEvent { zxid, .. }) = fired {
+                    let key = (zxid, path.clone(), packed.key().1);
+                    let is_known =
+                        self.sessions.get(&packed.session()).is_some_and(|it| it.fired.contains(&key));
+                    assert!(
+                        is_known,
+                        "session {} does not list the watch that fired at {path}",
+                        packed.session()
+                    );
+                    fired_watches += 1;
+                }
+                assert!(
+                    fired.is_none_or(|fired| fired.zxid > set_at),
+                    "a watch at {path} fired before it was set"
+                );
+                bytes += memory_bytes(path);
+                watches += 1;
+            }
+            pairs += self.live(path_watches.sessions()).count();
+        }
+        assert_eq!(bytes, self.bytes, "memory of watches");
+        assert_eq!(bytes, self.sessions.values().map(|it| it.bytes).sum(), "memory of watches by session");
+        assert_eq!(watches, self.len, "count of watches");
+        assert_eq!(watches, self.sessions.values().map(|it| it.watches).sum(), "count of watches by session");
+        assert_eq!(
+            pairs,
+            self.sessions.values().map(|it| it.paths.len()).sum(),
+            "count of watched paths by session"
+        );
+        let known: usize = self.sessions.values().map(|it| it.fired.len()).sum();
+        assert_eq!(fired_watches, known, "count of watches that have fired, by session");
+        for (session, session_watches) in self.sessions.iter() {
+            assert!(session_watches.watches > 0, "session {session} is listed without watches");
+        }
+    }
+}
