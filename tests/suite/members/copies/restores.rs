@@ -57,8 +57,11 @@ fn different_histories_show_everywhere_until_a_majority_cures_them() {
     ensemble.start_member(3);
     // The later term lets only member 1 stand, so it finds the difference.
     ensemble.wait_for_line(1, &["ERROR", "different histories", "corral recover"]);
-    let status = ensemble.wait_for_verdict(3, &["status"], "unavailable").to_string();
-    assert!(status.contains("Member 1 has another history than member 3"), "{status}");
+    // A member publishes its status a moment after the line.
+    wait::until("the status named the difference", || {
+        let status = ensemble.wait_for_verdict(3, &["status"], "unavailable").to_string();
+        status.contains("Member 1 has another history than member 3").then_some(())
+    });
     let health = output_text(&run_corral(&["health", &ensemble.address(1).to_string()]));
     assert!(health.contains("members 1 and 3 have different histories"), "{health}");
     let metrics = format!("http://{}/metrics", ensemble.admin_address(1).unwrap());
