@@ -19,8 +19,8 @@
 //!    reads the znode, registers the watch ([`Watcher::register`]) and queues the reply. So no
 //!    change can come between the read and the watch.
 //! 2. The connection records the watch with the zxid of the reply ([`WatchReplicator::record`]),
-//!    and proposes it in a [`WatchUpdate`] soon. The reply does not wait for the update, but the
-//!    reply to the client's next write does.
+//!    and proposes it in a [`WatchUpdate`], at its [`pace`]. The reply does not wait for the update,
+//!    but the reply to the client's next write does.
 //! 3. Another client sets the data of `/a`. While the replica is still locked for that write,
 //!    [`crate::apply_listener`] calls [`WatchManager::trigger`].
 //! 4. The table names the connections that watch `/a`, or an ancestor recursively, and drops the
@@ -41,6 +41,7 @@
 
 mod kinds;
 mod manager;
+mod pace;
 mod path_watchers;
 mod replicate;
 mod sent_events;
@@ -48,5 +49,6 @@ mod table;
 
 pub(crate) use kinds::{kinds_of, watch_of};
 pub(crate) use manager::{WatchManager, Watcher};
+pub(crate) use pace::UpdatePace;
 pub(crate) use replicate::{WatchReplicator, WatchUpdate, watch_lists};
 pub(crate) use table::unshared_bytes;

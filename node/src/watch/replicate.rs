@@ -1,8 +1,8 @@
 //! Collects the watches that a client sets and removes, and replicates them to all members.
 //!
 //! No read waits for this, but each update costs an fsync on all members. So changes are collected
-//! until the member's next round of updates, and while an update is in flight. Before a write, or
-//! before the reply to a removal, everything is proposed at once.
+//! while an update is in flight, and while its [`pace`](super::pace) holds the next one back.
+//! Before a write, or before the reply to a removal, everything is proposed at once.
 use std::collections::VecDeque;
 
 use machine::{WatchChange, WatchKind};

@@ -38,7 +38,14 @@ pub const PENDING_WATCH_CHANGES_MAX: usize = 65_536;
 /// Bytes of the paths of those watches. At the limit: as for [`PENDING_WATCH_CHANGES_MAX`].
 pub const PENDING_WATCH_CHANGES_BYTES_MAX: usize = 8 << 20;
 
-/// Time for which new watches wait for a write, or for other watches, to share an fsync with.
+/// Watch updates in a row that a connection proposes without delay.
+/// At the limit: see [`WATCH_UPDATE_DELAY_MAX`].
+pub const PROMPT_WATCH_UPDATES_MAX: u32 = 16;
+
+/// Time after which the connection may propose one more.
+pub const PROMPT_WATCH_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time for which further updates wait for a write, or for other watches, to share an fsync with.
 /// On timeout: they are proposed. Until then, a kill of the member loses the watches of a client
 /// that does not list them when it reconnects.
 pub const WATCH_UPDATE_DELAY_MAX: Duration = Duration::from_millis(50);

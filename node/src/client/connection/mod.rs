@@ -34,6 +34,7 @@ use crate::context::ServerContext;
 use crate::session::ConnectionSlot;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
 use crate::stats::{self, ConnectionTraffic};
+use crate::watch::UpdatePace;
 use session_end::EndTurn;
 
 /// Size of the read buffer of a client that sends little. An idle connection keeps this much.
@@ -104,6 +105,7 @@ pub(super) struct Connection<'a> {
     delivery_ack: DeliveryAck,
     /// When the member stops: the zxid up to which the closed mailbox has received all events.
     final_zxid: Option<Zxid>,
+    watch_pace: UpdatePace,
     /// When the next watch update is proposed, if one waits for its time.
     watch_update_at: Option<Instant>,
     /// The passes that have prepared the reply to the next read, which is a long list of children.
@@ -145,6 +147,7 @@ impl<'a> Connection<'a> {
             close_deadline: None,
             delivery_ack,
             final_zxid: None,
+            watch_pace: UpdatePace::new(Instant::now()),
             watch_update_at: None,
             preparing_passes: 0,
             reported_watch_changes: 0,

@@ -1,8 +1,5 @@
 //! Proposes the watches that the client sets and removes, so that all members know them.
-use std::time::Duration;
-
 use consensus::Proposal;
-use proto::limits::WATCH_UPDATE_DELAY_MAX;
 use tokio::time::Instant;
 
 use super::Connection;
@@ -10,8 +7,7 @@ use crate::session::mailbox::WatchNotice;
 use crate::watch::WatchUpdate;
 
 impl Connection<'_> {
-    /// Proposes the next update if its time has come. All connections of a member wait for the same
-    /// moments, so that their updates share log entries.
+    /// Proposes the next update if its time has come.
     pub(super) fn replicate_due_watches(&mut self) {
         let replicator = &mut self.client.watch_replicator;
         if !replicator.is_ready() {
@@ -19,10 +15,8 @@ impl Connection<'_> {
             return;
         }
         let now = Instant::now();
-        let due_at = *self.watch_update_at.get_or_insert_with(|| {
-            let into_round = (now - self.context.started).as_nanos() % WATCH_UPDATE_DELAY_MAX.as_nanos();
-            now + WATCH_UPDATE_DELAY_MAX - Duration::from_nanos_u128(into_round)
-        });
+        let due_at =
+            *self.watch_update_at.get_or_insert_with(|| self.watch_pace.schedule(now, self.context.started));
         if (now >= due_at || replicator.fills_update())
             && let Some(update) = replicator.next_update()
         {
