@@ -19,8 +19,8 @@
 //!    reads the znode, registers the watch ([`Watcher::register`]) and queues the reply. So no
 //!    change can come between the read and the watch.
 //! 2. The connection records the watch with the zxid of the reply ([`WatchReplicator::record`]),
-//!    and proposes it in a [`WatchUpdate`], at its [`pace`]. The reply does not wait for the update,
-//!    but the reply to the client's next write does.
+//!    and proposes it in a [`WatchUpdate`], at its [`pace`]. The reply does not wait for the
+//!    update, but the reply to the client's next write does.
 //! 3. Another client sets the data of `/a`. While the replica is still locked for that write,
 //!    [`crate::apply_listener`] calls [`WatchManager::trigger`].
 //! 4. The table names the connections that watch `/a`, or an ancestor recursively, and drops the
