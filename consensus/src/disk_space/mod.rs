@@ -59,6 +59,8 @@ struct Disk {
     has_log: bool,
     has_state: bool,
     free: AtomicU64,
+    /// Bytes that may be used before the disk is low.
+    headroom: AtomicU64,
     is_low: AtomicBool,
 }
 
@@ -98,6 +100,7 @@ impl DiskSpace {
             has_log,
             has_state,
             free: AtomicU64::new(u64::MAX),
+            headroom: AtomicU64::new(u64::MAX),
             is_low: AtomicBool::default(),
         };
         let disks = if device(log_dir) == device(state_dir) {
@@ -164,6 +167,12 @@ impl DiskSpace {
         *self.is_low.borrow()
     }
 
+    /// Bytes that the state may grow by before its disk is low.
+    pub(crate) fn state_headroom(&self) -> u64 {
+        let disk = self.disks.iter().find(|disk| disk.has_state);
+        disk.map_or(u64::MAX, |disk| disk.headroom.load(Ordering::Relaxed))
+    }
+
     /// Follows [`Self::is_low`].
     pub(crate) fn watch_low(&self) -> watch::Receiver<bool> {
         self.is_low.subscribe()
@@ -219,6 +228,7 @@ impl Disk {
         let was_low = self.is_low.load(Ordering::Relaxed);
         let is_low = is_low(was_low, spare, reserve);
         self.is_low.store(is_low, Ordering::Relaxed);
+        self.headroom.store(if is_low { 0 } else { spare - reserve }, Ordering::Relaxed);
         let directory = self.dir.display();
         match (was_low, is_low) {
             (false, true) => warn!(

@@ -42,10 +42,18 @@ pub(super) struct BlobFiles {
 }
 
 impl BlobFiles {
-    /// The share of the files, from the oldest on, that each compaction should empty.
-    pub(super) fn share_to_collect(self, unit: u64, is_disk_low: bool) -> f64 {
+    /// Bytes that are not known to be garbage.
+    pub(super) const fn live_bytes(self) -> u64 {
+        self.bytes.saturating_sub(self.garbage_bytes)
+    }
+
+    /// The share of the files, from the oldest on, that each compaction should empty. The disk is
+    /// low after further `headroom` bytes.
+    pub(super) fn share_to_collect(self, unit: u64, headroom: u64) -> f64 {
         // With as much garbage as live data, a collection moves at most a byte for each freed one.
-        let tolerated = if is_disk_low { 0 } else { self.bytes.saturating_sub(self.garbage_bytes) };
+        // On a disk that fills up it may cost more, because garbage must not get writes rejected.
+        let live = self.live_bytes();
+        let tolerated = if headroom == 0 { 0 } else { (headroom / 4).clamp(live / 16, live) };
         if self.garbage_bytes <= tolerated + GARBAGE_UNITS_MIN * unit {
             return 0.0;
         }
@@ -71,10 +79,10 @@ pub(crate) async fn collect_garbage(store: StateStore, disk_space: Arc<DiskSpace
     let mut is_collecting = false;
     loop {
         sleep(if is_collecting { COLLECTING_INTERVAL } else { DISK_CHECK_INTERVAL }).await;
-        let (store, unit, is_disk_low) = (store.clone(), disk_space.state.unit(), disk_space.is_low());
+        let (store, unit, headroom) = (store.clone(), disk_space.state.unit(), disk_space.state_headroom());
         let adjust = move || {
             let Some(database) = store.database() else { return Ok(false) };
-            let share = database.blob_files().share_to_collect(unit, is_disk_low);
+            let share = database.blob_files().share_to_collect(unit, headroom);
             database.collect_blob_files(share).map(|()| share > 0.0)
         };
         // A failure is repeated in the next round. The next flush reports a failed disk.
@@ -100,18 +108,19 @@ mod tests {
 
     #[test]
     fn few_files_are_collected_and_only_while_it_pays() {
-        // In units: all files, garbage, and the files to empty on a sufficient and a low disk.
+        // In units: all files, garbage, and the files to empty on a large, a tight and a low disk.
         for (count, garbage_bytes, expected) in [
-            (0, 0, [0.0, 0.0]),
-            (3, 2, [0.0, 0.0]),
-            (5, 4, [5.0, 5.0]),
-            (128, 3, [0.0, 8.0]),
-            (128, 65, [0.0, 8.0]),
-            (128, 66, [8.0, 8.0]),
-            (640, 600, [5.0, 5.0]),
+            (0, 0, [0.0, 0.0, 0.0]),
+            (3, 2, [0.0, 0.0, 0.0]),
+            (5, 4, [5.0, 5.0, 5.0]),
+            (128, 3, [0.0, 0.0, 8.0]),
+            (128, 13, [0.0, 8.0, 8.0]),
+            (128, 65, [0.0, 8.0, 8.0]),
+            (128, 66, [8.0, 8.0, 8.0]),
+            (640, 600, [5.0, 5.0, 5.0]),
         ] {
             let files = BlobFiles { count, bytes: count, garbage_bytes };
-            let found = [false, true].map(|is_low| files.share_to_collect(1, is_low) * count as f64);
+            let found = [1_000, 40, 0].map(|headroom| files.share_to_collect(1, headroom) * count as f64);
             assert!(found.iter().zip(expected).all(|(a, b)| (a - b).abs() < 0.01), "{files:?}: {found:?}");
         }
     }

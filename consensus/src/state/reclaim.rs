@@ -1,10 +1,10 @@
-//! Frees the disk space of deleted records while a disk is low.
+//! Frees the disk space of deleted records while a disk is low, and that of many large values.
 //!
 //! A delete only adds a tombstone to RocksDB. The record stays until a compaction joins the two,
-//! and compactions are caused by new data, which a low disk does not get. So this task compacts the
-//! state by hand. A *pass* does that in slices of one file each, so that each step needs little
-//! space and frees some at once. It begins where znodes were last deleted, because a whole pass
-//! over a large state takes minutes.
+//! and compactions are caused by new data, which a low or idle disk does not get. So this task
+//! compacts the state by hand. A *pass* does that in slices of one file each, so that each step
+//! needs little space and frees some at once. It begins where znodes were last deleted, because a
+//! whole pass over a large state takes minutes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,8 @@ pub(crate) async fn reclaim_space(
         }
         let live = state_bytes();
         peak = peak.max(live);
-        if pass.is_done() && !disk_space.is_low() {
+        let is_urgent = disk_space.is_low();
+        if pass.is_done() && !is_urgent && blob_bytes(&store).await < 2 * (live + garbage_min) {
             continue;
         }
         let Some(database) = store.written_database().await else { return };
@@ -51,7 +52,7 @@ pub(crate) async fn reclaim_space(
         let has_shrunk = peak - live >= garbage_min;
         let is_bloated = database.file_bytes() >= live + garbage_min;
         let may_repeat = pass.is_done() && last_step.is_none_or(|at| at.elapsed() >= REPEAT_AFTER);
-        let begins = has_shrunk || is_bloated && may_repeat;
+        let begins = has_shrunk && is_urgent || is_bloated && may_repeat;
         if begins {
             peak = live;
         } else if pass.is_done() {
@@ -62,6 +63,13 @@ pub(crate) async fn reclaim_space(
         let Ok(rest) = step.await else { return };
         (pass, last_step) = (rest, Some(Instant::now()));
     }
+}
+
+/// Bytes in blob files that no compaction has found to be garbage.
+async fn blob_bytes(store: &StateStore) -> u64 {
+    let store = store.clone();
+    let measure = move || Ok(store.database().map_or(0, |database| database.blob_files().live_bytes()));
+    runtime::blocking(measure).await.unwrap_or(0)
 }
 
 /// One compaction of the whole state.

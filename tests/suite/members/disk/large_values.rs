@@ -67,7 +67,7 @@ fn space_of_overwritten_values_returns_and_the_others_survive() {
         }
     }
     let live = paths.len() * VALUE_BYTES;
-    wait::until("the state had shrunk", || (state_bytes(&ensemble) < 3 * live).then_some(()));
+    wait::until("the state had shrunk", || (state_bytes(&ensemble) < 4 * live).then_some(()));
 
     ensemble.kill(1);
     ensemble.start_member(1);
@@ -77,6 +77,16 @@ fn space_of_overwritten_values_returns_and_the_others_survive() {
         let data = client.call(&Op::get_data(&path, false)).data().0;
         assert!(data.as_deref() == Some(&*large_value(number, VALUE_BYTES)), "{path} has other data");
     }
+}
+
+#[test]
+fn space_of_deleted_values_returns_without_further_writes() {
+    let (ensemble, mut client) = start();
+    let paths: Vec<_> = (0..500).map(|number| create(&mut client, number)).collect();
+    for (_, path) in paths.iter().enumerate().filter(|(number, _)| number % 50 != 0) {
+        assert_eq!(client.call(&Op::delete(path)).err, 0);
+    }
+    wait::until("the state had shrunk", || (state_bytes(&ensemble) < 250 * VALUE_BYTES).then_some(()));
 }
 
 #[test]
