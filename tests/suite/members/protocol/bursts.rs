@@ -139,7 +139,10 @@ fn three_members() -> EnsembleOptions {
 }
 
 /// Sends the requests with one write to the socket. Returns their xids.
-fn send_at_once(client: &mut Connection, ops: impl Iterator<Item = Op>) -> std::vec::IntoIter<i32> {
+pub(super) fn send_at_once(
+    client: &mut Connection,
+    ops: impl Iterator<Item = Op>,
+) -> std::vec::IntoIter<i32> {
     let (xids, frames): (Vec<_>, Vec<_>) =
         (1_000..).zip(ops).map(|(xid, op)| (xid, encode_request(xid, &op))).unzip();
     client.write(&frames.concat()).unwrap();

@@ -5,6 +5,7 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
 mod bursts;
 mod connections;
+mod crowds;
 mod events;
 mod members;
 mod reconnect;

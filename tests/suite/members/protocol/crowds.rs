@@ -1,0 +1,91 @@
+//! Tests many large sessions that end together, and long lists that change while they are read.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use harness::op::flags::{EPHEMERAL, PERSISTENT};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
+use proto::limits::{CHILDREN_PER_LOCK_MAX, ENDING_ITEMS_MAX};
+
+use super::bursts::send_at_once;
+use super::{TIMEOUT_MS, create, start_standalone};
+
+/// Four of them end in one turn.
+const SESSIONS: usize = 32;
+
+/// Starts a member with a slow disk, and sessions that each have many watches and a znode below
+/// `/crowd`. Returns another client too.
+fn start_crowd(timeout_ms: i32) -> (Ensemble, Connection, Vec<Connection>) {
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_sync_delay(Duration::from_millis(100)));
+    let (mut other, _) = Connection::open(ensemble.address(1), 2 * TIMEOUT_MS);
+    create(&mut other, "/crowd", "");
+    let mut crowd: Vec<_> =
+        (0..SESSIONS).map(|_| Connection::open(ensemble.address(1), timeout_ms).0).collect();
+    for client in &mut crowd {
+        let watches = (1..ENDING_ITEMS_MAX / 4).map(|number| Op::exists(&format!("/{number}"), true));
+        send_at_once(client, watches).for_each(|_| drop(client.expect_reply()));
+    }
+    for (number, client) in crowd.iter_mut().enumerate() {
+        client.send(&Op::create(&format!("/crowd/{number}"), b"", EPHEMERAL)).unwrap();
+    }
+    crowd.iter_mut().for_each(|client| assert_eq!(client.expect_reply().err, 0));
+    (ensemble, other, crowd)
+}
+
+#[track_caller]
+fn wait_until_crowd_is_gone(other: &mut Connection) {
+    wait::until("all sessions had ended", || {
+        other.call(&Op::get_children("/crowd", false)).children().is_empty().then_some(())
+    });
+}
+
+#[test]
+fn write_does_not_wait_for_all_large_sessions_that_close_before_it() {
+    let (_ensemble, mut other, mut crowd) = start_crowd(2 * TIMEOUT_MS);
+    other.call(&Op::get_children("/crowd", true));
+    crowd.iter_mut().for_each(|client| drop(client.send(&Op::close_session())));
+    other.expect_event();
+    let written = other.call(&Op::create("/between", b"", PERSISTENT)).zxid;
+    let closed: Vec<i64> = crowd.iter_mut().map(|client| client.expect_reply().zxid).collect();
+    assert!(closed.iter().any(|zxid| *zxid > written), "written at {written}, closed at {closed:?}");
+}
+
+#[test]
+fn large_sessions_end_although_their_clients_do_not_wait_for_their_turn() {
+    let (_ensemble, mut other, crowd) = start_crowd(2 * TIMEOUT_MS);
+    for mut client in crowd {
+        client.send(&Op::close_session()).unwrap();
+    }
+    let is_gone = || other.call(&Op::get_children("/crowd", false)).children().is_empty().then_some(());
+    assert!(wait::within(Duration::from_secs(30), is_gone).is_some(), "they were left to expire");
+}
+
+#[test]
+fn large_sessions_that_expire_together_all_end() {
+    let (_ensemble, mut other, crowd) = start_crowd(20_000);
+    drop(crowd);
+    wait_until_crowd_is_gone(&mut other);
+}
+
+#[test]
+fn long_list_shows_exactly_the_writes_before_it() {
+    let ensemble = start_standalone();
+    let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    create(&mut client, "/queue", "");
+    let create_child = |name: &str| Op::create(&format!("/queue/{name}"), b"", PERSISTENT);
+    let mut expected: BTreeSet<String> = (0..3 * CHILDREN_PER_LOCK_MAX).map(|it| it.to_string()).collect();
+    for names in Vec::from_iter(&expected).chunks(1_000) {
+        let creates: Vec<_> = names.iter().map(|name| create_child(name)).collect();
+        assert_eq!(client.call(&Op::multi(&creates)).err, 0);
+    }
+    for round in 0..20 {
+        let (new, old) = (format!("{round}-new"), expected.pop_first().unwrap());
+        let (list, delete) = (Op::get_children("/queue", false), Op::delete(&format!("/queue/{old}")));
+        send_at_once(&mut client, [delete, list.clone(), create_child(&new), list].into_iter());
+        for added in [None, Some(new)] {
+            assert_eq!(client.expect_reply().err, 0);
+            expected.extend(added);
+            assert!(client.expect_reply().children().iter().eq(&expected), "round {round}");
+        }
+    }
+}
