@@ -43,8 +43,11 @@ impl<'a> Audit<'a> {
         let proxies = ensemble.addresses().into_iter().map(|member| Proxy::to(member, rng.u64(..)));
         let proxies = proxies.collect::<Result<Vec<_>, _>>()?;
         let servers = proxies.iter().map(|proxy| proxy.address.to_string()).collect::<Vec<_>>().join(",");
-        let writers = (0..FOLDERS).map(|folder| Writer::open(ensemble, folder, rng.fork()));
-        let writers = writers.collect::<Result<_>>()?;
+        // These writers only create the folders. Their sessions would expire while the programs are
+        // installed and built.
+        for folder in 0..FOLDERS {
+            Writer::open(ensemble, folder, Rng::with_seed(seed))?;
+        }
         let (mut programs, logs) = (Vec::new(), ensemble.directory(1).with_file_name("clients"));
         // In pairs, because ten JVMs that start together starve each other's sessions.
         for library in Library::ALL {
@@ -55,6 +58,8 @@ impl<'a> Audit<'a> {
                 programs.iter().all(|program| program.application().is_ready).then_some(())
             });
         }
+        let writers = (0..FOLDERS).map(|folder| Writer::open(ensemble, folder, rng.fork()));
+        let writers = writers.collect::<Result<_>>()?;
         Ok(Self { ensemble, programs, proxies, writers, rng, report: Report::default() })
     }
 
