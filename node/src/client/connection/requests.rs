@@ -130,8 +130,8 @@ impl Connection<'_> {
         self.pipeline.has_capacity() && self.permits.may_accept(own, others + own)
     }
 
-    /// Proposes a write. Missed events precede its reply. So do the client's earlier watches: a
-    /// client whose write is applied may rely on them.
+    /// Proposes a write. Missed events precede its reply. The client's earlier watches are proposed
+    /// first, because that reply waits until they are replicated.
     fn propose(&mut self, seq: Seq, op: OpCode, body: Bytes) {
         self.catch_up(Due::BeforeReply);
         self.replicate_all_watches();
