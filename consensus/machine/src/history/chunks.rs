@@ -62,7 +62,7 @@ impl Distance {
 }
 
 /// The changes from position `first` up to `next`.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Chunks {
     chunks: VecDeque<Chunk>,
     first: ChangePosition,
@@ -77,6 +77,15 @@ struct Chunk {
     /// With the positions of their changes, in order.
     acls: Vec<(ChangePosition, Box<ChangeAcls>)>,
     filter: PathFilter,
+}
+
+impl Default for Chunks {
+    fn default() -> Self {
+        // Links have the low 32 bits of a position. With this start they wrap in nearly every test,
+        // and not first after four billion changes.
+        let start = (1 << u32::BITS) - CHUNK_CHANGES;
+        Self { chunks: VecDeque::new(), first: start, next: start, hasher: RandomState::default() }
+    }
 }
 
 impl Chunks {

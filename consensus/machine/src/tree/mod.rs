@@ -188,15 +188,15 @@ impl Tree {
     /// Inserts a znode. Its parent must exist, and its path must be free.
     pub(crate) fn create(&mut self, mut znode: Znode) -> SavedParent {
         let (path, zxid) = (znode.path.clone(), znode.czxid);
-        if !self.deleted.is_empty()
-            && let Some(newest) = self.deleted.remove(&path)
-        {
+        let links = if self.deleted.is_empty() { None } else { self.deleted.remove(&path) };
+        if let Some(newest) = links {
             znode.set_last_changes(newest);
         }
         self.insert(Box::new(znode));
         self.changed.insert(path.clone());
         let parent = self.link(&path);
-        let saved = parent.save_parent();
+        let mut saved = parent.save_parent();
+        saved.child_had_links = links.is_some();
         parent.set_child_changes(zxid, saved.children_created.wrapping_add(1));
         self.mark_parent_changed(&path);
         saved

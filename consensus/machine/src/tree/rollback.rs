@@ -4,13 +4,16 @@ use proto::{Acl, ArcSlice, ZnodePath, Zxid};
 
 use super::Tree;
 use crate::command::Millis;
-use crate::znode::{LastChanges, Znode};
+use crate::znode::Znode;
 
 /// Old values of the parent's fields that change when a child is created or deleted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SavedParent {
     pub(super) pzxid: Zxid,
     pub(super) children_created: i32,
+    /// Whether a created child has taken over the links of a deleted one. The links cannot tell,
+    /// because 0 is a valid position too.
+    pub(super) child_had_links: bool,
 }
 
 /// Old values of the fields that change with the ACL.
@@ -33,7 +36,7 @@ impl Tree {
     /// Undoes [`Self::create`].
     pub(crate) fn undo_create(&mut self, path: &ZnodePath, saved: SavedParent) {
         let newest = self.remove(path).last_changes();
-        if newest != LastChanges::default() {
+        if saved.child_had_links {
             self.deleted.insert(path.clone(), newest);
         }
         self.unlink(path).restore_parent(saved);
@@ -60,7 +63,7 @@ impl Tree {
 
 impl Znode {
     pub(super) fn save_parent(&self) -> SavedParent {
-        SavedParent { pzxid: self.pzxid(), children_created: self.children_created() }
+        SavedParent { pzxid: self.pzxid(), children_created: self.children_created(), child_had_links: false }
     }
 
     pub(super) fn restore_parent(&mut self, saved: SavedParent) {
