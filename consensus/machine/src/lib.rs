@@ -44,6 +44,7 @@ mod digest;
 mod draft;
 mod entry_flags;
 mod history;
+mod history_swap;
 mod incremental_map;
 mod incremental_table;
 mod inspect;

@@ -415,3 +415,46 @@ fn written_data_does_not_keep_the_request_frame() {
     assert!(frame.is_unique(), "the frame is still in use");
     drop(machine);
 }
+
+#[test]
+fn history_can_be_restored_after_the_other_records() {
+    let (transactions, others): (Vec<_>, Vec<_>) =
+        sample_records().into_iter().partition(|record| matches!(record, Record::History(_)));
+    let mut machine = Machine::restore(others).expect("valid records");
+    for record in transactions {
+        let Record::History(transaction) = record else { continue };
+        machine.restore_transaction(transaction).expect("transactions in order");
+    }
+    machine.assert_invariants();
+    assert_eq!(machine.digest(), Machine::restore(sample_records()).expect("valid records").digest());
+
+    assert!(machine.has_history());
+    drop(machine.discard_history());
+    assert!(!machine.has_history() && machine.contains("/a/b"));
+}
+
+#[test]
+fn sequence_counter_wraps_to_negative_numbers() {
+    let mut records = sample_records();
+    znode(&mut records, "/a").children_created = i32::MAX;
+    let Session { id: session, attachment, .. } = *session(&mut records);
+    let mut machine = Machine::restore(records).expect("valid records");
+    for (seq, expected) in [(1, "/a/n2147483647"), (2, "/a/n-2147483648")] {
+        let acl = Some(vec![Acl::open()]);
+        let create = Create {
+            path: "/a/n".into(),
+            data: None,
+            acl,
+            flags: 2,
+            ttl: None,
+            container: false,
+            with_stat: false,
+        };
+        let operation = Operation { op: OpCode::Create, write: Some(Write::Create(create)) };
+        let action =
+            Action::Write { session, attachment, seq: Seq::new(seq), identities: Vec::new(), operation };
+        machine.apply(&Command { time: 9, flags: EntryFlags::default(), action });
+        assert!(machine.contains(expected), "{expected}");
+    }
+    machine.assert_invariants();
+}

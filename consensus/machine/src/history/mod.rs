@@ -147,6 +147,11 @@ impl History {
         self.taken_until = self.chunks.next();
     }
 
+    /// The newest transaction; `None` if the history is empty.
+    pub(crate) fn newest(&self) -> Option<Zxid> {
+        (self.len() > 0).then(|| self.chunks.at(self.chunks.next() - 1).zxid)
+    }
+
     /// Changes of the znode at this path after `since`, newest first.
     pub(crate) fn znode_changes<'a>(
         &'a self,

@@ -18,7 +18,7 @@ use crate::znode::{Znode, ZnodeKind};
 
 mod restore;
 
-pub(crate) use restore::{from_record, restore, transactions_last};
+pub(crate) use restore::{from_record, restore, restore_transaction, transactions_last};
 
 /// Identifies a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

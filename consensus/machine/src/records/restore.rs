@@ -3,7 +3,7 @@
 use std::vec;
 
 use foldhash::fast::RandomState;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
 use proto::{Text, ZnodePath, Zxid};
 
 use super::{GlobalsRecord, Record, RecordKey, RestoreError, ZnodeRecord};
@@ -80,18 +80,18 @@ pub(crate) fn restore(
     }
     check_invariants(globals, newest, &tree, &sessions)?;
     sessions.take_changed();
-    let mut builder = HistoryBuilder::new(globals);
+    let mut history = History::new(HistoryLimits::default(), globals.pruned_to);
     if let Some(first) = transaction {
-        builder.add(&mut tree, first)?;
+        restore_transaction(globals, &mut tree, &mut history, first)?;
     }
     while let Some(record) = reader.next(&tree) {
         match record {
-            Record::History(record) => builder.add(&mut tree, record)?,
+            Record::History(record) => restore_transaction(globals, &mut tree, &mut history, record)?,
             other => keep_unordered(other, &mut watch_records, &mut reconfiguration)?,
         }
     }
     let watches = restore_watches(globals, &tree, &sessions, watch_records)?;
-    Ok((globals, tree, sessions, builder.history, watches, PendingReconfig::from_record(reconfiguration)))
+    Ok((globals, tree, sessions, history, watches, PendingReconfig::from_record(reconfiguration)))
 }
 
 /// The records that are still to be read.
@@ -234,44 +234,32 @@ fn record_key(record: WatchRecord) -> RecordKey {
     RecordKey::Watch(record.session, record.path)
 }
 
-/// Builds the history from transactions in order. It shares the texts of paths and ACLs with the
-/// tree.
-struct HistoryBuilder {
+/// Adds the next transaction to the history. It shares the texts of paths and ACLs with the tree.
+pub(crate) fn restore_transaction(
     globals: GlobalsRecord,
-    history: History,
-    /// Paths that have no znode.
-    deleted_paths: HashSet<ZnodePath, RandomState>,
-    last: Zxid,
-}
-
-impl HistoryBuilder {
-    fn new(globals: GlobalsRecord) -> Self {
-        let history = History::new(HistoryLimits::default(), globals.pruned_to);
-        Self { globals, history, deleted_paths: HashSet::default(), last: globals.pruned_to }
+    tree: &mut Tree,
+    history: &mut History,
+    mut record: HistoryRecord,
+) -> Result<(), RestoreError> {
+    let zxid = record.zxid;
+    if history.newest() == Some(zxid) {
+        return Err(RestoreError::Duplicate(RecordKey::History(zxid)));
     }
-
-    fn add(&mut self, tree: &mut Tree, mut record: HistoryRecord) -> Result<(), RestoreError> {
-        let zxid = record.zxid;
-        if zxid == self.last && zxid > self.globals.pruned_to {
-            return Err(RestoreError::Duplicate(RecordKey::History(zxid)));
-        }
-        if zxid <= self.last || zxid > self.globals.last_zxid || record.changes.is_empty() {
-            return Err(RestoreError::InvalidHistory(zxid));
-        }
-        self.last = zxid;
-        for change in &mut record.changes {
-            change.path = match tree.find(&change.path) {
-                Some((path, _)) => path.clone(),
-                None => self.deleted_paths.get_or_insert_with(&*change.path, |_| change.path.clone()).clone(),
-            };
-            if let Some(acls) = &mut change.acls {
-                acls.own = tree.intern_acl(&acls.own);
-                acls.parent = tree.intern_acl(&acls.parent);
-            }
-        }
-        self.history.restore(tree, record);
-        Ok(())
+    if zxid <= history.newest().unwrap_or(globals.pruned_to)
+        || zxid > globals.last_zxid
+        || record.changes.is_empty()
+    {
+        return Err(RestoreError::InvalidHistory(zxid));
     }
+    for change in &mut record.changes {
+        change.path = tree.share_path(&change.path);
+        if let Some(acls) = &mut change.acls {
+            acls.own = tree.intern_acl(&acls.own);
+            acls.parent = tree.intern_acl(&acls.parent);
+        }
+    }
+    history.restore(tree, record);
+    Ok(())
 }
 
 /// Checks invariants that incomplete or mixed records may violate. `newest` is the newest

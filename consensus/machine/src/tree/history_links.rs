@@ -6,6 +6,7 @@
 use proto::ZnodePath;
 
 use super::Tree;
+use crate::incremental_map::IncrementalMap;
 use crate::znode::{LastChanges, Znode};
 
 impl Tree {
@@ -30,14 +31,30 @@ impl Tree {
         if let Some(newest) = self.deleted.get_mut(path) {
             return update(newest);
         }
-        // Reached only while a history is restored: the path has no znode, and this is its first
-        // change there.
+        // Reached only while a history is restored: the path has no znode, and this is the first
+        // change of its children there.
         let mut newest = LastChanges::default();
         let old = update(&mut newest);
         if let Ok(path) = ZnodePath::parse(path) {
             self.deleted.insert(path, newest);
         }
         old
+    }
+
+    /// Returns the tree's own copy of a path in a restored history. A path without a znode counts
+    /// as deleted from now on.
+    pub(crate) fn share_path(&mut self, path: &ZnodePath) -> ZnodePath {
+        let known = self.get(path).map(|znode| &znode.path);
+        if let Some(known) = known.or_else(|| Some(self.deleted.get_key_value(path)?.0)) {
+            return known.clone();
+        }
+        self.deleted.insert(path.clone(), LastChanges::default());
+        path.clone()
+    }
+
+    /// Takes the links of all deleted paths.
+    pub(crate) fn take_deleted(&mut self) -> IncrementalMap<ZnodePath, LastChanges> {
+        std::mem::take(&mut self.deleted)
     }
 
     /// Drops the links of a deleted path once its deletion at `position` leaves the history.

@@ -1,0 +1,28 @@
+//! Lets one state replace another without having both histories in memory.
+
+use crate::apply::Machine;
+use crate::history::{History, HistoryLimits, HistoryRecord};
+use crate::records::{RestoreError, restore_transaction};
+
+impl Machine {
+    /// Takes the history out, so that the caller can free its memory. The state still answers
+    /// reads, but it must apply no further command.
+    pub fn discard_history(&mut self) -> impl Sized + Send + use<> {
+        let empty = History::new(HistoryLimits::default(), self.globals.last_zxid);
+        (std::mem::replace(&mut self.history, empty), self.tree.take_deleted())
+    }
+
+    /// Whether the state can still tell which events a client has missed. It cannot after
+    /// [`Self::discard_history`].
+    pub fn has_history(&self) -> bool {
+        self.history.pruned_to() <= self.globals.pruned_to
+    }
+
+    /// Adds the next transaction to a state that was restored without its history.
+    ///
+    /// # Errors
+    /// If the transaction is out of order, or does not belong to this state.
+    pub fn restore_transaction(&mut self, record: HistoryRecord) -> Result<(), RestoreError> {
+        restore_transaction(self.globals, &mut self.tree, &mut self.history, record)
+    }
+}
