@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use foldhash::fast::RandomState;
 use machine::{Record, RecordKey};
+use proto::Zxid;
 use rocksdb::WriteBatch;
 
 use super::write_buffer::{Changes, data_bytes};
@@ -19,6 +20,8 @@ pub(super) struct StateBatch {
     added: Vec<Changes>,
     /// The key of one of the last znodes that the batch deletes.
     pub(super) last_deleted: Option<Vec<u8>>,
+    /// The newest transaction that has left the history. All older ones have left it too.
+    pub(super) pruned_to: Option<Zxid>,
 }
 
 impl StateBatch {
@@ -41,6 +44,7 @@ impl StateBatch {
         if let Some((key, _)) = deleted {
             self.last_deleted = Some(keys::encode(key));
         }
+        self.pruned_to = self.pruned_to.max(pruned_to(&changes));
         if let Some(batch) = &mut self.encoded {
             encode(&changes, batch);
         }
@@ -78,23 +82,25 @@ fn encode(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
     encode_history(changes, batch);
 }
 
-/// Adds the history of transactions. It grows and is deleted in order, so when one transaction
-/// is deleted, all older ones are deleted too.
+/// Adds the transactions that are still in the history after these changes.
 fn encode_history(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
     let transactions = changes.iter().filter_map(|(key, record)| match key {
         RecordKey::History(zxid) => Some((*zxid, record)),
         _ => None,
     });
-    let pruned_to = transactions.clone().filter(|(_, record)| record.is_none()).map(|(zxid, _)| zxid).max();
-    if let Some(pruned_to) = pruned_to {
-        for Range { start, end } in keys::history_up_to(pruned_to) {
-            batch.delete_range(start, end);
-        }
-    }
+    let pruned_to = pruned_to(changes);
     let kept = transactions.filter(|(zxid, _)| pruned_to.is_none_or(|pruned_to| *zxid > pruned_to));
     for (key, pack) in history_pack::pack(kept.filter_map(|(zxid, record)| Some((zxid, record.as_ref()?)))) {
         batch.put(key, pack);
     }
+}
+
+/// The history is pruned in order, so the last removal stands for all earlier ones.
+fn pruned_to(changes: &[(RecordKey, Option<Record>)]) -> Option<Zxid> {
+    changes.iter().rev().find_map(|change| match change {
+        (RecordKey::History(zxid), None) => Some(*zxid),
+        _ => None,
+    })
 }
 
 /// The last change of each key, in the order of the keys, because RocksDB finds the place of a

@@ -8,21 +8,19 @@ use bytes::Bytes;
 use machine::{FeatureLevel, GlobalsRecord, Machine, Record, RecordKey};
 use parking_lot::Mutex;
 use prost::Message;
-use proto::limits::{DIRTY_BYTES_MAX, STATE_FILES_OPEN_MAX};
 use proto::{Zxid, state};
 use rocksdb::properties::{BASE_LEVEL, ESTIMATE_NUM_KEYS, LIVE_SST_FILES_SIZE};
 use rocksdb::{
-    BlockBasedOptions, CStrLike, DB, DBCompressionType, IngestExternalFileOptions, Options,
-    SnapshotWithThreadMode, WriteBatch, WriteOptions,
+    CStrLike, DB, IngestExternalFileOptions, Options, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 
 use super::batch::StateBatch;
 use super::blob_files::{self, BlobFiles};
-use super::load::{decode_record, load};
+use super::load::{decode_record, load, load_history};
 use super::position::AppliedPosition;
 use super::record::RECOVERY_HINT;
 use super::scan::{read_error, rejected_data, scan};
-use super::{history_pack, keys};
+use super::{history_pack, keys, options};
 use crate::Fault;
 use crate::disk_space::SpaceGuard;
 
@@ -35,6 +33,9 @@ pub(crate) struct Database {
     guard: Arc<SpaceGuard>,
     /// The key of a znode that was deleted recently.
     last_deleted: Mutex<Vec<u8>>,
+    /// Where the next deletion of history begins. Deletions must not overlap: RocksDB cuts `n`
+    /// nested ranges into `n² / 2` pieces, which are gigabytes after two quiet hours.
+    history_start: Mutex<Zxid>,
     /// The share of the blob files that compactions empty.
     collected_share: Mutex<f64>,
     /// Dropped last.
@@ -53,15 +54,17 @@ impl Database {
 
     /// Creates an empty database in `dir`, without a format record.
     pub(super) fn create_empty(dir: &Path, guard: Arc<SpaceGuard>) -> Result<Self, Fault> {
-        Self::open_at(dir, options(true), guard)
+        let mut options = options::for_writing(guard.unit());
+        options.create_if_missing(true);
+        Self::open_at(dir, &options, guard)
     }
 
     /// Opens the database in `dir`. Compactions wait until [`Self::enable_compactions`]: they are
     /// often due at a start, and would slow down the load.
     pub(super) fn open(dir: &Path, guard: &Arc<SpaceGuard>) -> Result<Self, Fault> {
-        let mut options = options(false);
+        let mut options = options::for_writing(guard.unit());
         options.set_disable_auto_compactions(true);
-        let database = guard.retry(|| Self::open_at(dir, options.clone(), guard.clone()))?;
+        let database = guard.retry(|| Self::open_at(dir, &options, guard.clone()))?;
         database.check_format()?;
         Ok(database)
     }
@@ -74,8 +77,8 @@ impl Database {
 
     /// Opens the database in `dir` for reading. Another process may have it open.
     pub(super) fn open_to_read(dir: &Path) -> Result<Self, Fault> {
-        let db =
-            DB::open_for_read_only(&options(false), dir, false).map_err(|error| open_error(dir, &error))?;
+        let db = DB::open_for_read_only(&options::common(), dir, false)
+            .map_err(|error| open_error(dir, &error))?;
         let database = Self::new(db, dir, Arc::default());
         database.check_format()?;
         Ok(database)
@@ -105,7 +108,21 @@ impl Database {
         if let Some(key) = &changes.last_deleted {
             self.last_deleted.lock().clone_from(key);
         }
-        self.write_batch(batch)
+        let start = *self.history_start.lock();
+        let Some(pruned_to) = changes.pruned_to.filter(|pruned_to| *pruned_to >= start) else {
+            return self.write_batch(batch);
+        };
+        for range in keys::history_between(start, pruned_to) {
+            batch.delete_range(range.start, range.end);
+        }
+        self.write_batch(batch)?;
+        *self.history_start.lock() = pruned_to.next();
+        Ok(())
+    }
+
+    /// Adds the history of a received snapshot to the state that was built from its other records.
+    pub(super) fn load_history(&self, machine: &mut Machine) -> Result<(), Fault> {
+        load_history(&self.db().snapshot(), machine)
     }
 
     /// Ingests files of records. If two files have the same key, the later file counts. Durable on
@@ -258,18 +275,8 @@ impl Database {
         )))
     }
 
-    fn open_at(dir: &Path, mut options: Options, guard: Arc<SpaceGuard>) -> Result<Self, Fault> {
-        // A compaction needs space for its whole output before it frees its input. With these
-        // sizes, that is less than half of the reserve unless compactions are behind: see
-        // `compaction_bytes`.
-        let unit = guard.unit();
-        options.set_write_buffer_size(unit as usize);
-        options.set_target_file_size_base(2 * unit);
-        options.set_max_bytes_for_level_base(8 * unit);
-        options.set_max_compaction_bytes(24 * unit);
-        options.set_manifest_preallocation_size(unit as usize / 8);
-        blob_files::enable(&mut options, unit);
-        let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
+    fn open_at(dir: &Path, options: &Options, guard: Arc<SpaceGuard>) -> Result<Self, Fault> {
+        let db = DB::open(options, dir).map_err(|error| open_error(dir, &error))?;
         Ok(Self::new(db, dir, guard))
     }
 
@@ -280,6 +287,7 @@ impl Database {
             delete_on_drop: AtomicBool::new(false),
             guard,
             last_deleted: Mutex::default(),
+            history_start: Mutex::default(),
             collected_share: Mutex::default(),
             in_use: Arc::default(),
         }
@@ -323,25 +331,6 @@ impl Drop for Database {
     }
 }
 
-/// The options of every database. With `create`, a missing database is created.
-pub(super) fn options(create: bool) -> Options {
-    let mut options = Options::default();
-    options.create_if_missing(create);
-    options.set_paranoid_checks(true);
-    options.set_max_write_buffer_number(4);
-    options.set_max_background_jobs(2);
-    options.set_max_open_files(STATE_FILES_OPEN_MAX);
-    options.set_bytes_per_sync(DIRTY_BYTES_MAX);
-    // The log files of RocksDB itself, called LOG.
-    options.set_keep_log_file_num(4);
-    options.set_max_log_file_size(1 << 20);
-    options.set_compression_type(DBCompressionType::Lz4);
-    let mut tables = BlockBasedOptions::default();
-    tables.set_format_version(keys::SST_FORMAT);
-    options.set_block_based_table_factory(&tables);
-    options
-}
-
 /// The Raft log serves as the write-ahead log.
 fn without_wal() -> WriteOptions {
     let mut options = WriteOptions::default();
@@ -372,7 +361,7 @@ impl DatabaseView<'_> {
     /// All records as they are sent to other members.
     pub(crate) fn records(&self) -> Result<impl Iterator<Item = Result<state::Record, Fault>>, Fault> {
         let GlobalsRecord { pruned_to, feature_level, .. } = globals(&self.snapshot)?;
-        let records = scan(&self.snapshot).flat_map(|batch| {
+        let records = scan(&self.snapshot, ..).flat_map(|batch| {
             let (records, fault) =
                 batch.map_or_else(|fault| (None, Some(fault)), |it| (Some(it.records()), None));
             records.into_iter().flatten().map(Ok).chain(fault.map(Err))

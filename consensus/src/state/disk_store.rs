@@ -114,7 +114,7 @@ impl StateBackend for DiskStore {
             let mut buffer = self.shared.write_buffer.lock().await;
             *self.shared.added.lock() = progress.applied;
             buffer.add(changes, progress);
-            let bytes_max = self.shared.directory.guard.unit() as usize;
+            let bytes_max = limits::PERSIST_BATCH_BYTES_MAX.min(self.shared.directory.guard.unit() as usize);
             // The age of the changes is no reason to let apply wait for a slow disk.
             if buffer.is_full(bytes_max) || (buffer.is_due(bytes_max) && self.shared.jobs.capacity() > 0) {
                 self.shared.submit_buffer(&mut buffer).await?;
@@ -231,7 +231,7 @@ impl SnapshotWriter for DiskSnapshotWriter {
     }
 }
 
-/// A complete state from another member.
+/// A complete state from another member. Its history is only on disk until it is installed.
 struct ReceivedDiskState {
     database: Database,
     machine: DropInBackground,
@@ -264,6 +264,8 @@ impl ReceivedSnapshot for ReceivedDiskState {
 
     fn install(self: Box<Self>) -> Result<(Machine, AppliedPosition), Fault> {
         let Self { database, machine, progress, shared } = *self;
+        let mut machine = machine.take();
+        database.load_history(&mut machine)?;
         let database = Arc::new(database);
         // Keep the directory even if the next step fails, because `CURRENT` may already name it.
         database.cancel_delete();
@@ -274,7 +276,7 @@ impl ReceivedSnapshot for ReceivedDiskState {
         let job = StateJob::Replace { database, applied: progress.applied };
         shared.jobs.blocking_send(job).map_err(|_| stopped())?;
         drop(buffer);
-        Ok((machine.take(), progress))
+        Ok((machine, progress))
     }
 }
 

@@ -92,9 +92,15 @@ pub(super) fn packed_history(last: Zxid) -> Vec<u8> {
     tagged(PACKED_HISTORY, &last.get().to_be_bytes())
 }
 
-/// All keys of history up to and including `last`, packed or not.
-pub(super) fn history_up_to(last: Zxid) -> [Range<Vec<u8>>; 2] {
-    [HISTORY, PACKED_HISTORY].map(|tag| vec![tag]..tagged(tag, &last.next().get().to_be_bytes()))
+/// All keys of history from `first` up to and including `last`, packed or not.
+pub(super) fn history_between(first: Zxid, last: Zxid) -> [Range<Vec<u8>>; 2] {
+    let key = |tag, zxid: Zxid| tagged(tag, &zxid.get().to_be_bytes());
+    [HISTORY, PACKED_HISTORY].map(|tag| key(tag, first)..key(tag, last.next()))
+}
+
+/// All keys of history that is not packed, which is how a snapshot has it.
+pub(super) fn unpacked_history() -> Range<Vec<u8>> {
+    vec![HISTORY]..vec![HISTORY + 1]
 }
 
 /// All keys of the watches of a session.

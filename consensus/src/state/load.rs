@@ -62,7 +62,7 @@ fn read_all(
     snapshot: &SnapshotWithThreadMode<'_, DB>,
     decoders: &[SyncSender<RecordBatch>],
 ) -> Result<(), Fault> {
-    for (batch, decoder) in scan(snapshot).zip(decoders.iter().cycle()) {
+    for (batch, decoder) in scan(snapshot, ..).zip(decoders.iter().cycle()) {
         if decoder.send(batch?).is_err() {
             break;
         }
@@ -95,7 +95,28 @@ fn decode_all(
     Ok(())
 }
 
+/// Adds the history of a received snapshot to the result of its [`StateBuilder`].
+pub(super) fn load_history(
+    snapshot: &SnapshotWithThreadMode<'_, DB>,
+    machine: &mut Machine,
+) -> Result<(), Fault> {
+    for batch in scan(snapshot, keys::unpacked_history()) {
+        for (key, value) in batch?.records() {
+            if let Some(Record::History(transaction)) = decode_record(&key, value)? {
+                machine.restore_transaction(transaction).map_err(|error| invalid_snapshot(&error))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn invalid_snapshot(error: &RestoreError) -> Fault {
+    Fault::Other(format!("invalid snapshot: {error}"))
+}
+
 /// A state machine that is built on a thread while its records arrive. The thread ends on drop.
+///
+/// It leaves the history to [`load_history`], because the member has no memory for a second one.
 pub(super) struct StateBuilder {
     records: SyncSender<Vec<Record>>,
     thread: JoinHandle<Result<Machine, RestoreError>>,
@@ -121,6 +142,7 @@ impl StateBuilder {
         let mut decoded = Vec::with_capacity(records.len());
         for state::Record { key, value } in records {
             match decode_record(&key, value) {
+                Ok(Some(Record::History(_))) => {}
                 Ok(record) => decoded.extend(record),
                 Err(fault) => {
                     self.fault.get_or_insert(fault);
@@ -135,7 +157,7 @@ impl StateBuilder {
         let Self { records, thread, fault } = self;
         drop(records);
         let built = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        let built = built.map_err(|error| Fault::Other(format!("invalid snapshot: {error}")));
+        let built = built.map_err(|error| invalid_snapshot(&error));
         fault.map_or(built, Err)
     }
 }

@@ -4,7 +4,7 @@
 //! purged, and so that other members can receive the state without a dump. It is a RocksDB database
 //! with the records of the state machine. Each write also contains its position in the log. So the
 //! disk always has the state at one position of the log, a little behind the memory. The database
-//! has no write-ahead log, because the Raft log serves as one.
+//! has no write-ahead log, because the Raft log serves as one. [`options`] has its other settings.
 //!
 //! The rest of the crate uses [`StateStore`]. Its [`backend`] is [`disk_store`], or `simulated` in
 //! the simulation.
@@ -47,6 +47,7 @@ mod history_pack;
 mod keys;
 mod load;
 mod offline;
+mod options;
 mod position;
 mod read_view;
 mod reclaim;

@@ -1,7 +1,7 @@
 //! Reads all records of the state in the order of their keys, in batches.
 
 use bytes::Bytes;
-use rocksdb::{DB, ReadOptions, SnapshotWithThreadMode};
+use rocksdb::{DB, IterateBounds, ReadOptions, SnapshotWithThreadMode};
 
 use super::record::RECOVERY_HINT;
 use crate::Fault;
@@ -28,14 +28,15 @@ impl RecordBatch {
     }
 }
 
-/// Reads all records. An error is the last item.
+/// Reads the records with these keys. An error is the last item.
 pub(super) fn scan(
     snapshot: &SnapshotWithThreadMode<'_, DB>,
+    keys: impl IterateBounds,
 ) -> impl Iterator<Item = Result<RecordBatch, Fault>> {
     let mut options = ReadOptions::default();
-    options.set_readahead_size(2 << 20);
-    // A full scan must not evict the blocks that compactions use.
-    options.fill_cache(false);
+    options.set_iterate_range(keys);
+    // Each file of level 0 gets a buffer of this size.
+    options.set_readahead_size(BATCH_BYTES);
     let mut iterator = snapshot.raw_iterator_opt(options);
     iterator.seek_to_first();
     let mut remaining = Some(iterator);

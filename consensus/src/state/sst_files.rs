@@ -10,11 +10,11 @@ use std::sync::LazyLock;
 use proto::limits::SST_FILE_BYTES;
 use rocksdb::{Error, Options, SstFileWriter};
 
-use super::database;
+use super::options;
 use crate::Fault;
 
 /// The same options as those of the database.
-static OPTIONS: LazyLock<Options> = LazyLock::new(|| database::options(false));
+static OPTIONS: LazyLock<Options> = LazyLock::new(options::common);
 
 /// Files in their own directory, which is deleted on drop.
 pub(super) struct SstFiles {

@@ -186,6 +186,26 @@ async fn deleted_history_is_deleted_from_disk() {
     close(store).await;
 }
 
+/// RocksDB corrects some options silently, so this reads what it has made of them.
+#[tokio::test(flavor = "multi_thread")]
+async fn database_has_no_throttle_and_bounded_metadata() {
+    let dir = tempfile::tempdir().unwrap();
+    close(open(dir.path()).0).await;
+    let files = fs::read_dir(dir.path().join("state-1")).unwrap().map(|entry| entry.unwrap().path());
+    let newest = files.filter(|path| path.to_string_lossy().contains("OPTIONS-")).max().unwrap();
+    let options = fs::read_to_string(newest).unwrap();
+    for expected in [
+        "max_write_buffer_number=3",
+        "level0_slowdown_writes_trigger=256",
+        "level0_stop_writes_trigger=256",
+        "soft_pending_compaction_bytes_limit=0",
+        "memtable_max_range_deletions=2048",
+        "max_manifest_file_size=1048576",
+    ] {
+        assert!(options.lines().any(|line| line.trim() == expected), "{expected}");
+    }
+}
+
 /// The records that another member would receive.
 async fn snapshot_records(store: &StateStore) -> Vec<Record> {
     let view = store.view().await.unwrap();

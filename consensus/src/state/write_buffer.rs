@@ -16,8 +16,8 @@ pub(super) type Changes = Vec<(RecordKey, Option<Record>)>;
 #[derive(Default)]
 pub(super) struct WriteBuffer {
     changes: Changes,
-    /// Bytes of znode data in the changes. This can be the only copy in memory, because a write
-    /// replaces the data of a znode and does not overwrite it.
+    /// Estimated memory of the changes. They can have the only copy of data and paths, because the
+    /// tree may have changed again.
     bytes: usize,
     /// The position in the log after the changes, and the time of the first one.
     pending: Option<(AppliedPosition, Instant)>,
@@ -28,7 +28,7 @@ impl WriteBuffer {
     pub(super) fn add(&mut self, mut changes: Changes, progress: AppliedPosition) {
         let since = self.pending.as_ref().map_or_else(Instant::now, |(_, since)| *since);
         self.pending = Some((progress, since));
-        self.bytes += changes.iter().map(data_bytes).sum::<usize>();
+        self.bytes += changes.iter().map(memory_bytes).sum::<usize>();
         if self.changes.is_empty() {
             self.changes = changes;
         } else {
@@ -52,6 +52,18 @@ impl WriteBuffer {
         let Self { changes, pending, .. } = std::mem::take(self);
         pending.map(|(progress, _)| (changes, progress))
     }
+}
+
+/// Estimated memory of a change.
+fn memory_bytes(change: &(RecordKey, Option<Record>)) -> usize {
+    let paths = match change {
+        (RecordKey::Znode(path) | RecordKey::Watch(_, path), _) => path.len(),
+        (_, Some(Record::History(transaction))) => {
+            transaction.changes.iter().map(|change| size_of_val(change) + change.path.len()).sum()
+        }
+        _ => 0,
+    };
+    size_of_val(change) + paths + data_bytes(change)
 }
 
 /// Bytes of the znode data in a change.

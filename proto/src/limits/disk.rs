@@ -110,6 +110,24 @@ pub const BLOB_BYTES_MIN: usize = 8 << 10;
 /// it is needed.
 pub const STATE_FILES_OPEN_MAX: i32 = 128;
 
+/// Memtables of the state, of one unit each. At the limit: the next write waits for a flush.
+pub const MEMTABLES_MAX: i32 = 3;
+
+/// Range deletions in one memtable. At the limit: the memtable is flushed.
+pub const MEMTABLE_RANGE_DELETIONS_MAX: u32 = 2_048;
+
+/// Flushed files that wait for their first compaction, which opens all of them.
+/// At the limit: the next write waits for that compaction.
+pub const LEVEL_0_FILES_MAX: i32 = 256;
+
+/// Bytes of RocksDB's MANIFEST, unless a sixth of them is still needed.
+/// At the limit: RocksDB begins a new one.
+pub const MANIFEST_BYTES_MAX: usize = 1 << 20;
+
+/// Estimated bytes of one batch of changes; the changes of a single apply may be more.
+/// At the limit: the batch is queued.
+pub const PERSIST_BATCH_BYTES_MAX: usize = 4 << 20;
+
 /// Batches of changes queued for the state on disk.
 /// At the limit: the next batch grows to its largest size, and then apply waits.
 pub const PERSIST_BATCHES_MAX: usize = 16;
@@ -128,6 +146,9 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
 
 /// Chunks of a snapshot that are read before the network takes them. At the limit: reading waits.
 pub const SNAPSHOT_CHUNKS_AHEAD_MAX: usize = 4;
+
+/// Time between two log lines about the progress of a snapshot.
+pub const SNAPSHOT_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Terms whose beginning a state remembers. At the limit: the oldest is forgotten. A member whose
 /// last entry is older and purged receives a snapshot, and its history is not compared.
