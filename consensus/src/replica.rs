@@ -174,6 +174,12 @@ impl Replica {
         commands.as_slice()
     }
 
+    /// Frees the memory of the history. Only [`Self::replace`] may follow, and no apply.
+    pub(crate) fn discard_history(&self) {
+        // Dropping it takes long, so that happens after the lock is released.
+        let _history = self.machine.write().discard_history();
+    }
+
     /// Replaces the whole state by that of a snapshot.
     pub(crate) fn replace(&self, new: Machine) {
         // Dropping a large state takes long, so it happens after the lock is released.

@@ -121,6 +121,7 @@ impl Applier {
             }
             if decoded.digest_marker.is_some()
                 || decoded.commands.len() >= limits::APPLY_TRANSACTIONS_PER_LOCK_MAX
+                || decoded.bytes >= limits::BATCH_BYTES_MAX
             {
                 self.apply_decoded(&mut decoded).await?;
             }
@@ -139,7 +140,13 @@ impl Applier {
             Some(received) => received,
             None => copy_own_snapshot(&self.store, &data).await?,
         };
-        let (machine, progress) = run_low_priority(move || received.install()).await?;
+        let replica = self.replica.clone();
+        let (machine, progress) = blocking(move || {
+            // The history of the snapshot needs this memory.
+            replica.discard_history();
+            received.install()
+        })
+        .await?;
         self.store.wait_until_written(progress.applied).await?;
         self.durable.advance(progress.applied);
         self.advance(progress);
@@ -157,7 +164,7 @@ impl Applier {
 
     /// Applies the decoded entries, answers openraft and queues the changes for the store.
     async fn apply_decoded(&mut self, decoded: &mut DecodedEntries) -> Result<(), Fault> {
-        let DecodedEntries { commands, responders, progress, digest_marker: marker } =
+        let DecodedEntries { commands, responders, progress, digest_marker: marker, .. } =
             std::mem::take(decoded);
         let Some(progress) = progress else { return Ok(()) };
         let mut changes = Vec::new();
@@ -188,6 +195,8 @@ impl Applier {
 #[derive(Default)]
 struct DecodedEntries {
     commands: Vec<Command>,
+    /// Bytes of their encoding. A decoded multi takes several times as many.
+    bytes: usize,
     responders: Vec<ApplyResponder<TypeConfig>>,
     /// The log position after these entries; `None` if there are none.
     progress: Option<AppliedPosition>,
@@ -215,6 +224,7 @@ impl DecodedEntries {
                 } else {
                     self.commands.append(&mut commands);
                 }
+                self.bytes += bytes.len();
                 self.digest_marker = digest_marker;
                 if let Some(comparison) = comparison {
                     progress.differing = comparison.differing.into_iter().map(MemberId::new).collect();
@@ -264,10 +274,14 @@ impl RaftStateMachine<TypeConfig> for Applier {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        let handle = SnapshotHandle::open(&self.store).await?;
         // A state without a log position cannot serve as a snapshot.
-        let has_entries = handle.meta().last_log_id.is_some();
-        Ok(has_entries.then(|| Snapshot { meta: handle.meta().clone(), snapshot: handle }))
+        if self.progress.applied.is_none() {
+            return Ok(None);
+        }
+        // openraft calls this between two applies, so it must not wait until the view is open.
+        let meta = self.progress.meta();
+        let snapshot = SnapshotHandle::pending(meta.clone(), self.store.view_after_queued().await?);
+        Ok(Some(Snapshot { meta, snapshot }))
     }
 }
 
@@ -301,7 +315,7 @@ async fn copy_own_snapshot(
     store: &StateStore,
     data: &SnapshotHandle,
 ) -> Result<Box<dyn ReceivedSnapshot>, Fault> {
-    let mut chunks = data.chunks();
+    let mut chunks = data.chunks().await?;
     let (store, meta) = (store.clone(), data.meta().clone());
     let handle = run_low_priority(move || {
         let mut checksum = crate::snapshot::Checksum::default();

@@ -92,6 +92,13 @@ impl HeartbeatAcks {
         acks.iter().filter(|(_, ack)| ack.term == term).map(|(member, ack)| (*member, ack.answer)).collect()
     }
 
+    /// Returns when `member` has answered a heartbeat within the last `period`.
+    pub(crate) async fn wait_for_answer(&self, member: u64, period: Duration) {
+        let is_recent = |ack: &Ack| ack.answer.received_at.elapsed() < period;
+        // This cannot fail, because `self` holds the sender.
+        let _ = self.acks.subscribe().wait_for(|acks| acks.get(&member).is_some_and(is_recent)).await;
+    }
+
     /// Returns when a quorum has accepted a heartbeat of `term` with a higher number than `after`.
     /// The leader counts as one of them if it is a voter.
     pub(super) async fn wait_for_quorum(&self, leader: u64, voters: &VoterSets, term: u64, after: u64) {

@@ -126,7 +126,7 @@ impl MembershipProbe {
                 self.eligibility.set_excluded(raft, true);
                 if is_listed || membership_index > Some(0) {
                     warn!("this member was removed from the ensemble: it serves no clients");
-                } else {
+                } else if !self.peers.snapshot_slot().is_occupied() {
                     info!(
                         "serving no clients until a leader calls. If this member has lost its disk, start all \
                          other voters. If only this member has its server line, add it to the other files and \

@@ -44,6 +44,10 @@ impl MissingLeaderReport {
     async fn report_repeatedly(&self, status: &watch_channel::Receiver<Status>) {
         sleep(FIRST_REPORT_AFTER).await;
         loop {
+            // A new member knows its leader only after its snapshot, which logs its own progress.
+            while self.peers.snapshot_slot().is_occupied() {
+                sleep(FIRST_REPORT_AFTER).await;
+            }
             let members = status.borrow().members.clone();
             let voters: Vec<u64> =
                 members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id.get()).collect();

@@ -29,6 +29,7 @@ use crate::peer::heartbeats::HeartbeatTimes;
 use crate::peer::history_check::HistoryCheck;
 use crate::peer::identity::{CallIdentity, MemberIdentity};
 use crate::peer::log_holds::LogHolds;
+use crate::peer::receive_snapshot::SnapshotSlot;
 use crate::peer::reopen::ReopeningConnection;
 use crate::peer::round_trip::MeasuredConnection;
 use crate::peer::transport::{PeerChannel, Transport};
@@ -64,6 +65,7 @@ struct PeersInner {
     /// Entries before this index are about to be purged; 0 if none are.
     replication_floor: watch_channel::Sender<u64>,
     holds: LogHolds,
+    snapshot_slot: SnapshotSlot,
 }
 
 /// The machine that a connection leads to. A new machine may have the host name of the old one,
@@ -121,6 +123,7 @@ impl Peers {
             heartbeat_times: HeartbeatTimes::default(),
             replication_floor: watch_channel::Sender::new(0),
             holds: LogHolds::default(),
+            snapshot_slot: SnapshotSlot::new(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -211,6 +214,11 @@ impl Peers {
     /// The log entries that are kept while members receive snapshots.
     pub(crate) fn holds(&self) -> &LogHolds {
         &self.shared.holds
+    }
+
+    /// The place of the snapshot that this member receives.
+    pub(crate) fn snapshot_slot(&self) -> &SnapshotSlot {
+        &self.shared.snapshot_slot
     }
 
     /// A client for queries about the ensemble. `None` if the member's address is unknown.

@@ -4,19 +4,55 @@ use std::time::Duration;
 
 use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
+use proto::MemberId;
 use proto::peer::{SnapshotPart, snapshot_part};
+use tokio::sync::{Mutex, MutexGuard};
 use tonic::{Status, Streaming};
 use tracing::warn;
 
 use crate::apply::Raft;
 use crate::peer::message;
 use crate::raft::types::{TypeConfig, Vote};
-use crate::snapshot::{Snapshot, SnapshotReceiver};
+use crate::runtime::watch_channel;
+use crate::snapshot::{Snapshot, SnapshotReceiver, TransferLog};
 use crate::state::StateStore;
 use crate::{Fault, runtime};
 
 /// Delay of the error after a failed snapshot, because the leader retries at once.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Admits one snapshot at a time, because each takes the memory of a whole tree.
+#[derive(Debug)]
+pub(crate) struct SnapshotSlot {
+    occupied: Mutex<()>,
+    /// The number of snapshots that have asked for the slot.
+    requests: watch_channel::Sender<u64>,
+}
+
+impl SnapshotSlot {
+    pub(super) fn new() -> Self {
+        Self { occupied: Mutex::default(), requests: watch_channel::Sender::new(0) }
+    }
+
+    /// Whether this member receives or installs a snapshot.
+    pub(crate) fn is_occupied(&self) -> bool {
+        self.occupied.try_lock().is_err()
+    }
+
+    /// Waits for the slot. Also returns a future that ends when a newer snapshot asks for it. The
+    /// older one must then give way, because its sender may be a leader that has frozen.
+    pub(super) async fn occupy(&self) -> (MutexGuard<'_, ()>, impl Future<Output = ()>) {
+        let mut own = 0;
+        self.requests.send_modify(|requests| {
+            *requests += 1;
+            own = *requests;
+        });
+        let superseded = async move {
+            let _ = self.requests.subscribe().wait_for(|requests| *requests > own).await;
+        };
+        (self.occupied.lock().await, superseded)
+    }
+}
 
 /// Receives a snapshot, with the vote of the leader. An unfinished one is deleted.
 ///
@@ -30,11 +66,13 @@ pub(super) async fn receive_snapshot(
         return Err(Status::invalid_argument("the snapshot does not begin with its head"));
     };
     let (vote, meta) = message::decode_snapshot_head(head)?;
+    let mut log = TransferLog::begin("receiving", MemberId::new(vote.leader_id.voted_for));
     let (store, receiver_meta) = (store.clone(), meta.clone());
     let mut receiver = run_on_disk(move || SnapshotReceiver::new(&store, receiver_meta)).await?;
     let received = loop {
         match next_part(&mut parts).await? {
             Some(snapshot_part::Part::Piece(chunk)) => {
+                log.add(&chunk);
                 receiver = run_on_disk(move || receiver.push(chunk).map(|()| receiver)).await?;
             }
             Some(snapshot_part::Part::Tail(tail)) => {
@@ -45,6 +83,7 @@ pub(super) async fn receive_snapshot(
             }
         }
     };
+    log.finish();
     Ok((vote, Snapshot { meta, snapshot: received }))
 }
 

@@ -3,13 +3,18 @@
 //! A member needs a snapshot if the log no longer contains its next entry. No dump is made: the
 //! sender reads a consistent view of its state on disk while writes continue. The receiver writes a
 //! second state, which replaces its own when it is complete.
+//!
+//! Meanwhile the receiver has two trees in memory, but only one history. It reads the new history
+//! from its disk at the end, after it has freed the old one.
 
 pub(crate) mod backup;
 mod receive;
 mod source;
+mod transfer_log;
 
 pub(crate) use receive::SnapshotReceiver;
 pub(crate) use source::{Checksum, SnapshotHandle};
+pub(crate) use transfer_log::TransferLog;
 
 /// The snapshot type of openraft.
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<crate::raft::types::TypeConfig, SnapshotHandle>;

@@ -4,13 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared, ready};
 use parking_lot::Mutex;
 use proto::limits;
 use tokio::sync::mpsc;
 
 use crate::Fault;
 use crate::raft::types::SnapshotMeta;
-use crate::state::{AppliedPosition, ReadView, ReceivedSnapshot, StateStore};
+use crate::state::{AppliedPosition, PendingView, ReadView, ReceivedSnapshot, StateStore};
 
 /// A snapshot of the own state or from another member, held until it is dropped.
 #[derive(Clone)]
@@ -21,7 +23,7 @@ pub(crate) struct SnapshotHandle {
 
 #[derive(Clone)]
 enum Source {
-    Own(Arc<dyn ReadView>),
+    Own(Shared<BoxFuture<'static, Result<Arc<dyn ReadView>, String>>>),
     Received(Arc<Mutex<Option<Box<dyn ReceivedSnapshot>>>>),
 }
 
@@ -29,13 +31,22 @@ impl SnapshotHandle {
     /// Opens a snapshot of the current state.
     pub(crate) async fn open(store: &StateStore) -> Result<Self, Fault> {
         let view = store.view().await?;
-        Ok(Self { meta: view.progress().meta(), source: Source::Own(view) })
+        Ok(Self { meta: view.progress().meta(), source: Source::Own(ready(Ok(view)).boxed().shared()) })
+    }
+
+    /// Wraps a view that the store will open at this position.
+    pub(crate) fn pending(meta: SnapshotMeta, view: PendingView) -> Self {
+        let opened = async {
+            let view = view.await.map_err(|_| "the state store was closed".to_owned())?;
+            view.map_err(|fault| fault.to_string())
+        };
+        Self { meta, source: Source::Own(opened.boxed().shared()) }
     }
 
     /// Makes the state durable, so that the log may be purged up to it.
     pub(crate) async fn flush(&self) -> Result<(), Fault> {
         match &self.source {
-            Source::Own(view) => view.flush().await,
+            Source::Own(view) => view.clone().await.map_err(Fault::Other)?.flush().await,
             // A received snapshot became durable when it was complete.
             Source::Received(_) => Ok(()),
         }
@@ -53,16 +64,13 @@ impl SnapshotHandle {
 
     /// Reads it in chunks of about `limits::SNAPSHOT_CHUNK_BYTES`, as fast as they are taken. An
     /// error ends the stream.
-    pub(crate) fn chunks(&self) -> mpsc::Receiver<Result<Bytes, Fault>> {
+    pub(crate) async fn chunks(&self) -> Result<mpsc::Receiver<Result<Bytes, Fault>>, Fault> {
+        let Source::Own(view) = &self.source else {
+            return Err(Fault::Other("a received snapshot can only be installed".to_owned()));
+        };
         let (reader, chunks) = mpsc::channel(limits::SNAPSHOT_CHUNKS_AHEAD_MAX);
-        match &self.source {
-            Source::Own(view) => view.send_to(reader),
-            Source::Received(_) => {
-                let fault = Fault::Other("a received snapshot can only be installed".to_owned());
-                reader.try_send(Err(fault)).ok();
-            }
-        }
-        chunks
+        view.clone().await.map_err(Fault::Other)?.send_to(reader);
+        Ok(chunks)
     }
 
     /// The position of a received state.

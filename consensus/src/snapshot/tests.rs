@@ -18,7 +18,7 @@ async fn state_with_znodes(dir: &std::path::Path, znodes: u32) -> (StateStore, T
 }
 
 async fn read_chunks(handle: &SnapshotHandle) -> Vec<Bytes> {
-    let mut receiver = handle.chunks();
+    let mut receiver = handle.chunks().await.unwrap();
     let mut chunks = Vec::new();
     while let Some(chunk) = receiver.recv().await {
         chunks.push(chunk.unwrap());

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
@@ -21,6 +21,7 @@ use openraft::{BasicNode, StorageError};
 use proto::MemberId;
 use proto::limits::{PEER_REPLY_TIMEOUT, VOTE_TIMEOUT_MAX};
 use proto::peer::raft_client::RaftClient;
+use tokio::task::unconstrained;
 use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status};
 use tracing::warn;
@@ -165,7 +166,7 @@ impl PeerClient {
         let head = message::encode_snapshot_head(&vote, &snapshot.meta);
         let (parts, receiver) = tokio::sync::mpsc::channel(2);
         let sending = async move {
-            let result = send_parts(head, snapshot.snapshot, parts).await;
+            let result = send_parts(self.target, head, snapshot.snapshot, parts).await;
             result.map_err(SnapshotError::Local)
         };
         let parts = tokio_stream::wrappers::ReceiverStream::new(receiver);
@@ -306,6 +307,18 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let acks = &self.peers.election().heartbeat_acks;
+        let answered = || acks.wait_for_answer(self.target.get(), PEER_REPLY_TIMEOUT);
+        if unconstrained(answered()).now_or_never().is_none() {
+            // The member may be away for months, and an open view keeps all overwritten records.
+            // openraft brings a new snapshot after the error.
+            drop(snapshot);
+            return Err(tokio::select! {
+                biased;
+                closed = cancel => closed.into(),
+                () = answered() => Unreachable::from_string("the member was away").into(),
+            });
+        }
         let meta = snapshot.meta.clone();
         let upto = meta.last_log_id.map_or(0, |last| last.index());
         let _hold = self.peers.holds().add(self.target, upto);

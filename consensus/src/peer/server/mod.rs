@@ -229,10 +229,12 @@ impl RaftService for PeerService {
         request: Request<Streaming<peer::SnapshotPart>>,
     ) -> Result<Response<peer::SnapshotReply>, Status> {
         self.check_may_promise()?;
+        let (_slot, superseded) = self.parts.peers.snapshot_slot().occupy().await;
         let receive = receive_snapshot(request.into_inner(), &self.parts.store);
         let (vote, snapshot) = tokio::select! {
             biased;
             () = self.stopping.cancelled() => return Err(Status::unavailable("stopping")),
+            () = superseded => return Err(Status::aborted("a newer snapshot has begun")),
             received = receive => received?,
         };
         if let Some(position) = snapshot.snapshot.received_position() {

@@ -93,6 +93,21 @@ fn snapshot_may_take_half_an_hour() {
 }
 
 #[test]
+fn snapshot_that_never_ends_is_sent_again() {
+    runtime().block_on(async {
+        let (cluster, leader, absent) = member_lacks_purged_log(None, SimCluster::crash).await;
+        cluster.state(leader).set_read_millis(u32::MAX.into());
+        let before = snapshots_installed(&cluster);
+        start(&cluster, [absent]);
+        sleep(Duration::from_mins(1)).await;
+        cluster.state(leader).set_read_millis(0);
+        assert_eq!(snapshots_installed(&cluster), before);
+        sleep(Duration::from_mins(44)).await;
+        all_serve(&cluster, &[1, 2, 3]).await;
+    });
+}
+
+#[test]
 fn member_that_cannot_store_a_snapshot_receives_it_again() {
     runtime().block_on(async {
         let (cluster, _, absent) = member_lacks_purged_log(None, isolate).await;

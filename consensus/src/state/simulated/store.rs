@@ -29,12 +29,17 @@ pub(super) type WrittenPosition = Option<Option<LogId>>;
 
 pub(super) struct SimStateStore {
     disk: SimStateDisk,
-    jobs: mpsc::Sender<SimStateWrite>,
+    jobs: mpsc::Sender<SimStateJob>,
     sender: watch_channel::Sender<WrittenPosition>,
     written: watch_channel::Receiver<WrittenPosition>,
     listener: ChecksumListener,
     checksums: Arc<Mutex<Checksums>>,
     rng: SimRng,
+}
+
+enum SimStateJob {
+    Write(SimStateWrite),
+    OpenView(oneshot::Sender<Result<Arc<dyn ReadView>, Fault>>),
 }
 
 struct SimStateWrite {
@@ -67,10 +72,17 @@ impl SimStateStore {
 async fn run(
     disk: SimStateDisk,
     rng: SimRng,
-    mut jobs: mpsc::Receiver<SimStateWrite>,
+    mut jobs: mpsc::Receiver<SimStateJob>,
     written: watch_channel::Sender<WrittenPosition>,
 ) {
     while let Some(job) = jobs.recv().await {
+        let job = match job {
+            SimStateJob::Write(job) => job,
+            SimStateJob::OpenView(sender) => {
+                sender.send(open_view(&disk, &rng)).ok();
+                continue;
+            }
+        };
         let millis = disk.0.lock().write_millis.clone();
         sleep_unless_zero(rng.millis(millis)).await;
         if disk.check_health().is_err() {
@@ -84,6 +96,22 @@ async fn run(
             written.send_replace(Some(job.applied));
         }
     }
+}
+
+fn open_view(disk: &SimStateDisk, rng: &SimRng) -> Result<Arc<dyn ReadView>, Fault> {
+    let mut image = disk.current();
+    if is_injected(Bug::SnapshotPositionAhead) {
+        let progress = image.0.get(keys::PROGRESS_KEY.as_slice()).cloned();
+        image = disk.0.lock().durable.clone();
+        progress.map(|progress| image.0.insert(keys::PROGRESS_KEY.into(), progress));
+    }
+    if is_injected(Bug::SnapshotWithoutWatches) {
+        image.0.retain(|key, _| !matches!(keys::decode(key), Some(RecordKey::Watch(..))));
+    }
+    if is_injected(Bug::SnapshotWithoutLevel) {
+        image.clear_feature_level();
+    }
+    Ok(Arc::new(SimView::new(image, disk.clone(), rng.clone())?))
 }
 
 impl StateBackend for SimStateStore {
@@ -112,7 +140,10 @@ impl StateBackend for SimStateStore {
         let installations = self.disk.0.lock().installations;
         Box::pin(async move {
             let job = SimStateWrite { installations, changes, applied: progress.applied };
-            self.jobs.send(job).await.map_err(|_| Fault::Other("the state was closed".to_owned()))
+            self.jobs
+                .send(SimStateJob::Write(job))
+                .await
+                .map_err(|_| Fault::Other("the state was closed".to_owned()))
         })
     }
 
@@ -129,27 +160,15 @@ impl StateBackend for SimStateStore {
         Box::pin(async move {
             // Changes that are still queued may be written in the meantime, or not.
             sleep_unless_zero(self.rng.millis(VIEW_DELAY_MILLIS)).await;
-            let mut image = self.disk.current();
-            if is_injected(Bug::SnapshotPositionAhead) {
-                let progress = image.0.get(keys::PROGRESS_KEY.as_slice()).cloned();
-                image = self.disk.0.lock().durable.clone();
-                progress.map(|progress| image.0.insert(keys::PROGRESS_KEY.into(), progress));
-            }
-            if is_injected(Bug::SnapshotWithoutWatches) {
-                image.0.retain(|key, _| !matches!(keys::decode(key), Some(RecordKey::Watch(..))));
-            }
-            if is_injected(Bug::SnapshotWithoutLevel) {
-                image.clear_feature_level();
-            }
-            Ok(Arc::new(SimView::new(image, self.disk.clone(), self.rng.clone())?) as Arc<dyn ReadView>)
+            open_view(&self.disk, &self.rng)
         })
     }
 
     fn view_after_queued(&self) -> BoxFuture<'_, Result<PendingView, Fault>> {
         Box::pin(async move {
             let (sender, receiver) = oneshot::channel();
-            // Simulated logs contain no digest markers, so the exact position does not matter.
-            sender.send(self.view().await).ok();
+            // The receiver notices a closed store.
+            self.jobs.send(SimStateJob::OpenView(sender)).await.ok();
             Ok(receiver)
         })
     }
