@@ -123,6 +123,12 @@ impl Consensus {
         self.member.pending.withdraw(connection);
     }
 
+    /// Drops `guard` when all of this member's proposals so far are applied. It can stand for their
+    /// memory, because proposals outlive their connection.
+    pub fn keep_until_applied(&self, guard: impl Send + 'static) {
+        self.member.pending.keep_until_applied(Box::new(guard));
+    }
+
     /// The number of this member's proposals that it has not applied yet.
     pub fn pending_proposals(&self) -> usize {
         self.member.pending.len()

@@ -40,6 +40,7 @@ BUNDLED = {
     "librocksdb-sys": ["rocksdb/LICENSE.Apache", "rocksdb/LICENSE.leveldb", "rocksdb/util/xxhash.h"],
     "lz4-sys": ["liblz4/lib/LICENSE"],
     "ring": ["third_party/fiat/LICENSE", "src/polyfill/once_cell/LICENSE-MIT"],
+    "tikv-jemalloc-sys": ["jemalloc/COPYING"],
 }
 
 

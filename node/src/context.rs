@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::audit::AuditLog;
 use crate::auth::TicketChecker;
+use crate::budget::ClientBudget;
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::recorder::Recorder;
@@ -42,6 +43,8 @@ pub(crate) struct ServerContext {
     pub(crate) full_disks: Arc<FullDisks>,
     /// The limits on requests in flight of all clients.
     pub(crate) throttle: Arc<RequestThrottle>,
+    /// The memory for the buffers of all connections.
+    pub(crate) budget: ClientBudget,
     /// Traffic and latencies of all connections.
     pub(crate) stats: Arc<Stats>,
     /// What this member has recently seen, for explanations.
@@ -58,6 +61,8 @@ pub(crate) struct ServerContext {
     pub(crate) connection_permits: Arc<Semaphore>,
     /// Permits for the watches and ephemeral znodes of the sessions that their clients are closing.
     pub(crate) ending_permits: Arc<Semaphore>,
+    /// Permits for the backups that are being sent.
+    pub(crate) backup_permits: Arc<Semaphore>,
     /// When the last backup was requested.
     pub(crate) last_backup: Mutex<Option<Instant>>,
     /// Limits the lines about logins that the AdminServer rejects, by address.

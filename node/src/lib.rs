@@ -4,6 +4,7 @@ pub mod admin;
 mod apply_listener;
 mod audit;
 mod auth;
+mod budget;
 mod client;
 pub mod config;
 mod context;

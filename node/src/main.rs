@@ -6,7 +6,6 @@ mod telemetry;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    glibc::heap::limit_free_memory();
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     glibc::resolver::use_builtin_sources();
     // `make` sets the variable, so that Cargo also compiles this file after a commit or a tag.

@@ -82,14 +82,20 @@ impl Reply {
         }
     }
 
-    /// Estimates the bytes that the reply takes in memory and in its encoding, without data that it
-    /// shares with the state machine. The estimate is rather too high, because it limits memory.
+    /// Estimates the bytes that the reply takes in memory and in its encoding. The estimate is
+    /// rather too high, because it limits memory.
     pub fn estimated_bytes(&self) -> usize {
         REPLY_BYTES
             + match self {
                 Self::Data(..) => self.data_bytes(),
                 Self::Children(names) | Self::ChildrenStat(names, _) => {
                     names.text_bytes() + names.count() * NAME_BYTES
+                }
+                Self::Path(path) | Self::PathStat(path, _) => path.len(),
+                Self::SyncPath(Some(path)) => path.len(),
+                Self::MultiFailed { operations, .. } => operations * NAME_BYTES,
+                Self::Identities(ids) => {
+                    ids.iter().map(|id| id.scheme.len() + id.id.len() + NAME_BYTES).sum()
                 }
                 Self::Ephemerals(paths) => paths.iter().map(|path| path.len() + NAME_BYTES).sum(),
                 Self::Acl(list, _) => {

@@ -1,5 +1,6 @@
 //! Keeps this member's proposals in order until they are applied here.
 
+use std::any::Any;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,8 +21,8 @@ use crate::replica::ApplyHook;
 /// of its own, and starts again at the oldest proposal after the stream to the leader has ended.
 /// The state machine ignores duplicates.
 ///
-/// The size needs no limit here, because each connection has a limit for its requests and watch
-/// updates in flight, by number and by bytes.
+/// The size needs no limit here, because the connections count their proposals in a common budget,
+/// also after they have ended: see [`Self::keep_until_applied`].
 #[derive(Debug, Default)]
 pub(crate) struct PendingProposals {
     queue: Mutex<Queue>,
@@ -73,6 +74,15 @@ impl PendingProposals {
     /// but it is not sent again.
     pub(crate) fn withdraw(&self, connection: ConnectionId) {
         self.remove(&Key::Connect(connection));
+    }
+
+    /// Drops `guard` when all proposals so far have left the queue.
+    pub(crate) fn keep_until_applied(&self, guard: Box<dyn Any + Send>) {
+        let mut queue = self.queue.lock();
+        if !queue.items.is_empty() {
+            let end = queue.first + queue.items.len() as u64;
+            queue.guards.push_back((end, guard));
+        }
     }
 
     /// Returns the next proposals after `position` and the position after them, as soon as there
@@ -210,6 +220,8 @@ struct Queue {
     items: VecDeque<Option<(Key, Bytes)>>,
     first: u64,
     positions: HashMap<Key, u64>,
+    /// Values that are dropped when `first` reaches their position.
+    guards: VecDeque<(u64, Box<dyn Any + Send>)>,
     /// The position of the oldest item at the last question for its age, and when it was first
     /// seen there. A timestamp for each item would slow every write.
     oldest_seen: Option<(u64, Instant)>,
@@ -246,6 +258,7 @@ impl Queue {
             self.items.pop_front();
             self.first += 1;
         }
+        while self.guards.pop_front_if(|(end, _)| *end <= self.first).is_some() {}
     }
 
     fn read(&self, position: Position, limit: ReadLimit) -> (Vec<Bytes>, Position) {

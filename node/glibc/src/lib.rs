@@ -1,5 +1,5 @@
 //! Wraps the parts of the C library that have no safe interface.
 
-pub mod heap;
+mod allocator;
 pub mod process;
 pub mod resolver;

@@ -113,6 +113,11 @@ pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
             "Estimated memory of znodes, sessions and watches",
         ),
         gauge(
+            "corral_client_buffer_bytes",
+            count(report.client_buffer_bytes),
+            "Estimated memory of the requests, replies and events that wait in this member",
+        ),
+        gauge(
             "corral_feature_level",
             integer(report.feature_level.into()),
             "Feature level, which selects the rules by which members apply writes",

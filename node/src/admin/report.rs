@@ -42,6 +42,8 @@ pub(crate) struct Report<'a> {
     pub(crate) drop_chance: f64,
     /// Local sessions, which only this member knows.
     pub(crate) local_sessions: usize,
+    /// Bytes that the buffers of connections count in their budget.
+    pub(crate) client_buffer_bytes: usize,
     /// Watches of this member's clients. As in ZooKeeper, a persistent watch that is not recursive
     /// counts twice.
     pub(crate) watches: usize,
@@ -103,6 +105,7 @@ impl<'a> Report<'a> {
             feature_level,
             supported_feature_level: context.consensus.supported_feature_level(),
             drop_chance: context.throttle.drop_probability(),
+            client_buffer_bytes: context.budget.used(),
             local_sessions: context.registry.read_only_sessions(),
             watches: context.watches.len(),
             samples: [metrics.samples(), stats.samples(), quotas].concat(),

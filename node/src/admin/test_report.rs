@@ -107,6 +107,7 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
         supported_feature_level: (role == Role::Leader).then_some(38),
         drop_chance: 0.25,
         local_sessions: 0,
+        client_buffer_bytes: 0,
         watches: 11,
         samples: [metrics.samples(), Stats::new(Default::default()).samples()].concat(),
         corral_samples: metrics.corral_samples(),

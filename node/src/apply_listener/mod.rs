@@ -3,7 +3,6 @@
 //! Both happen while the replica is locked for writing. So a client receives an event before it can
 //! read the new state, and the events of its own write before the reply.
 mod interleaved_reads;
-mod large_values;
 mod measurements;
 
 use std::sync::Arc;
@@ -24,7 +23,6 @@ use crate::throttle::full_disks::FullDisks;
 use crate::throttle::limit_error;
 use crate::throttle::recent_writers::RecentWriters;
 use crate::watch::WatchManager;
-pub(crate) use large_values::LargeValues;
 
 /// Receives every applied transaction from `consensus`.
 pub(crate) struct ApplyListener {
@@ -36,8 +34,6 @@ pub(crate) struct ApplyListener {
     pub(crate) recent_writers: Arc<RecentWriters>,
     /// Learns whether the leader rejects writes for lack of disk space.
     pub(crate) full_disks: Arc<FullDisks>,
-    /// Tunes the allocator for large values.
-    pub(crate) large_values: LargeValues,
     /// The error that clients receive for a write beyond a limit.
     pub(crate) limit_error: Code,
     /// The audit log, if it is enabled.
@@ -67,7 +63,6 @@ impl consensus::ApplyListener for ApplyListener {
         self.count(machine, applied);
         self.recorder.applied(machine, command, applied);
         self.full_disks.applied(machine, command, applied);
-        self.large_values.applied(command);
 
         // Events precede the reply, because a client takes the zxid of a reply as seen.
         self.watches.trigger(applied.zxid, &applied.changes);

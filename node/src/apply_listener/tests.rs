@@ -32,7 +32,6 @@ impl Fixture {
             quota_log: QuotaLog::default(),
             stats: Arc::new(Stats::new(Default::default())),
             metrics: Arc::default(),
-            large_values: LargeValues::default(),
             slow_sync_threshold: Duration::from_millis(20),
             unreplicated_watch_log: LogLimiter::default(),
             slow_sync_log: LogLimiter::default(),
@@ -188,8 +187,10 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
     for write in [set("/data"), set("/again"), create("/short"), set("/quiet"), create("/never")] {
         fixture.write(writer, write);
     }
-    let (deliveries, _) = take(&mailbox);
-    assert_eq!(deliveries.len(), 2, "events of /quiet and /never: {deliveries:?}");
+    let (mut deliveries, _) = take(&mailbox);
+    let [Delivery::Events(events)] = &mut deliveries[..] else { panic!("{deliveries:?}") };
+    assert!(events.pop().unwrap().ends_with(b"/quiet") && events.pop().unwrap().ends_with(b"/never"));
+    assert!(events.is_empty());
     // `/parent` in both tables, and the children of `/quiet`.
     assert_eq!(fixture.listener.watches.len(), 3);
 }

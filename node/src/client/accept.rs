@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use machine::Machine;
-use proto::jute::{connect, frame};
+use proto::jute::connect;
 use proto::limits::{CONNECT_TIMEOUT, SOCKET_READ_BYTES_MAX};
 use proto::request::{ConnectRequest, Dialect};
 use proto::{Id, SessionId, Text};
@@ -15,11 +15,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::catch_up::CatchUpState;
 use super::client_state::ClientState;
 use super::close::{ConnectionEnd, close_socket};
-use super::connection::{ConnectedClient, Connection};
+use super::connection::{ConnectedClient, Connection, Inbox, Next};
 use super::handshake;
 use super::keeper_port::keeper_dialect;
 use super::stream::ClientStream;
 use crate::auth;
+use crate::budget::Account;
 use crate::context::ServerContext;
 use crate::session::mailbox::{CloseReason, Mailbox};
 
@@ -43,14 +44,14 @@ pub(super) async fn serve_client(
     context: &ServerContext,
     mut stream: impl ClientStream,
     incoming: &IncomingConnection,
-    mut inbox: BytesMut,
+    mut inbox: Inbox,
 ) -> ConnectionEnd {
     let dialect =
         if incoming.is_keeper { Box::pin(keeper_dialect(context)).await } else { Dialect::ZooKeeper };
     // Boxed, because the memory of the handshake is then freed for the rest of the connection.
     let connected = Box::pin(connect(context, &mut stream, incoming, &mut inbox)).await;
     let end = match connected {
-        Ok(client) => Connection::new(context, dialect, client).serve(&mut stream, &mut inbox).await,
+        Ok(client) => Connection::new(context, dialect, client).serve(&mut stream, inbox).await,
         Err(end) => {
             end.record_refusal(context, incoming.peer);
             end
@@ -67,7 +68,7 @@ async fn connect(
     context: &ServerContext,
     stream: &mut impl ClientStream,
     IncomingConnection { peer, uses_tls, identities: tls_identities, connect_deadline, .. }: &IncomingConnection,
-    inbox: &mut BytesMut,
+    inbox: &mut Inbox,
 ) -> Result<ConnectedClient, ConnectionEnd> {
     let (request, request_bytes) = tokio::select! {
         biased;
@@ -93,7 +94,7 @@ async fn connect(
     if stream.is_closed_by_client() {
         return Err(ConnectionEnd::ClientDisconnected);
     }
-    let mailbox = Arc::new(Mailbox::default());
+    let mailbox = Arc::new(Mailbox::new(&context.budget));
     let slot = context.registry.add_connection(mailbox.clone(), request.read_only == Some(true));
     let address = Text::from(peer.ip().to_string());
     let mut taken = VecDeque::new();
@@ -140,7 +141,12 @@ async fn connect(
     if has_reconnected {
         watcher.expect_late_watches(true);
     }
-    let catch_up = CatchUpState::new(has_reconnected, request.last_zxid, context.config.infers_delivery);
+    let catch_up = CatchUpState::new(
+        has_reconnected,
+        request.last_zxid,
+        context.config.infers_delivery,
+        Account::new(&context.budget.catch_ups),
+    );
     traffic.begin_record(session.session, session.attachment, *peer, zxid);
     traffic.set_users(&identities);
     let client = ClientState::new(context, &session, address, identities, watcher, catch_up);
@@ -154,14 +160,18 @@ async fn connect(
 async fn read_connect_request(
     context: &ServerContext,
     stream: &mut impl ClientStream,
-    inbox: &mut BytesMut,
+    inbox: &mut Inbox,
 ) -> Result<(ConnectRequest, usize), ConnectionEnd> {
     loop {
-        if let Some(frame) = frame::take(inbox, context.config.clients.frame_bytes)? {
-            let bytes = frame.len();
-            return Ok((connect::read_connect_request(frame)?, bytes));
+        match inbox.connect_request(context.config.clients.frame_bytes)? {
+            Next::Frame(frame) => {
+                let bytes = frame.len();
+                return Ok((connect::read_connect_request(frame)?, bytes));
+            }
+            Next::Incomplete if inbox.make_room(SOCKET_READ_BYTES_MAX) => {}
+            Next::Incomplete | Next::HeldBack => return Err(ConnectionEnd::LargeRequestLimit),
         }
-        if stream.read_buf(inbox).await? == 0 {
+        if stream.read_buf(&mut inbox.buffer).await? == 0 {
             return Err(ConnectionEnd::ClientDisconnected);
         }
     }
@@ -169,9 +179,9 @@ async fn read_connect_request(
 
 /// Returns why the connection ended if the client disconnects before it receives a connect
 /// response. Data that the client sends meanwhile is kept in `inbox`.
-async fn wait_for_disconnect(stream: &mut impl ClientStream, inbox: &mut BytesMut) -> ConnectionEnd {
-    while inbox.len() < SOCKET_READ_BYTES_MAX {
-        match stream.read_buf(inbox).await {
+async fn wait_for_disconnect(stream: &mut impl ClientStream, inbox: &mut Inbox) -> ConnectionEnd {
+    while inbox.make_room(SOCKET_READ_BYTES_MAX) {
+        match stream.read_buf(&mut inbox.buffer).await {
             Ok(0) => return ConnectionEnd::ClientDisconnected,
             Ok(_) => {}
             Err(error) => return ConnectionEnd::Socket(error),

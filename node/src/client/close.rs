@@ -5,6 +5,7 @@ use consensus::Unavailable;
 use proto::jute::Malformed;
 use proto::jute::frame::InvalidLength;
 use proto::limits::{CLOSE_CONFIRMATION_TIMEOUT, CLOSE_TIMEOUT};
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -87,8 +88,21 @@ impl ConnectionEnd {
 
     /// Returns whether the last reply must reach the client. The socket is then closed gracefully.
     pub(super) const fn needs_graceful_close(&self) -> bool {
-        (self.rejects_session() || matches!(self, Self::ClosedByServer(_)))
-            && !matches!(self, Self::ClosedByServer(CloseReason::SlowReader))
+        (self.rejects_session() || matches!(self, Self::ClosedByServer(_))) && !self.is_slow_client()
+    }
+
+    /// Returns whether the member has ended the connection to free its memory.
+    pub(super) const fn is_slow_client(&self) -> bool {
+        matches!(self, Self::ClosedByServer(CloseReason::SlowReader | CloseReason::Stalled))
+    }
+}
+
+/// Lets the kernel take the last replies of a connection. It can deliver them after the member has
+/// closed the socket or has stopped, also to a client that pauses.
+pub(super) fn lift_unsent_limit(stream: &mut impl ClientStream) {
+    if let Some(socket) = stream.socket() {
+        // If this fails, the socket has no such limit either. 0 selects the system's default.
+        let _ = SockRef::from(&*socket).set_tcp_notsent_lowat(0);
     }
 }
 

@@ -2,10 +2,10 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use bytes::BytesMut;
-use proto::limits::SEND_BUFFER_BYTES_MAX;
+use bytes::{Buf, Bytes};
 use proto::{Event, jute};
 
+use super::connection::Outbox;
 use super::pipeline::Pipeline;
 use crate::session::mailbox::Delivery;
 use crate::stats::{ConnectionTraffic, RequestInfo};
@@ -16,71 +16,60 @@ use crate::stats::{ConnectionTraffic, RequestInfo};
 pub(super) struct OutOfOrder;
 
 /// Encodes missed events until the outbox is full, and leaves the rest in `events`.
-pub(super) fn write_events(
-    out: &mut BytesMut,
-    events: &mut VecDeque<Event>,
-    traffic: &mut ConnectionTraffic,
-) {
-    let (length_before, count_before) = (out.len(), events.len());
-    while out.len() < SEND_BUFFER_BYTES_MAX
-        && let Some(Event { zxid, kind, path }) = events.pop_front()
+pub(super) fn write_events(out: &mut Outbox, events: &mut VecDeque<Event>, traffic: &mut ConnectionTraffic) {
+    let (length_before, count_before) = (out.remaining(), events.len());
+    while out.space() > 0
+        && let Some(event) = events.pop_front()
     {
-        jute::reply::write_event(out, zxid, kind, &path);
-        traffic.event_encoded(zxid.unwrap_or_default(), kind, &path, true);
+        out.push_event(&event);
+        traffic.event_encoded(event.zxid.unwrap_or_default(), event.kind, &event.path, true);
     }
-    traffic.events_sent(count_before - events.len(), out.len() - length_before);
+    traffic.events_sent(count_before - events.len(), out.remaining() - length_before);
 }
 
-/// Encodes a delivery. Returns the bytes of a reply, or 0 for an event.
+/// Adds the frame of a live event.
+pub(super) fn write_event(out: &mut Outbox, frame: &Bytes, traffic: &mut ConnectionTraffic) {
+    out.push_frame(frame);
+    traffic.events_sent(1, frame.len());
+    let body = frame.get(4..).unwrap_or_default();
+    if let Some((zxid, (kind, path))) = jute::reply::read_zxid(body).zip(jute::reply::read_event(body)) {
+        traffic.event_encoded(zxid, kind, path, false);
+    }
+}
+
+/// Encodes a reply, and returns its bytes.
 ///
 /// # Errors
 /// [`OutOfOrder`]: nothing was encoded.
 pub(super) fn write_delivery(
-    out: &mut BytesMut,
+    out: &mut Outbox,
     delivery: Delivery,
     pipeline: &mut Pipeline<RequestInfo>,
     traffic: &mut ConnectionTraffic,
     now: Instant,
 ) -> Result<usize, OutOfOrder> {
-    let length_before = out.len();
-    if matches!(
-        delivery,
-        Delivery::Reply { result: Err(_), .. } | Delivery::WriteReply { result: Err(_), .. }
-    ) {
-        traffic.error_sent();
-    }
-    match delivery {
-        Delivery::Event(frame) => {
-            out.extend_from_slice(&frame);
-            traffic.events_sent(1, frame.len());
-            let body = frame.get(4..).unwrap_or_default();
-            if let Some((zxid, (kind, path))) =
-                jute::reply::read_zxid(body).zip(jute::reply::read_event(body))
-            {
-                traffic.event_encoded(zxid, kind, path, false);
-            }
-            return Ok(0);
-        }
-        Delivery::Reply { xid, zxid, result } => {
-            jute::reply::write_reply(out, xid, zxid, &result);
-            traffic.reply_sent(xid, out.len() - length_before);
-        }
+    let (xid, zxid, result) = match delivery {
+        Delivery::Reply { xid, zxid, result } => (xid, zxid, result),
         Delivery::WriteReply { seq, zxid, result } => {
             let request = pipeline.complete_write(seq).ok_or(OutOfOrder)?;
             traffic.request_answered(request.xid, request.arrived, zxid, now);
-            jute::reply::write_reply(out, request.xid, zxid, &result);
-            traffic.reply_sent(request.xid, out.len() - length_before);
+            (request.xid, zxid, result)
         }
         // The handshake has taken the connect response, and the connection handles the other kinds
         // itself.
         Delivery::Connected(_)
         | Delivery::ConnectRejected
         | Delivery::MissedEvents(_)
-        | Delivery::Chunks(_)
+        | Delivery::Events(_)
         | Delivery::InterleavedReply { .. }
         | Delivery::ReconfigStarted
         | Delivery::LateWatches(_)
         | Delivery::SnapshotInstalled { .. } => return Err(OutOfOrder),
+    };
+    if result.is_err() {
+        traffic.error_sent();
     }
-    Ok(out.len() - length_before)
+    let bytes = out.push_reply(xid, zxid, &result);
+    traffic.reply_sent(xid, bytes);
+    Ok(bytes)
 }

@@ -3,15 +3,16 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use consensus::LogLimiter;
 use futures_util::future::{BoxFuture, OptionFuture};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use proto::limits::{
-    ACCEPT_RETRY_DELAY, ADMIN_REQUEST_TIMEOUT, CONNECT_TIMEOUT, LEADER_WAIT_TIMEOUT, RESERVED_FILES,
+    ACCEPT_RETRY_DELAY, ADMIN_REQUEST_TIMEOUT, CLIENT_RECEIVE_BUFFER_BYTES, CLIENT_UNSENT_BYTES_MAX,
+    CONNECT_TIMEOUT, LEADER_WAIT_TIMEOUT, RESERVED_FILES,
 };
 use rustix::process::{Resource, getrlimit};
+use socket2::SockRef;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -20,7 +21,7 @@ use tokio_util::task::TaskTracker;
 
 use super::accept::IncomingConnection;
 use super::close::{ConnectionEnd, close_socket};
-use super::connection::SMALL_READ_BYTES;
+use super::connection::Inbox;
 use super::refusal_log::RefusalLog;
 use super::stream::{ClientStream, WordStream};
 use super::{accept, tls_handshake};
@@ -141,8 +142,8 @@ impl ClientListener {
             let is_keeper = self.is_keeper;
             tasks.spawn(async move {
                 let _permits = (connection_permit, file_permit);
-                if let Err(error) = stream.set_nodelay(true) {
-                    tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
+                if let Err(error) = set_socket_options(&stream) {
+                    tracing::debug!(%peer, %error, "cannot set the options of a socket");
                 }
                 let end = accept_tls(&context, stream, peer, mode, is_keeper, words).await;
                 match &end {
@@ -155,6 +156,7 @@ impl ClientListener {
                     Err(ConnectionEnd::ClientDisconnected) => {
                         context.metrics.counts.connection_drop_count.inc()
                     }
+                    Err(end) if end.is_slow_client() => context.metrics.slow_clients_closed.inc(),
                     _ => 0,
                 };
                 if let Err(end) = end {
@@ -163,6 +165,13 @@ impl ClientListener {
             });
         }
     }
+}
+
+fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(stream);
+    socket.set_tcp_nodelay(true)?;
+    socket.set_recv_buffer_size(CLIENT_RECEIVE_BUFFER_BYTES)?;
+    socket.set_tcp_notsent_lowat(CLIENT_UNSENT_BYTES_MAX)
 }
 
 /// Performs the TLS handshake if the connection uses TLS, then serves the stream.
@@ -257,8 +266,7 @@ async fn dispatch(
         context.recorder.refused(incoming.peer.ip(), "the member does not serve clients".to_owned());
         return Ok(());
     }
-    let mut inbox = BytesMut::with_capacity(SMALL_READ_BYTES);
-    inbox.extend_from_slice(&first);
+    let inbox = Inbox::new(&context.budget.requests, &first);
     Err(accept::serve_client(context, stream, &incoming, inbox).await)
 }
 

@@ -43,10 +43,11 @@
 //!
 //! # Backpressure
 //!
-//! The loop stops reading from the socket while the pipeline is full, while the client does not
-//! read its replies, or while too many of its watches wait for replication. Events cannot be held
-//! back in this way, so a mailbox that overflows closes the connection. `proto::limits` has the
-//! bounds.
+//! The loop takes up no request while the pipeline is full, while the client does not read its
+//! replies, or while too many of its watches wait for replication. It reads the socket when it has
+//! no whole request left, so a backlog stays with its client. Events cannot be held back in this
+//! way, so a mailbox that overflows closes the connection. The buffers of all connections count in
+//! one [`budget`](crate::budget).
 
 mod accept;
 mod authenticate;

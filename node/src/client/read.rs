@@ -33,6 +33,10 @@ pub(super) fn answer(
     request: LocalRequest,
     out: &mut Vec<Delivery>,
 ) -> ControlFlow<CloseReason> {
+    if !machine.has_history() && (client.catch_up.is_due() || matches!(request, LocalRequest::SetWatches(_)))
+    {
+        return ControlFlow::Break(CloseReason::NoHistory);
+    }
     let mut zxid = machine.last_zxid();
     match &request {
         // Credentials decide which missed events the client may see, so they are answered first.

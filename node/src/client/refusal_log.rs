@@ -37,6 +37,7 @@ impl RefusalLog {
             ConnectionEnd::ClosedByServer(CloseReason::ReplyTooLarge) => Some("Reply too large"),
             ConnectionEnd::ClosedByServer(CloseReason::WatchLimit) => Some("Too many watches"),
             ConnectionEnd::TlsHandshakeFailed(_) => Some("TLS connection failed"),
+            _ if end.is_slow_client() => Some("Closing a slow client, which keeps its session"),
             _ => None,
         };
         match refusal.filter(|refusal| self.0.allows(refusal)) {

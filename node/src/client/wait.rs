@@ -3,7 +3,7 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 
-use bytes::BytesMut;
+use bytes::Buf;
 use consensus::Unavailable;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until};
@@ -15,9 +15,9 @@ pub(super) type ReadIndexFuture = Pin<Box<dyn Future<Output = Result<(), Unavail
 /// Writes as much of the outbox as the stream accepts at once. Flushes if the outbox is empty.
 pub(super) async fn write_or_flush(
     writer: &mut (impl AsyncWrite + Unpin),
-    outbox: &mut BytesMut,
+    outbox: &mut impl Buf,
 ) -> io::Result<()> {
-    if outbox.is_empty() { writer.flush().await } else { writer.write_buf(outbox).await.map(drop) }
+    if outbox.has_remaining() { writer.write_buf(outbox).await.map(drop) } else { writer.flush().await }
 }
 
 /// Waits for the work in flight, and clears it. Waits for ever if there is none.

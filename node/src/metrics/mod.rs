@@ -53,6 +53,8 @@ pub(crate) struct Metrics {
     pub(crate) quota_errors: quota_errors::QuotaErrors,
     /// Replies above `jute.maxbuffer`. The name is our own.
     pub(crate) large_replies: Counter,
+    /// Connections that were closed to free their memory.
+    pub(crate) slow_clients_closed: Counter,
     /// Writes rejected because memory or disk space is short. The name is our own. All members
     /// count those in the log, and each one those that it has kept out of the log.
     pub(crate) writes_rejected: Counter,
@@ -123,6 +125,11 @@ impl Metrics {
                 "corral_large_replies",
                 "Replies larger than jute.maxbuffer, which most clients have as their limit too",
                 &self.large_replies,
+            ),
+            Sample::count(
+                "corral_slow_clients_closed",
+                "Connections closed because their clients held memory and did not keep up",
+                &self.slow_clients_closed,
             ),
             Sample::count(
                 "corral_writes_refused_full",

@@ -95,8 +95,7 @@ impl Authors {
             (_, Outcome::ZnodeExpired) => self.add(Author::Cleanup),
             _ => self.add(Author::Reconfiguration),
         };
-        let time_and_author = at.time.cast_unsigned() << AUTHOR_BITS | number & AUTHOR_MASK;
-        self.stamps.push(Stamp { zxid: at.zxid, time_and_author });
+        self.stamps.push(Stamp::new(at, number));
 
         let deleted = applied.changes.iter().filter(|change| change.kind == ChangeKind::Deleted);
         let deleted = deleted.map(|change| (&change.path, true));
@@ -173,6 +172,10 @@ pub(crate) fn user_names(identities: &[Id]) -> String {
 }
 
 impl Stamp {
+    const fn new(at: Moment, author: u64) -> Self {
+        Self { zxid: at.zxid, time_and_author: at.time.cast_unsigned() << AUTHOR_BITS | author & AUTHOR_MASK }
+    }
+
     const fn moment(&self) -> Moment {
         Moment { zxid: self.zxid, time: (self.time_and_author >> AUTHOR_BITS).cast_signed() }
     }
@@ -200,6 +203,23 @@ impl HeapSize for Arc<Author> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn authors_are_found_after_their_numbers_have_wrapped() {
+        let mut authors = Authors::new(1 << 10);
+        let author = |number| if number % 3 == 0 { Author::Cleanup } else { Author::Reconfiguration };
+        let at = |number| Moment { zxid: Zxid::new(number), time: 7 };
+        for number in 0..AUTHOR_MASK + 4 {
+            let added = authors.add(author(number));
+            authors.stamps.push(Stamp::new(at(number), added));
+        }
+        for number in AUTHOR_MASK - 4..AUTHOR_MASK + 4 {
+            assert_eq!(
+                authors.get(Zxid::new(number)),
+                Some(Transaction { at: at(number), author: Some(author(number)) })
+            );
+        }
+    }
 
     #[test]
     fn user_names_have_no_hash_and_proven_ones_come_first() {

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
 use consensus::{Consensus, LogLimiter, watch_channel};
-use proto::limits::{CONCURRENT_LISTINGS_MAX, ENDING_ITEMS_MAX};
+use proto::limits::{CONCURRENT_BACKUPS_MAX, CONCURRENT_LISTINGS_MAX, ENDING_ITEMS_MAX};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::TRACE_MASK;
-use crate::apply_listener::{ApplyListener, LargeValues};
+use crate::apply_listener::ApplyListener;
 use crate::audit::AuditLog;
 use crate::auth::TicketChecker;
+use crate::budget::ClientBudget;
 use crate::client::connections_max;
 use crate::config::Config;
 use crate::context::ServerContext;
@@ -35,6 +36,7 @@ use crate::watch::WatchManager;
 pub(crate) struct ServerBuilder {
     pub(super) config: Config,
     pub(super) audit: Option<Arc<AuditLog>>,
+    budget: ClientBudget,
     metrics: Arc<Metrics>,
     watches: Arc<WatchManager>,
     registry: Arc<Registry>,
@@ -47,11 +49,18 @@ pub(crate) struct ServerBuilder {
 impl ServerBuilder {
     /// Builds the parts for a configuration.
     pub(crate) fn new(config: Config) -> Self {
+        let budget = ClientBudget::new(config.consensus.state_bytes_max);
+        Self::with_budget(config, budget)
+    }
+
+    /// Does the same with this memory for the buffers of connections.
+    pub(super) fn with_budget(config: Config, budget: ClientBudget) -> Self {
         let metrics = Arc::new(Metrics::default());
         let recorder = Arc::new(Recorder::new(config.recorder_bytes, consensus::wall()));
         Self {
             watches: Arc::new(WatchManager::new(
                 config.consensus.state_bytes_max,
+                budget.events.clone(),
                 metrics.clone(),
                 recorder.clone(),
             )),
@@ -61,6 +70,7 @@ impl ServerBuilder {
             stats: Arc::new(Stats::new(recorder.clone())),
             recorder,
             audit: AuditLog::new(&config, metrics.audit_lines_lost.clone()).map(Arc::new),
+            budget,
             metrics,
             config,
         }
@@ -79,7 +89,6 @@ impl ServerBuilder {
             stats: self.stats.clone(),
             recorder: self.recorder.clone(),
             metrics: self.metrics.clone(),
-            large_values: LargeValues::default(),
             slow_sync_threshold: self.config.slow_sync_threshold,
             unreplicated_watch_log: LogLimiter::default(),
             slow_sync_log: LogLimiter::default(),
@@ -92,8 +101,18 @@ impl ServerBuilder {
         self,
         consensus: Consensus,
     ) -> (Arc<ServerContext>, impl Future<Output = ()> + Send + use<>) {
-        let Self { config, metrics, watches, registry, recent_writers, full_disks, stats, recorder, audit } =
-            self;
+        let Self {
+            config,
+            budget,
+            metrics,
+            watches,
+            registry,
+            recent_writers,
+            full_disks,
+            stats,
+            recorder,
+            audit,
+        } = self;
         let (serving_sender, serving) = watch_channel::channel(Serving::No);
         let monitor = ServingMonitor {
             registry: registry.clone(),
@@ -116,6 +135,7 @@ impl ServerBuilder {
             ticket_checker: TicketChecker::start(&config.auth, metrics.kerberos_unchecked.clone()),
             config,
             consensus,
+            budget,
             watches,
             registry,
             recent_writers,
@@ -129,6 +149,7 @@ impl ServerBuilder {
             serving,
             listing_permits: Arc::new(Semaphore::new(CONCURRENT_LISTINGS_MAX)),
             connection_permits: Arc::new(Semaphore::new(connections_max())),
+            backup_permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS_MAX)),
             last_backup: parking_lot::Mutex::default(),
             failed_sasl_log: LogLimiter::default(),
             rejected_login_log: LogLimiter::default(),

@@ -94,7 +94,6 @@ impl Server {
         TicketChecker::check(&config.auth)?;
         let sockets = bind_client_ports(config, client_tls.clone()).await?;
         let handshake = peer_handshake::configure(config, peer_tls.clone());
-        let bulk_allocation = glibc::heap::BulkAllocation::begin();
         let consensus = Consensus::start(
             config.consensus.clone(),
             handshake,
@@ -103,7 +102,6 @@ impl Server {
         )
         .await
         .context("cannot start consensus")?;
-        drop(bulk_allocation);
         let audit = builder.audit.clone();
         let (context, background_tasks) = builder.build(consensus);
         let (tasks, shutdown) = (TaskTracker::new(), &context.shutdown);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use consensus::{ApplyListener, Consensus};
 use tokio::io::DuplexStream;
 
+use crate::budget::ClientBudget;
 use crate::client::serve_stream;
 use crate::config::Config;
 use crate::context::ServerContext;
@@ -20,6 +21,12 @@ impl SimulatedServerBuilder {
     /// Prepares a member with this configuration.
     pub fn new(config: Config) -> Self {
         Self(ServerBuilder::new(config))
+    }
+
+    /// Prepares a member whose records and buffers overflow within seconds.
+    pub fn with_tiny_stores(config: Config) -> Self {
+        let config = Config { recorder_bytes: 16 << 10, ..config };
+        Self(ServerBuilder::with_budget(config, ClientBudget::with_pool_bytes(6 << 10)))
     }
 
     /// Returns the listener that `consensus` calls after each apply.

@@ -146,6 +146,11 @@ impl WatchReplicator {
         self.queued.len() + self.in_flight.iter().map(|update| update.changes).sum::<usize>()
     }
 
+    /// Returns the estimated memory of those changes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes + self.pending_changes() * size_of::<WatchChange>()
+    }
+
     /// Returns whether the client must wait until some changes are replicated.
     pub(crate) fn is_full(&self) -> bool {
         self.pending_changes() >= PENDING_WATCH_CHANGES_MAX || self.bytes >= PENDING_WATCH_CHANGES_BYTES_MAX

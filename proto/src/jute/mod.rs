@@ -3,10 +3,10 @@
 //! All numbers are big endian. The format is ZooKeeper's Jute.
 
 pub(crate) mod acl;
+pub mod chunked_reply;
 pub mod connect;
 pub mod frame;
 mod keeper;
-pub mod keeper_reply;
 mod multi;
 pub mod read;
 pub mod reply;

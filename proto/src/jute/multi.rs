@@ -113,7 +113,7 @@ pub(super) fn write_failure(out: &mut BytesMut, operations: usize, failed_index:
     header(out, -1, true, -1);
 }
 
-fn error_result(out: &mut BytesMut, code: i32) {
+pub(super) fn error_result(out: &mut BytesMut, code: i32) {
     header(out, -1, false, code);
     out.int(code);
 }

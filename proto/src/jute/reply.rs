@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::read::{Malformed, Reader};
 use super::write::Writer;
-use super::{acl, frame, keeper_reply, multi};
+use super::{acl, chunked_reply, frame, multi};
 use crate::{Acl, Code, EventKind, Id, Names, Reply, Stat, Text, Xid, Zxid};
 
 /// The state in all watch events: connected.
@@ -12,6 +12,9 @@ const SYNC_CONNECTED: i32 = 3;
 
 /// Bytes of the header of a reply.
 pub(super) const HEADER_BYTES: usize = 16;
+
+/// Bytes of the frame of an event, besides its path.
+pub const EVENT_BYTES: usize = 32;
 
 /// Bytes of a stat.
 const STAT_BYTES: usize = 68;
@@ -85,7 +88,7 @@ pub(super) fn write_body(out: &mut BytesMut, reply: &Reply) {
                 out.text(path);
             }
         }
-        Reply::Listing(_) | Reply::KeeperMultiRead(_) => out.extend(keeper_reply::body(reply)),
+        Reply::Listing(_) | Reply::KeeperMultiRead(_) => out.extend(chunked_reply::body(reply).chunks),
         Reply::Count(count) => out.int(*count),
         Reply::NoError => out.int(0),
         Reply::SaslFailed(_) => out.buffer(None),
@@ -100,7 +103,7 @@ pub(super) fn write_body(out: &mut BytesMut, reply: &Reply) {
     }
 }
 
-pub(super) fn write_names(out: &mut BytesMut, names: &Names) {
+fn write_names(out: &mut BytesMut, names: &Names) {
     out.reserve(names.encoded_bytes() + ROOM_FOR_STAT);
     out.count(names.count());
     for part in names.parts() {

@@ -7,6 +7,7 @@
 //! A limit that an operator can set names its configuration key; the value here is its default.
 //! `MAX` is the largest allowed value, unless the entry says otherwise.
 
+mod client_memory;
 mod console;
 mod disk;
 mod liveness;
@@ -15,6 +16,7 @@ mod watches;
 
 use std::time::Duration;
 
+pub use client_memory::*;
 pub use console::*;
 pub use disk::*;
 pub use liveness::*;
@@ -101,10 +103,6 @@ pub const CONCURRENT_WRITES_BYTES_MAX: usize = 128 << 10;
 /// At the limit: the rest takes the lock again, so that a deep pipeline does not delay writes.
 pub const READS_PER_LOCK_MAX: usize = 64;
 
-/// Estimated bytes of the replies to those reads.
-/// At the limit: the rest is answered after these are sent, so that a slow reader costs no memory.
-pub const REPLY_BYTES_PER_LOCK_MAX: usize = 1 << 20;
-
 /// Names of a long list of children that are encoded while the state machine is locked once.
 /// At the limit: the read takes the lock again.
 pub const CHILDREN_PER_LOCK_MAX: usize = 8_192;
@@ -145,22 +143,6 @@ pub const KEEPER_DATA_BYTES_MAX: usize = 1_536 << 20;
 /// Time for which the first clients of Keeper's port wait for the feature level of its writes. A
 /// new ensemble reaches it after a second. On timeout: they are served without these writes.
 pub const KEEPER_LEVEL_TIMEOUT: Duration = Duration::from_secs(2);
-
-// --- client connections: replies and watch events ------------------------------------------------
-
-/// Replies and watch events queued for one connection.
-/// At the limit: the client reads too slowly, and the server disconnects it.
-pub const MAILBOX_DELIVERIES_MAX: usize = 65_536;
-
-/// Bytes of watch events queued for one connection. Connections share the bytes of an event, but a
-/// slow reader may be the last to hold them.
-/// At the limit: the client reads too slowly, and the server disconnects it.
-pub const MAILBOX_EVENT_BYTES_MAX: usize = 32 << 20;
-
-/// Encoded bytes that wait until the socket takes them.
-/// At the limit: the server encodes no more and stops reading the socket. Further replies and
-/// events stay in the connection's queue, which has its own limits.
-pub const SEND_BUFFER_BYTES_MAX: usize = 1 << 20;
 
 // --- client connections: authentication ----------------------------------------------------------
 
@@ -221,8 +203,16 @@ pub const ADMIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// On timeout: the server closes the connection.
 pub const BACKUP_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// Listings of all watches or sessions in memory at once. One takes about 24 bytes for each watch;
-/// the paths are shared with the watch table.
+/// Backups that a member sends at once. Each takes a thread and about 8 MiB.
+/// At the limit: status 429.
+pub const CONCURRENT_BACKUPS_MAX: usize = 4;
+
+/// Bytes of the head of a request, and of what is read or written at once.
+/// At the limit: status 431.
+pub const ADMIN_BUFFER_BYTES_MAX: usize = 128 << 10;
+
+/// Listings of all watches, sessions or connections in memory at once. One takes about 24 bytes for
+/// each watch; the paths are shared with the watch table.
 /// At the limit: the next listing waits.
 pub const CONCURRENT_LISTINGS_MAX: usize = 2;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use consensus::SyncScope;
 use futures_util::future::BoxFuture;
+use proto::limits::LISTING_CHUNK_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::{FourLetterWord, WordAnswer, answer_at_once, answer_word, text};
@@ -44,7 +45,15 @@ async fn write_answer(
     if let Some(text) = answer_at_once(word, &context.config.four_letter_words) {
         return stream.write_all(text.as_bytes()).await;
     }
-    let answer = match answer_word(word, &Report::collect(context)) {
+    let mut answer = answer_word(word, &Report::collect(context));
+    let mut _permit = None;
+    if matches!(&answer, WordAnswer::Text(text) if text.len() > LISTING_CHUNK_BYTES) {
+        // It lists many connections, and each of them may ask for that and never read.
+        drop(answer);
+        _permit = context.listing_permits.acquire().await.ok();
+        answer = answer_word(word, &Report::collect(context));
+    }
+    let answer = match answer {
         WordAnswer::Text(text) => return stream.write_all(text.as_bytes()).await,
         WordAnswer::Action(action, text) => {
             action.perform(context);

@@ -154,7 +154,8 @@ async fn snapshot(
 ) -> Response {
     let json =
         |status: StatusCode, text: String| (status, [(header::CONTENT_TYPE, "application/json")], text);
-    if !allows_backup(context) {
+    let permit = context.backup_permits.clone().try_acquire_owned();
+    if permit.is_err() || !allows_backup(context) {
         let text = commands::failure(name, "Rate limited");
         return json(StatusCode::TOO_MANY_REQUESTS, text).into_response();
     }
@@ -188,7 +189,10 @@ async fn snapshot(
         (header::CONTENT_LENGTH, bytes.to_string()),
     ];
     let mut chunks = backup.stream();
-    let chunks = futures_util::stream::poll_fn(move |cx| chunks.poll_recv(cx));
+    let chunks = futures_util::stream::poll_fn(move |cx| {
+        let _until_sent = &permit;
+        chunks.poll_recv(cx)
+    });
     (headers, content_headers, Body::from_stream(chunks)).into_response()
 }
 

@@ -10,7 +10,8 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use proto::limits::{
-    ACCEPT_RETRY_DELAY, ADMIN_HEAD_TIMEOUT, ADMIN_REQUEST_TIMEOUT, BACKUP_TIMEOUT, LISTEN_BACKLOG,
+    ACCEPT_RETRY_DELAY, ADMIN_BUFFER_BYTES_MAX, ADMIN_HEAD_TIMEOUT, ADMIN_REQUEST_TIMEOUT, BACKUP_TIMEOUT,
+    LISTEN_BACKLOG,
 };
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
@@ -122,7 +123,10 @@ async fn serve(stream: HttpStream, caller: Caller, routes: Router, slot: Slot, s
     };
     let routes = routes.layer(middleware::map_request(begin_answer));
     let service = TowerToHyperService::new(routes.layer(Extension(caller)).layer(Extension(slot.clone())));
-    let connection = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
+    let connection = http1::Builder::new()
+        .keep_alive(false)
+        .max_buf_size(ADMIN_BUFFER_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     let limits = [
         (Stage::Waiting, ADMIN_HEAD_TIMEOUT),

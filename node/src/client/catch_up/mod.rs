@@ -32,6 +32,7 @@ use proto::request::SetWatches;
 use proto::{Event, ZnodePath, Zxid};
 
 use super::client_state::ClientState;
+use crate::budget::Account;
 use crate::metrics::CatchUpCause;
 use crate::recorder::connections::NoticeKind;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
@@ -58,6 +59,9 @@ pub(super) fn catch_up(consensus: &Consensus, client: &mut ClientState, mailbox:
         }
     };
     consensus.read(|machine| {
+        if !machine.has_history() {
+            return mailbox.close(CloseReason::NoHistory);
+        }
         let mut events = Vec::new();
         send(machine, client, &mut events);
         mailbox.extend(events);
@@ -87,6 +91,8 @@ pub(super) struct CatchUpState {
     /// The same events after the client has set a new watch. They still deduplicate the events of
     /// late watches and of lists from the reconnect, until the client removes a persistent watch.
     delivered_to_old_watches: Option<DeliveredEvents>,
+    /// Counts what lists have added to those two, beyond the entries of watches that still wait.
+    account: Account,
 }
 
 /// How far a client has come after its connect response.
@@ -103,7 +109,12 @@ enum Phase {
 impl CatchUpState {
     /// Creates the state of a connection whose client has named `client_zxid` in its connect
     /// request, and has sent nothing else.
-    pub(super) fn new(has_reconnected: bool, client_zxid: Zxid, infers_delivery: bool) -> Self {
+    pub(super) fn new(
+        has_reconnected: bool,
+        client_zxid: Zxid,
+        infers_delivery: bool,
+        account: Account,
+    ) -> Self {
         Self {
             has_reconnected,
             phase: if has_reconnected { Phase::LoggingIn } else { Phase::Done },
@@ -115,6 +126,7 @@ impl CatchUpState {
             granted_bytes: None,
             delivered: DeliveredEvents::default(),
             delivered_to_old_watches: None,
+            account,
         }
     }
 
@@ -126,6 +138,11 @@ impl CatchUpState {
     /// Returns the last zxid that the client named in its connect request.
     pub(super) const fn client_zxid(&self) -> Zxid {
         self.client_zxid
+    }
+
+    /// Returns whether the next request may cause missed events, whatever it is.
+    pub(super) const fn is_due(&self) -> bool {
+        !matches!(self.phase, Phase::Done)
     }
 
     /// Returns whether all missed events have entered the mailbox.
@@ -234,6 +251,10 @@ pub(super) fn restore_watches(
         watch_replicator.record(path, kind, zxid, true);
     });
     send_events_of_late_watches(machine, client, out);
+    let state = &mut client.catch_up;
+    let recorded =
+        state.delivered.bytes() + state.delivered_to_old_watches.as_ref().map_or(0, DeliveredEvents::bytes);
+    state.account.set(recorded.saturating_sub(client.watcher.bytes() as usize));
     // The client takes the zxid of a reply as seen. If the connection broke now, the client would
     // send its remaining lists with this zxid, and would lose the events that those watches missed
     // before it. So the reply does not exceed the zxid that the client named.
@@ -250,7 +271,7 @@ fn may_restore(machine: &Machine, client: &mut ClientState, watches: &SetWatches
     state.listed_bytes += listed.map(|path| unshared_bytes(path)).sum::<u64>();
     // Computed once, because the listed watches are replicated too.
     let granted = || machine.watches_of(client.session, None).map(|(path, _)| unshared_bytes(path)).sum();
-    client.watcher.may_restore()
+    (client.watcher.may_restore() && !state.account.exhausts_pool())
         || state.listed_bytes <= *state.granted_bytes.get_or_insert_with(granted) + CONNECTION_WATCH_BYTES_MIN
 }
 

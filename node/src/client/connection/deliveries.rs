@@ -1,8 +1,7 @@
 //! Encodes the deliveries of the mailbox, and applies the notices among them.
-use bytes::{Bytes, BytesMut};
-use proto::jute::keeper_reply;
+use bytes::Buf;
 use proto::jute::reply::read_zxid;
-use proto::limits::{CLOSE_TIMEOUT, SEND_BUFFER_BYTES_MAX, SOCKET_READ_BYTES_MAX};
+use proto::limits::CLOSE_TIMEOUT;
 use proto::request::Dialect;
 use tokio::time::Instant;
 
@@ -11,6 +10,7 @@ use crate::client::catch_up::Due;
 use crate::client::close::ConnectionEnd;
 use crate::client::encode;
 use crate::client::read::count_read;
+use crate::session::event_block::Events;
 use crate::session::mailbox::{CloseReason, Delivery};
 
 impl Connection<'_> {
@@ -20,11 +20,14 @@ impl Connection<'_> {
         let mut more = false;
         let mut reason = self.take_deliveries(&mut more);
         let now = std::time::Instant::now();
-        while self.outbox.len() < SEND_BUFFER_BYTES_MAX {
+        loop {
             if self.taken.is_empty() {
                 // Deliveries that arrived while earlier ones were left over woke no task, so they
-                // are taken here.
+                // are taken here. That also releases the memory of the earlier ones.
                 reason = self.take_deliveries(&mut more);
+            }
+            if self.outbox.space() == 0 {
+                break;
             }
             if self.must_hold_next(may_answer, reason) {
                 // A closed connection does not wait: its client sees a connection loss.
@@ -40,31 +43,8 @@ impl Connection<'_> {
                     }
                     continue;
                 }
-                Delivery::Event(ref frame) => {
-                    // The client takes the zxid of a reply as seen, and would not ask for this
-                    // event again. Only a read-only session may have seen more than this member.
-                    debug_assert!(
-                        self.is_local
-                            || frame.get(4..).and_then(read_zxid) > Some(self.delivery_ack.last_reply()),
-                        "an event follows a reply that shows its change"
-                    );
-                    self.delivery_ack.event_encoded();
-                }
-                Delivery::Reply { xid, zxid, result: Ok(ref reply) }
-                    if let Some(chunks) = keeper_reply::chunks(xid, zxid, reply) =>
-                {
-                    self.delivery_ack.reply_encoded(zxid);
-                    self.traffic.reply_sent(xid, chunks.iter().map(Bytes::len).sum());
-                    self.taken.push_front(Delivery::Chunks(chunks));
-                    continue;
-                }
-                Delivery::Chunks(mut chunks) => {
-                    let Some(chunk) = chunks.front_mut() else { continue };
-                    self.outbox.extend_from_slice(&chunk.split_to(chunk.len().min(SEND_BUFFER_BYTES_MAX)));
-                    chunks.pop_front_if(|chunk| chunk.is_empty());
-                    if !chunks.is_empty() {
-                        self.taken.push_front(Delivery::Chunks(chunks));
-                    }
+                Delivery::Events(events) => {
+                    self.encode_events(events);
                     continue;
                 }
                 Delivery::Reply { zxid, .. } | Delivery::WriteReply { zxid, .. } => {
@@ -131,6 +111,25 @@ impl Connection<'_> {
         }
     }
 
+    /// Encodes live events until the outbox is full, and puts the rest back.
+    fn encode_events(&mut self, mut events: Events) {
+        self.delivery_ack.event_encoded();
+        while self.outbox.space() > 0
+            && let Some(frame) = events.pop()
+        {
+            // The client takes the zxid of a reply as seen, and would not ask for this event again.
+            // Only a read-only session may have seen more than this member.
+            debug_assert!(
+                self.is_local || frame.get(4..).and_then(read_zxid) > Some(self.delivery_ack.last_reply()),
+                "an event follows a reply that shows its change"
+            );
+            encode::write_event(&mut self.outbox, frame, &mut self.traffic);
+        }
+        if !events.is_empty() {
+            self.taken.push_front(Delivery::Events(events));
+        }
+    }
+
     /// Takes from the mailbox, and returns the reason if it is closed. Sets `more` if that has
     /// released a request.
     fn take_deliveries(&mut self, more: &mut bool) -> Option<CloseReason> {
@@ -164,14 +163,7 @@ impl Connection<'_> {
 
     /// Returns whether the socket has accepted all encoded data.
     pub(super) fn is_all_sent(&self) -> bool {
-        self.outbox.is_empty() && !self.needs_flush
-    }
-
-    /// Frees the memory of a large reply after it was sent.
-    pub(super) fn free_outbox(&mut self) {
-        if self.outbox.is_empty() && self.outbox.capacity() > SOCKET_READ_BYTES_MAX {
-            self.outbox = BytesMut::new();
-        }
+        !self.outbox.has_remaining() && !self.needs_flush
     }
 
     pub(super) fn close_reason(&mut self) -> ConnectionEnd {

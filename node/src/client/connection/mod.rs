@@ -5,6 +5,10 @@
 //! thread.
 
 mod deliveries;
+mod inbox;
+mod outbox;
+mod progress;
+mod reply_turn;
 mod requests;
 mod session_end;
 mod shutdown;
@@ -12,13 +16,12 @@ mod socket;
 mod watch_updates;
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use futures_util::future::BoxFuture;
-use proto::limits::{SEND_BUFFER_BYTES_MAX, SOCKET_READ_BYTES_MAX};
+use proto::limits::{CONNECTION_ALLOWANCE_BYTES, READ_AHEAD_BYTES_MAX, SOCKET_READ_BYTES_MAX};
 use proto::request::Dialect;
 use proto::{Attachment, Zxid};
 use tokio::io::AsyncReadExt;
@@ -26,7 +29,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::authenticate::SaslOutcome;
 use super::client_state::ClientState;
-use super::close::ConnectionEnd;
+use super::close::{ConnectionEnd, lift_unsent_limit};
 use super::delivery_ack::DeliveryAck;
 use super::pipeline::Pipeline;
 use super::request_permits::RequestPermits;
@@ -39,10 +42,11 @@ use crate::session::ConnectionSlot;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
 use crate::stats::{self, ConnectionTraffic};
 use crate::watch::UpdatePace;
+pub(super) use inbox::{Inbox, Next};
+pub(super) use outbox::Outbox;
+use progress::Progress;
+use requests::Intake;
 use session_end::EndTurn;
-
-/// Size of the read buffer of a client that sends little. An idle connection keeps this much.
-pub(super) const SMALL_READ_BYTES: usize = 1 << 10;
 
 /// How long the server reads the last requests of a broken connection. Data that has arrived is
 /// available at once.
@@ -66,10 +70,14 @@ pub(super) struct ConnectedClient {
 /// What the loop waits for after a pass.
 #[derive(Clone, Copy)]
 struct Pass {
+    /// When the pass began.
+    now: Instant,
     /// Whether requests may be decoded and started.
     accepts_requests: bool,
     /// Whether the socket is read. If not, the client's own buffers fill, and it must wait.
     reads: bool,
+    /// Whether the server would take up the next request. If not, it holds the client back.
+    awaits_request: bool,
     /// Whether another pass can do more without any event.
     has_more_work: bool,
     /// Whether the connection ends after its last reply, because the member stops or is drained.
@@ -95,12 +103,10 @@ pub(super) struct Connection<'a> {
     taken: VecDeque<Delivery>,
     /// Replies on their way to the mailbox. Empty between two passes.
     replies: Vec<Delivery>,
-    /// When the client last sent data.
-    last_read: Instant,
-    /// The memory to reserve for the next read.
-    read_bytes: usize,
-    /// Encoded bytes that the socket has not accepted yet.
-    outbox: BytesMut,
+    /// When the client last counted as alive.
+    touched_at: Instant,
+    progress: Progress,
+    outbox: Outbox,
     /// Whether the stream may buffer data that it took from the outbox: see
     /// [`ClientStream::NEEDS_FLUSH`].
     needs_flush: bool,
@@ -110,6 +116,8 @@ pub(super) struct Connection<'a> {
     end_turn: EndTurn,
     /// The deadline for sending the last deliveries before the server closes the connection.
     close_deadline: Option<Instant>,
+    /// Whether the connection has begun to send its last deliveries.
+    is_ending: bool,
     delivery_ack: DeliveryAck,
     /// After an orderly close: the zxid up to which the mailbox has received all events.
     final_zxid: Option<Zxid>,
@@ -147,14 +155,15 @@ impl<'a> Connection<'a> {
             mailbox,
             taken,
             replies: Vec::new(),
-            last_read: Instant::now(),
-            read_bytes: SMALL_READ_BYTES,
-            outbox,
+            touched_at: Instant::now(),
+            progress: Progress::default(),
+            outbox: Outbox::new(&context.budget.replies, outbox),
             needs_flush: false,
             read_index: None,
             token_check: None,
             end_turn: EndTurn::None,
             close_deadline: None,
+            is_ending: false,
             delivery_ack,
             final_zxid: None,
             watch_pace: UpdatePace::new(Instant::now()),
@@ -168,23 +177,24 @@ impl<'a> Connection<'a> {
     }
 
     /// Serves the client until its connection ends.
-    pub(super) async fn serve(
-        mut self,
-        stream: &mut impl ClientStream,
-        inbox: &mut BytesMut,
-    ) -> ConnectionEnd {
-        let end = match self.run(stream, inbox).await {
-            Ok(never) => match never {},
-            Err(end) => end,
+    pub(super) async fn serve(mut self, stream: &mut impl ClientStream, mut inbox: Inbox) -> ConnectionEnd {
+        // The connect request is answered.
+        inbox.release_answered(0, 0);
+        let end = loop {
+            match self.run(stream, &mut inbox).await {
+                Ok(()) => lift_unsent_limit(stream),
+                Err(end) => break end,
+            }
         };
+        self.outbox.clear();
         self.traffic.set_end(end.cause(), end.to_string());
         if matches!(end, ConnectionEnd::Socket(_) | ConnectionEnd::ClientDisconnected) {
             // A failed write ends the loop before it has read the client's last requests.
-            inbox.reserve(SOCKET_READ_BYTES_MAX);
-            while self.queue_requests(inbox).is_ok()
-                && self.may_accept_requests()
-                && let Ok(Ok(1..)) = timeout(FINAL_READ_WAIT, stream.read_buf(inbox)).await
-            {}
+            while let Ok(Intake::NeedsData) = self.queue_requests(&mut inbox)
+                && inbox.make_room(SOCKET_READ_BYTES_MAX)
+                && let Ok(Ok(1..)) = timeout(FINAL_READ_WAIT, stream.read_buf(&mut inbox.buffer)).await
+            {
+            }
             self.propose_final_writes();
         } else if self.end_turn.is_waiting() {
             self.propose_final_writes();
@@ -193,6 +203,7 @@ impl<'a> Connection<'a> {
         // Every reply that the client received also confirmed its watches, on whichever member it
         // continues.
         self.replicate_all_watches();
+        self.context.consensus.keep_until_applied(inbox.into_charge());
         if matches!(end, ConnectionEnd::ClosedByServer(CloseReason::Shutdown | CloseReason::Drained)) {
             // Boxed, because its buffer would enlarge the task of every connection.
             Box::pin(self.confirm_delivery(stream)).await;
@@ -203,22 +214,21 @@ impl<'a> Connection<'a> {
 
     /// The way of a request: it is read from the socket, decoded and started. Its reply comes
     /// through the mailbox, is encoded, and is written to the socket.
-    async fn run<W: ClientStream>(
-        &mut self,
-        stream: &mut W,
-        inbox: &mut BytesMut,
-    ) -> Result<Infallible, ConnectionEnd> {
+    ///
+    /// Returns `Ok` once, when the connection begins to end, to give the socket to the caller.
+    async fn run<W: ClientStream>(&mut self, stream: &mut W, inbox: &mut Inbox) -> Result<(), ConnectionEnd> {
         // Each look at a token takes its lock, which all connections would share.
         let shutdown = self.context.shutdown.child_token();
         let (mut reader, mut writer) = stream.split_halves();
-        // One timer serves the lease, the idle timeout and watch updates. It is moved only when it
-        // is too late or has fired, because deadlines move with each request.
+        // One timer serves all deadlines. It is moved only when it is too late or has fired,
+        // because deadlines move with each request.
         let timer = sleep_until(self.idle_at());
         tokio::pin!(timer);
         loop {
             let pass = self.advance(inbox, shutdown.is_cancelled() || self.mailbox.is_asked_to_leave())?;
-            if pass.reads {
-                self.reserve_inbox(inbox);
+            if !self.is_ending && (pass.is_shutting_down || self.close_deadline.is_some()) {
+                self.is_ending = true;
+                return Ok(());
             }
             let wake_at = self.wake_at(pass);
             if wake_at < timer.deadline() {
@@ -226,7 +236,9 @@ impl<'a> Connection<'a> {
             }
             // A connection that always has work must still let the other tasks of its thread run.
             tokio::task::consume_budget().await;
-            let unsent_bytes = self.outbox.len();
+            let unsent_bytes = self.outbox.remaining();
+            let request_turn = inbox.account.turn_may_be_due();
+            let reply_turn = self.outbox.account.turn_may_be_due();
             tokio::select! {
                 // Writing comes first, because it frees the memory that reading takes.
                 biased;
@@ -244,11 +256,13 @@ impl<'a> Connection<'a> {
                     self.pipeline.token_checked(outcome);
                 }
                 () = self.end_turn.granted() => self.propose_final_writes(),
-                read = reader.read_buf(inbox), if pass.reads => self.on_read(read?, inbox)?,
+                () = request_turn => {}
+                () = reply_turn => {}
+                read = reader.read_buf(&mut inbox.buffer), if pass.reads => self.on_read(read?, inbox)?,
                 () = std::future::ready(()), if pass.has_more_work => {}
                 // After the read, so that data which arrived while the server was not reading
                 // counts as a sign of life.
-                () = &mut timer, if self.close_deadline.is_none() => timer.as_mut().reset(self.on_timer(pass)?),
+                () = &mut timer, if self.close_deadline.is_none() => timer.as_mut().reset(self.on_timer(pass, inbox)?),
                 () = sleep_until_some(self.permits.retry_at().map(Instant::from_std)), if pass.accepts_requests => {}
                 () = sleep_until_some(self.close_deadline) => return Err(self.close_reason()),
                 () = shutdown.cancelled(), if !pass.is_shutting_down => {}
@@ -257,18 +271,19 @@ impl<'a> Connection<'a> {
     }
 
     /// Moves each request as far as it can go without waiting.
-    fn advance(&mut self, inbox: &mut BytesMut, is_shutting_down: bool) -> Result<Pass, ConnectionEnd> {
+    fn advance(&mut self, inbox: &mut Inbox, is_shutting_down: bool) -> Result<Pass, ConnectionEnd> {
+        let now = Instant::now();
         // Backpressure: a client that does not read its replies gets no further ones.
-        let is_within_reply = matches!(self.taken.front(), Some(Delivery::Chunks(_)));
-        let outbox_has_space = self.outbox.len() < SEND_BUFFER_BYTES_MAX && !is_within_reply;
-        let accepts_requests =
-            outbox_has_space && self.close_deadline.is_none() && !self.client.watch_replicator.is_full();
+        self.outbox.begin_pass();
+        let outbox_has_space = self.outbox.space() > 0;
+        let waited_for_watches = self.waits_for_watches(inbox);
+        let accepts_requests = outbox_has_space && self.close_deadline.is_none() && !waited_for_watches;
 
         // 1. Decode the received frames into the pipeline.
-        let pipeline_was_full = accepts_requests && self.queue_requests(inbox)?;
+        let intake = if accepts_requests { self.queue_requests(inbox)? } else { Intake::Paused };
 
         // 2. Propose writes and answer reads, but only while the session is known to live.
-        let may_answer = self.check_lease();
+        let may_answer = self.check_lease(now);
         let may_start_more = accepts_requests && may_answer && self.start_requests()?;
         if is_shutting_down && !may_start_more && self.has_answered_all() {
             self.close_mailbox_for_shutdown();
@@ -283,13 +298,51 @@ impl<'a> Connection<'a> {
         // The capacity depends on the published number of requests, and on the released permits.
         self.publish_statistics(outbox_has_space);
         self.permits.release_completed(&self.pipeline);
+        let has_freed_memory = self.release_memory(inbox);
         let has_capacity = self.may_accept_requests();
-        Ok(Pass {
+        let may_decode_more = match intake {
+            Intake::NeedsData => false,
+            Intake::PipelineFull => has_capacity,
+            Intake::NeedsMemory => has_freed_memory,
+            Intake::Paused => waited_for_watches && !self.waits_for_watches(inbox),
+        };
+
+        // 5. Read only if no whole request waits, or if the client may be blocked in a write.
+        let is_open = !is_shutting_down && self.close_deadline.is_none();
+        let awaits_request =
+            is_open && (inbox.is_within_frame() || (intake == Intake::NeedsData && has_capacity));
+        let reads_ahead = is_open && self.outbox.space() == 0;
+        let pass = Pass {
+            now,
             accepts_requests,
-            reads: accepts_requests && has_capacity && !is_shutting_down,
-            has_more_work: may_start_more || has_released_requests || (pipeline_was_full && has_capacity),
+            reads: (awaits_request || reads_ahead) && inbox.make_room(READ_AHEAD_BYTES_MAX),
+            awaits_request,
+            has_more_work: may_start_more || has_released_requests || may_decode_more,
             is_shutting_down,
-        })
+        };
+        self.progress.update(inbox.is_within_frame() || !self.is_all_sent(), now);
+        if self.next_touch_at(pass).is_some_and(|due| due <= now) {
+            self.touch();
+        }
+        Ok(pass)
+    }
+
+    /// Whether so many of the client's watches wait for replication that it may set no more.
+    fn waits_for_watches(&self, inbox: &Inbox) -> bool {
+        let replicator = &self.client.watch_replicator;
+        replicator.is_full()
+            || (replicator.memory_bytes() > CONNECTION_ALLOWANCE_BYTES && !inbox.account.may_grow(0))
+    }
+
+    /// Brings the connection's accounts up to date. Returns whether a request has left them.
+    fn release_memory(&mut self, inbox: &mut Inbox) -> bool {
+        self.pipeline.shrink();
+        self.outbox.update_account(self.pipeline.interleaved_reply_bytes());
+        self.outbox.account.end_pass();
+        inbox.account.end_pass();
+        // The reply to a multi takes no turn, so its request counts until it is sent.
+        let unanswered = self.pipeline.len() + usize::from(self.outbox.has_large_message());
+        inbox.release_answered(unanswered, self.client.watch_replicator.memory_bytes())
     }
 
     fn publish_statistics(&mut self, outbox_has_space: bool) {
@@ -306,8 +359,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Returns whether requests may be answered. Closes the connection if the lease is lost.
-    fn check_lease(&mut self) -> bool {
-        let now = Instant::now();
+    fn check_lease(&mut self, now: Instant) -> bool {
         // No leader can end a session that exists on this member only.
         let confirmed_at = if self.is_local { now } else { self.context.consensus.sessions_confirmed_at() };
         let lease = self.lease.check(now, confirmed_at);

@@ -1,15 +1,16 @@
 //! Starts the client's requests: proposes writes, and answers reads.
 use std::ops::ControlFlow;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use consensus::Proposal;
 use machine::Machine;
 use proto::jute::{Malformed, frame, request};
-use proto::limits::{CHILDREN_PER_LOCK_MAX, READS_PER_LOCK_MAX, REPLY_BYTES_PER_LOCK_MAX};
+use proto::limits::{CHILDREN_PER_LOCK_MAX, READS_PER_LOCK_MAX};
 use proto::request::{Dialect, WatcherType};
 use proto::{Code, OpCode, Seq, Text};
 
-use super::Connection;
+use super::outbox::SMALL_SEND_BYTES;
+use super::{Connection, Inbox, Next, reply_turn};
 use crate::client::authenticate::check_sasl_token;
 use crate::client::catch_up::{Due, catch_up};
 use crate::client::close::ConnectionEnd;
@@ -25,11 +26,22 @@ use crate::throttle::limit_error;
 /// Writes for each one whose wait at the connection is measured.
 const WRITES_PER_SAMPLE: u64 = 16;
 
+/// Why no further request was decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Intake {
+    /// The inbox has no whole frame.
+    NeedsData,
+    /// The budget has no room for the next frame.
+    NeedsMemory,
+    /// This connection, or all together, have too many unanswered requests.
+    PipelineFull,
+    /// The connection accepts no requests at present.
+    Paused,
+}
+
 impl Connection<'_> {
-    /// Parses the received frames and queues their requests. Returns whether it stopped because the
-    /// pipeline is full. Then more frames may be in `inbox`, although the socket reports nothing
-    /// new.
-    pub(super) fn queue_requests(&mut self, inbox: &mut BytesMut) -> Result<bool, ConnectionEnd> {
+    /// Parses the received frames and queues their requests.
+    pub(super) fn queue_requests(&mut self, inbox: &mut Inbox) -> Result<Intake, ConnectionEnd> {
         let now = std::time::Instant::now();
         let bytes_max = self.context.config.clients.frame_bytes;
         let frame_bytes_max = match self.dialect {
@@ -37,11 +49,13 @@ impl Connection<'_> {
             Dialect::Keeper { request_bytes_max, .. } => request_bytes_max,
         };
         while self.may_accept_requests() {
-            if let Some(bytes) = frame::next_length(inbox) {
+            if let Some(bytes) = frame::next_length(&inbox.buffer) {
                 self.permits.acquire_large(bytes, &self.context.metrics)?;
             }
-            let Some(frame) = frame::take(inbox, frame_bytes_max)? else {
-                return Ok(false);
+            let frame = match inbox.next_request(frame_bytes_max)? {
+                Next::Frame(frame) => frame,
+                Next::Incomplete => return Ok(Intake::NeedsData),
+                Next::HeldBack => return Ok(Intake::NeedsMemory),
             };
             let bytes = frame.len();
             self.traffic.packet_received(bytes);
@@ -60,7 +74,7 @@ impl Connection<'_> {
                 });
             }
         }
-        Ok(true)
+        Ok(Intake::PipelineFull)
     }
 
     /// Starts the requests that the pipeline allows, with at most one read lock on the replica.
@@ -82,6 +96,12 @@ impl Connection<'_> {
                 break;
             }
             let first = self.pipeline.first_queued();
+            if first.is_some()
+                && self.client.catch_up.is_due()
+                && !reply_turn::may_catch_up(&mut self.outbox.account)
+            {
+                break;
+            }
             match self.pipeline.next_step() {
                 None if self.interleave_reads() => {}
                 None => break,
@@ -109,10 +129,7 @@ impl Connection<'_> {
                         (self.client.address.clone(), std::mem::take(&mut self.client.sasl));
                     self.token_check = Some(Box::pin(check_sasl_token(self.context, peer, exchange, token)));
                 }
-                Some(Step::AnswerLocal) => {
-                    self.answer_local_requests();
-                    return Ok(true);
-                }
+                Some(Step::AnswerLocal) => return Ok(self.answer_local_requests()),
             }
         }
         Ok(false)
@@ -120,10 +137,15 @@ impl Connection<'_> {
 
     /// Leaves the reads before the next write to apply. Returns whether that write may start now.
     fn interleave_reads(&mut self) -> bool {
-        let Self { context, client, pipeline, mailbox, .. } = self;
+        let Self { context, client, pipeline, mailbox, outbox, .. } = self;
         let Some(count) = pipeline.reads_before_write() else { return false };
         let watcher = client.watcher.id();
-        let hand_over = |after, reads| mailbox.leave_to_apply(WaitingReads { after, reads, watcher });
+        let expected_bytes = pipeline.interleaved_reply_bytes();
+        outbox.update_account(expected_bytes);
+        let hand_over = |after, reads, bytes| {
+            (expected_bytes + bytes <= SMALL_SEND_BYTES || outbox.account.may_grow(bytes))
+                && mailbox.leave_to_apply(WaitingReads { after, reads, watcher })
+        };
         context
             .consensus
             .read(|machine| pipeline.interleave(count, |read| machine.estimate_reply(read), hand_over))
@@ -165,8 +187,16 @@ impl Connection<'_> {
         });
     }
 
-    fn answer_local_requests(&mut self) {
-        let Self { context, client, pipeline, mailbox, replies, traffic, preparing_passes, .. } = self;
+    /// Answers requests until their replies fill the outbox. Returns false if the next one must
+    /// wait for the socket or for its turn.
+    fn answer_local_requests(&mut self) -> bool {
+        let Self { context, client, pipeline, mailbox, outbox, replies, traffic, preparing_passes, .. } =
+            self;
+        let space = outbox.space().saturating_sub(mailbox.reply_bytes());
+        if space == 0 {
+            return false;
+        }
+        let mut may_go_on = true;
         let now = std::time::Instant::now();
         let (mut reply_bytes, mut measured) = (0, 0);
         context.consensus.read(|machine| {
@@ -183,6 +213,12 @@ impl Connection<'_> {
                     *preparing_passes += 1;
                     break;
                 }
+                // A catch-up that is due has had its turn.
+                may_go_on = client.catch_up.is_due()
+                    || reply_turn::may_answer(machine, client, pipeline.first_local(), &mut outbox.account);
+                if !may_go_on {
+                    break;
+                }
                 *preparing_passes = 0;
                 let Some((info, request)) = pipeline.take_local_request() else { break };
                 let is_long = request.is_expensive();
@@ -197,7 +233,7 @@ impl Connection<'_> {
                     mailbox.close(reason);
                     return;
                 }
-                if reply_bytes >= REPLY_BYTES_PER_LOCK_MAX || is_long {
+                if reply_bytes >= space || is_long {
                     break;
                 }
             }
@@ -206,6 +242,7 @@ impl Connection<'_> {
             client.register_watches(machine);
             mailbox.extend(replies.drain(..));
         });
+        may_go_on
     }
 
     /// Proposes the last writes of a client that closed its session and disconnected. Some clients

@@ -1,26 +1,32 @@
 //! Handles the events of a connection's socket and timer, which show whether its client is alive.
-use bytes::BytesMut;
-use proto::limits::SOCKET_READ_BYTES_MAX;
+//!
+//! The pings of a client that the server holds back wait behind its other requests. So such a
+//! client counts as alive, unless it stops reading.
+use bytes::Buf;
+use proto::limits::CLIENT_PROGRESS_TIMEOUT;
 use tokio::time::Instant;
 
-use super::{Connection, Pass, SMALL_READ_BYTES};
+use super::{Connection, Inbox, Pass};
 use crate::client::close::ConnectionEnd;
 use crate::client::stream::ClientStream;
+use crate::session::mailbox::CloseReason;
+
+/// How often the session of a client that is held back is touched, in each timeout.
+const TOUCHES_PER_TIMEOUT: u32 = 8;
 
 impl Connection<'_> {
     /// The socket has added `bytes` to `inbox`.
-    pub(super) fn on_read(&mut self, bytes: usize, inbox: &BytesMut) -> Result<(), ConnectionEnd> {
+    pub(super) fn on_read(&mut self, bytes: usize, inbox: &mut Inbox) -> Result<(), ConnectionEnd> {
         if bytes == 0 {
             return Err(ConnectionEnd::ClientDisconnected);
         }
-        self.last_read = Instant::now();
+        self.progress.add(bytes);
         self.touch();
         // A client that fills the buffer has more to send, and that may be of any age.
-        let is_filled = inbox.len() == inbox.capacity();
-        if !is_filled && let Some(zxid) = self.delivery_ack.request_read(self.last_read.into_std()) {
+        let is_filled = inbox.record_read(bytes);
+        if !is_filled && let Some(zxid) = self.delivery_ack.request_read(self.touched_at.into_std()) {
             self.client.watch_replicator.events_received(zxid);
         }
-        self.read_bytes = if is_filled { SOCKET_READ_BYTES_MAX } else { SMALL_READ_BYTES };
         Ok(())
     }
 
@@ -28,57 +34,60 @@ impl Connection<'_> {
     pub(super) fn on_written<W: ClientStream>(&mut self, unsent_bytes: usize, pass: Pass) {
         // A stream may buffer what was written last, until a flush succeeds.
         self.needs_flush = W::NEEDS_FLUSH && unsent_bytes > 0;
-        let sent_bytes = unsent_bytes - self.outbox.len();
+        let sent_bytes = unsent_bytes - self.outbox.remaining();
+        self.progress.add(sent_bytes);
         self.delivery_ack.sent(Instant::now().into_std(), sent_bytes, self.is_all_sent());
         if self.is_all_sent() {
             self.traffic.all_sent();
         }
-        self.free_outbox();
-        if !pass.accepts_requests && self.close_deadline.is_none() {
-            // The server does not read from this client now, but a client that accepts data is
-            // alive.
+        if !pass.awaits_request && self.close_deadline.is_none() {
             self.touch();
         }
     }
 
     /// The timer has fired. Returns its next deadline, which the next pass may shorten.
-    pub(super) fn on_timer(&self, pass: Pass) -> Result<Instant, ConnectionEnd> {
+    pub(super) fn on_timer(&self, pass: Pass, inbox: &Inbox) -> Result<Instant, ConnectionEnd> {
         let now = Instant::now();
-        if pass.reads && self.idle_at() <= now {
+        if pass.awaits_request && self.idle_at() <= now {
             return Err(ConnectionEnd::SessionTimeout);
+        }
+        let exhausts_budget = || {
+            inbox.account.exhausts_pool() || self.outbox.exhausts_budget() || self.mailbox.exhausts_budget()
+        };
+        if self.progress.stalls_at().is_some_and(|at| at <= now) && exhausts_budget() {
+            return Err(ConnectionEnd::ClosedByServer(CloseReason::Stalled));
         }
         Ok(now + self.timeout)
     }
 
-    /// The time at which the timer must fire. A client whose socket is not read cannot be idle.
+    /// The time at which the timer must fire. A client that is held back cannot be idle.
     pub(super) fn wake_at(&self, pass: Pass) -> Instant {
-        let deadlines = pass.reads.then(|| self.idle_at()).into_iter().chain(self.watch_update_at);
-        deadlines.fold(self.lease.check_at(), Instant::min)
+        let idle_at = pass.awaits_request.then(|| self.idle_at());
+        // A stalled client stays until its memory is needed, so that check repeats.
+        let stall_check_at =
+            self.progress.stalls_at().map(|at| at.max(pass.now + CLIENT_PROGRESS_TIMEOUT / 4));
+        let deadlines = [idle_at, stall_check_at, self.next_touch_at(pass), self.watch_update_at];
+        deadlines.into_iter().flatten().fold(self.lease.check_at(), Instant::min)
     }
 
     /// The time at which the client has been silent for its session timeout.
     pub(super) fn idle_at(&self) -> Instant {
-        self.last_read + self.timeout
+        self.touched_at + self.timeout
     }
 
-    /// Reserves memory for the next read, and frees the memory of a large request.
-    pub(super) fn reserve_inbox(&self, inbox: &mut BytesMut) {
-        let is_short = inbox.capacity() - inbox.len() < SMALL_READ_BYTES / 4;
-        let reads_little = self.read_bytes == SMALL_READ_BYTES;
-        if inbox.is_empty() && reads_little && (is_short || inbox.capacity() > SOCKET_READ_BYTES_MAX) {
-            // `reserve` would keep the whole old allocation, however large it is.
-            *inbox = BytesMut::with_capacity(self.read_bytes);
-        } else if is_short {
-            inbox.reserve(self.read_bytes);
-        }
+    /// When the session is touched next, if the client waits only for the server.
+    pub(super) fn next_touch_at(&self, pass: Pass) -> Option<Instant> {
+        (!pass.awaits_request && self.is_all_sent())
+            .then(|| self.touched_at + self.timeout / TOUCHES_PER_TIMEOUT)
     }
 
     /// Keeps the session alive.
-    fn touch(&mut self) {
+    pub(super) fn touch(&mut self) {
         if !self.is_local {
             self.context.consensus.touch(self.client.session);
         }
         // Afterwards, so that a report which begins later has the session.
-        self.lease.touched(Instant::now());
+        self.touched_at = Instant::now();
+        self.lease.touched(self.touched_at);
     }
 }

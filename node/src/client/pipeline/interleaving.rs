@@ -36,19 +36,20 @@ impl<N: Copy> Pipeline<N> {
     }
 
     /// Takes the [`Self::reads_before_write`] out of the queue, if their replies are small enough
-    /// by the `estimate`, and `hand_over` accepts them for the write that they follow. Returns
-    /// whether it did.
+    /// by the `estimate`, and `hand_over` accepts them with these bytes for the write that they
+    /// follow. Returns whether it did.
     pub(crate) fn interleave(
         &mut self,
         count: usize,
         estimate: impl Fn(&Read) -> Option<usize>,
-        hand_over: impl FnOnce(Seq, Vec<Read>) -> bool,
+        hand_over: impl FnOnce(Seq, Vec<Read>, usize) -> bool,
     ) -> bool {
         let reads = self.queued.iter().take(count).filter_map(QueuedRequest::read);
         let Some(sizes) = reads.clone().map(estimate).collect::<Option<Vec<_>>>() else { return false };
-        let total = self.interleaved_reply_bytes + sizes.iter().sum::<usize>();
+        let bytes: usize = sizes.iter().sum();
+        let total = self.interleaved_reply_bytes + bytes;
         let Some((_, last_write, _)) = self.in_flight.back() else { return false };
-        if total > INTERLEAVED_REPLY_BYTES_MAX || !hand_over(*last_write, reads.cloned().collect()) {
+        if total > INTERLEAVED_REPLY_BYTES_MAX || !hand_over(*last_write, reads.cloned().collect(), bytes) {
             return false;
         }
         self.interleaved_reply_bytes = total;
@@ -58,6 +59,11 @@ impl<N: Copy> Pipeline<N> {
             }
         }
         true
+    }
+
+    /// Returns the estimated bytes of the replies that apply will add.
+    pub(crate) const fn interleaved_reply_bytes(&self) -> usize {
+        self.interleaved_reply_bytes
     }
 
     /// Completes the oldest interleaved read.

@@ -32,6 +32,9 @@ use interleaving::InterleavedRead;
 pub(crate) use local_request::LocalRequest;
 use queued_request::{Progress, QueuedRequest, RequestKind};
 
+/// Requests for which an empty pipeline keeps its memory.
+const CAPACITY_KEPT: usize = 16;
+
 /// The next thing for the connection to do.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Step {
@@ -153,6 +156,22 @@ impl<N: Copy> Pipeline<N> {
     /// Returns the first queued request.
     pub(crate) fn first_queued(&self) -> Option<RequestInfo<N>> {
         self.queued.front().map(|queued| queued.info)
+    }
+
+    /// Returns the first queued request, if it needs nothing but this member's state.
+    pub(crate) fn first_local(&self) -> Option<&LocalRequest> {
+        let RequestKind::Local(request) = &self.queued.front()?.kind else { return None };
+        Some(request)
+    }
+
+    /// Frees the memory that a burst of requests has needed.
+    pub(crate) fn shrink(&mut self) {
+        let needed = CAPACITY_KEPT.max(2 * self.len());
+        if self.queued.capacity().max(self.in_flight.capacity()) > 2 * needed {
+            self.queued.shrink_to(needed);
+            self.in_flight.shrink_to(needed);
+            self.interleaved.shrink_to(needed);
+        }
     }
 
     /// Returns whether the next step proposes a `closeSession`.

@@ -98,7 +98,7 @@ fn interleave(pipeline: &mut Pipeline<()>, steps: &mut Vec<String>) -> Option<St
     let count = pipeline.reads_before_write()?;
     let estimate =
         |read: &Read| matches!(read, Read::GetData { .. }).then_some(INTERLEAVED_REPLY_BYTES_MAX / 3);
-    pipeline.interleave(count, estimate, |after, reads| {
+    pipeline.interleave(count, estimate, |after, reads, _| {
         steps.push(format!("{} after {after}", reads.len()));
         true
     });

@@ -57,6 +57,11 @@ impl Watcher {
         self.manager.is_within_limit(&self.manager.state.lock(), self.id, WATCH_OVERDRAFT_FACTOR)
     }
 
+    /// Returns the estimated memory of this connection's watches.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.manager.state.lock().table.estimated_bytes(self.id).1
+    }
+
     /// Makes room for watches of these bytes, which fired while the client was away.
     pub(crate) fn expect_replacements(&self, bytes: u64) {
         self.manager.state.lock().table.add_fired(self.id, bytes);

@@ -16,9 +16,11 @@ use super::kinds::kinds_of;
 use super::replicate::watch_lists;
 use super::sent_events::{SentEvents, SentEventsMemory};
 use super::table::{Kind, Side, Table};
+use crate::budget::Pool;
 use crate::metrics::{CatchUpCause, Metrics};
 use crate::recorder::Recorder;
 use crate::recorder::connections::{NoticeKind, path_hash};
+use crate::session::event_block::EventBlocks;
 use crate::session::mailbox::{Delivery, Mailbox, WatchNotice, WatcherId};
 
 /// Watches that are removed under one lock when a connection closes. A client with a million
@@ -37,6 +39,7 @@ pub(crate) struct WatchManager {
 #[derive(Debug, Default)]
 struct State {
     table: Table,
+    blocks: EventBlocks,
     watchers: Vec<Option<WatcherState>>,
     free_ids: Vec<WatcherId>,
     sent_memory: SentEventsMemory,
@@ -72,11 +75,21 @@ pub(crate) struct Watcher {
 impl WatchManager {
     /// Creates an empty table. Its memory limit is a fixed share of the limit for the replicated
     /// state.
-    pub(crate) fn new(state_bytes_max: Option<u64>, metrics: Arc<Metrics>, recorder: Arc<Recorder>) -> Self {
+    pub(crate) fn new(
+        state_bytes_max: Option<u64>,
+        events: Arc<Pool>,
+        metrics: Arc<Metrics>,
+        recorder: Arc<Recorder>,
+    ) -> Self {
         let bytes_max = state_bytes_max.map(|max| max / CLIENT_WATCHES_DIVISOR);
         let sent_memory =
             SentEventsMemory { bytes: 0, bytes_max: bytes_max.unwrap_or(u64::MAX) / SENT_EVENTS_DIVISOR };
-        Self { state: Mutex::new(State { sent_memory, recorder, ..State::default() }), bytes_max, metrics }
+        let blocks = EventBlocks::new(events);
+        Self {
+            state: Mutex::new(State { blocks, sent_memory, recorder, ..State::default() }),
+            bytes_max,
+            metrics,
+        }
     }
 
     /// Adds a connection to the table.
@@ -245,7 +258,7 @@ impl State {
         acl: &ArcSlice<Acl>,
         acl_checks: &mut PermissionCache,
     ) -> u64 {
-        let Self { table, watchers, sent_memory, trigger_number, recorder, .. } = self;
+        let Self { table, blocks, watchers, sent_memory, trigger_number, recorder, .. } = self;
         let EventId { zxid, kind, .. } = event;
         // Encoded when the first watcher is found, and shared by all.
         let mut frame = None;
@@ -263,8 +276,8 @@ impl State {
                 || acl_checks
                     .get_or_check(acl, Some(id), || machine::permits(acl, identities, Permissions::READ))
             {
-                let frame = frame.get_or_insert_with(|| encode_event(zxid, kind, path));
-                watcher.mailbox.push(Delivery::Event(frame.clone()));
+                let frame = frame.get_or_insert_with(|| blocks.store(encode_event(zxid, kind, path)));
+                watcher.mailbox.push_event(frame);
                 watcher.sent.record(&[event], sent_memory);
                 sent += 1;
             } else {
@@ -276,7 +289,7 @@ impl State {
 }
 
 fn encode_event(zxid: Zxid, kind: EventKind, path: &str) -> bytes::Bytes {
-    let mut out = BytesMut::new();
+    let mut out = BytesMut::with_capacity(jute::reply::EVENT_BYTES + path.len());
     jute::reply::write_event(&mut out, Some(zxid), kind, path);
     out.freeze()
 }

@@ -61,8 +61,10 @@ impl Fixture {
             let mut taken = VecDeque::new();
             mailbox.take(&mut taken);
             for delivery in taken {
-                let Delivery::Event(frame) = delivery else { panic!("only events are delivered here") };
-                write!(output, " {name}!{}", describe(&frame)).unwrap();
+                let Delivery::Events(mut events) = delivery else { panic!("only events are delivered here") };
+                while let Some(frame) = events.pop() {
+                    write!(output, " {name}!{}", describe(frame)).unwrap();
+                }
             }
         }
         output
@@ -339,7 +341,7 @@ fn watchers_share_one_encoded_event() {
             let mut taken = VecDeque::new();
             mailbox.take(&mut taken);
             match taken.pop_front() {
-                Some(Delivery::Event(frame)) => frame.as_ptr(),
+                Some(Delivery::Events(mut events)) => events.pop().unwrap().as_ptr(),
                 other => panic!("{other:?} instead of an event"),
             }
         })
@@ -365,7 +367,8 @@ fn watches_are_removed_in_several_steps() {
 #[test]
 fn watches_stay_within_the_memory_limit() {
     // 64 KiB for all connections, and half of it for one. Each watch takes 128 bytes plus its path.
-    let watches = Arc::new(WatchManager::new(Some(256 << 10), Arc::default(), Arc::default()));
+    let watches =
+        Arc::new(WatchManager::new(Some(256 << 10), Arc::default(), Arc::default(), Arc::default()));
     let add_watcher =
         || watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));
     let path = |watcher: &Watcher, n: usize| format!("/{}{n:01022}", watcher.id);
@@ -397,7 +400,8 @@ fn watches_stay_within_the_memory_limit() {
 #[test]
 fn records_of_sent_events_count_in_the_memory_limit() {
     // 64 KiB for watches, and a quarter of that for the records.
-    let watches = Arc::new(WatchManager::new(Some(256 << 10), Arc::default(), Arc::default()));
+    let watches =
+        Arc::new(WatchManager::new(Some(256 << 10), Arc::default(), Arc::default(), Arc::default()));
     let events = [EventId { zxid: Zxid::new(1), ordinal: 0, kind: EventKind::Created }; 512];
     let watchers = [(); 3].map(|()| {
         let watcher = watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));

@@ -1,0 +1,65 @@
+//! Counts a value once, however many unsent replies refer to it.
+//!
+//! Such a value must count although it belongs to the tree, because a write may replace it there.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
+use parking_lot::Mutex;
+
+use super::Pool;
+
+/// The number of references to each chunk, by its address and length.
+#[derive(Debug, Default)]
+pub(super) struct SharedChunks(Mutex<HashMap<(usize, usize), usize, RandomState>>);
+
+/// The shared chunks of one message. They count in a pool until their last message is dropped.
+#[derive(Debug)]
+pub(crate) struct SharedCharge {
+    pool: Arc<Pool>,
+    /// They are kept, so that no other chunk gets their addresses.
+    chunks: Vec<Bytes>,
+}
+
+impl SharedCharge {
+    /// Counts the chunks that no other message has, until [`Pool::shared_bytes_max`] is reached.
+    pub(crate) fn new(pool: &Arc<Pool>, mut chunks: Vec<Bytes>) -> Self {
+        let mut references = pool.shared.0.lock();
+        let mut added = 0;
+        chunks.retain(|chunk| {
+            let is_counted = added < pool.shared_bytes_max();
+            if is_counted {
+                let count = references.entry(key(chunk)).or_default();
+                added += if *count == 0 { chunk.len() } else { 0 };
+                *count += 1;
+            }
+            is_counted
+        });
+        pool.add(added);
+        Self { pool: pool.clone(), chunks }
+    }
+}
+
+impl Drop for SharedCharge {
+    fn drop(&mut self) {
+        let mut references = self.pool.shared.0.lock();
+        let mut freed = 0;
+        for chunk in &self.chunks {
+            if let Entry::Occupied(mut count) = references.entry(key(chunk)) {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                    freed += chunk.len();
+                }
+            }
+        }
+        self.pool.release(freed);
+    }
+}
+
+fn key(chunk: &Bytes) -> (usize, usize) {
+    (chunk.as_ptr().addr(), chunk.len())
+}

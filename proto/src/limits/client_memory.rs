@@ -1,0 +1,55 @@
+//! Defines the memory that the requests, replies and events of client connections may take.
+
+use std::time::Duration;
+
+// --- all connections of a member -----------------------------------------------------------------
+
+/// Bytes of each of the pools for replies, events and catch-ups: `corral.memoryMaxMiB` divided by
+/// this. The pool for requests is twice as large.
+/// At the limit: large requests and replies wait for their turn, and the server closes stalled
+/// connections. What apply delivers cannot wait, and may take as much again.
+pub const CLIENT_POOL_DIVISOR: u64 = 16;
+
+/// Smallest result of [`CLIENT_POOL_DIVISOR`].
+pub const CLIENT_POOL_BYTES_MIN: u64 = 16 << 20;
+
+/// Largest result of [`CLIENT_POOL_DIVISOR`], and the size without a memory limit.
+pub const CLIENT_POOL_BYTES_MAX: u64 = 128 << 20;
+
+/// Time in which a client must send or receive [`CLIENT_PROGRESS_BYTES_MIN`] of an unfinished
+/// message. On timeout: its connection is stalled. The server closes it if it holds more than its
+/// share of an exhausted pool. Counted in `corral_slow_clients_closed`.
+pub const CLIENT_PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// See [`CLIENT_PROGRESS_TIMEOUT`].
+pub const CLIENT_PROGRESS_BYTES_MIN: usize = 32 << 10;
+
+// --- one connection ------------------------------------------------------------------------------
+
+/// Bytes that each buffer of a connection has outside the pools, so that a client which asks for
+/// little never waits for others. Above it: the rest counts in a pool.
+pub const CONNECTION_ALLOWANCE_BYTES: usize = 8 << 10;
+
+/// Bytes that the server reads and does not decode yet, while its client does not read. A client
+/// with one thread, such as kazoo, reads only after its own write has ended.
+/// At the limit: the server stops reading the socket.
+pub const READ_AHEAD_BYTES_MAX: usize = 4 << 20;
+
+/// Watch events queued for one connection. A catch-up can replay twice as many.
+/// At the limit: the client reads too slowly, and the server disconnects it.
+pub const MAILBOX_EVENTS_MAX: usize = super::CATCH_UP_EVENTS_MAX / 2;
+
+/// Bytes of replies and encoded events that wait until the socket takes them; a single larger
+/// message is allowed. At the limit: the server answers no further request of this client.
+pub const SEND_BUFFER_BYTES_MAX: usize = 128 << 10;
+
+/// Unsent bytes in a client's socket. The kernel would take 4 MiB, and counts them towards the
+/// memory limit of a container. At the limit: further bytes wait in the process.
+pub const CLIENT_UNSENT_BYTES_MAX: u32 = 64 << 10;
+
+/// The receive buffer of a client's socket, which the kernel doubles. It would otherwise grow to
+/// several megabytes. At the limit: further requests wait at the client.
+pub const CLIENT_RECEIVE_BUFFER_BYTES: usize = 128 << 10;
+
+/// Encrypted bytes that wait for a client's socket. At the limit: no more are encrypted.
+pub const TLS_UNSENT_BYTES_MAX: usize = 32 << 10;
