@@ -32,7 +32,10 @@ impl AppliedLineage {
         if term_of(previous) != term_of(Some(entry.log_id)) {
             let terms = Arc::make_mut(&mut self.terms);
             terms.push(TermStart { at: entry.log_id, leadership: Fingerprint::UNKNOWN });
-            terms.drain(..terms.len().saturating_sub(TERMS_REMEMBERED_MAX));
+            let remembered = TERMS_REMEMBERED_MAX;
+            #[cfg(any(test, feature = "simulation"))]
+            let remembered = crate::runtime::tiny_stores::limit_or(remembered, 2);
+            terms.drain(..terms.len().saturating_sub(remembered));
         } else if self.terms.last().is_some_and(|start| Some(start.at) == previous)
             && let Some(start) = Arc::make_mut(&mut self.terms).last_mut()
         {

@@ -31,6 +31,8 @@ pub(crate) mod sim_process;
 pub(crate) mod socket;
 pub(crate) mod tasks;
 #[cfg(any(test, feature = "simulation"))]
+pub(crate) mod tiny_stores;
+#[cfg(any(test, feature = "simulation"))]
 pub mod watch_channel;
 pub(crate) mod work_clock;
 

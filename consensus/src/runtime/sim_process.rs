@@ -46,6 +46,8 @@ pub(crate) struct SimProcess {
     pub(crate) checker: Arc<InvariantChecker>,
     pub(crate) rng: SimRng,
     pub(crate) bug: Option<Bug>,
+    /// See [`super::tiny_stores`].
+    pub(crate) has_tiny_stores: bool,
     wakeups: AtomicU64,
     inner: Mutex<ProcessState>,
 }
@@ -66,7 +68,13 @@ struct ProcessState {
 
 impl SimProcess {
     /// Creates a process of `member` with its own random numbers.
-    pub(crate) fn new(member: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, seed: u64) -> Arc<Self> {
+    pub(crate) fn new(
+        member: u64,
+        checker: Arc<InvariantChecker>,
+        bug: Option<Bug>,
+        has_tiny_stores: bool,
+        seed: u64,
+    ) -> Arc<Self> {
         let inner = ProcessState {
             killed: false,
             panicked: false,
@@ -78,7 +86,7 @@ impl SimProcess {
             prune_at: 64,
         };
         let (rng, wakeups) = (SimRng::new(seed), AtomicU64::new(0));
-        Arc::new(Self { member, checker, rng, bug, wakeups, inner: Mutex::new(inner) })
+        Arc::new(Self { member, checker, rng, bug, has_tiny_stores, wakeups, inner: Mutex::new(inner) })
     }
 
     /// Starts a task of this crate that ends with this process.

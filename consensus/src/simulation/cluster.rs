@@ -55,6 +55,7 @@ pub(crate) struct SimCluster {
     pub(super) timeouts: ElectionTimeouts,
     pub(super) sync_limit: Duration,
     pub(super) overlaps_syncs: bool,
+    pub(super) has_tiny_stores: bool,
     pub(super) workload: Arc<dyn Workload>,
     pub(super) sim_members: Mutex<BTreeMap<u64, SimMember>>,
     pub(super) builds: BuildSchedule,
@@ -111,6 +112,7 @@ impl SimCluster {
             timeouts: TIMING,
             sync_limit: SYNC_LIMIT,
             overlaps_syncs: false,
+            has_tiny_stores: false,
             workload,
             sim_members: Mutex::new(sim_members),
             builds: BuildSchedule::default(),
@@ -128,7 +130,13 @@ impl SimCluster {
             if sim_member.process.is_some() {
                 return;
             }
-            let process = SimProcess::new(member, self.checker.clone(), self.bug, self.rng.next_u64());
+            let process = SimProcess::new(
+                member,
+                self.checker.clone(),
+                self.bug,
+                self.has_tiny_stores,
+                self.rng.next_u64(),
+            );
             sim_member.process = Some(process.clone());
             sim_member.build = self.builds.next_build(&self, member, sim_member.build);
             sim_member.repair_disks();

@@ -41,6 +41,7 @@ mod workload;
 #[cfg(test)]
 mod tests;
 
+pub use crate::runtime::tiny_stores::has_tiny_stores;
 pub use run::{SESSION_BUGS, SimResult, run_with_workload};
 pub use seed_runner::{run_seed, run_seeds, selected_bug};
 pub use workload::{MemberHandle, SimContext, Workload};

@@ -21,6 +21,7 @@ use crate::ElectionTimeouts;
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::{EventCounts, InvariantChecker};
 use crate::runtime::rng::SimRng;
+use crate::runtime::tiny_stores::has_tiny_stores;
 
 /// How long the ensemble may take to recover after the last fault.
 const RECOVERY_MAX: Duration = Duration::from_secs(40);
@@ -90,6 +91,7 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     let mut cluster = SimCluster::new(rng.clone(), checker.clone(), bug, with_reconfig, workload);
     let unstarted = Arc::get_mut(&mut cluster).expect("no task has the cluster yet");
     unstarted.overlaps_syncs = rng.chance(250);
+    unstarted.has_tiny_stores = has_tiny_stores(seed);
     let has_defaults = rng.chance(250);
     if has_defaults {
         // As with the defaults, a sync may take much longer than an election.

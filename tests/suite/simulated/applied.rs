@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use consensus::{ApplyListener, Measurement};
 use harness::watch_checker::history;
-use harness::watch_checker::history::Change;
+use harness::watch_checker::history::{Change, Observation};
 use harness::watch_checker::paths::{PathId, Paths};
 use machine::{Action, Applied, ChangeKind, Machine, Outcome};
 use tokio::time::Instant;
@@ -20,6 +20,8 @@ pub(crate) struct AppliedChanges {
     paths: Paths,
     znodes: Vec<PathId>,
     changes: Mutex<BTreeMap<i64, Vec<Change>>>,
+    /// The newest transaction that the history lacks after each zxid.
+    pruned_to: Mutex<BTreeMap<i64, i64>>,
     /// When the first member applied the end of each session.
     session_ends: Mutex<BTreeMap<i64, Instant>>,
     /// Changes of a tree that were not reported, and commands that must not be in the log.
@@ -40,6 +42,31 @@ impl AppliedChanges {
     /// Returns when the log ended this session.
     pub(crate) fn session_end(&self, session: i64) -> Option<Instant> {
         self.session_ends.lock().unwrap().get(&session).copied()
+    }
+
+    /// Returns the newest transaction that the history lacked at this zxid.
+    pub(crate) fn pruned_to(&self, zxid: i64) -> i64 {
+        self.pruned_to.lock().unwrap().range(..=zxid).next_back().map_or(0, |(_, pruned_to)| *pruned_to)
+    }
+
+    /// Returns whether the whole history was ever newer than the last reply to a session, when it
+    /// received its next message.
+    pub(crate) fn has_left_history(&self, observations: &[Observation]) -> bool {
+        let mut seen = None;
+        let mut has_later_events = false;
+        for observation in observations {
+            match *observation {
+                Observation::ReplyReceived { zxid, .. } => {
+                    if seen.replace(zxid).is_some_and(|seen| seen < self.pruned_to(zxid)) {
+                        return true;
+                    }
+                    has_later_events = false;
+                }
+                Observation::EventReceived { .. } => has_later_events = true,
+                _ => {}
+            }
+        }
+        has_later_events && seen.is_some_and(|seen| seen < self.pruned_to(i64::MAX))
     }
 
     fn check_session(&self, command: &machine::Command, applied: &Applied) {
@@ -123,6 +150,11 @@ impl ApplyListener for Recorder {
             self.applied.compare(before, applied, &now);
         }
         self.applied.add(applied);
+        self.applied
+            .pruned_to
+            .lock()
+            .unwrap()
+            .insert(applied.zxid.to_wire(), machine.history_pruned_to().to_wire());
         self.applied.check_session(command, applied);
         self.listener.applied(machine, command, applied);
     }

@@ -27,7 +27,7 @@ fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
     // Bursts hold many writes, and each write replicates the watches before it. So some seeds have
     // no bursts, and their watches stay unreplicated for longer.
     let has_bursts = !seed.is_multiple_of(4);
-    run_with_workload(seed, bug, verbose, Arc::new(SessionWorkload::new(has_bursts, false)))
+    run_with_workload(seed, bug, verbose, Arc::new(SessionWorkload::new(seed, has_bursts, false)))
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn same_seed_gives_the_same_run() {
 /// Without this test, a simulation that detects nothing would pass.
 #[test]
 fn client_that_drops_events_is_detected() {
-    let run = |seed| run_with_workload(seed, None, false, Arc::new(SessionWorkload::new(false, true)));
+    let run = |seed| run_with_workload(seed, None, false, Arc::new(SessionWorkload::new(seed, false, true)));
     let detected = (0..20).any(|seed| run(seed).violation.is_some());
     assert!(detected, "clients that drop one event in fifty were not detected");
 }

@@ -21,8 +21,8 @@ const STREAM_BYTES: usize = 16 << 10;
 const MEMBERS_MAX: u64 = 9;
 
 /// All running members.
-#[derive(Default)]
 pub(crate) struct Members {
+    has_tiny_stores: bool,
     members: Mutex<BTreeMap<u64, Member>>,
 }
 
@@ -35,11 +35,19 @@ enum Member {
 }
 
 impl Members {
+    pub(crate) fn new(has_tiny_stores: bool) -> Self {
+        Self { has_tiny_stores, members: Mutex::default() }
+    }
+
     /// Creates a member process. Returns its listener for applied changes.
     pub(crate) fn prepare(&self, member: MemberId, boot: u64) -> Arc<dyn ApplyListener> {
         let mut loaded = config::load(Path::new("zoo.cfg"), &SimulatedHost(member)).unwrap();
         loaded.config.consensus.boot = boot;
-        let builder = SimulatedServerBuilder::new(loaded.config);
+        let builder = if self.has_tiny_stores {
+            SimulatedServerBuilder::with_tiny_stores(loaded.config)
+        } else {
+            SimulatedServerBuilder::new(loaded.config)
+        };
         let listener = builder.apply_listener();
         self.members.lock().unwrap().insert(member.get(), Member::Prepared(boot, Box::new(builder)));
         listener

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use consensus::simulation::{MemberHandle, SimContext, Workload};
+use consensus::simulation::{MemberHandle, SimContext, Workload, has_tiny_stores};
 use consensus::{ApplyListener, Consensus};
 use futures_util::future::BoxFuture;
 use harness::watch_checker::check::check;
@@ -45,7 +45,7 @@ struct State {
 }
 
 impl SessionWorkload {
-    pub(crate) fn new(has_bursts: bool, drops_events: bool) -> Self {
+    pub(crate) fn new(seed: u64, has_bursts: bool, drops_events: bool) -> Self {
         let mut paths = Paths::default();
         let znodes = ZNODES.map(|name| paths.add(name)).to_vec();
         let own_znodes: Vec<Vec<PathId>> = (0..if has_bursts { BURST_CLIENTS } else { 0 })
@@ -54,7 +54,7 @@ impl SessionWorkload {
         let (end, _) = watch::channel(0);
         let applied = Arc::new(AppliedChanges::new(paths, [znodes.clone(), own_znodes.concat()].concat()));
         Self {
-            members: Arc::default(),
+            members: Arc::new(Members::new(has_tiny_stores(seed))),
             applied,
             znodes,
             own_znodes,
@@ -126,6 +126,15 @@ impl Workload for SessionWorkload {
                 match client.await {
                     Ok(logs) => history.sessions.extend(logs),
                     Err(error) => sim.report_violation(&format!("a client panicked: {error}")),
+                }
+            }
+            for log in &mut history.sessions {
+                if applied.has_left_history(&log.observations) {
+                    // Beyond the history, the complete sequence of events is not promised.
+                    sim.record("sessions beyond the history", &[]);
+                    log.observations.clear();
+                } else if applied.pruned_to(i64::MAX) > 0 {
+                    sim.record("sessions within a wrapped history", &[]);
                 }
             }
             history.changes = applied.changes();

@@ -65,8 +65,9 @@ impl StateImage {
     pub(super) fn load(&self) -> Result<(Machine, AppliedPosition), Fault> {
         let records: Vec<Option<Record>> =
             self.0.iter().map(|(key, value)| decode_record(key, value.clone())).collect::<Result<_, _>>()?;
-        let machine = Machine::restore(records.into_iter().flatten())
+        let mut machine = Machine::restore(records.into_iter().flatten())
             .map_err(|error| Fault::Damaged(format!("the state is invalid: {error}")))?;
+        crate::runtime::tiny_stores::set_limits(&mut machine);
         Ok((machine, self.progress()?))
     }
 }

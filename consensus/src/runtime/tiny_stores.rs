@@ -1,0 +1,27 @@
+//! Shrinks the bounded stores in some seeds, so that seconds of a simulation wrap them like months.
+//!
+//! The log and its cache are small in most seeds anyway.
+
+use machine::{HistoryLimits, Machine, WatchLimits};
+
+use super::sim_process;
+
+/// Whether the members of this seed have tiny stores.
+pub const fn has_tiny_stores(seed: u64) -> bool {
+    seed % 3 == 2
+}
+
+/// Returns `tiny` instead of `limit` in such a member.
+pub(crate) fn limit_or(limit: usize, tiny: usize) -> usize {
+    let is_tiny = sim_process::with_current(|process| process.is_some_and(|it| it.has_tiny_stores));
+    if is_tiny { tiny } else { limit }
+}
+
+/// Sets the limits of a state that a member has loaded or received.
+pub(crate) fn set_limits(machine: &mut Machine) {
+    let history = HistoryLimits::default();
+    machine.set_history_limits(HistoryLimits { changes: limit_or(history.changes, 24), ..history });
+    let watches = WatchLimits::default();
+    let tombstones_per_session = limit_or(watches.tombstones_per_session, 4);
+    machine.set_watch_limits(WatchLimits { tombstones_per_session, ..watches });
+}
