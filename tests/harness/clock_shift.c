@@ -1,15 +1,17 @@
-// Shifts the wall clock of the process it is preloaded into.
+// Shifts the clocks of the process it is preloaded into.
 //
-// CORRAL_CLOCK_SHIFT names a file with one 8-byte integer in native byte order: the nanoseconds to
-// add to the wall clock. A test may change it while the process runs. Monotonic clocks
-// (CLOCK_MONOTONIC, CLOCK_BOOTTIME) stay correct, as when the time of a real machine is set.
+// CORRAL_CLOCK_SHIFT names a file with two 8-byte integers in native byte order: the nanoseconds to
+// add to the wall clock, and to the monotonic clock. A test may change them while the process runs.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <linux/futex.h>
 #include <pthread.h>
+#include <stdarg.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
@@ -31,12 +33,14 @@ __attribute__((constructor)) static void open_shift(void) {
   if (path == NULL) return;
   int fd = open(path, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return;
-  void *mapping = mmap(NULL, sizeof(int64_t), PROT_READ, MAP_SHARED, fd, 0);
+  void *mapping = mmap(NULL, 2 * sizeof(int64_t), PROT_READ, MAP_SHARED, fd, 0);
   close(fd);
   if (mapping != MAP_FAILED) shift = mapping;
 }
 
-static int64_t shifted(void) { return shift == NULL ? 0 : *shift; }
+static int64_t shifted(void) { return shift == NULL ? 0 : shift[0]; }
+
+static int64_t skipped(void) { return shift == NULL ? 0 : shift[1]; }
 
 static void add(struct timespec *time, int64_t nanos) {
   int64_t sum = (int64_t)time->tv_nsec + nanos % BILLION;
@@ -49,6 +53,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
   if (real == NULL) real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
   int result = real(clock, time);
   if (result == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) add(time, shifted());
+  if (result == 0 && clock == CLOCK_MONOTONIC) add(time, skipped());
   return result;
 }
 
@@ -81,4 +86,24 @@ int pthread_cond_timedwait(pthread_cond_t *restrict condition, pthread_mutex_t *
   struct timespec real_until = *until;
   add(&real_until, -shifted());
   return real(condition, lock, &real_until);
+}
+
+// Rust's standard library gives the kernel its deadlines on the monotonic clock in this way. They
+// need the same correction.
+long syscall(long number, ...) {
+  static long (*real)(long, ...);
+  if (real == NULL) real = (long (*)(long, ...))dlsym(RTLD_NEXT, "syscall");
+  long argument[6];
+  va_list list;
+  va_start(list, number);
+  for (int index = 0; index < 6; index++) argument[index] = va_arg(list, long);
+  va_end(list);
+  struct timespec until;
+  if (number == SYS_futex && (int)argument[1] == FUTEX_WAIT_BITSET_PRIVATE && argument[3] != 0) {
+    until = *(const struct timespec *)argument[3];
+    add(&until, -skipped());
+    if (until.tv_sec < 0) until.tv_sec = 0;
+    argument[3] = (long)&until;
+  }
+  return real(number, argument[0], argument[1], argument[2], argument[3], argument[4], argument[5]);
 }

@@ -1,6 +1,7 @@
 //! Injects disk faults and clock errors.
 
 use std::fs;
+use std::time::Duration;
 
 use super::Ensemble;
 use crate::{clock, disk_faults, wait};
@@ -62,6 +63,15 @@ impl Ensemble {
         let file = clock::shift_path(&self.members[id - 1].directory.join("zoo.cfg"));
         assert!(file.exists(), "this ensemble was started without clock shift");
         clock::write_shift(&file, millis).unwrap_or_else(|error| panic!("write {}: {error}", file.display()));
+    }
+
+    /// Lets time pass at once: sets how far all clocks of all members are ahead of the real ones.
+    /// The ensemble needs [`crate::EnsembleOptions::with_clock_shifts`].
+    pub fn set_clocks_ahead(&self, ahead: Duration) {
+        for member in &self.members {
+            let file = clock::shift_path(&member.directory.join("zoo.cfg"));
+            clock::write_ahead(&file, ahead).expect("the file of a member's clock can be written");
+        }
     }
 
     /// Waits until a started member serves clients (`true`) or has exited (`false`).

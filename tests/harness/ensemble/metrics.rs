@@ -59,6 +59,30 @@ impl Ensemble {
         }
     }
 
+    /// A number that the kernel reports about a member's process, such as `Threads` in `status`.
+    ///
+    /// # Panics
+    /// If the process has ended.
+    #[track_caller]
+    pub fn process_figure(&self, id: usize, file: &str, key: &str) -> u64 {
+        let text = self.pid(id).and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok());
+        let value =
+            |line: &str| line.strip_prefix(key)?.strip_prefix(':')?.split_whitespace().next()?.parse().ok();
+        text.and_then(|text| text.lines().find_map(value)).unwrap_or_else(|| panic!("member {id} has ended"))
+    }
+
+    /// The resident memory of a member.
+    #[track_caller]
+    pub fn memory_mib(&self, id: usize) -> u64 {
+        self.process_figure(id, "status", "VmRSS") >> 10
+    }
+
+    /// The largest resident memory that a member has had since its start.
+    #[track_caller]
+    pub fn peak_memory_mib(&self, id: usize) -> u64 {
+        self.process_figure(id, "status", "VmHWM") >> 10
+    }
+
     #[track_caller]
     fn mntr(&self, id: usize) -> String {
         self.four_letter(id, "mntr").unwrap_or_else(|error| panic!("send mntr to member {id}: {error:#}"))

@@ -1,0 +1,191 @@
+//! Tests crowds of clients that send too fast, stop reading, or stop within a request.
+
+use std::io::Write;
+use std::net::{Shutdown, TcpStream};
+use std::thread::scope;
+use std::time::Duration;
+
+use harness::connection::{ConnectRequest, encode_request};
+use harness::idle_sessions::take_all_file_descriptors;
+use harness::op::flags::EPHEMERAL;
+use harness::{Connection, Ensemble, EnsembleOptions, Op, wait};
+
+use super::{chart_members, create, open, write_all};
+
+const CLOSED: &str = "corral_slow_clients_closed";
+
+/// The bound for all buffers of a thousand connections.
+const GROWTH_MIB_MAX: u64 = 160;
+
+/// A member with a small and a large znode, and a client that behaves.
+struct Scene {
+    ensemble: Ensemble,
+    bystander: Connection,
+    initial_mib: u64,
+}
+
+impl Scene {
+    fn start() -> Self {
+        Self::with(&chart_members(1))
+    }
+
+    fn with(options: &EnsembleOptions) -> Self {
+        take_all_file_descriptors();
+        let ensemble = Ensemble::start(options);
+        let mut bystander = open(&ensemble, 1);
+        create(&mut bystander, "/small", b"");
+        create(&mut bystander, "/large", &large(0));
+        Self { initial_mib: ensemble.peak_memory_mib(1), ensemble, bystander }
+    }
+
+    fn crowd(&self, clients: usize) -> Vec<Connection> {
+        (0..clients).map(|_| open(&self.ensemble, 1)).collect()
+    }
+
+    /// Checks that the bystander gets large replies and writes too, and the peak of the memory.
+    #[track_caller]
+    fn check(&mut self, growth_mib_max: u64) {
+        assert_eq!(self.bystander.call(&Op::get_data("/large", false)).err, 0);
+        assert_eq!(self.bystander.call(&Op::set_data("/small", &[1; 20_000], -1)).err, 0);
+        let growth = self.ensemble.peak_memory_mib(1) - self.initial_mib;
+        assert!(growth <= growth_mib_max, "the member has grown by {growth} MiB");
+    }
+}
+
+fn large(byte: u8) -> Vec<u8> {
+    vec![byte; 1_000_000]
+}
+
+/// Sends as much as the socket takes.
+fn send_and_pause(client: Connection, bytes: &[u8]) -> TcpStream {
+    let mut stream = client.into_stream();
+    stream.set_write_timeout(Some(Duration::from_millis(5))).unwrap();
+    let _blocked = stream.write_all(bytes);
+    stream
+}
+
+/// Each of these writers gets one write for each fsync, so its pings would wait for minutes.
+#[test]
+fn fast_writers_take_no_memory_and_keep_their_sessions() {
+    let options = chart_members(1).with_config_line("globalOutstandingLimit=10");
+    let mut scene = Scene::with(&options.with_sync_delay(Duration::from_millis(20)));
+    let requests = encode_request(1, &Op::set_data("/small", b"x", -1)).repeat(100_000);
+    let register = |number| {
+        let mut writer = Connection::open(scene.ensemble.address(1), 6_000).0;
+        assert_eq!(writer.call(&Op::create(&format!("/small/{number}"), b"", EPHEMERAL)).err, 0);
+        writer.into_stream()
+    };
+    let writers: Vec<_> = (0..16).map(register).collect();
+    let mut registered = || scene.bystander.call(&Op::get_children("/small", false)).children().len();
+    let survivors = scope(|threads| {
+        for mut writer in &writers {
+            let requests = &requests;
+            threads.spawn(move || (0..20).try_for_each(|_| writer.write_all(requests)));
+            threads.spawn(move || std::io::copy(&mut writer, &mut std::io::sink()));
+        }
+        std::thread::sleep(Duration::from_secs(15));
+        let survivors = registered();
+        writers.iter().for_each(|writer| drop(writer.shutdown(Shutdown::Both)));
+        survivors
+    });
+    assert_eq!(survivors, 16);
+    drop(writers);
+    wait::until("the sessions of the dead writers ended", || (registered() == 0).then_some(()));
+    scene.check(32);
+}
+
+#[test]
+fn thousand_readers_of_one_large_value_all_get_it() {
+    let mut scene = Scene::start();
+    let mut readers = scene.crowd(1_000);
+    for reader in &mut readers {
+        reader.write(&encode_request(1, &Op::get_data("/large", false)).repeat(20)).unwrap();
+    }
+    // Each reads only after all before it, so most have paused for long.
+    let expected = large(0);
+    for mut reader in readers {
+        assert!(reader.expect_reply().data().0.unwrap() == expected);
+    }
+    scene.check(GROWTH_MIB_MAX);
+    assert_eq!(scene.ensemble.metric(1, CLOSED), 0);
+}
+
+#[test]
+fn paused_readers_of_replaced_values_make_room() {
+    let mut scene = Scene::start();
+    let reads = encode_request(1, &Op::get_data("/large", false)).repeat(20);
+    let mut paused = Vec::new();
+    for (version, reader) in (1..=200).zip(scene.crowd(200)) {
+        assert_eq!(scene.bystander.call(&Op::set_data("/large", &large(version), -1)).err, 0);
+        paused.push(send_and_pause(reader, &reads));
+    }
+    scene.check(GROWTH_MIB_MAX);
+    assert!(scene.ensemble.metric(1, CLOSED) > 0);
+}
+
+#[test]
+fn clients_that_stop_within_a_request_make_room() {
+    let mut scene = Scene::start();
+    let write = encode_request(1, &Op::set_data("/large", &large(1), -1));
+    let pause = |writer| send_and_pause(writer, &write[..write.len() - 1]);
+    let paused: Vec<_> = scene.crowd(300).into_iter().map(pause).collect();
+    scene.check(GROWTH_MIB_MAX);
+    scene.ensemble.wait_for_line(1, &["Closing a slow client"]);
+    drop(paused);
+    wait::until("the budget was free again", || {
+        (scene.ensemble.metric(1, "corral_client_buffer_bytes") < 100_000).then_some(())
+    });
+}
+
+#[test]
+fn crowd_of_large_writers_is_only_slowed() {
+    let mut scene = Scene::with(&chart_members(1).with_config_line("corral.logMaxMiB=64"));
+    let write = encode_request(1, &Op::set_data("/large", &large(1), -1));
+    scope(|threads| {
+        for mut writer in scene.crowd(400) {
+            let write = &write;
+            threads.spawn(move || {
+                writer.write(write).unwrap();
+                assert_eq!(writer.expect_reply().err, 0);
+            });
+        }
+    });
+    // The values also wait for the log and for the state.
+    scene.check(GROWTH_MIB_MAX + 100);
+}
+
+#[test]
+fn client_that_writes_before_it_reads_is_not_blocked() {
+    let mut scene = Scene::start();
+    let reads = vec![Op::get_data("/large", false); 20];
+    let requests = [reads, vec![Op::set_data("/large", &large(1), -1); 4]].concat();
+    for request in &requests {
+        scene.bystander.send(request).unwrap();
+    }
+    assert!(requests.iter().all(|_| scene.bystander.expect_reply().err == 0));
+}
+
+#[test]
+fn paused_listeners_share_one_budget_and_lose_no_event() {
+    const CHANGES: usize = 40_000;
+    let mut scene = Scene::start();
+    let path = |number: usize| format!("/small/{}-{}", "x".repeat(500), number % 100);
+    (0..100).for_each(|number| create(&mut scene.bystander, &path(number), b""));
+    let listen = |_| {
+        let (mut listener, session) = Connection::open(scene.ensemble.address(1), i32::MAX);
+        let zxid = listener.call(&Op::add_watch("/small", 1)).zxid;
+        (listener, ConnectRequest::resume(&session, zxid))
+    };
+    let mut listeners: Vec<_> = (0..300).map(listen).collect();
+    let (mut healthy, _) = listeners.pop().unwrap();
+    for _ in 0..CHANGES / 1_000 {
+        write_all(&mut scene.bystander, (0..1_000).map(|number| Op::set_data(&path(number), b"", -1)));
+        assert!((0..1_000).all(|number| healthy.expect_event().1 == path(number)));
+    }
+    assert!(scene.ensemble.peak_memory_mib(1) <= scene.initial_mib + GROWTH_MIB_MAX);
+    scene.ensemble.wait_for_line(1, &["Closing a slow client"]);
+
+    let mut returned = Connection::connect(scene.ensemble.address(1), &listeners[0].1).0;
+    let (events, _) = returned.call_with_events(&Op::ping());
+    assert!(events.into_iter().map(|(_, path)| path).eq((0..CHANGES).map(path)));
+}

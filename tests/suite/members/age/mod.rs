@@ -1,0 +1,35 @@
+//! Tests that a member stays within its memory, whatever its clients do and however old it is.
+
+mod clients;
+mod rare_jobs;
+mod state;
+
+use harness::op::flags::PERSISTENT;
+use harness::{Connection, Ensemble, EnsembleOptions, Op};
+
+/// Members with the memory limit that the chart's 1 GiB gives them.
+fn chart_members(members: usize) -> EnsembleOptions {
+    EnsembleOptions::members(members)
+        .with_config_line("corral.memoryMaxMiB=204")
+        .with_config_line("maxSessionTimeout=86400000")
+}
+
+/// Opens a session that outlives the test without pings.
+fn open(ensemble: &Ensemble, id: usize) -> Connection {
+    Connection::open(ensemble.address(id), i32::MAX).0
+}
+
+#[track_caller]
+fn create(client: &mut Connection, path: &str, data: &[u8]) {
+    assert_eq!(client.call(&Op::create(path, data, PERSISTENT)).err, 0);
+}
+
+/// Performs the writes in multis of a thousand.
+#[track_caller]
+fn write_all(client: &mut Connection, writes: impl Iterator<Item = Op>) {
+    let mut writes = writes.peekable();
+    while writes.peek().is_some() {
+        let reply = client.call(&Op::multi(&writes.by_ref().take(1_000).collect::<Vec<_>>()));
+        assert!(reply.err == 0 && !reply.body.starts_with(&[0xff; 4]), "{:?}", reply.multi_errors());
+    }
+}
