@@ -5,7 +5,7 @@ SHELL := /bin/bash
 	check-release lint fmt deny doc bless image image-zkcli up down bench failover compare check-switches \
 	check-watches faults kazoo go-zookeeper apache differential fuzz simulate simulate-sessions profile \
 	simulated-program audit-clients check-kubernetes check-applications lint-scripts system-calls \
-	kerberos-logins
+	kerberos-logins soak
 
 ifneq ($(shell uname -s),Linux)
 $(error Corral builds only on Linux. On this system, run it with `docker compose up`)
@@ -189,6 +189,10 @@ audit-clients: build test-packages ## check caches and events of Java, Curator, 
 
 faults: build ## check all replies while members fail: 10 minutes (FAULTS="--minutes 240 --kinds kill,halves")
 	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin faults -- $(FAULTS)
+
+soak: build ## take three members of 1 GiB through 30 days: 30 minutes, as root (ARGS=--real-clock takes two hours)
+	@deploy/build/prerequisites.sh python kerberos
+	@export CORRAL_BIN=$${CORRAL_BIN:-$(BUILT)} && $(RELEASE) run --locked --release -p tests --bin soak -- $(ARGS)
 
 differential: build test-packages ## compare all replies with those of ZooKeeper 3.9.5: an hour (ARGS="--seeds 20")
 	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin differential -- \

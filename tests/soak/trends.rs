@@ -1,0 +1,158 @@
+//! Measures the members each hour, plots the figures, and finds those that grow.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use harness::Ensemble;
+use plotters::prelude::*;
+
+/// By how much the median of the last week may exceed that of the second week.
+const GROWTH_MAX: f64 = 0.1;
+
+const MEMORY: Figure = Figure { name: "memory, MiB", slack: 0 };
+const CPU_TIME: Figure = Figure { name: "CPU time of a write, µs", slack: 0 };
+const THREADS: Figure = Figure { name: "threads", slack: 2 };
+/// A leader has more connections, and the clients move.
+const DESCRIPTORS: Figure = Figure { name: "descriptors", slack: 12 };
+/// The log and the state grow and shrink by whole files.
+const DISK: Figure = Figure { name: "disk, MiB", slack: 64 };
+
+/// The series of a figure that is summed over the members.
+const ALL_MEMBERS: usize = 0;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Figure {
+    name: &'static str,
+    /// Further growth that is no trend.
+    slack: u8,
+}
+
+/// Times in days, with their values.
+type Series = Vec<(f64, f64)>;
+
+/// The series of each figure and member.
+#[derive(Default)]
+pub(crate) struct Trends(BTreeMap<Figure, BTreeMap<usize, Series>>);
+
+impl Trends {
+    /// Measures the running members. It fails if one has ended by itself.
+    pub(crate) fn sample(&mut self, time: f64, ensemble: &Ensemble) {
+        for (id, pid) in ensemble.ids().filter_map(|id| Some((id, ensemble.pid(id)?))) {
+            self.add(MEMORY, id, time, ensemble.memory_mib(id) as f64);
+            self.add(THREADS, id, time, ensemble.process_figure(id, "status", "Threads") as f64);
+            self.add(DESCRIPTORS, id, time, entries(format!("/proc/{pid}/fd")).count() as f64);
+            self.add(DISK, id, time, (file_bytes(&ensemble.directory(id).join("data")) >> 20) as f64);
+        }
+    }
+
+    /// Measures the CPU time that all three members spend on these `writes`.
+    pub(crate) fn measure_writes(
+        &mut self,
+        time: f64,
+        ensemble: &Ensemble,
+        writes: usize,
+        write: impl FnOnce(),
+    ) {
+        let before = cpu_nanos(ensemble);
+        write();
+        let after = cpu_nanos(ensemble);
+        let nanos: u64 =
+            after.iter().filter_map(|(thread, nanos)| nanos.checked_sub(*before.get(thread)?)).sum();
+        if ensemble.ids().all(|id| ensemble.pid(id).is_some()) {
+            self.add(CPU_TIME, ALL_MEMBERS, time, nanos as f64 / 1_000.0 / writes as f64);
+        }
+    }
+
+    /// Prints the medians of the second and of the last week, and fails if one has grown.
+    pub(crate) fn check(&self, days: u32) -> Result<()> {
+        let mut grown = Vec::new();
+        for (Figure { name, slack }, members) in &self.0 {
+            for (member, series) in members {
+                let second = median(series, &(7.0..14.0));
+                let last = median(series, &(f64::from(days - 7)..f64::from(days)));
+                println!("{name:25} {:12} second week {second:7.1}, last week {last:7.1}", label(*member));
+                if last > second * (1.0 + GROWTH_MAX) + f64::from(*slack) {
+                    grown.push(format!("{name} of {}", label(*member)));
+                }
+            }
+        }
+        ensure!(grown.is_empty(), "these figures have grown: {}", grown.join("; "));
+        Ok(())
+    }
+
+    /// Draws one chart for each figure.
+    pub(crate) fn plot(&self, file: &Path) -> Result<()> {
+        let page = SVGBackend::new(file, (1_000, 1_200)).into_drawing_area();
+        page.fill(&WHITE)?;
+        for (area, (figure, members)) in page.split_evenly((self.0.len(), 1)).iter().zip(&self.0) {
+            let (days, top) =
+                members.values().flatten().fold((1.0, 1.0), |max, it| (it.0.max(max.0), it.1.max(max.1)));
+            let mut chart = ChartBuilder::on(area)
+                .caption(figure.name, ("sans-serif", 18))
+                .margin(10)
+                .x_label_area_size(30)
+                .y_label_area_size(50)
+                .build_cartesian_2d(0.0..days, 0.0..top * 1.1)?;
+            chart.configure_mesh().disable_mesh().x_desc("day").draw()?;
+            for (member, series) in members {
+                let colour = [BLACK, BLUE, RED, GREEN][*member];
+                chart
+                    .draw_series(LineSeries::new(series.iter().copied(), colour))?
+                    .label(label(*member))
+                    .legend(move |(x, y)| Circle::new((x + 9, y), 4, colour.filled()));
+            }
+            chart.configure_series_labels().position(SeriesLabelPosition::LowerRight).draw()?;
+        }
+        Ok(page.present()?)
+    }
+
+    fn add(&mut self, figure: Figure, member: usize, time: f64, value: f64) {
+        self.0.entry(figure).or_default().entry(member).or_default().push((time, value));
+    }
+}
+
+fn label(member: usize) -> String {
+    if member == ALL_MEMBERS { "all members".to_owned() } else { format!("member {member}") }
+}
+
+fn median(series: &Series, days: &Range<f64>) -> f64 {
+    let mut values: Vec<_> =
+        series.iter().filter(|(time, _)| days.contains(time)).map(|(_, value)| *value).collect();
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
+/// The CPU time of each thread of the members, except for those of the hourly comparison.
+fn cpu_nanos(ensemble: &Ensemble) -> BTreeMap<PathBuf, u64> {
+    let threads =
+        ensemble.ids().filter_map(|id| ensemble.pid(id)).flat_map(|pid| entries(format!("/proc/{pid}/task")));
+    let measure = |thread: PathBuf| {
+        let read = |file| fs::read_to_string(thread.join(file)).ok();
+        let nanos = read("schedstat")?.split(' ').next()?.parse().ok()?;
+        (!["digest", "snapshot"].contains(&read("comm")?.trim())).then_some((thread, nanos))
+    };
+    threads.filter_map(measure).collect()
+}
+
+fn file_bytes(path: &Path) -> u64 {
+    path.metadata().map_or(0, |file| file.len()) + entries(path).map(|entry| file_bytes(&entry)).sum::<u64>()
+}
+
+/// Files and threads come and go, so errors are ignored.
+fn entries(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+#[test]
+fn steady_growth_is_a_trend_and_a_weekly_rhythm_is_not() {
+    for (mib_per_day, is_flat) in [(0.0, true), (2.0, false)] {
+        let mut trends = Trends::default();
+        for day in (0..30).map(f64::from) {
+            trends.add(MEMORY, 1, day, 200.0 + 10.0 * (day % 7.0) + mib_per_day * day);
+        }
+        assert_eq!(trends.check(30).is_ok(), is_flat);
+    }
+}
