@@ -226,7 +226,9 @@ impl<'a> Connection<'a> {
         tokio::pin!(timer);
         loop {
             let pass = self.advance(inbox, shutdown.is_cancelled() || self.mailbox.is_asked_to_leave())?;
-            if !self.is_ending && (pass.is_shutting_down || self.close_deadline.is_some()) {
+            // The kernel would keep the replies to a stalled client for minutes.
+            let closes = self.close_deadline.is_some() && !self.progress.is_stalled(pass.now);
+            if !self.is_ending && (pass.is_shutting_down || closes) {
                 self.is_ending = true;
                 return Ok(());
             }

@@ -36,11 +36,14 @@ impl Connection<'_> {
         self.needs_flush = W::NEEDS_FLUSH && unsent_bytes > 0;
         let sent_bytes = unsent_bytes - self.outbox.remaining();
         self.progress.add(sent_bytes);
-        self.delivery_ack.sent(Instant::now().into_std(), sent_bytes, self.is_all_sent());
+        let now = Instant::now();
+        self.delivery_ack.sent(now.into_std(), sent_bytes, self.is_all_sent());
         if self.is_all_sent() {
             self.traffic.all_sent();
         }
-        if !pass.awaits_request && self.close_deadline.is_none() {
+        // A client whose socket is read can also show by a ping that it is alive.
+        let is_alive = !pass.reads || self.progress.is_steady(now);
+        if is_alive && !pass.awaits_request && self.close_deadline.is_none() {
             self.touch();
         }
     }
@@ -54,7 +57,7 @@ impl Connection<'_> {
         let exhausts_budget = || {
             inbox.account.exhausts_pool() || self.outbox.exhausts_budget() || self.mailbox.exhausts_budget()
         };
-        if self.progress.stalls_at().is_some_and(|at| at <= now) && exhausts_budget() {
+        if self.progress.is_stalled(now) && exhausts_budget() {
             return Err(ConnectionEnd::ClosedByServer(CloseReason::Stalled));
         }
         Ok(now + self.timeout)
