@@ -210,6 +210,11 @@ impl Consensus {
         self.member.sync_check.peers.one_way_links()
     }
 
+    /// Whether this member receives or installs a snapshot.
+    pub fn receives_snapshot(&self) -> bool {
+        self.member.sync_check.peers.snapshot_slot().is_occupied()
+    }
+
     /// Time left until each session expires if its client stays silent, in no particular order.
     /// `None` if this member does not lead.
     pub fn session_deadlines(&self) -> Option<Vec<(Duration, SessionId)>> {

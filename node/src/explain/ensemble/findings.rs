@@ -35,6 +35,10 @@ pub(super) struct Finding {
 /// The findings of all members, the likely cause of the others first.
 pub(super) fn of_all(roster: &Roster) -> Vec<(MemberId, Finding)> {
     let silent = roster.missing.iter().filter(|(_, error)| **error != InspectError::OtherVersion);
+    // The others reject the calls of an empty member until its snapshot has named the ensemble.
+    let silent = silent.filter(|(_, error)| {
+        !matches!(error, InspectError::Rejected(_)) || roster.lone_snapshot_receiver().is_none()
+    });
     let silent = silent.map(|(id, error)| (*id, silence(roster, *id, error)));
     let reported = roster.states.iter().flat_map(|(id, state)| {
         // These links are the fault of the silent member.
@@ -125,9 +129,11 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         let text = format!("{fault}: {} has not ended for {}", kind.subject(), format::millis(*millis));
         check(true, health, tone, &text, remedy);
     }
+    let remedy = "Wait for the snapshot, whose progress is in the member's log. A restart begins it again.";
+    check(state.receives_snapshot, "snapshot", warning, "receives a snapshot from the leader", remedy);
     let text = "is unknown to the other members";
     check(
-        state.is_excluded && !state.is_majority_lost,
+        state.is_excluded && !state.receives_snapshot && !state.is_majority_lost,
         "excluded",
         bad,
         text,
@@ -139,11 +145,17 @@ fn findings(state: &MemberState) -> Vec<Finding> {
             "A leader needs a majority of the voters. Check that they run and reach each other's peer ports."
         }
     };
-    check(state.leader.is_none(), NO_LEADER, bad, "has no leader", remedy);
+    check(state.leader.is_none() && !state.receives_snapshot, NO_LEADER, bad, "has no leader", remedy);
     let text = "has moved a history aside: it may have acknowledged writes that the ensemble has lost";
     let remedy = "Save what you need from `diverged-*` in its `dataDir` and `dataLogDir`, and delete both: see docs/recovery.md.";
     check(state.has_history_aside, "writes lost", warning, text, remedy);
-    check(state.is_lagging, "lagging", bad, "has lacked committed entries for longer than syncLimit", disk);
+    check(
+        state.is_lagging && !state.receives_snapshot,
+        "lagging",
+        bad,
+        "has lacked committed entries for longer than syncLimit",
+        disk,
+    );
     let is_catching_up =
         state.leader.is_some() && !state.serves_writes && !state.is_lagging && state.overdue.is_empty();
     let remedy = "Stop no other member until this one has caught up.";

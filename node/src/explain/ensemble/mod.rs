@@ -63,6 +63,12 @@ impl Roster {
         self.leader().is_none() && self.states.values().any(is_blocked)
     }
 
+    /// The member that was asked, if it receives a snapshot and no other has answered it.
+    fn lone_snapshot_receiver(&self) -> Option<MemberId> {
+        let (id, state) = self.states.first_key_value()?;
+        (self.states.len() == 1 && state.receives_snapshot).then_some(*id)
+    }
+
     /// The leader of the newest term that any member follows.
     fn leader(&self) -> Option<MemberId> {
         self.states.values().filter_map(|state| Some((state.term, state.leader?))).max().map(|(_, id)| id)
@@ -146,6 +152,9 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
         let role = Cell::text(if roster.leader() == Some(id) { "leader" } else { "" });
         return match roster.missing.get(&id) {
             Some(InspectError::OtherVersion) => vec![role, Cell::State("older version", Tone::Neutral)],
+            Some(InspectError::Rejected(_)) if roster.lone_snapshot_receiver().is_some() => {
+                vec![role, Cell::State("unknown", Tone::Neutral)]
+            }
             Some(InspectError::Rejected(_)) => vec![role, Cell::State("rejects", Tone::Bad)],
             _ => vec![role, Cell::State("no answer", Tone::Bad)],
         };

@@ -54,6 +54,20 @@ fn client_is_not_blamed_after_a_pause() {
 }
 
 #[test]
+fn empty_member_that_receives_its_snapshot_is_left_alone() {
+    let mut roster = roster(0.0, 0.0, &[]);
+    roster.missing =
+        [1, 2].map(|id| (MemberId::new(id), InspectError::Rejected("no ensemble".into()))).into();
+    for receives_snapshot in [true, false] {
+        let state = MemberState { receives_snapshot, is_excluded: true, ..MemberState::default() };
+        roster.states = [(MemberId::new(3), state)].into();
+        let conclusion = verdict::describe(&roster, verdict::judge(&roster), Troubles::default());
+        assert_eq!(conclusion.text.contains("Member 3 receives a snapshot"), receives_snapshot);
+        assert_eq!(conclusion.advice.iter().any(|advice| advice.contains("stop")), !receives_snapshot);
+    }
+}
+
+#[test]
 fn disabled_recorder_is_named() {
     let mut roster = roster(0.0, 0.0, &[]);
     roster.states.values_mut().for_each(|state| state.is_recording = false);

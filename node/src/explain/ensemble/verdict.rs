@@ -56,6 +56,10 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
     let (findings, margin) = (findings::of_all(roster), margin(roster));
     let clauses = troubles.clauses.join(", and ");
     let (tone, text) = match (verdict, findings.first()) {
+        _ if let Some(id) = roster.lone_snapshot_receiver() => (
+            Tone::Warning,
+            format!("Member {id} receives a snapshot. Ask another member about the ensemble."),
+        ),
         (EnsembleVerdict::Unavailable, _) => {
             (Tone::Bad, format!("There is no leader, so no write succeeds: {}.", lack_of_voters(roster)))
         }
