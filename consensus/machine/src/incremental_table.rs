@@ -26,7 +26,7 @@ const BUCKETS_PER_STEP: usize = 16;
 #[derive(Debug)]
 pub(crate) struct IncrementalTable<T> {
     table: HashTable<T>,
-    /// The table from before the last growth, until all of its elements have moved.
+    /// The table from before the last change of size, until all of its elements have moved.
     old: HashTable<T>,
     next_moved: usize,
 }
@@ -148,15 +148,30 @@ impl<T> IncrementalTable<T> {
             while !self.old.is_empty() {
                 self.move_some(&rehash);
             }
-            // The old table must be empty before the new one is full, even if removals have left it
-            // with few elements.
-            let capacity = len + len.max(self.table.num_buckets() / BUCKETS_PER_STEP);
-            self.old = std::mem::replace(&mut self.table, HashTable::with_capacity(capacity));
-            self.next_moved = 0;
+            self.begin_move();
         }
         if self.old.num_buckets() > 1 {
             self.move_some(rehash);
         }
+    }
+
+    /// Releases the memory of a large table that is mostly empty, in steps. Call it at each removal.
+    pub(crate) fn shrink(&mut self, rehash: impl Fn(&T) -> u64) {
+        let eighth = self.table.num_buckets() / 8;
+        if self.old.num_buckets() > 1 {
+            self.move_some(rehash);
+        } else if eighth >= STEPWISE_FROM && self.table.len() < eighth {
+            self.begin_move();
+        }
+    }
+
+    fn begin_move(&mut self) {
+        // The old table must be empty before the new one is full, even if removals have left it
+        // with few elements.
+        let len = self.table.len();
+        let capacity = len + len.max(self.table.num_buckets() / BUCKETS_PER_STEP);
+        self.old = std::mem::replace(&mut self.table, HashTable::with_capacity(capacity));
+        self.next_moved = 0;
     }
 
     fn move_some(&mut self, rehash: impl Fn(&T) -> u64) {
@@ -235,5 +250,18 @@ mod tests {
         (900_000..1_900_000).for_each(|number| numbers.insert(number));
         numbers.check(880_000..1_900_000);
         assert!(numbers.longest <= STEPWISE_FROM, "{} elements moved", numbers.longest);
+    }
+
+    #[test]
+    fn table_shrinks_and_keeps_its_elements() {
+        let mut numbers = Numbers::default();
+        (0..400_000).for_each(|number| numbers.insert(number));
+        for number in 0..399_000 {
+            assert_eq!(numbers.table.remove(hash(number), |other| *other == number), Some(number));
+            numbers.table.shrink(|number| hash(*number));
+        }
+        let IncrementalTable { table, old, .. } = &numbers.table;
+        assert!(table.num_buckets() + old.num_buckets() < 8 * STEPWISE_FROM);
+        numbers.check(399_000..400_000);
     }
 }

@@ -263,6 +263,7 @@ impl Tree {
         let znode = self.znodes.remove(hash, |znode| znode.path == *path);
         let znode = znode.expect("callers remove only existing znodes");
         assert!(znode.is_leaf(), "a removed znode has children");
+        self.znodes.shrink(|znode| self.hasher.hash_one(znode.path.as_str()));
         self.data_bytes -= data_size(&znode);
         self.indexes.remove(path, znode.kind());
         self.acls.remove_znode(&znode.acl);
