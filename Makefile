@@ -190,7 +190,7 @@ audit-clients: build test-packages ## check caches and events of Java, Curator, 
 faults: build ## check all replies while members fail: 10 minutes (FAULTS="--minutes 240 --kinds kill,halves")
 	@export CORRAL_BIN=$(BUILT) && $(RELEASE) run --locked --release -p tests --bin faults -- $(FAULTS)
 
-soak: build ## take three members of 1 GiB through 30 days: 30 minutes, as root (ARGS=--real-clock takes two hours)
+soak: build ## take three members of 1 GiB through 30 days: an hour, as root (ARGS=--real-clock takes two hours)
 	@deploy/build/prerequisites.sh python kerberos
 	@export CORRAL_BIN=$${CORRAL_BIN:-$(BUILT)} && $(RELEASE) run --locked --release -p tests --bin soak -- $(ARGS)
 

@@ -14,11 +14,18 @@ const GROWTH_MAX: f64 = 0.1;
 
 const MEMORY: Figure = Figure { name: "memory, MiB", slack: 0 };
 const CPU_TIME: Figure = Figure { name: "CPU time of a write, µs", slack: 0 };
-const THREADS: Figure = Figure { name: "threads", slack: 2 };
+/// The number of blocking threads differs from one start of a member to the next.
+const THREADS: Figure = Figure { name: "threads", slack: 8 };
 /// A leader has more connections, and the clients move.
-const DESCRIPTORS: Figure = Figure { name: "descriptors", slack: 12 };
-/// The log and the state grow and shrink by whole files.
-const DISK: Figure = Figure { name: "disk, MiB", slack: 64 };
+const DESCRIPTORS: Figure = Figure { name: "other descriptors", slack: 12 };
+/// The state grows and shrinks by whole files.
+const DISK: Figure = Figure { name: "other files, MiB", slack: 64 };
+/// The log grows to its limit and then loses half, which can take weeks. So it is judged by its
+/// bound, and the other figures leave out its files.
+const LOG: Figure = Figure { name: "log, MiB", slack: 0 };
+
+/// Twice the default of `corral.logMaxMiB`.
+const LOG_BYTES_MAX: u64 = 2 << 30;
 
 /// The series of a figure that is summed over the members.
 const ALL_MEMBERS: usize = 0;
@@ -43,8 +50,14 @@ impl Trends {
         for (id, pid) in ensemble.ids().filter_map(|id| Some((id, ensemble.pid(id)?))) {
             self.add(MEMORY, id, time, ensemble.memory_mib(id) as f64);
             self.add(THREADS, id, time, ensemble.process_figure(id, "status", "Threads") as f64);
-            self.add(DESCRIPTORS, id, time, entries(format!("/proc/{pid}/fd")).count() as f64);
-            self.add(DISK, id, time, (file_bytes(&ensemble.directory(id).join("data")) >> 20) as f64);
+            let data = ensemble.directory(id).join("data");
+            let log = data.join("log");
+            let descriptors = entries(format!("/proc/{pid}/fd")).count();
+            self.add(DESCRIPTORS, id, time, descriptors.saturating_sub(entries(&log).count()) as f64);
+            let log_bytes = file_bytes(&log);
+            assert!(log_bytes <= LOG_BYTES_MAX, "the log of member {id} has {log_bytes} bytes");
+            self.add(LOG, id, time, (log_bytes >> 20) as f64);
+            self.add(DISK, id, time, (file_bytes(&data).saturating_sub(log_bytes) >> 20) as f64);
         }
     }
 
@@ -69,7 +82,7 @@ impl Trends {
     /// Prints the medians of the second and of the last week, and fails if one has grown.
     pub(crate) fn check(&self, days: u32) -> Result<()> {
         let mut grown = Vec::new();
-        for (Figure { name, slack }, members) in &self.0 {
+        for (Figure { name, slack }, members) in self.0.iter().filter(|(figure, _)| **figure != LOG) {
             for (member, series) in members {
                 let second = median(series, &(7.0..14.0));
                 let last = median(series, &(f64::from(days - 7)..f64::from(days)));

@@ -155,7 +155,7 @@ impl<T> IncrementalTable<T> {
         }
     }
 
-    /// Releases the memory of a large table that is mostly empty, in steps. Call it at each removal.
+    /// Releases the memory of a large, mostly empty table, in steps. Call it at each removal.
     pub(crate) fn shrink(&mut self, rehash: impl Fn(&T) -> u64) {
         let eighth = self.table.num_buckets() / 8;
         if self.old.num_buckets() > 1 {
