@@ -14,6 +14,7 @@ use proto::{MemberId, limits};
 
 use crate::entry::DecodedBatch;
 use crate::lineage::{Differences, Lineage};
+use crate::log::LogStore;
 use crate::raft::types::{Batch, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::replica::Replica;
 use crate::runtime::clock;
@@ -31,6 +32,7 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, Applier>;
 /// Applies committed entries to the replica and queues the changes for the state store. It waits
 /// for the disk only when the store's queue is full.
 pub(crate) struct Applier {
+    log: LogStore,
     replica: Arc<Replica>,
     store: StateStore,
     progress: AppliedPosition,
@@ -50,6 +52,7 @@ pub(crate) type ApplyFailure = Arc<OnceLock<String>>;
 impl Applier {
     /// Continues after `progress`, the log position of both the replica and the state on disk.
     pub(crate) fn new(
+        log: LogStore,
         replica: Arc<Replica>,
         store: StateStore,
         progress: AppliedPosition,
@@ -59,6 +62,7 @@ impl Applier {
         let durable = DurablePosition::new(progress.applied);
         let (failure, store_waits, lineage, differences) = Default::default();
         Self {
+            log,
             replica,
             store,
             progress,
@@ -113,6 +117,7 @@ impl Applier {
         let mut decoded = DecodedEntries::default();
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            let entry = self.log.complete(entry).await?;
             decoded.add(&self.progress, entry, responder)?;
             if let Some(Action::RaiseFeatureLevel { to }) = decoded.commands.last().map(|last| &last.action)
                 && *to > self.newest_level

@@ -54,8 +54,8 @@ impl StoreBuilder<TypeConfig, LogStore, Applier, OpenLog> for StoreFactory {
         let guard = OpenLog { log: Some(log), _dir: dir };
         Ok((
             guard,
-            log_store,
-            Applier::new(replica, store, progress, MarkerDigests::new(0), FeatureLevel::NEWEST),
+            log_store.clone(),
+            Applier::new(log_store, replica, store, progress, MarkerDigests::new(0), FeatureLevel::NEWEST),
         ))
     }
 }

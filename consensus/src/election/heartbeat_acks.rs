@@ -1,9 +1,8 @@
 //! Records which heartbeats the followers have answered, and when.
 //!
-//! A reply on the log stream names only a log position. openraft 0.10.0-alpha.37 takes it for the
-//! answer to every request that ends at this position, also to one that it sent later and that
-//! never arrived. So old replies can make a deposed leader believe in a fresh quorum. A heartbeat
-//! is a call of its own, and its reply belongs to no other request.
+//! A reply on the log stream names only a log position, and several requests can end there. If an
+//! old reply counted as the answer to a newer request, a deposed leader would believe in a fresh
+//! quorum. A heartbeat is a call of its own, and its reply belongs to no other request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -153,17 +153,21 @@ impl Election {
         }
     }
 
-    /// Starts the timers. Returns the channel that shows who leads.
-    pub(crate) fn start(&self, tasks: &Tasks, raft: &Raft) -> watch_channel::Receiver<Leadership> {
+    /// Starts the timers. Returns the channels that show who leads, and when roles change.
+    pub(crate) fn start(
+        &self,
+        tasks: &Tasks,
+        raft: &Raft,
+    ) -> (watch_channel::Receiver<Leadership>, leadership::RoleChanges) {
         let election = self.clone();
-        let leadership = leadership::publish(tasks, raft, move |voters| {
+        let (leadership, role_changes) = leadership::publish(tasks, raft, move |voters| {
             election.timeouts.round_trips().set_voters(voters.ids().map(MemberId::new).collect());
             *election.voters.lock() = voters;
         });
         let timer = ElectionTimer { election: self.clone(), raft: raft.clone() };
         tasks.spawn("time elections", timer.run(leadership.clone()));
         tasks.spawn("probe Raft", self.stall_detector.clone().run(raft.clone()));
-        leadership
+        (leadership, role_changes)
     }
 
     /// The current voters.

@@ -69,13 +69,13 @@ impl<L: Fn() -> bool> Handover<L> {
         // This ends the heartbeats. So an election follows even if Raft is blocked, and with it all
         // of the following steps.
         election.leader_contact.record_transfer(term);
-        election.eligibility.set_handed_over(raft, true);
+        election.eligibility.set_handed_over(true);
         transfer_leadership(raft, election).await;
         // No transfer may have begun, and this member sends no heartbeats in its term any more.
         if raft.metrics().borrow_watched().current_term == term {
             let _ = openraft_overrides::close_terms(raft, term + 1).await;
         }
         sleep(HANDOVER_PAUSE).await;
-        election.eligibility.set_handed_over(raft, false);
+        election.eligibility.set_handed_over(false);
     }
 }

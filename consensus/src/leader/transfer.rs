@@ -70,8 +70,8 @@ pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, suc
     if is_injected(Bug::TransferNeverEnds) {
         return;
     }
-    // openraft never gives a transfer up. If no other voter may stand, the ensemble would stay with
-    // a leader that sends nothing. In the next term this member may stand again.
+    // Without its election timer, openraft never gives a transfer up. If no other voter may stand,
+    // the ensemble would keep a leader that sends nothing. In the next term it may stand again.
     if is_leader(raft) {
         let _ = openraft_overrides::close_terms(raft, term + 1).await;
     }

@@ -84,7 +84,7 @@ impl MembershipProbe {
                 () = self.probe(&raft, &excluded) => {}
             }
             if excluded.swap(false, Ordering::AcqRel) {
-                self.eligibility.set_excluded(&raft, false);
+                self.eligibility.set_excluded(false);
                 info!("this member is part of the ensemble");
             }
         }
@@ -123,7 +123,7 @@ impl MembershipProbe {
             }
             if is_excluded && !excluded.swap(true, Ordering::AcqRel) {
                 // It could not win, but its vote requests would disturb the others.
-                self.eligibility.set_excluded(raft, true);
+                self.eligibility.set_excluded(true);
                 if is_listed || membership_index > Some(0) {
                     warn!("this member was removed from the ensemble: it serves no clients");
                 } else if !self.peers.snapshot_slot().is_occupied() {

@@ -352,6 +352,7 @@ fn start_status(
     let reporter = StatusReporter {
         raft: node.raft.clone(),
         status: sender.clone(),
+        role_changes: node.role_changes.clone(),
         period: config.timeouts.election_max / 2,
         // A shorter limit would pass between two checks.
         sync_limit: config.sync_limit.max(config.timeouts.election_max),

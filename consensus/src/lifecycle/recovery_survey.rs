@@ -128,7 +128,7 @@ impl RecoverySurvey {
         if answers.required_log.is_some_and(|required_log| self.log.last() >= required_log)
             && self.voter_recovery.is_recovering()
         {
-            self.voter_recovery.finish(&self.raft, &self.log).await.map_err(|error| error.to_string())?;
+            self.voter_recovery.finish(&self.log).await.map_err(|error| error.to_string())?;
             info!(
                 members = answers.log_states.len(),
                 "the log is as complete as those of all peers; this member may vote"

@@ -56,7 +56,6 @@ mod receive_snapshot;
 mod reopen;
 mod replication_progress;
 mod resolver;
-mod revocable;
 mod round_trip;
 mod server;
 #[cfg(any(test, feature = "simulation"))]

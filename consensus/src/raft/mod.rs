@@ -1,20 +1,18 @@
 //! Adapts openraft: its type configuration, conversions to protobuf, and the followers' progress.
 //!
-//! # Guards for openraft 0.10.0-alpha.37
+//! # What to check when openraft is upgraded
 //!
-//! Check each guard when openraft is upgraded, and also `election/openraft_overrides.rs`. By its
-//! source, 0.10.2 corrects the defects below. Of the overrides it makes only the extended time
-//! limits unnecessary, and it replaces the flag for leadership transfers that two of them use.
+//! Most of these assumptions can break without an error of the compiler.
 //!
-//! * An old reply on the log stream counts as the answer to a newer request:
-//!   `election/heartbeat_acks.rs`. Keep this guard in any case.
-//! * A follower answers a heartbeat only after its pending log writes: `peer/server/heartbeat.rs`.
-//!   Keep this guard too.
-//! * The requests of an ended log stream compete with those of the next one: `peer/revocable.rs`.
-//! * A deposed leader can send the commit index of its successor: `peer/message.rs`.
-//! * A snapshot that is older than the log moves the log position back: `peer/receive_snapshot.rs`.
-//! * A leadership transfer that no voter accepts never ends: `leader/transfer.rs`.
-//! * A rejected pre-vote can cancel its round. This needs no guard, because the round is repeated.
+//! * Corral has the only timers. openraft starts no election and sends no heartbeat by time, and it
+//!   drops no call at a time limit: `config.rs`, `election/timer.rs`.
+//! * So it never ends a leadership transfer that no voter accepts: `leader/transfer.rs`.
+//! * The messages of a transfer get past its lease: `election/openraft_overrides.rs`.
+//! * Its task may wait for the disk, so heartbeats bypass it: `peer/server/heartbeat.rs`.
+//! * Its server metrics change with each append: `election/leadership.rs`.
+//! * It reads ahead of apply without a limit on bytes, and uses `entries_stream` for nothing else:
+//!   `log/store/read_ahead.rs`.
+//! * Only a change of the voters ends a joint membership: `leader/reconfigure/mod.rs`.
 
 pub(crate) mod convert;
 pub(crate) mod progress;

@@ -1,5 +1,4 @@
-//! Implements openraft's `AsyncRuntime` on tokio, with longer timeouts and support for simulated
-//! processes.
+//! Implements openraft's `AsyncRuntime` on tokio, with support for simulated processes.
 
 use std::fmt;
 use std::future::Future;
@@ -10,12 +9,6 @@ use openraft::async_runtime::AsyncRuntime;
 use openraft_rt_tokio::TokioRuntime;
 #[cfg(any(test, feature = "simulation"))]
 use rand::{Rng, SeedableRng};
-
-#[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs::{Bug, is_injected};
-
-/// The shortest time limit that openraft may set for a call.
-const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(300);
 
 /// The tokio runtime as openraft uses it.
 pub(crate) struct Runtime(TokioRuntime);
@@ -65,18 +58,11 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::sleep_until(deadline)
     }
 
-    /// Extends all timeouts to at least `CALL_TIMEOUT_MIN`. openraft limits a vote request by
-    /// `election_timeout_min`, however slow the disk is that saves the vote. The calls of
-    /// `PeerClient` have limits of their own, so this one only catches mistakes.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        #[cfg(any(test, feature = "simulation"))]
-        if is_injected(Bug::OpenraftLimitsCalls) {
-            return TokioRuntime::timeout(duration, future);
-        }
-        TokioRuntime::timeout(duration.max(CALL_TIMEOUT_MIN), future)
+        TokioRuntime::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

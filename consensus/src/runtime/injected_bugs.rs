@@ -7,8 +7,6 @@ use super::sim_process;
 /// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// A restarted leader resumes leading in its old term.
-    LeaderRestored,
     /// A leader rejects that a follower's log is shorter than acknowledged, which is openraft's
     /// default. It keeps requesting entries that were lost with the disk, and the follower receives
     /// nothing until they are purged.
@@ -102,8 +100,6 @@ pub enum Bug {
     WrongPartyKept,
     /// Each new connection depends on a successful name lookup.
     LastAddressForgotten,
-    /// The requests of a log stream continue after the leader has dropped its replies.
-    EndedLogStreamLives,
     /// A leader stays in its term after its leadership transfer has failed.
     TransferNeverEnds,
     /// openraft answers pre-votes, with its own lease.
@@ -112,8 +108,6 @@ pub enum Bug {
     OpenraftLeaseRejectsVotes,
     /// openraft starts no election while its own lease lasts.
     OpenraftLeaseDelaysCandidates,
-    /// openraft's time limits for calls apply.
-    OpenraftLimitsCalls,
 }
 
 /// Whether `bug` is injected into the current process.

@@ -18,6 +18,7 @@ use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
 use super::{Role, Status};
 use crate::apply::{ApplyFailure, Raft};
 use crate::election::Election;
+use crate::election::leadership::RoleChanges;
 use crate::election::quorum_view::QuorumView;
 use crate::lineage::Differences;
 use crate::log::LogStore;
@@ -34,6 +35,7 @@ type Metrics = RaftMetrics<TypeConfig>;
 pub(crate) struct StatusReporter {
     pub(crate) raft: Raft,
     pub(crate) status: watch_channel::Sender<Status>,
+    pub(crate) role_changes: RoleChanges,
     /// How often to check whether the leader or the quorum has fallen silent, which Raft does not
     /// report.
     pub(crate) period: Duration,
@@ -92,7 +94,7 @@ impl StatusReporter {
 
     async fn report_until_stopped(&self, mut observations: Observations) -> Fatal<TypeConfig> {
         let mut metrics = self.raft.metrics();
-        let mut leadership_changes = self.raft.server_metrics();
+        let mut role_changes = self.role_changes.clone();
         let mut ticks = tokio::time::interval(self.period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -104,7 +106,7 @@ impl StatusReporter {
             let is_open = tokio::select! {
                 biased;
                 _ = ticks.tick() => true,
-                changed = leadership_changes.changed() => changed.is_ok(),
+                changed = role_changes.changed() => changed.is_ok(),
                 changed = metrics.changed(), if !is_settled => changed.is_ok(),
             };
             // Otherwise Raft is never asked, because it may wait for the disk.

@@ -355,6 +355,10 @@ pub const APPEND_ENTRIES_MAX: u64 = 1_024;
 /// [`APPEND_ENTRIES_MAX`].
 pub const APPEND_BYTES_MAX: usize = 1 << 20;
 
+/// Bytes of an entry that stays in memory while it waits for apply, behind up to 1,024 others.
+/// At the limit: apply reads the entry from the log again.
+pub const READ_AHEAD_ENTRY_BYTES_MAX: usize = 16 << 10;
+
 /// Append requests of one stream that a follower has passed to Raft and not answered. Until then it
 /// applies committed entries without waiting for its own disk.
 /// At the limit: the follower stops reading the stream.

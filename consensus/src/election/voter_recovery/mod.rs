@@ -195,10 +195,10 @@ impl VoterRecovery {
     }
 
     /// Ends all restrictions: the log has every entry that this member may have acknowledged.
-    pub(crate) async fn finish(&self, raft: &Raft, log: &LogStore) -> std::io::Result<()> {
+    pub(crate) async fn finish(&self, log: &LogStore) -> std::io::Result<()> {
         log.finish_recovery().await?;
         self.restrictions.lock().is_recovering = false;
-        self.eligibility.set_log_complete(raft);
+        self.eligibility.set_log_complete();
         Ok(())
     }
 
@@ -225,7 +225,7 @@ impl VoterRecovery {
         while self.is_recovering() {
             let caught_up = has_caught_up(&metrics.borrow_watched()) && self.may_finish_by_catching_up();
             if caught_up && confirm_caught_up().await {
-                match self.finish(&raft, &log).await {
+                match self.finish(&log).await {
                     Ok(()) => info!("caught up with the leader; this member may vote"),
                     Err(error) => {
                         return warn!(%error, "vote not recovered, because the log cannot be written");

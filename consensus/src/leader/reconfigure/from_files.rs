@@ -146,7 +146,7 @@ impl Reconfigurer {
         files.insert(self.own_id.get(), own);
         MemberView {
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             in_sync: members().filter(|id| is_in_sync(&metrics, *id, self.silence_max(*id))).collect(),
             gone: members().filter(is_gone).collect(),
             logged: nodes_of(&metrics.membership_config),

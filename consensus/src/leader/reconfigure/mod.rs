@@ -70,8 +70,8 @@ pub(crate) struct Reconfigurer {
 enum ReconfigError {
     /// This member no longer leads, or is about to stop leading. The next leader continues.
     NotLeader,
-    /// No majority of the new voters is in sync.
-    NoQuorum,
+    /// The request cannot be carried out, for this reason.
+    Rejected(&'static str),
 }
 
 impl Reconfigurer {
@@ -175,14 +175,13 @@ impl Reconfigurer {
             self.change_members(term, &wanted).await
         } else {
             // Apply accepts hosts with brackets whose stored form cannot be parsed again.
-            warn!("a server line has an invalid host, so its member cannot be reached");
-            Err(ReconfigError::NoQuorum)
+            Err(ReconfigError::Rejected("a server line has an invalid host, so its member cannot be reached"))
         };
         let is_rejected = match changed {
             Ok(()) => false,
             Err(ReconfigError::NotLeader) => return Err(ReconfigError::NotLeader),
-            Err(ReconfigError::NoQuorum) => {
-                warn!("reconfiguration rejected: no majority of the new voters is in sync");
+            Err(ReconfigError::Rejected(reason)) => {
+                warn!("reconfiguration rejected: {reason}");
                 self.restore_members(term, &before).await?;
                 true
             }
@@ -211,24 +210,31 @@ impl Reconfigurer {
         let membership = self.membership();
         let is_listed = |id: &u64| self.replica.read(|machine| machine.supports_member(*id));
         if !membership.nodes().all(|(id, _)| is_listed(id)) {
-            warn!("a member cannot be listed before the feature level is raised");
-            return Err(ReconfigError::NoQuorum);
+            return Err(ReconfigError::Rejected(
+                "a member cannot be listed before the feature level is raised",
+            ));
         }
         let new: BTreeMap<u64, BasicNode> = wanted
             .iter()
             .map(|(id, line)| (*id, addresses::to_node(line)))
             .filter(|(id, node)| membership.get_node(id) != Some(node))
             .collect();
+        let voters: BTreeSet<u64> =
+            wanted.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
+        // An earlier leader has put the new voters into the log. No entry can be committed without
+        // them any more, so the change cannot be undone.
+        if new.is_empty() && matches!(membership.get_joint_config().as_slice(), [_, next] if *next == voters)
+        {
+            return self.replace_voters(term, voters).await;
+        }
         if !self.majority_answers_at(&membership, wanted).await {
-            return Err(ReconfigError::NoQuorum);
+            return Err(ReconfigError::Rejected("no majority of the voters answers at the new addresses"));
         }
         if !new.is_empty() {
             // First as learners with their new addresses, so that they catch up before any quorum
             // depends on them.
             self.change_membership(term, &ChangeMembers::SetNodes(new)).await?;
         }
-        let voters: BTreeSet<u64> =
-            wanted.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
         let membership = self.membership();
         if *membership.get_joint_config() == [voters.clone()] {
             return Ok(());
@@ -332,7 +338,7 @@ impl Reconfigurer {
         self.remove_others(term, &members).await
     }
 
-    /// Changes Raft's membership. A change of voters takes the two steps of joint consensus.
+    /// Changes Raft's membership. A change of several voters takes the two steps of joint consensus.
     async fn change_membership(
         &self,
         term: u64,

@@ -70,7 +70,11 @@ impl Reconfigurer {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                return if has_majority { Ok(()) } else { Err(ReconfigError::NoQuorum) };
+                return if has_majority {
+                    Ok(())
+                } else {
+                    Err(ReconfigError::Rejected("no majority of the new voters is in sync"))
+                };
             }
             sleep(CHECK_INTERVAL).await;
         }

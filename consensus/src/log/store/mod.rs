@@ -1,6 +1,7 @@
 //! Keeps the newest entries and the metadata of the log in memory, and queues jobs for the disk.
 
 mod raft_storage;
+mod read_ahead;
 mod view;
 
 use std::fmt::{self, Debug, Formatter};

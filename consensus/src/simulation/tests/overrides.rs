@@ -13,7 +13,7 @@ const FAILOVER_MAX: Duration = Duration::from_millis(2_500);
 
 fn forbid_to_stand(cluster: &SimCluster, member: u64) {
     let member = cluster.running(member).unwrap().consensus.member;
-    member.election.eligibility.set_excluded(&member.raft().unwrap(), true);
+    member.election.eligibility.set_excluded(true);
 }
 
 async fn fails_over_in_time(bug: Option<Bug>) -> bool {
@@ -37,20 +37,19 @@ fn failover_does_not_wait_for_the_lease_of_openraft() {
     }
 }
 
-async fn fails_over_between_distant_members(bug: Option<Bug>) -> bool {
-    let cluster = three_members(bug, |_| true);
+async fn fails_over_between_distant_members() -> bool {
+    let cluster = three_members(None, |_| true);
     let leader = start_voters(&cluster).await;
     let (one, other) = others(leader);
-    // Longer than openraft's limit for a vote, which is the shortest election timeout.
+    // Longer than the shortest election timeout, after which openraft calls a vote overdue.
     cluster.network.set_round_trip(one, other, Duration::from_millis(500));
     cluster.crash(leader);
     commits_within(&cluster, &[one, other], Duration::from_secs(60)).await
 }
 
 #[test]
-fn votes_may_take_longer_than_openraft_would_wait() {
-    assert!(runtime().block_on(fails_over_between_distant_members(None)));
-    assert!(!runtime().block_on(fails_over_between_distant_members(Some(Bug::OpenraftLimitsCalls))));
+fn votes_may_take_longer_than_an_election_timeout() {
+    assert!(runtime().block_on(fails_over_between_distant_members()));
 }
 
 async fn commits_after_a_refused_transfer(bug: Option<Bug>) -> bool {

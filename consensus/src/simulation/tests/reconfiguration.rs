@@ -1,11 +1,14 @@
-//! A member is added, and the next leader has that change in its log but not yet in its state.
+//! The leader changes in the middle of a reconfiguration.
 
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
 use super::super::run::runtime;
-use super::scenario::{all_serve, leader, others, start, three_and_spare_members, wait_for, write};
+use super::scenario::{
+    all_serve, all_votes_recovered, leader, others, start, three_and_spare_members, wait_for, write,
+};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::RunningMember;
@@ -70,4 +73,48 @@ async fn added_member_remains(bug: Option<Bug>) -> bool {
 fn new_leader_keeps_a_change_that_it_has_not_applied() {
     assert!(runtime().block_on(added_member_remains(None)));
     assert!(!runtime().block_on(added_member_remains(Some(Bug::ReconcilesBeforeApply))));
+}
+
+/// Two voters are replaced, and the leader dies after the joint entry. Its successor commits an
+/// entry with the new voters. They then stay away for longer than it would wait for them.
+#[test]
+fn reconfiguration_is_finished_once_its_joint_entry_is_in_the_log() {
+    runtime().block_on(async {
+        let cluster = three_and_spare_members(None, 2, |retention| retention.snapshot_every >= 1_000);
+        start(&cluster, 1..=5);
+        all_serve(&cluster, &[1, 2, 3]).await;
+        all_votes_recovered(&cluster).await;
+        let old = leader(&cluster, &[1, 2, 3]).await;
+        let (next, third) = others(old);
+        let member = |id| cluster.running(id).unwrap().consensus.member;
+        let metrics = |id| member(id).raft().unwrap().metrics().borrow_watched().clone();
+        let is_joint = |id| metrics(id).membership_config.membership().get_joint_config().len() == 2;
+        // Slow disks keep the joint entry uncommitted until the leader has died.
+        for id in 1..=5 {
+            cluster.set_disk_latency(id, 40..41, 0..1);
+        }
+        let wanted = [old, 4, 5].map(|id| (id, true)).into();
+        let mut client = SessionClient::new(1_000, 600_000);
+        let connection = client.connect(&cluster, cluster.running(old).unwrap()).await.unwrap().unwrap();
+        tokio::select! {
+            biased;
+            () = wait_for(&cluster, "the joint entry is sent", || is_joint(next).then_some(())) => {}
+            _ = reconfigure(&cluster, &mut client, connection, &wanted) => panic!("no joint entry"),
+        }
+        let committed = metrics(next).last_log_index;
+        cluster.crash(old);
+        for id in [third, 4, 5] {
+            member(id).election.eligibility.set_handed_over(true);
+        }
+        let raft = member(next).raft().unwrap();
+        raft.wait(Some(TIMEOUT)).applied_index_at_least(committed, "the joint entry").await.unwrap();
+        cluster.crash(4);
+        cluster.crash(5);
+        sleep(2 * proto::limits::RECONFIG_SYNC_TIMEOUT).await;
+
+        start(&cluster, [old, 4, 5]);
+        all_serve(&cluster, &[old, 4, 5]).await;
+        let is_finished = || cluster.members() == wanted && !is_joint(old);
+        wait_for(&cluster, "the new voters rule", || is_finished().then_some(())).await;
+    });
 }

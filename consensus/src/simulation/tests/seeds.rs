@@ -39,9 +39,8 @@ fn same_seed_repeats_the_run() {
 ///
 /// The search begins with the known seed, which saves minutes. A change of the timing makes that
 /// seed useless, and then the test is slower and prints the next one.
-const BUGS: [(Bug, u64, u64); 25] = [
+const BUGS: [(Bug, u64, u64); 24] = [
     (Bug::EmptyDiskVotes, 200, 4),
-    (Bug::LeaderRestored, 60, 5),
     (Bug::AcknowledgedBeforeSync, 60, 4),
     (Bug::FailedWriteAcknowledged, 300, 126),
     (Bug::VoteNotFlushed, 1_000, 42),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use harness::disk_faults::DiskFault;
 use harness::op::flags::PERSISTENT;
 use harness::tree::pipeline;
 use harness::{Ensemble, Op, corral_command, output_text, wait};
@@ -97,6 +98,22 @@ fn leader_reads_no_snapshot_until_an_absent_member_returns() {
     ensemble.wait_until_serving();
     ensemble.wait_for_line(leader, &["finished sending a snapshot"]);
     ensemble.wait_for_line(follower, &["finished receiving a snapshot"]);
+}
+
+#[test]
+fn large_entries_that_wait_for_apply_take_no_memory() {
+    let options = chart_members(3).with_slow_elections().with_admin().with_disk_faults();
+    let ensemble = Ensemble::start_voting(&options.with_config_line("syncLimit=10000"));
+    let follower = ensemble.follower();
+    let mut client = open(&ensemble, ensemble.wait_for_leader());
+    create(&mut client, "/large", b"");
+    ensemble.set_disk_fault(follower, Some((DiskFault::Hang, "/state/")));
+    let write = Op::set_data("/large", &vec![7; 1_000_000], -1);
+    assert!((0..600).all(|_| client.call(&write).err == 0));
+    let peak = ensemble.peak_memory_mib(follower);
+    assert!(peak < 350, "the follower has taken {peak} MiB");
+    ensemble.set_disk_fault(follower, None);
+    wait::until("the follower had the same state", || ensemble.compare_digests().ok());
 }
 
 #[test]
