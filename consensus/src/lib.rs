@@ -33,6 +33,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use lifecycle::Member;
 use machine::{ConnectionId, Machine};
 use membership::server_list::ServerList;
@@ -59,6 +60,7 @@ pub use replica::{ApplyListener, Measurement};
 pub use runtime::clock::wall;
 pub use runtime::durable;
 pub use runtime::log_limiter::LogLimiter;
+pub use runtime::random;
 pub use runtime::socket::{ListeningSockets, listen};
 pub use runtime::watch_channel;
 pub use runtime::work_clock::{RunningWork, WorkClock};
@@ -99,14 +101,18 @@ impl Consensus {
     ///
     /// # Errors
     /// A [`Fault`] if the data on disk is damaged, or the peer address cannot be bound.
-    pub async fn start(
+    pub fn start(
         config: Config,
         handshake: Option<Arc<dyn PeerHandshake>>,
         listener: Arc<dyn ApplyListener>,
         in_memory: Option<Machine>,
-    ) -> Result<Self, Fault> {
-        let network = peer::TcpTransport::new(handshake);
-        Ok(Self { member: Arc::new(Member::start(config, network, listener, in_memory).await?) })
+    ) -> LocalBoxFuture<'static, Result<Self, Fault>> {
+        // A future is compiled in the crate that polls it. Without the box, each caller would
+        // compile all of Raft again.
+        Box::pin(async move {
+            let network = peer::TcpTransport::new(handshake);
+            Ok(Self { member: Arc::new(Member::start(config, network, listener, in_memory).await?) })
+        })
     }
 
     /// Proposes a transaction for one of this member's clients. Proposals of one session enter the

@@ -13,7 +13,6 @@ pub mod log_output;
 pub mod maintenance;
 mod metrics;
 pub mod migration;
-mod random;
 mod recorder;
 pub mod remote;
 pub mod server;

@@ -24,6 +24,7 @@ pub(crate) mod invariant_checker;
 pub(crate) mod log_limiter;
 pub(crate) mod low_priority;
 mod private_dir;
+pub mod random;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) mod rng;
 #[cfg(any(test, feature = "simulation"))]

@@ -1,18 +1,22 @@
-//! Implements a watch channel that wakes receivers in the order in which they wait. Tokio's channel
-//! wakes them in random order, so a seed would not repeat its run.
+//! Wraps tokio's watch channel, so that a simulation wakes receivers in the order of their waits.
 //!
-//! Tokio can seed this order (`Builder::rng_seed`), but only with `--cfg tokio_unstable`, which
-//! every test build would need.
+//! Tokio wakes them in random order, so a seed would not repeat its run. It can seed this order
+//! (`Builder::rng_seed`), but only with `--cfg tokio_unstable`, which every test build would need.
+//! Real members in the same build wait in tokio's channel, as those of a release do.
 
-use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use openraft::OptionalSend;
-use openraft::OptionalSync;
 use openraft::async_runtime::watch as openraft_watch;
-use parking_lot::{RwLock, RwLockReadGuard};
-use tokio::sync::Notify;
+use openraft::{OptionalSend, OptionalSync};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::watch::error::RecvError;
+use tokio::sync::{Notify, watch};
+
+pub use tokio::sync::watch::{Ref, error};
+
+/// A task that waits this often after all senders are gone loops forever, and simulated time stands
+/// still.
+const FUTILE_WAITS_MAX: u64 = 10_000;
 
 /// Like `tokio::sync::watch::channel`.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
@@ -21,112 +25,80 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     (sender, receiver)
 }
 
-#[derive(Debug)]
-struct ChannelState<T> {
-    value: RwLock<T>,
-    version: AtomicU64,
-    changed: Notify,
-    senders: AtomicUsize,
-    receivers: AtomicUsize,
-}
-
 /// Sends new values.
 #[derive(Debug)]
-pub struct Sender<T>(Arc<ChannelState<T>>);
+pub struct Sender<T> {
+    inner: watch::Sender<T>,
+    /// Dropped after `inner`, so that the woken receivers find the channel closed.
+    waiters: Arc<Waiters>,
+}
+
+/// The receivers that wait in order. The last sender wakes them when it is dropped.
+#[derive(Debug, Default)]
+struct Waiters(Arc<Notify>);
+
+impl Drop for Waiters {
+    fn drop(&mut self) {
+        self.0.notify_waiters();
+    }
+}
 
 /// Receives the latest value.
 #[derive(Debug)]
 pub struct Receiver<T> {
-    shared: Arc<ChannelState<T>>,
-    seen: u64,
+    inner: watch::Receiver<T>,
+    changes: Arc<Notify>,
     /// How often it waited for a change after all senders were gone.
     futile_waits: u64,
-}
-
-/// A task that waits this often after all senders are gone loops forever, and simulated time stands
-/// still.
-const FUTILE_WAITS_MAX: u64 = 10_000;
-
-/// All senders are gone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RecvError;
-
-/// The error module, as in tokio.
-pub mod error {
-    pub use super::RecvError;
-}
-
-/// A reference to the value. It blocks changes while it is held.
-#[derive(Debug)]
-pub struct Ref<'a, T>(RwLockReadGuard<'a, T>);
-
-impl<T> Deref for Ref<'_, T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.0
-    }
 }
 
 impl<T> Sender<T> {
     /// Creates a sender without receivers.
     pub fn new(value: T) -> Self {
-        Self(Arc::new(ChannelState {
-            value: RwLock::new(value),
-            version: AtomicU64::new(0),
-            changed: Notify::new(),
-            senders: AtomicUsize::new(1),
-            receivers: AtomicUsize::new(0),
-        }))
+        Self { inner: watch::Sender::new(value), waiters: Arc::default() }
     }
 
     /// Creates a receiver that sees all later changes.
     pub fn subscribe(&self) -> Receiver<T> {
-        self.0.receivers.fetch_add(1, Ordering::Relaxed);
-        Receiver { shared: self.0.clone(), seen: self.0.version.load(Ordering::Relaxed), futile_waits: 0 }
+        Receiver { inner: self.inner.subscribe(), changes: self.waiters.0.clone(), futile_waits: 0 }
     }
 
     /// Borrows the value.
     pub fn borrow(&self) -> Ref<'_, T> {
-        Ref(self.0.value.read())
+        self.inner.borrow()
     }
 
     /// Changes the value, and notifies receivers if `modify` returns true.
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
-        let modified = modify(&mut self.0.value.write());
+        let modified = self.inner.send_if_modified(modify);
         if modified {
-            self.0.version.fetch_add(1, Ordering::Relaxed);
-            self.0.changed.notify_waiters();
+            self.waiters.0.notify_waiters();
         }
         modified
     }
 
     /// Changes the value and notifies receivers.
     pub fn send_modify(&self, modify: impl FnOnce(&mut T)) {
-        self.send_if_modified(|value| {
-            modify(value);
-            true
-        });
+        self.inner.send_modify(modify);
+        self.waiters.0.notify_waiters();
     }
 
     /// Replaces the value, notifies receivers and returns the old value.
-    pub fn send_replace(&self, value: T) -> T {
-        let mut old = value;
-        self.send_modify(|value| std::mem::swap(value, &mut old));
-        old
+    pub fn send_replace(&self, mut value: T) -> T {
+        self.send_modify(|old| std::mem::swap(old, &mut value));
+        value
     }
 }
 
 impl<T> Receiver<T> {
     /// Borrows the value.
     pub fn borrow(&self) -> Ref<'_, T> {
-        Ref(self.shared.value.read())
+        self.inner.borrow()
     }
 
     /// Borrows the value and marks it as seen.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
-        self.seen = self.shared.version.load(Ordering::Relaxed);
-        self.borrow()
+        self.inner.borrow_and_update()
     }
 
     /// Waits for a value that was not seen yet.
@@ -134,24 +106,22 @@ impl<T> Receiver<T> {
     /// # Errors
     /// If all senders are gone.
     pub async fn changed(&mut self) -> Result<(), RecvError> {
-        loop {
-            let mut changed = std::pin::pin!(self.shared.changed.notified());
-            changed.as_mut().enable();
-            let version = self.shared.version.load(Ordering::Relaxed);
-            if version != self.seen {
-                self.seen = version;
-                return Ok(());
+        while has_one_thread() {
+            let change = self.changes.notified();
+            match self.inner.has_changed() {
+                Ok(false) => change.await,
+                Ok(true) => {
+                    self.inner.mark_unchanged();
+                    return Ok(());
+                }
+                Err(_) => {
+                    self.futile_waits += 1;
+                    assert!(self.futile_waits < FUTILE_WAITS_MAX, "a task keeps waiting without a sender");
+                    break;
+                }
             }
-            if self.shared.senders.load(Ordering::Relaxed) == 0 {
-                self.futile_waits += 1;
-                assert!(
-                    self.futile_waits < FUTILE_WAITS_MAX,
-                    "a task keeps waiting although all senders are gone"
-                );
-                return Err(RecvError);
-            }
-            changed.await;
         }
+        self.inner.changed().await
     }
 
     /// Waits for a value that `wanted` accepts.
@@ -159,41 +129,30 @@ impl<T> Receiver<T> {
     /// # Errors
     /// If all senders are gone.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, RecvError> {
-        loop {
-            let is_there = wanted(&self.borrow_and_update());
-            if is_there {
-                return Ok(self.borrow());
-            }
+        if !has_one_thread() {
+            return self.inner.wait_for(wanted).await;
+        }
+        while !wanted(&self.borrow_and_update()) {
             self.changed().await?;
         }
+        Ok(self.borrow())
     }
+}
+
+/// Whether the runtime is of the kind that simulations use, and real members do not.
+fn has_one_thread() -> bool {
+    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::CurrentThread)
 }
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
-        self.0.senders.fetch_add(1, Ordering::Relaxed);
-        Self(self.0.clone())
-    }
-}
-
-impl<T> Drop for Sender<T> {
-    fn drop(&mut self) {
-        if self.0.senders.fetch_sub(1, Ordering::Relaxed) == 1 {
-            self.0.changed.notify_waiters();
-        }
+        Self { inner: self.inner.clone(), waiters: self.waiters.clone() }
     }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        self.shared.receivers.fetch_add(1, Ordering::Relaxed);
-        Self { shared: self.shared.clone(), seen: self.seen, futile_waits: 0 }
-    }
-}
-
-impl<T> Drop for Receiver<T> {
-    fn drop(&mut self) {
-        self.shared.receivers.fetch_sub(1, Ordering::Relaxed);
+        Self { inner: self.inner.clone(), changes: self.changes.clone(), futile_waits: 0 }
     }
 }
 
@@ -212,7 +171,7 @@ impl openraft_watch::Watch for Watch {
 
 impl<T: OptionalSend + OptionalSync> openraft_watch::WatchSender<Watch, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), openraft_watch::SendError<T>> {
-        if self.0.receivers.load(Ordering::Relaxed) == 0 {
+        if self.inner.is_closed() {
             return Err(openraft_watch::SendError(value));
         }
         self.send_replace(value);
@@ -237,7 +196,7 @@ impl<T: OptionalSend + OptionalSync> openraft_watch::WatchSender<Watch, T> for S
 
 impl<T: OptionalSend + OptionalSync> openraft_watch::WatchReceiver<Watch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), openraft_watch::RecvError> {
-        Self::changed(self).await.map_err(|RecvError| openraft_watch::RecvError(()))
+        Self::changed(self).await.map_err(|_| openraft_watch::RecvError(()))
     }
 
     fn borrow_watched(&self) -> Ref<'_, T> {

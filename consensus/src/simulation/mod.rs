@@ -48,13 +48,3 @@ pub use workload::{MemberHandle, SimContext, Workload};
 
 pub use crate::runtime::injected_bugs::Bug;
 pub use crate::runtime::rng::SimRng;
-
-/// Random bytes from the simulated process whose task runs now.
-///
-/// # Panics
-/// Outside a simulated process.
-pub fn random_bytes() -> [u8; 16] {
-    let process =
-        crate::runtime::sim_process::current().expect("only a simulated process asks for random bytes");
-    (u128::from(process.rng.next_u64()) << 64 | u128::from(process.rng.next_u64())).to_be_bytes()
-}

@@ -12,7 +12,7 @@ use super::client_state::ClientState;
 use crate::auth::{self, AuthError, ExpectedEnsemble, SaslAnswer, SaslExchange};
 use crate::config::AuthConfig;
 use crate::context::ServerContext;
-use crate::random::secret;
+use consensus::random::secret;
 
 /// Random bytes in a SASL nonce.
 const NONCE_BYTES: usize = 24;

@@ -13,10 +13,10 @@ use zookeeper_data::session_password;
 
 use crate::config::{RolloutStage, SessionConfig};
 use crate::context::ServerContext;
-use crate::random::secret;
 use crate::serving::Serving;
 use crate::session::ReadOnlyConnect;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
+use consensus::random::secret;
 
 /// Why a connect request gets no session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

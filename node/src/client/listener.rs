@@ -274,7 +274,6 @@ async fn dispatch(
 ///
 /// # Errors
 /// The reason why the server closed the connection.
-#[cfg(feature = "simulation")]
 pub(crate) async fn serve_stream(
     context: &Arc<ServerContext>,
     stream: tokio::io::DuplexStream,

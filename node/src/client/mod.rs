@@ -69,7 +69,6 @@ mod stream;
 mod tls_handshake;
 mod wait;
 
-#[cfg(feature = "simulation")]
 pub(crate) use listener::serve_stream;
 pub(crate) use listener::{ClientListener, connect_in_memory, connections_max};
 pub(crate) use stream::WordStream;

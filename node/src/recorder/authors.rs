@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::Moment;
 use super::archive::Archive;
 use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
-use crate::random::Hashing;
+use consensus::random::Hashing;
 
 /// Bits of a [`Stamp`] for the number of its author. The time in the other 42 lasts until 2109.
 const AUTHOR_BITS: u32 = 22;

@@ -21,7 +21,6 @@
 pub(crate) mod builder;
 mod differences;
 mod peer_handshake;
-#[cfg(feature = "simulation")]
 pub mod simulated;
 
 use std::collections::BTreeMap;

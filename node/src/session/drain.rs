@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use proto::{Attachment, MemberId, SessionId};
 use tokio::time::Instant;
 
-use crate::random::Hashing;
+use consensus::random::Hashing;
 
 /// How long a session is turned away. Java clients come back to an address after one to two
 /// seconds, so their first attempt succeeds.

@@ -9,8 +9,8 @@ use proto::request::SetWatches;
 use proto::{Attachment, Code, MemberId, Reply, Seq, SessionId, Zxid};
 
 use super::read_only::ReadOnlyPeriod;
-use crate::random::{Hashing, secret};
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox, WaitingReads, WatchNotice};
+use consensus::random::{Hashing, secret};
 
 /// All connections of this member that have a session or are requesting one.
 ///

@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use proto::Zxid;
 
 use crate::metrics::{Detail, Distribution, Sample, Unit, Value, WindowedDistribution};
-use crate::random::Hashing;
 use crate::recorder::Recorder;
+use consensus::random::Hashing;
 
 pub(crate) use connection::ConnectionStats;
 #[cfg(test)]

@@ -6,7 +6,7 @@ use parking_lot::{Mutex, RwLock};
 use proto::limits::{NAMESPACE_BYTES_MAX, NAMESPACES_MEASURED_MAX};
 
 use crate::metrics::Distribution;
-use crate::random::Hashing;
+use consensus::random::Hashing;
 
 /// Size that ZooKeeper counts for a `Stat`, in bytes.
 const STAT_BYTES: usize = 68;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::connections::{ConnectionThrottle, Decision};
 use crate::config::ThrottleConfig;
 use crate::metrics::Metrics;
-use crate::random;
+use consensus::random;
 
 /// Counts the requests in flight of all clients of this member.
 #[derive(Debug)]

@@ -8,8 +8,8 @@ use machine::{IncrementalMap, WatchKind};
 use proto::path::ancestors;
 
 use super::path_watchers::{Modes, PathWatchers};
-use crate::random::Hashing;
 use crate::session::mailbox::WatcherId;
+use consensus::random::Hashing;
 
 /// A kind of watch. ZooKeeper's exist watches are data watches here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

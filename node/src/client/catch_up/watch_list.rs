@@ -17,8 +17,8 @@ use proto::limits::FULL_WATCH_LIST_BYTES;
 use proto::request::SetWatches;
 use proto::{OpCode, ZnodePath};
 
-use crate::random::Hashing;
 use crate::watch::watch_lists;
+use consensus::random::Hashing;
 
 /// The kinds of watches for which a client's requests speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

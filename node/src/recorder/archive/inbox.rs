@@ -10,12 +10,12 @@ use proto::limits::ARCHIVE_FREQUENT_RECORDS_MAX;
 use proto::{SessionId, ZnodePath};
 
 use super::record::{Groups, RareChange, Record, SOURCE_DEPTH, groups_of_change};
-use crate::random::Hashing;
 use crate::recorder::Moment;
 use crate::recorder::authors::Author;
 use crate::recorder::ring::{ALLOCATION_BYTES, HeapSize};
 use crate::recorder::series::MemberEvent;
 use crate::recorder::sessions::SessionEvent;
+use consensus::random::Hashing;
 
 /// The number of groups that tell sources apart while the inbox is crowded: the kind, and the
 /// top-level znode.
