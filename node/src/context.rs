@@ -1,10 +1,8 @@
 //! Holds the state that all client connections share.
-use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use consensus::{Consensus, watch_channel};
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +23,7 @@ use crate::throttle::recent_writers::RecentWriters;
 use crate::throttle::requests::RequestThrottle;
 use crate::watch::WatchManager;
 
-/// The state that all connections of this member share, those of operators among them.
+/// The state that all connections of this member share.
 pub(crate) struct ServerContext {
     /// The configuration.
     pub(crate) config: Config,
@@ -55,30 +53,18 @@ pub(crate) struct ServerContext {
     pub(crate) ticket_checker: Option<TicketChecker>,
     /// All other metrics.
     pub(crate) metrics: Arc<Metrics>,
-    /// Permits for operator requests that list all watches, because each holds the list in memory.
-    pub(crate) listing_permits: Arc<Semaphore>,
     /// Permits for client connections, one for each file descriptor that nothing else needs.
     pub(crate) connection_permits: Arc<Semaphore>,
     /// Permits for the watches and ephemeral znodes of the sessions that their clients are closing.
     pub(crate) ending_permits: Arc<Semaphore>,
-    /// Permits for the backups that are being sent.
-    pub(crate) backup_permits: Arc<Semaphore>,
-    /// When the last backup was requested.
-    pub(crate) last_backup: Mutex<Option<Instant>>,
-    /// Limits the lines about logins that the AdminServer rejects, by address.
-    pub(crate) rejected_login_log: consensus::LogLimiter<std::net::IpAddr>,
     /// Limits the lines about refused SASL logins, by cause and address.
     pub(crate) failed_sasl_log: consensus::LogLimiter<(String, proto::Text)>,
     /// Limits the lines about connections that close because no leader confirms their sessions.
     pub(crate) lost_lease_log: consensus::LogLimiter<()>,
     /// Limits the lines about each limit that clients reach.
     pub(crate) client_limit_log: consensus::LogLimiter<&'static str>,
-    /// The permit to compare the state digests of all members.
-    pub(crate) digest_permit: Semaphore,
     /// How long this member has been the leader.
     pub(crate) leadership: Arc<LeadershipMetrics>,
-    /// ZooKeeper's trace mask. It is stored and returned, but traces nothing.
-    pub(crate) trace_mask: AtomicI64,
     /// Which requests this member serves.
     pub(crate) serving: watch_channel::Receiver<Serving>,
     /// When the member started, by the clock that simulations control.

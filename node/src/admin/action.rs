@@ -1,7 +1,7 @@
 //! Performs the actions that operators can request.
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::context::ServerContext;
+use crate::admin::AdminState;
 
 /// An action that an operator can request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(crate) const TRACE_MASK: i64 = 0b1_0011_0010;
 
 impl OperatorAction {
     /// Performs the action.
-    pub(crate) fn perform(self, context: &ServerContext) {
+    pub(crate) fn perform(self, context: &AdminState) {
         match self {
             Self::ResetConnections => context.stats.reset_connections(),
             Self::ResetStats => {

@@ -6,8 +6,8 @@ use proto::MemberId;
 use serde_json::{Value, json};
 
 use super::credentials::{Caller, CredentialCheck, authorize_maintenance, claimed_user};
+use crate::admin::AdminState;
 use crate::audit::{AuditResult, Order};
-use crate::context::ServerContext;
 use crate::explain::{Parameters, Rejection, session_id};
 use crate::maintenance::{DRAIN_RATE_DEFAULT, DRAIN_RATE_MAX, drain, leader, session};
 
@@ -28,7 +28,7 @@ pub(super) enum Task {
 /// Status 400 for a wrong parameter, 401 or 403 for another caller than an administrator, and 409
 /// if the task has failed.
 pub(super) async fn perform(
-    context: Arc<ServerContext>,
+    context: Arc<AdminState>,
     task: Task,
     query: &str,
     headers: &HeaderMap,
@@ -77,7 +77,7 @@ pub(super) async fn perform(
 }
 
 async fn carry_out(
-    context: &Arc<ServerContext>,
+    context: &Arc<AdminState>,
     order: Order,
     rate: u32,
     operator: &str,

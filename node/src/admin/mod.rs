@@ -40,13 +40,13 @@ mod maintenance;
 mod monitor;
 mod prometheus;
 mod report;
+mod state;
 mod streamed_listing;
 #[cfg(test)]
 mod test_report;
 mod watch_listing;
 
-pub(crate) use action::TRACE_MASK;
-pub(crate) use four_letter::answer_four_letter_word;
-pub use four_letter::{exchange_word, send_word};
+pub(crate) use four_letter::FourLetterWords;
 pub(crate) use http::{HttpServer, admin_routes, metrics_routes};
 pub use identity::ServerIdentity;
+pub(crate) use state::AdminState;

@@ -9,6 +9,7 @@ use proto::server_line::ServerLine;
 use proto::{MemberId, Zxid};
 
 use super::host::HostStats;
+use crate::admin::AdminState;
 use crate::config::Config;
 use crate::context::ServerContext;
 use crate::metrics::{Sample, round_trips};
@@ -84,8 +85,8 @@ pub(crate) struct Report<'a> {
 
 impl<'a> Report<'a> {
     /// Collects the data. Holds the replica's lock for a short time.
-    pub(crate) fn collect(context: &'a ServerContext) -> Self {
-        let ServerContext { config, stats, metrics, .. } = context;
+    pub(crate) fn collect(context: &'a AdminState) -> Self {
+        let ServerContext { config, stats, metrics, .. } = context.as_ref();
         let status = context.consensus.status().borrow().clone();
         let (zxid, state_stats, quotas, members_version, feature_level) = context.consensus.read(|machine| {
             let quotas = quota::samples(machine.quotas());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::watch_listing::Chunks;
-use crate::context::ServerContext;
+use crate::admin::AdminState;
 
 /// A listing in chunks. It holds its permit until it is dropped.
 pub(crate) struct StreamedListing {
@@ -22,9 +22,9 @@ impl Iterator for StreamedListing {
 
 /// Waits for a permit and collects the listing on a blocking thread, because sorting a million
 /// paths takes a second.
-pub(crate) async fn stream_listing<F>(context: Arc<ServerContext>, collect: F) -> StreamedListing
+pub(crate) async fn stream_listing<F>(context: Arc<AdminState>, collect: F) -> StreamedListing
 where
-    F: FnOnce(&ServerContext) -> Chunks + Send + 'static,
+    F: FnOnce(&AdminState) -> Chunks + Send + 'static,
 {
     let permit = context.listing_permits.clone().acquire_owned().await.ok();
     let chunks = tokio::task::spawn_blocking(move || collect(&context)).await;

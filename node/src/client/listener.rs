@@ -31,17 +31,17 @@ use crate::context::ServerContext;
 use crate::session::mailbox::CloseReason;
 use crate::tls::{ClientTls, starts_with_tls, subject};
 
-/// Answers a connection if its first four bytes are a four-letter word. The server supplies this
-/// function, so that connections do not depend on the tools for operators.
-pub(crate) type WordHandler = for<'a> fn(
-    &'a Arc<ServerContext>,
-    [u8; 4],
-    &'a mut dyn WordStream,
-    SocketAddr,
-) -> Option<BoxFuture<'a, io::Result<()>>>;
-
-/// For clients in this process, which only open sessions.
-const NO_WORDS: WordHandler = |_, _, _, _| None;
+/// Answers four-letter words, so that connections do not depend on the tools for operators.
+pub(crate) trait WordHandler: Send + Sync {
+    /// Returns the work that writes the answer, if these first bytes of a connection are a word.
+    /// The caller closes the connection afterwards.
+    fn answer<'a>(
+        &'a self,
+        bytes: [u8; 4],
+        stream: &'a mut dyn WordStream,
+        peer: SocketAddr,
+    ) -> Option<BoxFuture<'a, io::Result<()>>>;
+}
 
 /// A socket that accepts clients.
 pub(crate) struct ClientListener {
@@ -102,7 +102,11 @@ impl ClientListener {
 
     /// Accepts clients until the member shuts down. Each client is served by its own task in
     /// `tasks`.
-    pub(crate) async fn run(mut self, context: Arc<ServerContext>, words: WordHandler, tasks: TaskTracker) {
+    pub(crate) fn spawn(self, context: Arc<ServerContext>, words: Arc<dyn WordHandler>, tasks: &TaskTracker) {
+        tasks.spawn(self.run(context, words, tasks.clone()));
+    }
+
+    async fn run(mut self, context: Arc<ServerContext>, words: Arc<dyn WordHandler>, tasks: TaskTracker) {
         let limits = Arc::new(ConnectionLimits::new(&context.config.clients));
         let (refusal_log, file_limit_log) = (RefusalLog::default(), LogLimiter::default());
         loop {
@@ -140,12 +144,13 @@ impl ClientListener {
             };
             let (context, mode, refusal_log) = (context.clone(), self.mode.clone(), refusal_log.clone());
             let is_keeper = self.is_keeper;
+            let words = words.clone();
             tasks.spawn(async move {
                 let _permits = (connection_permit, file_permit);
                 if let Err(error) = set_socket_options(&stream) {
                     tracing::debug!(%peer, %error, "cannot set the options of a socket");
                 }
-                let end = accept_tls(&context, stream, peer, mode, is_keeper, words).await;
+                let end = accept_tls(&context, stream, peer, mode, is_keeper, Some(&*words)).await;
                 match &end {
                     Err(ConnectionEnd::ConnectTimeout) => {
                         context.metrics.counts.sessionless_connections_expired.inc()
@@ -181,7 +186,7 @@ async fn accept_tls(
     peer: SocketAddr,
     mode: ListenMode,
     is_keeper: bool,
-    words: WordHandler,
+    words: Option<&dyn WordHandler>,
 ) -> Result<(), ConnectionEnd> {
     let connect_deadline = Instant::now() + CONNECT_TIMEOUT;
     let tls = match mode {
@@ -239,7 +244,7 @@ async fn dispatch(
     context: &Arc<ServerContext>,
     mut stream: impl ClientStream,
     incoming: IncomingConnection,
-    words: WordHandler,
+    words: Option<&dyn WordHandler>,
 ) -> Result<(), ConnectionEnd> {
     let mut first = [0; 4];
     let read = tokio::select! {
@@ -248,7 +253,7 @@ async fn dispatch(
         () = context.shutdown.cancelled() => return Ok(()),
     };
     read.map_err(|_| ConnectionEnd::ConnectTimeout)?.map_err(|_| ConnectionEnd::ClientDisconnected)?;
-    let answering = words(context, first, &mut stream, incoming.peer);
+    let answering = words.and_then(|words| words.answer(first, &mut stream, incoming.peer));
     if let Some(answered) = OptionFuture::from(answering.map(|it| timeout(ADMIN_REQUEST_TIMEOUT, it))).await {
         answered.map_err(|_| ConnectionEnd::ClientDisconnected)??;
         close_socket(stream).await;
@@ -290,7 +295,7 @@ pub(crate) async fn serve_stream(
             identities: Vec::new(),
             connect_deadline,
         },
-        NO_WORDS,
+        None,
     )
     .await
     .map_err(|end| end.to_string())
@@ -307,7 +312,7 @@ pub(crate) fn connect_in_memory(
     let incoming =
         IncomingConnection { peer, uses_tls: false, is_keeper: false, identities, connect_deadline };
     // The client sees the end of the stream if the connection fails.
-    tokio::spawn(async move { drop(dispatch(&context, far, incoming, NO_WORDS).await) });
+    tokio::spawn(async move { drop(dispatch(&context, far, incoming, None).await) });
     near
 }
 

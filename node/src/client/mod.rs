@@ -70,5 +70,5 @@ mod tls_handshake;
 mod wait;
 
 pub(crate) use listener::serve_stream;
-pub(crate) use listener::{ClientListener, connect_in_memory, connections_max};
+pub(crate) use listener::{ClientListener, WordHandler, connect_in_memory, connections_max};
 pub(crate) use stream::WordStream;

@@ -5,7 +5,6 @@
 //! default.
 use std::sync::{Arc, Weak};
 
-use anyhow::Context as _;
 use bytes::Bytes;
 use consensus::{InspectError, SyncScope};
 use futures_util::future::{BoxFuture, join_all};
@@ -18,7 +17,6 @@ use tokio::sync::Semaphore;
 
 use super::{ensemble, event, session, top, tree};
 use crate::context::ServerContext;
-use crate::recorder::connections::NoticeKind;
 
 /// What one member asks another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,8 +45,6 @@ pub(super) enum Question {
     Load { since: Millis, by: String, depth: usize },
     /// Why it finds that not all voters are in sync, if it does.
     InSync,
-    /// Asks the leader to end a session.
-    EndSession { id: SessionId, operator: String },
 }
 
 impl Question {
@@ -79,32 +75,7 @@ pub(super) fn respond(context: &ServerContext, question: &Question) -> Bytes {
             let checked = Handle::current().block_on(context.consensus.check_in_sync(SyncScope::AllVoters));
             encode(&checked.err().map(|reason| reason.to_string()))
         }
-        Question::EndSession { id, operator } => {
-            context.recorder.operator_ends(*id, operator, consensus::wall());
-            let is_proposed = Handle::current().block_on(context.consensus.expire_session(*id));
-            if is_proposed {
-                context.recorder.notice(*id, NoticeKind::EndedByOperator { operator: operator.clone() });
-            }
-            encode(&is_proposed)
-        }
     }
-}
-
-/// Asks the leader to end a session as if it had expired. Returns whether it has proposed that. It
-/// blocks.
-///
-/// # Errors
-/// There is no leader, or it does not answer.
-pub(crate) fn end_session(context: &ServerContext, id: SessionId, operator: String) -> anyhow::Result<bool> {
-    let leader = context.consensus.status().borrow().leader.context("this member has no leader")?;
-    let question = Question::EndSession { id, operator };
-    let reply = if leader == context.config.member {
-        respond(context, &question)
-    } else {
-        let reply = Handle::current().block_on(context.consensus.inspect(leader, question.encode()));
-        reply.with_context(|| format!("the leader, member {leader}"))?
-    };
-    Ok(serde_json::from_slice(&reply)?)
 }
 
 /// Checks that the members of a scope are in sync. All voters must also reach each other: a

@@ -8,12 +8,12 @@ use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use consensus::{InspectError, Inspector};
 use futures_util::future::BoxFuture;
-use proto::MemberId;
+use proto::{MemberId, SessionId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
-use super::{drain, leader};
+use super::{drain, leader, session};
 use crate::context::ServerContext;
 
 /// What one member asks of another. The names differ from those of the questions.
@@ -29,6 +29,8 @@ pub(super) enum Call {
     SetDrain { rate: Option<u32>, operator: String },
     /// The progress of its drain.
     DrainProgress,
+    /// Asks the leader to end a session. The reply is whether it has proposed that.
+    EndSession { id: SessionId, operator: String },
 }
 
 impl Call {
@@ -54,6 +56,7 @@ impl Call {
             Self::AcceptsSessions => encode(&drain::accepts_sessions(context).await),
             Self::SetDrain { rate, operator } => encode(&drain::set_own(context, rate, &operator)),
             Self::DrainProgress => encode(&drain::own_progress(context)),
+            Self::EndSession { id, operator } => encode(&session::propose_end(context, id, operator).await),
         }
     }
 }

@@ -10,7 +10,7 @@
 //!
 //! For example, `consensus` measures a sync of the log, and [`crate::apply_listener`] records it in
 //! `summaries.fsynctime`. When an operator asks, [`Metrics::samples`] copies each metric into a
-//! [`Sample`] with name, help text and value. [`crate::admin`] writes the samples for `mntr` or for
+//! [`Sample`] with name, help text and value. `node_server` writes the samples for `mntr` or for
 //! Prometheus. It adds the request statistics of [`crate::stats`], and the gauges that it computes
 //! on request, such as the number of znodes.
 

@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 use proto::server_line::{ServerLine, is_wildcard, with_brackets};
 
 use super::record::OldServer;
-use crate::admin::send_word;
 use crate::config::ZooKeeperConfig;
+use crate::remote::send_word;
 
 /// Longest wait for an answer.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! Remembers what this member has recently seen, so that [`crate::explain`] can answer from it.
+//! Remembers what this member has recently seen, so that `node_explain` can answer from it.
 //!
 //! Every member applies every command with its time, its session and its identities, and the state
 //! keeps few of these facts. The recorder keeps them on this member only. It is no part of the

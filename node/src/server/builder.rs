@@ -2,16 +2,14 @@
 //!
 //! `consensus` needs the apply listener when it starts, and the connections need `consensus`. So
 //! the listener's parts are built first.
-use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
 
 use consensus::{Consensus, LogLimiter, watch_channel};
-use proto::limits::{CONCURRENT_BACKUPS_MAX, CONCURRENT_LISTINGS_MAX, ENDING_ITEMS_MAX};
+use futures_util::future::BoxFuture;
+use proto::limits::ENDING_ITEMS_MAX;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::TRACE_MASK;
 use crate::apply_listener::ApplyListener;
 use crate::audit::AuditLog;
 use crate::auth::TicketChecker;
@@ -34,8 +32,10 @@ use crate::watch::WatchManager;
 
 /// The parts that exist before consensus has started.
 pub(crate) struct ServerBuilder {
-    pub(super) config: Config,
-    pub(super) audit: Option<Arc<AuditLog>>,
+    /// The configuration.
+    pub(crate) config: Config,
+    /// The audit log, if it is enabled.
+    pub(crate) audit: Option<Arc<AuditLog>>,
     budget: ClientBudget,
     metrics: Arc<Metrics>,
     watches: Arc<WatchManager>,
@@ -54,7 +54,7 @@ impl ServerBuilder {
     }
 
     /// Does the same with this memory for the buffers of connections.
-    pub(super) fn with_budget(config: Config, budget: ClientBudget) -> Self {
+    pub(crate) fn with_budget(config: Config, budget: ClientBudget) -> Self {
         let metrics = Arc::new(Metrics::default());
         let recorder = Arc::new(Recorder::new(config.recorder_bytes, consensus::wall()));
         Self {
@@ -77,8 +77,8 @@ impl ServerBuilder {
     }
 
     /// Returns the listener that `consensus` calls after each apply.
-    pub(crate) fn apply_listener(&self) -> ApplyListener {
-        ApplyListener {
+    pub(crate) fn apply_listener(&self) -> Arc<dyn consensus::ApplyListener> {
+        Arc::new(ApplyListener {
             watches: self.watches.clone(),
             registry: self.registry.clone(),
             recent_writers: self.recent_writers.clone(),
@@ -92,27 +92,13 @@ impl ServerBuilder {
             slow_sync_threshold: self.config.slow_sync_threshold,
             unreplicated_watch_log: LogLimiter::default(),
             slow_sync_log: LogLimiter::default(),
-        }
+        })
     }
 
     /// Completes the server state. Also returns its background tasks, as one future that ends with
     /// the member.
-    pub(crate) fn build(
-        self,
-        consensus: Consensus,
-    ) -> (Arc<ServerContext>, impl Future<Output = ()> + Send + use<>) {
-        let Self {
-            config,
-            budget,
-            metrics,
-            watches,
-            registry,
-            recent_writers,
-            full_disks,
-            stats,
-            recorder,
-            audit,
-        } = self;
+    pub(crate) fn build(self, consensus: Consensus) -> (Arc<ServerContext>, BoxFuture<'static, ()>) {
+        let Self { config, metrics, registry, .. } = self;
         let (serving_sender, serving) = watch_channel::channel(Serving::No);
         let monitor = ServingMonitor {
             registry: registry.clone(),
@@ -135,28 +121,22 @@ impl ServerBuilder {
             ticket_checker: TicketChecker::start(&config.auth, metrics.kerberos_unchecked.clone()),
             config,
             consensus,
-            budget,
-            watches,
             registry,
-            recent_writers,
-            full_disks,
-            stats,
-            recorder,
-            audit,
+            budget: self.budget,
+            watches: self.watches,
+            recent_writers: self.recent_writers,
+            full_disks: self.full_disks,
+            stats: self.stats,
+            recorder: self.recorder,
+            audit: self.audit,
             metrics,
             leadership,
-            trace_mask: AtomicI64::new(TRACE_MASK),
             serving,
-            listing_permits: Arc::new(Semaphore::new(CONCURRENT_LISTINGS_MAX)),
             connection_permits: Arc::new(Semaphore::new(connections_max())),
-            backup_permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS_MAX)),
-            last_backup: parking_lot::Mutex::default(),
             failed_sasl_log: LogLimiter::default(),
-            rejected_login_log: LogLimiter::default(),
             lost_lease_log: LogLimiter::default(),
             client_limit_log: LogLimiter::default(),
             first_keeper_client: std::sync::OnceLock::new(),
-            digest_permit: Semaphore::new(1),
             shutdown: shutdown.clone(),
         });
         let background_tasks = async move {
@@ -167,6 +147,6 @@ impl ServerBuilder {
                 _ = async { tokio::join!(monitoring, measuring_leadership) } => {}
             }
         };
-        (context, background_tasks)
+        (context, Box::pin(background_tasks))
     }
 }

@@ -37,7 +37,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admin::{HttpServer, admin_routes, answer_four_letter_word, metrics_routes};
+use crate::admin::{AdminState, FourLetterWords, HttpServer, admin_routes, metrics_routes};
 use crate::audit::AuditLog;
 use crate::auth::TicketChecker;
 use crate::client::ClientListener;
@@ -93,14 +93,10 @@ impl Server {
         TicketChecker::check(&config.auth)?;
         let sockets = bind_client_ports(config, client_tls.clone()).await?;
         let handshake = peer_handshake::configure(config, peer_tls.clone());
-        let consensus = Consensus::start(
-            config.consensus.clone(),
-            handshake,
-            Arc::new(builder.apply_listener()),
-            in_memory,
-        )
-        .await
-        .context("cannot start consensus")?;
+        let consensus =
+            Consensus::start(config.consensus.clone(), handshake, builder.apply_listener(), in_memory)
+                .await
+                .context("cannot start consensus")?;
         let audit = builder.audit.clone();
         let (context, background_tasks) = builder.build(consensus);
         let (tasks, shutdown) = (TaskTracker::new(), &context.shutdown);
@@ -121,16 +117,17 @@ impl Server {
         if let Some(audit) = audit.clone() {
             tasks.spawn(shutdown.clone().run_until_cancelled_owned(audit.run()));
         }
+        let admin_state = Arc::new(AdminState::new(context.clone()));
         if let Some(admin) = &context.config.admin {
-            let routes = admin_routes(context.clone(), admin);
+            let routes = admin_routes(admin_state.clone(), admin);
             open_port("AdminServer", &admin.listen, routes, admin_tls, &tasks, shutdown).await;
         }
         if let Some(listen) = &context.config.metrics {
-            open_port("metrics", listen, metrics_routes(context.clone()), None, &tasks, shutdown).await;
+            open_port("metrics", listen, metrics_routes(admin_state.clone()), None, &tasks, shutdown).await;
         }
         for (listener, address) in sockets {
             let clients = if listener.is_keeper() { "ClickHouse" } else { "clients" };
-            tasks.spawn(listener.run(context.clone(), answer_four_letter_word, tasks.clone()));
+            listener.spawn(context.clone(), Arc::new(FourLetterWords(admin_state.clone())), &tasks);
             // Test containers wait for these words of ZooKeeper.
             tracing::info!("binding to port {address}: listening for {clients}");
         }

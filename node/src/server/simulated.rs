@@ -1,10 +1,10 @@
 //! Runs a member without sockets, for simulations.
-use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{ApplyListener, Consensus};
+use futures_util::future::BoxFuture;
 use tokio::io::DuplexStream;
 
 use crate::budget::ClientBudget;
@@ -31,11 +31,11 @@ impl SimulatedServerBuilder {
 
     /// Returns the listener that `consensus` calls after each apply.
     pub fn apply_listener(&self) -> Arc<dyn ApplyListener> {
-        Arc::new(self.0.apply_listener())
+        self.0.apply_listener()
     }
 
     /// Completes the member. Also returns its background tasks, as one future that ends with it.
-    pub fn build(self, consensus: Consensus) -> (SimulatedServer, impl Future<Output = ()> + Send + use<>) {
+    pub fn build(self, consensus: Consensus) -> (SimulatedServer, BoxFuture<'static, ()>) {
         let (context, background_tasks) = self.0.build(consensus);
         (SimulatedServer(context), background_tasks)
     }
@@ -47,12 +47,14 @@ pub struct SimulatedServer(Arc<ServerContext>);
 
 impl SimulatedServer {
     /// Serves a client until its connection ends, and returns the reason.
-    pub async fn serve(self, stream: DuplexStream) -> String {
+    pub fn serve(self, stream: DuplexStream) -> BoxFuture<'static, String> {
         let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        match serve_stream(&self.0, stream, peer).await {
-            Ok(()) => "the member closed the connection".to_owned(),
-            Err(end) => end,
-        }
+        Box::pin(async move {
+            match serve_stream(&self.0, stream, peer).await {
+                Ok(()) => "the member closed the connection".to_owned(),
+                Err(end) => end,
+            }
+        })
     }
 
     /// Accepts no more connections, and closes the present ones after their last reply.

@@ -23,9 +23,7 @@ use crate::recorder::Recorder;
 use consensus::random::Hashing;
 
 pub(crate) use connection::ConnectionStats;
-#[cfg(test)]
 pub(crate) use connection::SessionStats;
-
 pub(crate) use connection::{ConnectionTraffic, RequestInfo};
 pub(crate) use namespaces::{Namespace, Namespaces};
 

@@ -1,6 +1,5 @@
 //! Parses four-letter words and chooses their answers.
 
-mod client;
 mod serve;
 pub(super) mod text;
 
@@ -13,8 +12,7 @@ use crate::config::Whitelist;
 use crate::serving::Serving;
 
 use super::ServerIdentity;
-pub use client::{exchange_word, send_word};
-pub(crate) use serve::answer_four_letter_word;
+pub(crate) use serve::FourLetterWords;
 
 /// A four-letter word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

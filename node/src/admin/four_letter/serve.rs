@@ -9,36 +9,40 @@ use proto::limits::LISTING_CHUNK_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::{FourLetterWord, WordAnswer, answer_at_once, answer_word, text};
+use crate::admin::AdminState;
 use crate::admin::action::OperatorAction;
 use crate::admin::dump::SessionDump;
 use crate::admin::report::Report;
 use crate::admin::streamed_listing::stream_listing;
 use crate::admin::watch_listing::WatchListing;
-use crate::client::WordStream;
-use crate::context::ServerContext;
+use crate::client::{WordHandler, WordStream};
 use crate::explain::inspect::check_in_sync;
 
-/// Returns the work that writes the answer, if these bytes are a word. The caller closes the
-/// connection afterwards.
-pub(crate) fn answer_four_letter_word<'a>(
-    context: &'a Arc<ServerContext>,
-    bytes: [u8; 4],
-    mut stream: &'a mut dyn WordStream,
-    peer: SocketAddr,
-) -> Option<BoxFuture<'a, io::Result<()>>> {
-    let word = FourLetterWord::from_bytes(bytes)?;
-    Some(Box::pin(async move {
-        // As in ZooKeeper, the operator's connection appears among the others meanwhile.
-        let mut traffic = context.stats.add_connection(peer, consensus::wall());
-        traffic.four_letter_word_received();
-        let result = write_answer(context, word, &mut stream).await;
-        traffic.other_packet_sent();
-        result
-    }))
+/// Answers the four-letter words on all client ports.
+pub(crate) struct FourLetterWords(pub(crate) Arc<AdminState>);
+
+impl WordHandler for FourLetterWords {
+    fn answer<'a>(
+        &'a self,
+        bytes: [u8; 4],
+        mut stream: &'a mut dyn WordStream,
+        peer: SocketAddr,
+    ) -> Option<BoxFuture<'a, io::Result<()>>> {
+        let context = &self.0;
+        let word = FourLetterWord::from_bytes(bytes)?;
+        Some(Box::pin(async move {
+            // As in ZooKeeper, the operator's connection appears among the others meanwhile.
+            let mut traffic = context.stats.add_connection(peer, consensus::wall());
+            traffic.four_letter_word_received();
+            let result = write_answer(context, word, &mut stream).await;
+            traffic.other_packet_sent();
+            result
+        }))
+    }
 }
 
 async fn write_answer(
-    context: &Arc<ServerContext>,
+    context: &Arc<AdminState>,
     word: FourLetterWord,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
 ) -> io::Result<()> {
@@ -93,7 +97,7 @@ async fn write_answer(
 ///
 /// It fails the readiness probe only after the last session has left. A load balancer then stops
 /// forwarding, and it may be a client's only way back, as the Service of a pod is.
-fn check_drain(context: &ServerContext, scope: SyncScope) -> Result<(), String> {
+fn check_drain(context: &AdminState, scope: SyncScope) -> Result<(), String> {
     let drain = &context.drain;
     let is_reported = || scope == SyncScope::Differences || scope == SyncScope::Own && !drain.has_sessions();
     if drain.is_on() && !drain.is_suspended() && is_reported() {

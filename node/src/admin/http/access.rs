@@ -8,9 +8,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::browsers::{is_from_another_origin, names_this_member};
+use crate::admin::AdminState;
 use crate::admin::commands;
 use crate::admin::credentials::{Caller, CredentialCheck, check_credentials, claimed_user};
-use crate::context::ServerContext;
 
 /// Commands for probes and scrapers. They need neither a certificate nor a login, and all others
 /// may: a new command is protected by default.
@@ -18,7 +18,7 @@ const OPEN_COMMANDS: [&str; 5] = ["ruok", "is_read_only", "isro", "monitor", "mn
 
 /// Passes on the requests that the configuration allows.
 pub(super) async fn restrict(
-    State(context): State<Arc<ServerContext>>,
+    State(context): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     request: Request,
     next: Next,
@@ -69,7 +69,7 @@ pub(super) async fn restrict(
 }
 
 fn check(
-    context: &ServerContext,
+    context: &AdminState,
     caller: &Caller,
     request: &Request,
     is_open: bool,

@@ -26,14 +26,14 @@ use super::report::Report;
 use super::streamed_listing::{StreamedListing, stream_listing};
 use super::watch_listing::{Chunks, WatchListing};
 use super::{maintenance, prometheus};
+use crate::admin::AdminState;
 use crate::admin::ServerIdentity;
 use crate::config::AdminConfig;
-use crate::context::ServerContext;
 pub(crate) use server::HttpServer;
 use slots::{Slot, Stage};
 
 /// The routes of the AdminServer: commands below `commands_url`, the metrics, and the console.
-pub(crate) fn admin_routes(context: Arc<ServerContext>, config: &AdminConfig) -> Router {
+pub(crate) fn admin_routes(context: Arc<AdminState>, config: &AdminConfig) -> Router {
     let console = console::Console::new(context.clone());
     let commands_url = &config.commands_url;
     let links = commands::links(commands_url);
@@ -52,7 +52,7 @@ pub(crate) fn admin_routes(context: Arc<ServerContext>, config: &AdminConfig) ->
         .layer(middleware::map_response_with_state(context, add_identity))
 }
 
-async fn add_identity(State(context): State<Arc<ServerContext>>, mut response: Response) -> Response {
+async fn add_identity(State(context): State<Arc<AdminState>>, mut response: Response) -> Response {
     let identity = ServerIdentity::of(&context.config, &context.consensus.status().borrow());
     if let Ok(value) = identity.to_string().try_into() {
         response.headers_mut().insert(ServerIdentity::HEADER, value);
@@ -61,7 +61,7 @@ async fn add_identity(State(context): State<Arc<ServerContext>>, mut response: R
 }
 
 /// The route of the metrics.
-pub(crate) fn metrics_routes(context: Arc<ServerContext>) -> Router {
+pub(crate) fn metrics_routes(context: Arc<AdminState>) -> Router {
     Router::new().route("/metrics", get(metrics).options(async || allowed_methods())).with_state(context)
 }
 
@@ -80,7 +80,7 @@ fn allowed_methods() -> Response {
 }
 
 async fn command(
-    State(context): State<Arc<ServerContext>>,
+    State(context): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     Extension(slot): Extension<Slot>,
     Path(name): Path<String>,
@@ -110,7 +110,7 @@ async fn command(
             ),
         ),
         CommandAnswer::Dump(name) => {
-            let dump = move |context: &ServerContext| -> Chunks {
+            let dump = move |context: &AdminState| -> Chunks {
                 Box::new(std::iter::once(commands::success(name, SessionDump::collect(context).json())))
             };
             (200, streamed_body(stream_listing(context, dump).await))
@@ -145,7 +145,7 @@ async fn command(
 
 /// Answers with a backup or only its headers, which are ZooKeeper's.
 async fn snapshot(
-    context: &ServerContext,
+    context: &AdminState,
     name: &'static str,
     streaming: bool,
     leaderless: StaleBackup,
@@ -197,7 +197,7 @@ async fn snapshot(
 }
 
 /// Returns whether the rate limit allows a backup now. If so, the backup counts as requested.
-fn allows_backup(context: &ServerContext) -> bool {
+fn allows_backup(context: &AdminState) -> bool {
     let interval = context.config.admin.as_ref().map_or(Duration::ZERO, |admin| admin.backup_interval);
     let mut last = context.last_backup.lock();
     let is_allowed = last.is_none_or(|last| last.elapsed() >= interval);
@@ -216,7 +216,7 @@ fn streamed_body(listing: StreamedListing) -> Body {
     Body::from_stream(futures_util::stream::iter(listing.map(Ok::<_, Infallible>)))
 }
 
-async fn metrics(State(context): State<Arc<ServerContext>>) -> Response {
+async fn metrics(State(context): State<Arc<AdminState>>) -> Response {
     let report = Report::collect(&context);
     let text = prometheus::metrics(&report);
     ([(header::CONTENT_TYPE, prometheus::content_type(&report))], text).into_response()

@@ -6,7 +6,7 @@ mod process;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use node::admin::send_word;
+use node::remote::send_word;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::output::{print, print_error};

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use node::config::DigestAlgorithm;
-use node::explain::format::visible;
+use node::remote::text::visible;
 use proto::jute::reply;
 use proto::{Acl, Code, Op, Permissions};
 use serde_json::json;

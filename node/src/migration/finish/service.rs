@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use proto::server_line::is_wildcard;
 
-use crate::admin::send_word;
 use crate::config::{Config, with_brackets};
 use crate::migration::control::ignore_missing;
+use crate::remote::send_word;
 
 const UNITS: [&str; 2] = ["corral", "corral-backup"];
 

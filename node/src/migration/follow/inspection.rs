@@ -6,11 +6,11 @@ use futures_util::future::join_all;
 use tokio::net::lookup_host;
 
 use super::process_flags;
-use crate::admin::send_word;
 use crate::config::{Config, ZooKeeperConfig};
 use crate::migration::old_servers::{ANSWER_WAIT, ServerState};
 use crate::migration::record::OldServer;
 use crate::migration::review::{Finding, FindingKind, review_settings};
+use crate::remote::send_word;
 
 /// The releases whose formats and protocol are known.
 const KNOWN_VERSIONS: [&str; 6] = ["3.4.", "3.5.", "3.6.", "3.7.", "3.8.", "3.9."];

@@ -23,10 +23,10 @@ use proto::limits::CONSOLE_REQUESTS_MAX;
 use tokio::sync::Semaphore;
 
 use super::browsers::{is_from_another_origin, names_this_member};
+use crate::admin::AdminState;
 use crate::admin::credentials::{Caller, CredentialCheck, authorize, claimed_user};
 use crate::auth;
 use crate::config::ConsoleAccess;
-use crate::context::ServerContext;
 use crate::explain::answer::Answer;
 use crate::explain::{self, Inquiry, Parameters, Rejection, Viewer, format};
 
@@ -59,7 +59,7 @@ const FILES: [(&str, &str, &str); 8] = [
 /// The console of one member. Clones share it.
 #[derive(Clone)]
 pub(super) struct Console {
-    context: Arc<ServerContext>,
+    context: Arc<AdminState>,
     permits: Arc<Semaphore>,
 }
 
@@ -72,7 +72,7 @@ enum Format {
 }
 
 impl Console {
-    pub(super) fn new(context: Arc<ServerContext>) -> Self {
+    pub(super) fn new(context: Arc<AdminState>) -> Self {
         Self { context, permits: Arc::new(Semaphore::new(CONSOLE_REQUESTS_MAX)) }
     }
 

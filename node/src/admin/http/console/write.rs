@@ -11,8 +11,8 @@ use crate::admin::credentials::Caller;
 use crate::admin::maintenance::describe_operator;
 use crate::client::connect_in_memory;
 use crate::explain::answer::{Answer, Block, Conclusion, Link, Tone};
-use crate::explain::inspect::end_session;
 use crate::explain::{Inquiry, Parameters, Rejection, Viewer, session_id};
+use crate::maintenance::session::request_end;
 use crate::remote::{RemoteConnection, explain_error};
 
 /// Performs a request that is no `GET`.
@@ -91,9 +91,7 @@ async fn change_znode(
 
 async fn end(console: &Console, id: SessionId, operator: String) -> Result<(String, Link), Rejection> {
     tracing::warn!(session = %id, operator, "an operator ends a session");
-    let context = console.context.clone();
-    let proposed = tokio::task::spawn_blocking(move || end_session(&context, id, operator)).await;
-    match proposed.unwrap_or_else(|error| Err(error.into())) {
+    match request_end(&console.context, id, operator).await {
         Ok(true) => Ok((format!("The leader is ending session {id}."), Link::to(format!("sessions/{id}")))),
         Ok(false) => {
             Err(Rejection::new(409, format!("Session {id} has ended already, or the leader has changed.")))

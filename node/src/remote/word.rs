@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::remote::TLS_ALERT;
+use super::connection::TLS_ALERT;
 
 /// Bytes of an answer that are read. The rest is cut off.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;

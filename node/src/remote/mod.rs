@@ -1,0 +1,11 @@
+//! Talks to a server as its client, for the commands, the console and migrations.
+//!
+//! The server may be Corral or ZooKeeper. [`RemoteConnection`] has a session, and [`send_word`]
+//! sends a four-letter word. Pass what they receive through [`text`] before it reaches a terminal.
+
+mod connection;
+pub mod text;
+mod word;
+
+pub use connection::{RemoteConnection, RemoteEvent, SESSION_TIMEOUT, explain_error, new_session};
+pub use word::{exchange_word, send_word};
