@@ -12,7 +12,7 @@ pub struct Hashing(SeedableRandomState);
 impl Default for Hashing {
     fn default() -> Self {
         #[cfg(any(test, feature = "simulation"))]
-        if super::sim_process::current().is_some() {
+        if super::sim_process::is_simulation() {
             return Self(SeedableRandomState::fixed());
         }
         Self(SeedableRandomState::random())
@@ -49,6 +49,7 @@ mod tests {
     #[test]
     fn real_member_of_a_build_with_the_simulation_cannot_be_predicted() {
         assert_ne!(secret::<16>(), secret::<16>());
-        assert_ne!(Hashing::default().hash_one(1), SeedableRandomState::fixed().hash_one(1));
+        let hashing = std::thread::spawn(Hashing::default).join().unwrap();
+        assert_ne!(hashing.hash_one(1), SeedableRandomState::fixed().hash_one(1));
     }
 }

@@ -1,6 +1,6 @@
 //! Runs the tasks of one simulated member process. A crash ends them all at once.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,12 +17,23 @@ use super::invariant_checker::InvariantChecker;
 use super::rng::{SimRng, sleep_unless_zero};
 
 thread_local! {
+    static RUNS_SIMULATION: Cell<bool> = const { Cell::new(false) };
     static CURRENT: RefCell<Option<Arc<SimProcess>>> = const { RefCell::new(None) };
 }
 
 /// The process whose task runs now, or `None` outside a simulation.
 pub(crate) fn current() -> Option<Arc<SimProcess>> {
     CURRENT.with_borrow(Clone::clone)
+}
+
+/// Marks this thread as one that runs simulations.
+pub(crate) fn mark_thread() {
+    RUNS_SIMULATION.set(true);
+}
+
+/// Whether this thread runs simulations, inside or outside of their processes.
+pub(crate) fn is_simulation() -> bool {
+    RUNS_SIMULATION.get()
 }
 
 /// Calls `read` with the process whose task runs now.

@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use openraft::async_runtime::watch as openraft_watch;
 use openraft::{OptionalSend, OptionalSync};
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch::error::RecvError;
 use tokio::sync::{Notify, watch};
+
+use super::sim_process::is_simulation;
 
 pub use tokio::sync::watch::{Ref, error};
 
@@ -106,7 +107,7 @@ impl<T> Receiver<T> {
     /// # Errors
     /// If all senders are gone.
     pub async fn changed(&mut self) -> Result<(), RecvError> {
-        while has_one_thread() {
+        while is_simulation() {
             let change = self.changes.notified();
             match self.inner.has_changed() {
                 Ok(false) => change.await,
@@ -129,7 +130,7 @@ impl<T> Receiver<T> {
     /// # Errors
     /// If all senders are gone.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, RecvError> {
-        if !has_one_thread() {
+        if !is_simulation() {
             return self.inner.wait_for(wanted).await;
         }
         while !wanted(&self.borrow_and_update()) {
@@ -137,11 +138,6 @@ impl<T> Receiver<T> {
         }
         Ok(self.borrow())
     }
-}
-
-/// Whether the runtime is of the kind that simulations use, and real members do not.
-fn has_one_thread() -> bool {
-    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::CurrentThread)
 }
 
 impl<T> Clone for Sender<T> {

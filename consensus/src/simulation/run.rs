@@ -47,6 +47,7 @@ pub struct SimResult {
 
 /// Creates a runtime whose clock advances only when all tasks wait.
 pub(super) fn runtime() -> tokio::runtime::Runtime {
+    crate::runtime::sim_process::mark_thread();
     tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
