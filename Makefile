@@ -37,7 +37,7 @@ QUICK = not (package(tests) & kind(test) | test(simulation::)) | binary(tidy) | 
 ALL = --locked --workspace
 NEXTEST = CORRAL_BIN=$${CORRAL_BIN:-$(TARGET)/debug/corral} cargo nextest run $(ALL)
 # The simulation of client sessions needs its own build of `consensus` and `node`.
-SIMULATED = --features corral/simulation --test simulated
+SIMULATED = --test simulated
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 19

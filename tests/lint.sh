@@ -33,7 +33,7 @@ fi
 flock --unlock 9
 
 export PATH=$venv/bin:$PATH DENO_DIR=$venv/cache DENO_NO_UPDATE_CHECK=1 RUFF_NO_CACHE=true
-console=node/src/admin/http/console
+console=node/server/src/admin/http/console
 deno fmt --quiet $check $console/*.{html,css,js}
 deno lint --quiet $console/*.js
 deno check --quiet --no-remote --no-npm $console/*.js

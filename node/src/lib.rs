@@ -1,27 +1,8 @@
-//! Implements the server process: client connections, operator interfaces, configuration.
+//! Implements the `corral` command: the server and its operator tools.
+//!
+//! The binary only adds the version, so that a new commit compiles nearly nothing.
 
-pub mod admin;
-mod apply_listener;
-mod audit;
-mod auth;
-mod budget;
-mod client;
-pub mod config;
-mod context;
-pub mod explain;
-pub mod log_output;
-pub mod maintenance;
-mod metrics;
-pub mod migration;
-mod recorder;
-pub mod remote;
-pub mod server;
-mod serving;
-mod session;
-mod stats;
-mod stuck_work;
-mod throttle;
-pub mod tls;
-mod watch;
+mod cli;
+mod telemetry;
 
-pub use auth::digest_identity;
+pub use cli::run;

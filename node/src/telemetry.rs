@@ -1,7 +1,7 @@
 //! Configures the log output.
 use std::io::IsTerminal as _;
 
-use node::log_output::{self, LogOutput};
+use node_core::log_output::{self, LogOutput};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 

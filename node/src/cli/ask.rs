@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use http_body_util::BodyExt as _;
-use node::remote::text::visible_lines;
+use node_remote::text::visible_lines;
 use tokio::time::timeout;
 
 use super::admin_client::{ask, authorization};

@@ -2,8 +2,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::config::{EnsembleConfig, ServerLine, rewrite};
-use node::server::Server;
+use node_config::{EnsembleConfig, ServerLine, rewrite};
+use node_server::server::Server;
 use proto::MemberId;
 use tokio::task::spawn_blocking;
 

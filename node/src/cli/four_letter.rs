@@ -3,7 +3,7 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use node::remote::{exchange_word, send_word};
+use node_remote::{exchange_word, send_word};
 use tokio::time::timeout;
 
 use super::output::{print, print_error};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use consensus::offline::DataDirs;
-use node::config::Config;
+use node_config::Config;
 
 /// The folder of the service. It outlives ZooKeeper's package and any `dataDir` elsewhere.
 const SERVICE_DIR: &str = "/var/lib/corral";

@@ -2,8 +2,8 @@
 use std::fs;
 use std::path::Path;
 
-use node::config::container::ZOOKEEPER_LINK;
-use node::config::{self, ConfigError, LoadedConfig, LocalHost};
+use node_config::container::ZOOKEEPER_LINK;
+use node_config::{ConfigError, LoadedConfig, LocalHost};
 
 use super::data_dir::check_writable;
 
@@ -12,9 +12,9 @@ use super::data_dir::check_writable;
 /// # Errors
 /// Names the file and line of an invalid or unreadable setting.
 pub(super) fn read_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, ConfigError> {
-    match zoo_cfg.or_else(|| config::container::installed_file(&LocalHost)) {
-        Some(file) => config::load(file, &LocalHost),
-        None => config::container::load(&LocalHost),
+    match zoo_cfg.or_else(|| node_config::container::installed_file(&LocalHost)) {
+        Some(file) => node_config::load(file, &LocalHost),
+        None => node_config::container::load(&LocalHost),
     }
 }
 
@@ -26,11 +26,11 @@ pub(super) fn read_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
 /// Names the file and line of an invalid or unreadable setting.
 pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, ConfigError> {
     if let Some(file) = zoo_cfg {
-        return config::load(file, &LocalHost);
+        return node_config::load(file, &LocalHost);
     }
-    if let Some(file) = config::container::installed_file(&LocalHost) {
+    if let Some(file) = node_config::container::installed_file(&LocalHost) {
         tracing::info!(file = %file.display(), "reading the installed configuration");
-        return config::load(file, &LocalHost).map_err(|error| match file.starts_with(ZOOKEEPER_LINK) && !file.exists() {
+        return node_config::load(file, &LocalHost).map_err(|error| match file.starts_with(ZOOKEEPER_LINK) && !file.exists() {
             true => ConfigError::general(format!(
                 "{error}. This member uses the files of ZooKeeper's package. Install that package again without \
                  starting it, and run `corral migrate --finish` before you remove it"
@@ -38,13 +38,13 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
             false => error,
         });
     }
-    let (myid, number) = config::container::myid(&LocalHost);
+    let (myid, number) = node_config::container::myid(&LocalHost);
     if myid.exists() {
-        return config::container::load(&LocalHost);
+        return node_config::container::load(&LocalHost);
     }
     let folder = myid.parent().unwrap_or(&myid);
     // Before the folder exists, so that `datadir.autocreate=false` finds it missing.
-    match config::container::load(&LocalHost) {
+    match node_config::container::load(&LocalHost) {
         Err(error) if !error.is_about(&myid) => return Err(error),
         // A file names another folder. A stray `myid` would make this host look like a container.
         Ok(loaded) if loaded.config.consensus.data_dir != folder => return Ok(loaded),
@@ -55,5 +55,5 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
         .and_then(|()| fs::write(&myid, number))
         .map_err(|error| ConfigError::general(format!("cannot write {}: {error}", myid.display())))?;
     // A wrong id must not outlive the correction of its variable.
-    config::container::load(&LocalHost).inspect_err(|_| drop(fs::remove_file(&myid)))
+    node_config::container::load(&LocalHost).inspect_err(|_| drop(fs::remove_file(&myid)))
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Command;
 use clap_complete::Shell;
-use node::config::version;
+use node_config::version;
 
 use super::EXIT_FAILURE;
 use super::output::{print, print_error};

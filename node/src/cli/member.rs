@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
-use node::remote::explain_error;
+use node_remote::explain_error;
 use proto::jute::reply;
 use proto::server_line::ServerLine;
 use proto::{Code, Op};

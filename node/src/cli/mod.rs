@@ -50,10 +50,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use node::config::version;
-
 use ensemble::EnsembleOptions;
 use member::MemberOptions;
+use node_config::version;
 use output::print_error;
 use own_address::OwnAddress;
 use reason::Reason;
@@ -187,7 +186,7 @@ variables. Without either, /etc/corral/zoo.cfg or /etc/zookeeper/conf/zoo.cfg is
 CORRAL_LOG sets the log level, such as `info` or `node=debug,consensus=info`.";
 
 /// Runs the command that the command line names.
-pub(crate) fn run() -> ExitCode {
+pub fn run() -> ExitCode {
     output::finish(parse().map_or_else(|error| print_usage(&error), run_command))
 }
 

@@ -1,5 +1,5 @@
 //! Finds the ports that `corral serve` opens on the same host or in the same container.
-use node::config::{Config, ListenAddress, LocalHost, container, with_brackets};
+use node_config::{Config, ListenAddress, LocalHost, container, with_brackets};
 
 use super::load_config::read_config;
 

@@ -1,7 +1,7 @@
 //! Names why a command has failed, in a word that scripts can rely on.
 use std::fmt::Display;
 
-use node::remote::explain_error;
+use node_remote::explain_error;
 use proto::Code;
 use serde::Serialize;
 

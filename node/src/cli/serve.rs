@@ -8,9 +8,9 @@ use std::time::Duration;
 use consensus::offline::{self, DataDirs};
 use futures_util::future::OptionFuture;
 use machine::Machine;
-use node::config::{Config, LoadedConfig, Note, NoteKind};
-use node::migration::{self, Prepared, Source, Supervision};
-use node::server::Server;
+use node_config::{Config, LoadedConfig, Note, NoteKind};
+use node_migration::{Prepared, Source, Supervision};
+use node_server::server::Server;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -97,15 +97,16 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
         return print_failure("cannot install signal handlers");
     };
     let configured = config.migrate_from.as_deref().map(|zoo_cfg| Source { zoo_cfg, ignores_digest: false });
-    let show: migration::Print =
+    let show: node_migration::Print =
         if source.is_some() { |line| print(line) } else { |line| tracing::info!("{line}") };
-    let (supervision, in_memory) = match migration::prepare(&config, source.or(configured), &runtime, show) {
-        Ok(Prepared::Serve { supervision, in_memory }) => (supervision, in_memory.map(|state| *state)),
-        Ok(Prepared::Restart) => return restart(),
-        Ok(Prepared::Stop) if source.is_some() => return print_failure("stopped during the migration"),
-        Ok(Prepared::Stop) => return ExitCode::SUCCESS,
-        Err(error) => return exit_code(Err(error)),
-    };
+    let (supervision, in_memory) =
+        match node_migration::prepare(&config, source.or(configured), &runtime, show) {
+            Ok(Prepared::Serve { supervision, in_memory }) => (supervision, in_memory.map(|state| *state)),
+            Ok(Prepared::Restart) => return restart(),
+            Ok(Prepared::Stop) if source.is_some() => return print_failure("stopped during the migration"),
+            Ok(Prepared::Stop) => return ExitCode::SUCCESS,
+            Err(error) => return exit_code(Err(error)),
+        };
     if config.auth.skip_acl {
         tracing::warn!("skipACL=yes: access control is off, every client has all permissions");
     }

@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use consensus::PublishedMembers;
-use node::server::Server;
+use node_server::server::Server;
 
 use super::load_config::read_config;
 

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use node::admin::ServerIdentity;
+use node_server::admin::ServerIdentity;
 use tokio::time::timeout;
 
 use super::admin_client::{HTTPS, get, with_admin_port};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
-use node::remote::{RemoteConnection, SESSION_TIMEOUT, new_session};
+use node_remote::{RemoteConnection, SESSION_TIMEOUT, new_session};
 use proto::Op;
 use proto::request::ConnectRequest;
 use tokio::net::TcpStream;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use node::config::{self, HostEnvironment};
+use node_config::HostEnvironment;
 
 use crate::bounds::assert_memory_limit;
 
@@ -25,10 +25,10 @@ pub fn config(data: &[u8]) {
     let mut parts = data.split(|byte| *byte == 0).map(|part| String::from_utf8_lossy(part).into_owned());
     let mut next = || parts.next().unwrap_or_default();
     let files = Files { zoo_cfg: next(), flags: next(), members: next(), script: next() };
-    if let Err(error) = config::load(Path::new("zoo.cfg"), &files) {
+    if let Err(error) = node_config::load(Path::new("zoo.cfg"), &files) {
         assert!(!error.to_string().is_empty());
     }
-    if let Err(error) = config::container::load(&files) {
+    if let Err(error) = node_config::container::load(&files) {
         assert!(!error.to_string().is_empty());
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use consensus::simulation::MemberHandle;
 use consensus::{ApplyListener, Consensus};
-use node::config::{self, HostEnvironment};
-use node::server::simulated::{SimulatedServer, SimulatedServerBuilder};
+use node_config::HostEnvironment;
+use node_core::simulated::{SimulatedServer, SimulatedServerBuilder};
 use proto::MemberId;
 use tokio::io::DuplexStream;
 use tokio::time::{Instant, sleep};
@@ -41,7 +41,7 @@ impl Members {
 
     /// Creates a member process. Returns its listener for applied changes.
     pub(crate) fn prepare(&self, member: MemberId, boot: u64) -> Arc<dyn ApplyListener> {
-        let mut loaded = config::load(Path::new("zoo.cfg"), &SimulatedHost(member)).unwrap();
+        let mut loaded = node_config::load(Path::new("zoo.cfg"), &SimulatedHost(member)).unwrap();
         loaded.config.consensus.boot = boot;
         let builder = if self.has_tiny_stores {
             SimulatedServerBuilder::with_tiny_stores(loaded.config)

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use clap::Args;
 use consensus::offline::BackupDescription;
+pub(super) use restore::{RestoreOptions, parse_zxid, restore};
 
 use super::output::{print, print_error};
 use super::{EXIT_FAILURE, small_runtime};
-pub(super) use restore::{RestoreOptions, parse_zxid, restore};
 
 /// Options of `corral backup`.
 #[derive(Debug, Args)]

@@ -196,7 +196,7 @@ impl EnsembleOptions {
 
 #[cfg(test)]
 mod tests {
-    use node::config::{self, LocalHost};
+    use node_config::LocalHost;
 
     use super::*;
 
@@ -218,7 +218,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a directory");
         let dir = folder.path().join("größe \\ 1");
         let member = options(&dir, 3).write_member(3, true).expect("must write the files");
-        let config = config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config;
+        let config = node_config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config;
         assert_eq!(config.member.get(), 3);
         assert_eq!(config.client_listen.unwrap().port, 2183);
         assert_eq!(config.admin.map(|admin| admin.listen.port), Some(8082));
@@ -260,7 +260,7 @@ mod tests {
         let admin = options.check_ports().expect("the others are free");
         let member = options.write_member(1, admin).expect("must write the files");
         assert_eq!(member.admin_port, None);
-        assert_eq!(config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config.admin, None);
+        assert_eq!(node_config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config.admin, None);
     }
 
     #[test]

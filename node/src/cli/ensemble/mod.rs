@@ -6,13 +6,13 @@ mod process;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use node::remote::send_word;
+pub(super) use layout::EnsembleOptions;
+use node_remote::send_word;
+use process::{MemberProcess, ProcessEnd};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::output::{print, print_error};
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
-pub(super) use layout::EnsembleOptions;
-use process::{MemberProcess, ProcessEnd};
 
 /// Interval of the leader checks: short until there is a leader, longer afterwards.
 const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(100);

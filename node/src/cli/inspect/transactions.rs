@@ -4,7 +4,7 @@ use std::path::Path;
 use consensus::Fault;
 use consensus::offline::{LogPosition, purged_position, read_commands, replay_log};
 use machine::{Action, Applied, Outcome};
-use node::remote::text::visible;
+use node_remote::text::visible;
 use proto::request::{Create, KeeperWrite, Write};
 use proto::{Code, SessionId};
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use hyper::Response;
 use hyper::body::Incoming;
-use node::remote::text::{visible_json, visible_lines};
+use node_remote::text::{visible_json, visible_lines};
 use serde_json::Value;
 use tokio::time::timeout;
 

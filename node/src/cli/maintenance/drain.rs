@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use node::maintenance::{DRAIN_RATE_DEFAULT, DRAIN_RATE_MAX, DrainProgress, DrainState};
+use node_server::maintenance::{DRAIN_RATE_DEFAULT, DRAIN_RATE_MAX, DrainProgress, DrainState};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

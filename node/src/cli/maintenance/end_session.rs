@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use http_body_util::BodyExt as _;
-use node::remote::text::visible_lines;
+use node_remote::text::visible_lines;
 use serde_json::json;
 use tokio::time::timeout;
 

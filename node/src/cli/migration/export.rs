@@ -3,7 +3,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
-use node::migration::export;
+use node_migration::export;
 
 use super::print_line;
 use crate::cli::load_config::load_config;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use node::migration::import::Import;
+use node_migration::import::Import;
 
 use super::print_line;
 use crate::cli::load_config::load_config;

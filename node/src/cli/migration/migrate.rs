@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail, ensure};
 use clap::{ArgGroup, Args};
-use node::config::Config;
-use node::migration::coordinator::{CommandTemplate, Coordinator, Host, SwitchOptions};
-use node::migration::{Request, agent, finish};
+use node_config::Config;
+use node_migration::coordinator::{CommandTemplate, Coordinator, Host, SwitchOptions};
+use node_migration::{Request, agent, finish};
 
 use super::{exit_code, print_line};
 use crate::cli::load_config::load_config;

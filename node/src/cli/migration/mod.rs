@@ -1,4 +1,4 @@
-//! Defines the commands that move data from ZooKeeper to Corral and back: see `node::migration`.
+//! Defines the commands that move data from ZooKeeper to Corral and back: see `node_migration`.
 pub(super) mod compare;
 pub(super) mod export;
 pub(super) mod import;
@@ -6,7 +6,7 @@ pub(super) mod migrate;
 
 use std::process::ExitCode;
 
-use node::config::ConfigError;
+use node_config::ConfigError;
 
 use super::output::{print, print_error};
 use super::{EXIT_FAILURE, EXIT_USAGE};

@@ -3,8 +3,8 @@ use std::ffi::OsString;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
-use node::config::DigestAlgorithm;
-use node::remote::text::visible;
+use node_config::DigestAlgorithm;
+use node_remote::text::visible;
 use proto::jute::reply;
 use proto::{Acl, Code, Op, Permissions};
 use serde_json::json;
@@ -161,6 +161,6 @@ fn print_identity(argument: &OsString, algorithm: DigestAlgorithm) -> Result<()>
     let credentials = credentials.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     let is_complete = credentials.split_once(':').is_some_and(|(_, password)| !password.is_empty());
     ensure!(is_complete, "the credentials must be USER:PASSWORD");
-    print(visible(&node::digest_identity(credentials.as_bytes(), algorithm)));
+    print(visible(&node_core::auth::digest_identity(credentials.as_bytes(), algorithm)));
     Ok(())
 }

@@ -23,10 +23,10 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
+use target::Target;
 
 use super::output::print_failure;
 use super::{EXIT_FAILURE, small_runtime};
-use target::Target;
 
 /// The commands that use the client port.
 #[derive(Debug, Subcommand)]

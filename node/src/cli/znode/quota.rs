@@ -2,7 +2,7 @@
 use anyhow::{Result, bail, ensure};
 use clap::{Args, Subcommand};
 use machine::QUOTAS;
-use node::remote::text::visible;
+use node_remote::text::visible;
 use proto::jute::reply;
 use proto::path::ancestors;
 use proto::request::{CreateMode, Lifetime};

@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _, stdout};
 use anyhow::Result;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
-use node::remote::text::{rfc3339, visible, visible_lines};
+use node_remote::text::{rfc3339, visible, visible_lines};
 use proto::jute::reply::{self, read_stat};
 use proto::{Code, Op, Stat, Text};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Deletes a znode, or a subtree in batches.
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use node::remote::text::visible;
+use node_remote::text::visible;
 use proto::{Code, Op, Permissions};
 use serde_json::json;
 

@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use anyhow::Result;
 use clap::Args;
 use memchr::memmem::Finder;
-use node::remote::text::visible;
+use node_remote::text::visible;
 use serde_json::json;
 
 use super::client::with_client;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use node::remote::text::{visible, visible_json};
+use node_remote::text::{visible, visible_json};
 use proto::{Code, Op, Zxid};
 use serde_json::json;
 

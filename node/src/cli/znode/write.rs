@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use node::remote::text::visible;
+use node_remote::text::visible;
 use proto::jute::read::Reader;
 use proto::op::flags::PERSISTENT;
 use proto::request::{CreateMode, Lifetime};

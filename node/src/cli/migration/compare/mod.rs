@@ -7,11 +7,11 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use indicatif::ProgressBar;
 use proto::{Code, ZnodePath};
+use remote_znode::{RemoteTree, RemoteZnode};
 
 use crate::cli::output::{print, print_error};
 use crate::cli::session::LoginOptions;
 use crate::cli::{EXIT_FAILURE, small_runtime};
-use remote_znode::{RemoteTree, RemoteZnode};
 
 /// Exit code if there is no difference, but not all could be read. `corral digest` has the same.
 const EXIT_INCOMPLETE: u8 = 3;

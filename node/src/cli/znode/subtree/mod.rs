@@ -34,17 +34,17 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
+use counters::Counters;
+use image::Image;
+use loader::Loader;
 use proto::Op;
+use report::Report;
 
 use super::client::{Client, with_client};
 use super::target::{ClientOptions, RootOption, Target, parse_exact_path, servers_to_change, suffix};
 use crate::cli::output;
 use crate::cli::reason::Reason;
 use crate::cli::session::LoginOptions;
-use counters::Counters;
-use image::Image;
-use loader::Loader;
-use report::Report;
 
 /// The name of standard input or output.
 const STANDARD_STREAM: &str = "-";

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use node::remote::text::visible;
+use node_remote::text::visible;
 use serde_json::{Value, json};
 
 use super::Existing;

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail, ensure};
 use consensus::offline;
 use machine::{Record, ZnodeKind};
-use node::remote::text::rfc3339;
+use node_remote::text::rfc3339;
 use proto::ArcSlice;
 use proto::request::Lifetime;
 

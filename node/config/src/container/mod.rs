@@ -1,0 +1,159 @@
+//! Builds the configuration of a container from its environment variables.
+//!
+//! The variables are those of ZooKeeper's official image, or of Bitnami's or Confluent's.
+
+mod bitnami;
+mod confluent;
+mod official;
+#[cfg(test)]
+mod tests;
+mod variables;
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use variables::ContainerVariables;
+
+use super::java_flags::JavaFlags;
+use super::{ConfigError, HostEnvironment, LoadedConfig, load_text, read_error};
+
+/// Where other images read a mounted `zoo.cfg`.
+const OTHER_FILES: [&str; 2] = ["/opt/bitnami/zookeeper/conf/zoo.cfg", "/opt/zookeeper-3.4.13/conf/zoo.cfg"];
+
+/// The link to ZooKeeper's configuration, which Corral's package makes if it finds one.
+pub const ZOOKEEPER_LINK: &str = "/etc/corral/zookeeper";
+
+/// Where packages have their `zoo.cfg`.
+const INSTALLED_FILES: [&str; 3] =
+    ["/etc/corral/zookeeper/zoo.cfg", "/etc/corral/zoo.cfg", "/etc/zookeeper/conf/zoo.cfg"];
+
+/// `dataDir` and `dataLogDir` of the images of Bitnami, Confluent and wurstmeister.
+const OTHER_DIRS: [[&str; 2]; 3] = [
+    ["/bitnami/zookeeper/data"; 2],
+    ["/var/lib/zookeeper/data", "/var/lib/zookeeper/log"],
+    ["/opt/zookeeper-3.4.13/data"; 2],
+];
+
+/// Reads the configuration of a container: a mounted `zoo.cfg`, or without one the environment. The
+/// generated text is not written to a file, because the next start would prefer that.
+///
+/// # Errors
+/// Names the variable, or the file and line, of an invalid or unreadable setting.
+pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
+    let variables = ContainerVariables::of(host);
+    bitnami::check_protection(&variables)?;
+    let folder = variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR"]).unwrap_or("/conf");
+    let named = variables.get("ZOOCFG");
+    let own_file = Path::new(folder).join(named.unwrap_or("zoo.cfg"));
+    // The official image generates a missing file only in its own folder.
+    let generated_in = ["/conf", variables.get("ZOO_CONF_DIR").unwrap_or("/conf")].map(Path::new);
+    let is_optional = named.is_none() && generated_in.contains(&Path::new(folder));
+    for file in [own_file.as_path()].into_iter().chain(OTHER_FILES.map(Path::new)) {
+        match host.read(file) {
+            Ok(text) => return load_text(&text, file, JavaFlags::read(file, host)?, host),
+            Err(error) if error.kind() == ErrorKind::NotFound && is_optional => {}
+            // This file is intended. Falling back to the environment could start a standalone
+            // server where a member of an ensemble was configured.
+            Err(error) => return Err(read_error(file, &error)),
+        }
+    }
+    let (text, flags) = (zoo_cfg(&variables, host)?, JavaFlags::read(&own_file, host)?);
+    let mut loaded = load_text(&text, Path::new("zoo.cfg from the environment"), flags, host)?;
+    if let Some(name) = variables.unread_servers().filter(|_| loaded.config.standalone) {
+        return Err(ConfigError::general(format!(
+            "{name} is not supported, and this member would serve alone: name the members in ZOO_SERVERS"
+        )));
+    }
+    loaded.notes.extend(variables.unread()?);
+    loaded.config.file = None;
+    Ok(loaded)
+}
+
+/// The `zoo.cfg` of a package. `None` if a variable or a mounted file shows that the configuration
+/// of a container is meant. Data in a container's folder counts only without Corral's package,
+/// whose file may name the same folder.
+pub fn installed_file(host: &dyn HostEnvironment) -> Option<&'static Path> {
+    let exists = |file: &&Path| !host.read(file).is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    let variables = ContainerVariables::of(host);
+    // This looks up every variable that has an effect.
+    zoo_cfg(&variables, host).ok()?;
+    variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR", "ZOOCFG"]);
+    let mut files = OTHER_FILES.map(Path::new).into_iter().chain([Path::new("/conf/zoo.cfg")]);
+    if variables.has_effect() || files.any(|file| exists(&file)) {
+        return None;
+    }
+    // The link is meant, also if ZooKeeper's file is gone. The next file is a sample.
+    let is_linked =
+        |file: &&Path| file.starts_with(ZOOKEEPER_LINK) && host.has_directory(Path::new(ZOOKEEPER_LINK));
+    let found = INSTALLED_FILES.map(Path::new).into_iter().find(|file| exists(file) || is_linked(file))?;
+    (found.starts_with("/etc/corral") || !exists(&myid(host).0.as_path())).then_some(found)
+}
+
+/// The path of `myid` in a container, and its content if the file does not exist yet.
+pub fn myid(host: &dyn HostEnvironment) -> (PathBuf, String) {
+    let variables = ContainerVariables::of(host);
+    let [data_dir, _] = directories(&variables, host);
+    (Path::new(data_dir).join("myid"), format!("{}\n", member_id(&variables).unwrap_or("1")))
+}
+
+fn member_id(variables: &ContainerVariables) -> Option<&str> {
+    variables.first(&["ZOO_MY_ID", "ZOO_SERVER_ID", "ZOOKEEPER_SERVER_ID"])
+}
+
+/// The `zoo.cfg` that corresponds to the environment. The last line with a key counts.
+fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result<String, ConfigError> {
+    let [data_dir, log_dir] = directories(variables, host);
+    let mut lines = vec![format!("dataDir={data_dir}"), format!("dataLogDir={log_dir}")];
+    lines.extend(official::lines(variables));
+    // It takes effect through `myid`, and must not be reported as unused.
+    member_id(variables);
+    // Files for the official image often carry variables of the others, which have no effect there.
+    if let Some(servers) = official::servers(variables)? {
+        lines.extend(servers);
+    } else {
+        lines.extend(bitnami::lines(variables)?);
+        lines.extend(confluent::lines(variables));
+    }
+    lines.extend(official::extra_lines(variables));
+
+    let is_server = |line: &String| line.starts_with("server.");
+    let has_port = |line: &String| line.starts_with("clientPort=") || is_server(line) && line.contains(';');
+    let is_secure = lines.iter().any(|line| line.starts_with("secureClientPort="));
+    let has_servers = lines.iter().any(is_server);
+    // The official image opens 2181 with its default server line, also beside a secure port.
+    let is_secure_only =
+        is_secure && (has_servers || variables.get("ZOOKEEPER_SECURE_CLIENT_PORT").is_some());
+    let needs_port = !is_secure_only && !lines.iter().any(has_port);
+    if !has_servers {
+        lines.push(format!("server.1=localhost:2888:3888{}", if needs_port { ";2181" } else { "" }));
+    } else if needs_port {
+        lines.push("clientPort=2181".to_owned());
+    }
+    Ok(lines.join("\n") + "\n")
+}
+
+/// `dataDir` and `dataLogDir`. They follow the volumes and not the variables, because data outside
+/// a volume is lost with the container.
+fn directories<'a>(variables: &'a ContainerVariables, host: &dyn HostEnvironment) -> [&'a str; 2] {
+    let mounts = host.read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
+    let is_on_volume = |dir: &str| {
+        let mut points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
+        // A mount such as `/var` is not meant for the data, and may be temporary.
+        points.any(|point| {
+            (point.contains("zookeeper") || point == "/bitnami") && Path::new(dir).starts_with(point)
+        })
+    };
+    let configured = variables.get("ZOO_DATA_DIR");
+    let exists = |dir: &str| host.has_directory(Path::new(dir));
+    // Data stays where an earlier start has put it.
+    let is_eligible = |data: &str| match configured {
+        Some(configured) => Path::new(configured) == Path::new(data) && !exists("/datalog/log"),
+        None => !exists("/data/state") && !exists("/data/version-2"),
+    };
+    let [data_dir, log_dir] =
+        match OTHER_DIRS.into_iter().find(|[data, _]| is_eligible(data) && is_on_volume(data)) {
+            Some([data, log]) => [data, if is_on_volume(log) { log } else { data }],
+            None => [configured.unwrap_or("/data"), "/datalog"],
+        };
+    [data_dir, variables.get("ZOO_DATA_LOG_DIR").unwrap_or(log_dir)]
+}

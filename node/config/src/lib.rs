@@ -1,0 +1,291 @@
+//! Reads and validates the configuration of a member.
+//!
+//! Each key is parsed once into a type with a unit. The rest of the server sees only a valid
+//! [`Config`]. Existing files of ZooKeeper must keep working, so a key that is unknown or has no
+//! effect gives a [`Note`] for the log. A [`ConfigError`] prevents the start.
+//!
+//! # From `zoo.cfg` to [`Config`]
+//!
+//! 1. [`load`] reads the file. [`container`] can build the same text from the variables of an
+//!    image.
+//! 2. `properties` parses the text, and remembers the line of each key for messages. `java_flags`
+//!    adds the `-D` flags of the environment and of scripts such as `java.env` (`shell_file`). The
+//!    file takes precedence over the flags.
+//! 3. `settings` looks each key up in the table of `keys`, which says whether it is supported,
+//!    ignored or rejected. It keeps the supported keys, and gives typed access to their values.
+//! 4. `validate` builds the [`Config`]. It leaves each larger topic to a file of that name, such as
+//!    `members`, `auth`, `security`, `throttle` and `memory`.
+//!
+//! Files and variables are read through a [`HostEnvironment`], which tests replace. A new key needs
+//! a row in `keys`, from which `make bless` writes `docs/keys.md`, and a field in [`Config`] that
+//! `validate` fills.
+
+mod auth;
+mod auth_to_local;
+pub mod container;
+mod dynamic;
+mod error;
+mod host;
+mod jaas;
+mod java_flags;
+mod kerberos;
+mod keys;
+mod listen_address;
+mod members;
+mod memory;
+mod properties;
+pub mod rewrite;
+mod security;
+mod settings;
+mod shell_file;
+mod throttle;
+mod validate;
+pub mod version;
+mod whitelist;
+mod zookeeper;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub use auth::{AuthConfig, DigestAlgorithm, SaslConfig, Secret};
+pub use auth_to_local::AuthToLocal;
+pub use auth_to_local::Principal;
+pub use error::{ConfigError, SettingLocation};
+pub use host::{HostEnvironment, LocalHost};
+use java_flags::JavaFlags;
+pub use kerberos::KerberosConfig;
+use properties::Property;
+pub use proto::server_line::{ClientAddress, PeerAddress, ServerLine, with_brackets};
+use proto::{Code, MemberId};
+pub use security::admin::AdminSecurity;
+pub use security::audit::AuditConfig;
+pub use security::clients::ClientTlsConfig;
+pub use security::peers::{PeerSecurity, RolloutStage};
+pub use security::tls::{ClientAuth, KeyStoreConfig, TlsConfig};
+use settings::Settings;
+pub use settings::{Note, NoteKind};
+pub use throttle::{ConnectionThrottleConfig, LargeRequestLimit, RequestThrottleConfig, ThrottleConfig};
+pub use whitelist::Whitelist;
+pub use zookeeper::{ClientLogin, ZooKeeperConfig};
+
+/// A valid configuration, with notes for the operator.
+#[derive(Clone, Debug)]
+pub struct LoadedConfig {
+    /// The configuration.
+    pub config: Config,
+    /// Keys without effect or with an unexpected one, each with the reason.
+    pub notes: Vec<Note>,
+}
+
+/// Reads a `zoo.cfg`, the files that it names, and the Java flags in the environment and in
+/// scripts such as `java.env`. Keys in the file take precedence over the flags.
+///
+/// # Errors
+/// Names the file and line of an invalid or unreadable setting.
+pub fn load(file: &Path, host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
+    let text = host.read(file).map_err(|error| read_error(file, &error))?;
+    load_text(&text, file, JavaFlags::read(file, host)?, host)
+}
+
+fn read_error(file: &Path, error: &io::Error) -> ConfigError {
+    ConfigError::at(&SettingLocation::File(file.to_owned()), format!("cannot read the file ({error})"))
+}
+
+/// Reads the text of a `zoo.cfg`. Errors call it `file`. `flags` apply to keys that the text
+/// does not set.
+fn load_text(
+    text: &str,
+    file: &Path,
+    mut flags: JavaFlags,
+    host: &dyn HostEnvironment,
+) -> Result<LoadedConfig, ConfigError> {
+    let mut notes = std::mem::take(&mut flags.notes);
+    let has_prefix = |property: &Property| keys::unprefixed(&property.key) != property.key;
+    // ZooKeeper adds the prefix to the keys of the file, and expects it in the flags.
+    let (prefixed, lines): (Vec<_>, Vec<_>) =
+        properties::parse(text, file)?.into_iter().partition(has_prefix);
+    let mut settings = Settings::from_properties(lines)?;
+    let prefixed = prefixed.into_iter().filter(|line| !keys::resembles_server_line(&line.key));
+    let prefixed = prefixed.filter(|line| accept_misplaced(line, &mut notes));
+    settings.add_defaults(Settings::from_properties(prefixed)?);
+    let known_flags = flags.properties.iter().filter(|flag| match flag.key.as_str() {
+        key if keys::resembles_server_line(key) => false,
+        key if keys::opens_access(key) => accept_misplaced(flag, &mut notes),
+        key => has_prefix(flag) || keys::look_up(key).is_some(),
+    });
+    settings.add_defaults(Settings::from_properties(known_flags.cloned())?);
+    let mut config = validate::validate(&mut settings, &flags, host)?;
+    (config.text, config.file) = (properties::redact_passwords(text), Some(file.to_owned()));
+    notes.extend(settings.into_notes());
+    Ok(LoadedConfig { config, notes })
+}
+
+/// Decides whether a key counts that ZooKeeper ignores because of its prefix. Ignoring all of them
+/// would turn off a protection that an operator of Corral has configured in this way.
+fn accept_misplaced(Property { key, location, .. }: &Property, notes: &mut Vec<Note>) -> bool {
+    let is_accepted = !keys::opens_access(keys::unprefixed(key));
+    let effect = if is_accepted { "used, although ZooKeeper ignores it" } else { "ignored, as by ZooKeeper" };
+    if keys::has_effect(key) {
+        let text = format!("{location}{effect}: the prefix `zookeeper.` belongs in flags, not in the file");
+        notes.push(Note::new(NoteKind::Warning, key, text));
+    }
+    is_accepted
+}
+
+/// The configuration of a member. Each part is moved to the component that needs it.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The text of `zoo.cfg` without passwords. Every client of the AdminServer can read it.
+    pub text: String,
+    /// That file; `None` if the text comes from the variables of a container.
+    pub file: Option<PathBuf>,
+    /// This member's id from `myid`, which names one of the `server.N` lines. 0 for a standalone
+    /// server without `myid`.
+    pub member: MemberId,
+    /// Whether this is a standalone server, which is no member of an ensemble.
+    pub standalone: bool,
+    /// Address for client connections; `None` if there is only a TLS port.
+    pub client_listen: Option<ListenAddress>,
+    /// The port for ClickHouse, with the extensions of its Keeper.
+    pub keeper_port: Option<u16>,
+    /// TLS for clients; `None` if it is disabled.
+    pub tls: Option<ClientTlsConfig>,
+    /// The protection of connections between members.
+    pub peer_security: PeerSecurity,
+    /// The protection of the AdminServer.
+    pub admin_security: AdminSecurity,
+    /// The audit log; `None` if it is disabled.
+    pub audit: Option<AuditConfig>,
+    /// Bounds of session timeouts.
+    pub session: SessionConfig,
+    /// The `zoo.cfg` of the ZooKeeper ensemble that a member without data follows.
+    pub migrate_from: Option<PathBuf>,
+    /// Whether sessions have the passwords that ZooKeeper would give them, so that they survive
+    /// an export. Never `Require`.
+    pub zookeeper_passwords: RolloutStage,
+    /// Limits on connections and frames.
+    pub clients: ClientLimits,
+    /// Limits on requests and new connections, over all clients.
+    pub throttle: ThrottleConfig,
+    /// Duration of a log sync above which a warning is logged.
+    pub slow_sync_threshold: Duration,
+    /// Whether a member without a leader serves reads to clients that set `readOnly`.
+    pub read_only_mode: bool,
+    /// The four-letter words that are answered.
+    pub four_letter_words: Whitelist,
+    /// The AdminServer; `None` if it is disabled.
+    pub admin: Option<AdminConfig>,
+    /// Address of a separate metrics server for Prometheus; `None` if it is disabled. The
+    /// AdminServer has the metrics too.
+    pub metrics: Option<ListenAddress>,
+    /// Whether the names of counters end in `_total` for Prometheus, as from ZooKeeper 3.10 on.
+    /// Dashboards for older versions need them without.
+    pub metrics_total_suffix: bool,
+    /// Whether a reconnected client is spared the events that it has evidently received, although
+    /// the zxid that it names is older.
+    pub infers_delivery: bool,
+    /// Whether a client that answers the close of a stopping member has received all events.
+    pub close_confirms_delivery: bool,
+    /// The error for requests beyond the limits of memory and disk space.
+    pub limit_error: Code,
+    /// A further file for the process id: `ZOOPIDFILE` of ZooKeeper's scripts.
+    pub pid_file: Option<PathBuf>,
+    /// Whether edited server lines count without a restart.
+    pub reloads_server_lines: bool,
+    /// Bytes that the records for explanations may take; 0 for none.
+    pub recorder_bytes: usize,
+    /// Authentication schemes and super users.
+    pub auth: AuthConfig,
+    /// Configuration of the consensus layer: members, directories and election timeouts.
+    pub consensus: consensus::Config,
+    /// The ensemble as configured in ZooKeeper's terms; `None` for a standalone server.
+    pub ensemble: Option<EnsembleConfig>,
+}
+
+impl Config {
+    /// The port for clients without TLS, as ZooKeeper reports it: -1 if there is none.
+    pub fn client_port(&self) -> i32 {
+        self.client_listen.as_ref().map_or(-1, |listen| listen.port.into())
+    }
+}
+
+/// An address to listen on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenAddress {
+    /// A host name or IP address; `0.0.0.0` for all interfaces. IPv6 without brackets.
+    pub host: String,
+    /// The port; 0 selects any free port.
+    pub port: u16,
+}
+
+/// Bounds of session timeouts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionConfig {
+    /// ZooKeeper's time unit, `tickTime`.
+    pub tick: Duration,
+    /// The shortest timeout that a session gets.
+    pub timeout_min: Duration,
+    /// The longest timeout that a session gets.
+    pub timeout_max: Duration,
+}
+
+/// Limits on connections and frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClientLimits {
+    /// Connections from one IP address; 0 for no limit. Further connections are closed at once.
+    pub per_address: usize,
+    /// Connections of all clients; 0 for no limit. Further connections are closed at once.
+    pub total: usize,
+    /// Bytes of one request frame. A larger frame closes the connection.
+    pub frame_bytes: usize,
+    /// Connections that the kernel queues until they are accepted.
+    pub backlog: u32,
+}
+
+/// Configuration of the AdminServer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdminConfig {
+    /// Address for HTTP connections.
+    pub listen: ListenAddress,
+    /// Whether other hosts may use more than `ruok`: only with a configured address.
+    pub serves_other_hosts: bool,
+    /// Further names under which it may be called: `corral.adminHosts`.
+    pub hosts: Vec<String>,
+    /// Path of its commands, such as `/commands`.
+    pub commands_url: String,
+    /// Whether it serves backups.
+    pub backups_enabled: bool,
+    /// Shortest time between two backups: `admin.rateLimiterIntervalInMS`.
+    pub backup_interval: Duration,
+    /// What the console allows.
+    pub console: ConsoleAccess,
+}
+
+/// The values of `corral.console`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConsoleAccess {
+    /// Only the overview of the members is answered.
+    Off,
+    /// Operators see znodes, sessions and explanations.
+    Read,
+    /// They can also change znodes and end sessions.
+    Write,
+}
+
+/// The ensemble as configured in ZooKeeper's terms.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EnsembleConfig {
+    /// `initLimit`: ticks that a member may take to join.
+    pub init_limit: i32,
+    /// `syncLimit`: ticks that a member may lag behind.
+    pub sync_limit: i32,
+    /// The `server.N` lines.
+    pub servers: BTreeMap<MemberId, ServerLine>,
+    /// The file with these lines, if it is not `zoo.cfg` itself.
+    pub dynamic_file: Option<PathBuf>,
+}
+
+#[cfg(test)]
+mod tests;

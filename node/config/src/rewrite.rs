@@ -1,0 +1,114 @@
+//! Changes values in a configuration file, and leaves the operator's comments and order alone.
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
+use std::path::Path;
+
+use super::error::{ConfigError, SettingLocation};
+use super::java_flags::JavaFlags;
+use super::{HostEnvironment, keys, properties, read_error};
+
+/// The text of a configuration file with other values. `change` receives each key without the
+/// prefix `zookeeper.` and its value. It returns the new value, or `None` to remove the line.
+///
+/// # Errors
+/// The file cannot be read or parsed.
+pub fn with_values(
+    file: &Path,
+    host: &dyn HostEnvironment,
+    mut change: impl FnMut(&str, &str) -> Option<String>,
+) -> Result<String, ConfigError> {
+    let text =
+        host.read(file).map_err(|error| read_error(file, &error))?.replace("\r\n", "\n").replace('\r', "\n");
+    let mut lines: Vec<Option<String>> = text.lines().map(|line| Some(line.to_owned())).collect();
+    for property in properties::parse(&text, file)? {
+        let value = change(keys::unprefixed(&property.key), &property.value);
+        let SettingLocation::Line(_, number) = property.location else { continue };
+        if value.as_ref() == Some(&property.value) {
+            continue;
+        }
+        let is_continued =
+            |line: String| line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1;
+        let mut rest = lines[number - 1..].iter_mut();
+        while rest.next().and_then(Option::take).is_some_and(is_continued) {}
+        lines[number - 1] = value.map(|value| format!("{}={}", property.key, value.replace('\\', "\\\\")));
+    }
+    Ok(lines.into_iter().flatten().map(|line| line + "\n").collect())
+}
+
+/// The Java flags that belong to a `zoo.cfg`, as names and values.
+///
+/// # Errors
+/// A script beside the file cannot be read.
+pub fn java_flags(file: &Path, host: &dyn HostEnvironment) -> Result<Vec<(String, String)>, ConfigError> {
+    Ok(JavaFlags::read(file, host)?.properties.into_iter().map(|flag| (flag.key, flag.value)).collect())
+}
+
+/// Replaces the content of a file that this user may write. Links, owner and permissions stay. The
+/// change is durable on return.
+///
+/// # Errors
+/// Errors of the file system.
+pub fn replace_file(file: &Path, text: &str) -> io::Result<()> {
+    let file = fs::canonicalize(file)?;
+    let mut old = File::options().write(true).open(&file)?;
+    let (before, draft) = (old.metadata()?, file.with_added_extension(format!("{}.new", std::process::id())));
+    let replace = || {
+        let mut new = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
+        new.write_all(text.as_bytes())?;
+        fchown(&new, Some(before.uid()), Some(before.gid()))?;
+        new.set_permissions(before.permissions())?;
+        consensus::durable::rename(&draft, &file)
+    };
+    let Err(error) = replace() else { return Ok(()) };
+    let _ = fs::remove_file(&draft);
+    // The file is mounted by itself, or it or its directory belongs to another user.
+    let is_fixed = matches!(
+        error.kind(),
+        io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy | io::ErrorKind::ReadOnlyFilesystem
+    );
+    if !is_fixed {
+        return Err(error);
+    }
+    old.write_all(text.as_bytes())?;
+    old.set_len(text.len() as u64)?;
+    old.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+    use super::*;
+    use crate::LocalHost;
+
+    #[test]
+    fn only_changed_lines_are_written_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("zoo.cfg");
+        let text = "# a=1\n\nkept : 1\na = one\\\n  two\nzookeeper.b 2\nlast=\\\\";
+        for variant in [text.to_owned(), text.replace('\n', "\r\n"), format!("\u{feff}{text}\n")] {
+            fs::write(&file, variant).unwrap();
+            let change = |key: &str, value: &str| match key {
+                "a" => None,
+                "b" => Some(r"c:\d".to_owned()),
+                _ => Some(value.to_owned()),
+            };
+            let changed = with_values(&file, &LocalHost, change).unwrap();
+            assert_eq!(changed, "# a=1\n\nkept : 1\nzookeeper.b=c:\\\\d\nlast=\\\\\n");
+        }
+    }
+
+    #[test]
+    fn replaced_file_keeps_its_link_and_its_permissions() {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, link) = (folder.path().join("file"), folder.path().join("link"));
+        fs::write(&file, "a long text").unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
+        symlink(&file, &link).unwrap();
+        replace_file(&link, "short").unwrap();
+        assert!(link.is_symlink());
+        assert_eq!(fs::read_to_string(&file).unwrap(), "short");
+        assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o640);
+    }
+}

@@ -1,0 +1,158 @@
+//! Delivers applied transactions to watchers, and to the clients that sent them.
+//!
+//! Both happen while the replica is locked for writing. So a client receives an event before it can
+//! read the new state, and the events of its own write before the reply.
+mod interleaved_reads;
+mod measurements;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{LogLimiter, Measurement};
+use machine::{Action, Applied, Command, Machine, Outcome};
+use proto::{Attachment, Code};
+
+use crate::audit::AuditLog;
+use crate::metrics::Metrics;
+use crate::recorder::Recorder;
+use crate::session::Registry;
+use crate::session::mailbox::ConnectResponse;
+use crate::stats::Stats;
+use crate::stats::quota::QuotaLog;
+use crate::throttle::full_disks::FullDisks;
+use crate::throttle::limit_error;
+use crate::throttle::recent_writers::RecentWriters;
+use crate::watch::WatchManager;
+
+/// Receives every applied transaction from `consensus`.
+pub struct ApplyListener {
+    /// Watches of the clients that are connected here.
+    pub watches: Arc<WatchManager>,
+    /// Connections of this member, and the sessions attached to them.
+    pub registry: Arc<Registry>,
+    /// Sessions that wrote recently.
+    pub(crate) recent_writers: Arc<RecentWriters>,
+    /// Learns whether the leader rejects writes for lack of disk space.
+    pub(crate) full_disks: Arc<FullDisks>,
+    /// The error that clients receive for a write beyond a limit.
+    pub(crate) limit_error: Code,
+    /// The audit log, if it is enabled.
+    pub audit: Option<Arc<AuditLog>>,
+    /// Logs exceeded quotas.
+    pub(crate) quota_log: QuotaLog,
+    /// Limits the log lines about watches that could not be replicated.
+    pub(crate) unreplicated_watch_log: LogLimiter<()>,
+    /// Limits the log lines about slow syncs.
+    pub(crate) slow_sync_log: LogLimiter<()>,
+    /// Counts writes and log measurements.
+    pub stats: Arc<Stats>,
+    /// Keeps the facts that explanations need.
+    pub recorder: Arc<Recorder>,
+    /// All other metrics.
+    pub metrics: Arc<Metrics>,
+    /// The duration of a log sync above which a warning is logged.
+    pub(crate) slow_sync_threshold: Duration,
+}
+
+impl consensus::ApplyListener for ApplyListener {
+    fn applied(&self, machine: &Machine, command: &Command, applied: &Applied) {
+        // The records come first, so that a client who has its reply finds them.
+        if let Some(audit) = &self.audit {
+            audit.applied(machine, command, applied);
+        }
+        self.count(machine, applied);
+        self.recorder.applied(machine, command, applied);
+        self.full_disks.applied(machine, command, applied);
+
+        // Events precede the reply, because a client takes the zxid of a reply as seen.
+        self.watches.trigger(applied.zxid, &applied.changes);
+        self.reply(machine, command, applied);
+    }
+
+    fn measured(&self, measurement: Measurement) {
+        self.record(measurement);
+    }
+
+    fn replaced(&self, old: &Machine, new: &Machine) {
+        self.recorder.replaced(new);
+        // In the same order as after an apply: events first, then replies.
+        self.watches.snapshot_installed(old, new);
+        self.registry.snapshot_installed(old, new);
+    }
+}
+
+impl ApplyListener {
+    /// Tells the outcome to the connection that waits for it. Every member gets here, and all but
+    /// one find no such connection.
+    fn reply(&self, machine: &Machine, command: &Command, applied: &Applied) {
+        let zxid = applied.zxid;
+        match &applied.outcome {
+            Outcome::Answered { session, attachment, seq, result } => {
+                self.recent_writers.record(*session, zxid);
+                let translated = match &command.action {
+                    Action::Write { operation, .. } => operation
+                        .write
+                        .as_ref()
+                        .and_then(|write| limit_error::translate(self.limit_error, write, result)),
+                    _ => None,
+                };
+                let waiting = self.registry.write_applied(
+                    *session,
+                    *attachment,
+                    *seq,
+                    zxid,
+                    translated.as_ref().unwrap_or(result),
+                );
+                if let (Some((reads, mailbox)), Action::Write { identities, .. }) = (waiting, &command.action)
+                {
+                    self.answer_reads(machine, *session, identities, &reads, &mailbox);
+                }
+            }
+            &Outcome::Opened { session, connection, password, timeout_ms } => {
+                let attachment = Attachment::new(1);
+                self.registry.session_attached(
+                    connection,
+                    ConnectResponse { session, attachment, password, timeout_ms, read_only: false },
+                );
+            }
+            &Outcome::Attached { session, attachment, connection, password, timeout_ms, previous: _ } => {
+                self.registry.session_attached(
+                    connection,
+                    ConnectResponse { session, attachment, password, timeout_ms, read_only: false },
+                );
+            }
+            Outcome::AttachRejected { connection, .. } => self.registry.connect_rejected(*connection),
+            Outcome::Closed { session, attachment, seq, .. } => {
+                self.registry.session_closed(*session, *attachment, *seq, zxid);
+            }
+            Outcome::Fenced { session, attachment, .. } => self.registry.write_fenced(*session, *attachment),
+            Outcome::WatchesUpdated { session, attachment, number, current, late_watches, rejected } => {
+                let update = (*attachment, *number);
+                let is_here =
+                    self.registry.watch_update_applied(*session, update, *current, late_watches.as_deref());
+                self.metrics.watches.left_out.inc_by(*rejected as u64);
+                if is_here && *rejected > 0 && self.unreplicated_watch_log.allows(&()) {
+                    tracing::warn!(
+                        %session, watches = rejected,
+                        "limit of replicated watches reached: these watches are lost if their client moves to another member"
+                    );
+                }
+            }
+            &Outcome::ReconfigStarted { session, attachment } => {
+                self.registry.reconfig_started(session, attachment);
+            }
+            // The command had no effect. Its client has its reply, or receives it from another
+            // command.
+            Outcome::Duplicate
+            | Outcome::OutOfOrder
+            | Outcome::Obsolete
+            | Outcome::ZnodeExpired
+            | Outcome::MemberListSet
+            | Outcome::ClusterIdSet
+            | Outcome::FeatureLevelRaised => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,113 @@
+//! Starts `corral-kerberos`, and exchanges messages with it. All calls block.
+use std::io::{self, BufReader, ErrorKind};
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
+use std::path::{PathBuf, absolute};
+use std::process::{self, Command};
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow};
+use kerberos::protocol::{self, Greeting, Request, Service};
+use node_config::KerberosConfig;
+use proto::limits::{KERBEROS_START_TIMEOUT, KERBEROS_TIMEOUT};
+use serde::de::DeserializeOwned;
+
+const PROGRAM: &str = "corral-kerberos";
+
+/// A running child. It is killed on drop, and ends by itself if the server is killed.
+pub(super) struct Child {
+    process: Option<process::Child>,
+    socket: BufReader<UnixStream>,
+}
+
+/// Why a child has given no answer.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(super) enum NoAnswer {
+    #[error("{PROGRAM} has not answered within {0:?}")]
+    Hung(Duration),
+    #[error("{PROGRAM} has ended without an answer")]
+    Ended,
+}
+
+impl Child {
+    /// Starts a child, and waits until it has found the member's key. It inherits `replay_cache`.
+    ///
+    /// # Errors
+    /// Names what is missing: the program, the library, the keytab or the key.
+    pub(super) fn start(
+        config: &KerberosConfig,
+        replay_cache: Option<&OwnedFd>,
+    ) -> anyhow::Result<(Self, Service)> {
+        let (socket, other_end) = UnixStream::pair()?;
+        let program = find_program();
+        let mut command = Command::new(&program);
+        // Ctrl-C must not reach the child, because the server still answers logins while it stops.
+        command.args([protocol::VERSION, &config.principal]).stdin(OwnedFd::from(other_end)).process_group(0);
+        if let Some(keytab) = &config.keytab {
+            // Absolute, so that messages show where a relative path leads.
+            command.env("KRB5_KTNAME", format!("FILE:{}", absolute(keytab)?.display()));
+        }
+        if let Some(file) = &config.krb5_conf {
+            command.env("KRB5_CONFIG", file);
+        }
+        if let Some(file) = replay_cache {
+            command.env("KRB5RCACHENAME", format!("file2:/proc/self/fd/{}", file.as_raw_fd()));
+        }
+        let process = command.spawn().with_context(|| {
+            format!(
+                "cannot start {}, which must be installed beside the server, and needs glibc",
+                program.display()
+            )
+        })?;
+        // The command holds the other end, which would hide the end of the child.
+        drop(command);
+        let mut child = Self { process: Some(process), socket: BufReader::new(socket) };
+        let greeting: Greeting = child.exchange(KERBEROS_START_TIMEOUT, None)?;
+        Ok((child, greeting.map_err(|reason| anyhow!(reason))?))
+    }
+
+    /// Whether the process has not ended.
+    pub(super) fn is_running(&mut self) -> bool {
+        self.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(None)))
+    }
+
+    /// Returns the answer to a request. After an error the child is of no further use.
+    pub(super) fn ask<T: DeserializeOwned>(&mut self, request: &Request) -> Result<T, NoAnswer> {
+        self.exchange(KERBEROS_TIMEOUT, Some(request))
+    }
+
+    fn exchange<T: DeserializeOwned>(
+        &mut self,
+        limit: Duration,
+        request: Option<&Request>,
+    ) -> Result<T, NoAnswer> {
+        let mut exchange = || -> io::Result<T> {
+            let socket = self.socket.get_ref();
+            socket.set_write_timeout(Some(limit))?;
+            socket.set_read_timeout(Some(limit))?;
+            request.map_or(Ok(()), |request| protocol::send(socket, request))?;
+            protocol::receive(&mut self.socket)
+        };
+        exchange().map_err(|error| match error.kind() {
+            ErrorKind::WouldBlock => NoAnswer::Hung(limit),
+            _ => NoAnswer::Ended,
+        })
+    }
+}
+
+impl Drop for Child {
+    fn drop(&mut self) {
+        let Some(mut process) = self.process.take() else { return };
+        // This fails only if the process has ended.
+        let _ = process.kill();
+        // A process that waits for a disk does not end, so another thread collects it.
+        let _ = std::thread::Builder::new().name("kerberos-reaper".to_owned()).spawn(move || process.wait());
+    }
+}
+
+/// The program beside the server, or else its bare name, which is looked up in `PATH`.
+fn find_program() -> PathBuf {
+    let beside = std::env::current_exe().map(|server| server.with_file_name(PROGRAM));
+    beside.ok().filter(|program| program.exists()).unwrap_or_else(|| PROGRAM.into())
+}

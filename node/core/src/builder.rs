@@ -1,0 +1,152 @@
+//! Builds the state that all connections share, and joins it with consensus.
+//!
+//! `consensus` needs the apply listener when it starts, and the connections need `consensus`. So
+//! the listener's parts are built first.
+use std::sync::Arc;
+
+use consensus::{Consensus, LogLimiter, watch_channel};
+use futures_util::future::BoxFuture;
+use node_config::Config;
+use proto::limits::ENDING_ITEMS_MAX;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use crate::apply_listener::ApplyListener;
+use crate::audit::AuditLog;
+use crate::auth::TicketChecker;
+use crate::budget::ClientBudget;
+use crate::client::connections_max;
+use crate::context::ServerContext;
+use crate::metrics::Metrics;
+use crate::recorder::Recorder;
+use crate::serving::{Serving, ServingMonitor};
+use crate::session::Registry;
+use crate::session::drain::Drain;
+use crate::stats::Stats;
+use crate::stats::leadership::LeadershipMetrics;
+use crate::stats::quota::QuotaLog;
+use crate::throttle::full_disks::FullDisks;
+use crate::throttle::recent_writers::RecentWriters;
+use crate::throttle::requests::RequestThrottle;
+use crate::watch::WatchManager;
+
+/// The parts that exist before consensus has started.
+pub struct ServerBuilder {
+    /// The configuration.
+    pub config: Config,
+    /// The audit log, if it is enabled.
+    pub audit: Option<Arc<AuditLog>>,
+    budget: ClientBudget,
+    metrics: Arc<Metrics>,
+    watches: Arc<WatchManager>,
+    registry: Arc<Registry>,
+    recent_writers: Arc<RecentWriters>,
+    full_disks: Arc<FullDisks>,
+    stats: Arc<Stats>,
+    recorder: Arc<Recorder>,
+}
+
+impl ServerBuilder {
+    /// Builds the parts for a configuration.
+    pub fn new(config: Config) -> Self {
+        let budget = ClientBudget::new(config.consensus.state_bytes_max);
+        Self::with_budget(config, budget)
+    }
+
+    /// Does the same with this memory for the buffers of connections.
+    pub(crate) fn with_budget(config: Config, budget: ClientBudget) -> Self {
+        let metrics = Arc::new(Metrics::default());
+        let recorder = Arc::new(Recorder::new(config.recorder_bytes, consensus::wall()));
+        Self {
+            watches: Arc::new(WatchManager::new(
+                config.consensus.state_bytes_max,
+                budget.events.clone(),
+                metrics.clone(),
+                recorder.clone(),
+            )),
+            registry: Arc::new(Registry::new(config.member, config.consensus.boot)),
+            recent_writers: Arc::default(),
+            full_disks: Arc::new(FullDisks::new(config.consensus.state_bytes_max)),
+            stats: Arc::new(Stats::new(recorder.clone())),
+            recorder,
+            audit: AuditLog::new(&config, metrics.audit_lines_lost.clone()).map(Arc::new),
+            budget,
+            metrics,
+            config,
+        }
+    }
+
+    /// Returns the listener that `consensus` calls after each apply.
+    pub fn apply_listener(&self) -> Arc<dyn consensus::ApplyListener> {
+        Arc::new(ApplyListener {
+            watches: self.watches.clone(),
+            registry: self.registry.clone(),
+            recent_writers: self.recent_writers.clone(),
+            full_disks: self.full_disks.clone(),
+            limit_error: self.config.limit_error,
+            audit: self.audit.clone(),
+            quota_log: QuotaLog::default(),
+            stats: self.stats.clone(),
+            recorder: self.recorder.clone(),
+            metrics: self.metrics.clone(),
+            slow_sync_threshold: self.config.slow_sync_threshold,
+            unreplicated_watch_log: LogLimiter::default(),
+            slow_sync_log: LogLimiter::default(),
+        })
+    }
+
+    /// Completes the server state. Also returns its background tasks, as one future that ends with
+    /// the member.
+    pub fn build(self, consensus: Consensus) -> (Arc<ServerContext>, BoxFuture<'static, ()>) {
+        let Self { config, metrics, registry, .. } = self;
+        let (serving_sender, serving) = watch_channel::channel(Serving::No);
+        let monitor = ServingMonitor {
+            registry: registry.clone(),
+            timeout_min: config.session.timeout_min,
+            read_only_mode: config.read_only_mode,
+            serving: serving_sender,
+        };
+        let monitoring = monitor.run(consensus.status(), {
+            let consensus = consensus.clone();
+            move || consensus.unfinished_work().raft_thread
+        });
+        let leadership = Arc::new(LeadershipMetrics::default());
+        let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
+        let shutdown = CancellationToken::new();
+        let context = Arc::new(ServerContext {
+            ending_permits: Arc::new(Semaphore::new(ENDING_ITEMS_MAX)),
+            started: tokio::time::Instant::now(),
+            throttle: Arc::new(RequestThrottle::new(config.throttle)),
+            drain: Drain::new(config.member, consensus.clone()),
+            ticket_checker: TicketChecker::start(&config.auth, metrics.kerberos_unchecked.clone()),
+            config,
+            consensus,
+            registry,
+            budget: self.budget,
+            watches: self.watches,
+            recent_writers: self.recent_writers,
+            full_disks: self.full_disks,
+            stats: self.stats,
+            recorder: self.recorder,
+            audit: self.audit,
+            metrics,
+            leadership,
+            serving,
+            connection_permits: Arc::new(Semaphore::new(connections_max())),
+            failed_sasl_log: LogLimiter::default(),
+            lost_lease_log: LogLimiter::default(),
+            client_limit_log: LogLimiter::default(),
+            first_keeper_client: std::sync::OnceLock::new(),
+            shutdown: shutdown.clone(),
+        });
+        let background_tasks = async move {
+            tokio::select! {
+                biased;
+                () = shutdown.cancelled() => {}
+                // Both run until consensus stops.
+                _ = async { tokio::join!(monitoring, measuring_leadership) } => {}
+            }
+        };
+        (context, Box::pin(background_tasks))
+    }
+}

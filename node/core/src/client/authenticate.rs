@@ -1,0 +1,89 @@
+//! Answers the requests by which a connected client proves its identities: `auth` and `sasl`.
+//!
+//! [`crate::auth`] checks the credentials. This file applies the result to the connection.
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use consensus::random::secret;
+use kerberos::protocol::Refusal;
+use node_config::AuthConfig;
+use proto::request::Auth;
+use proto::{Code, Reply, Text};
+
+use super::client_state::ClientState;
+use crate::auth::{self, AuthError, ExpectedEnsemble, SaslAnswer, SaslExchange};
+use crate::context::ServerContext;
+
+/// Random bytes in a SASL nonce.
+const NONCE_BYTES: usize = 24;
+
+/// Bytes of the Kerberos library's words in a log line. They quote names from the client's token.
+const DETAIL_BYTES_MAX: usize = 512;
+
+/// Gives the client the identities that the credentials of an `auth` request prove.
+///
+/// # Errors
+/// [`AuthError`] if the credentials give no identity.
+pub(super) fn add_credentials(
+    client: &mut ClientState,
+    config: &AuthConfig,
+    request: &Auth,
+) -> Result<(), AuthError> {
+    let result = auth::authenticate(request, config, &mut client.identities);
+    if let Some(expected) = auth::expects_ensemble(request, config) {
+        let counts = &client.metrics.counts;
+        let counter = match expected {
+            ExpectedEnsemble::Any => &counts.ensemble_auth_skip,
+            ExpectedEnsemble::This => &counts.ensemble_auth_success,
+            ExpectedEnsemble::Another => &counts.ensemble_auth_fail,
+        };
+        counter.inc();
+    }
+    client.publish_identities(config);
+    result
+}
+
+/// The result of a SASL token; `None` if this member offers no SASL.
+pub(crate) type SaslOutcome = Option<Result<SaslAnswer, Refusal>>;
+
+/// Checks the next SASL token, and logs a refusal. This may take a while, so the caller holds no
+/// lock. Returns the exchange for the next token.
+pub(super) async fn check_sasl_token(
+    context: &ServerContext,
+    peer: Text,
+    mut exchange: SaslExchange,
+    token: Bytes,
+) -> (SaslExchange, SaslOutcome) {
+    let Some(config) = &context.config.auth.sasl else {
+        if context.client_limit_log.allows(&"SASL") {
+            tracing::warn!(%peer, "SASL login refused: no JAAS section is configured by `java.security.auth.login.config`");
+        }
+        return (exchange, None);
+    };
+    let nonce = || STANDARD.encode(secret::<NONCE_BYTES>());
+    let result = exchange.step(config, context.ticket_checker.as_ref(), &token, nonce).await;
+    if let Err(Refusal { cause, detail }) = &result
+        && context.failed_sasl_log.allows(&(cause.clone(), peer.clone()))
+    {
+        let detail = detail.get(..detail.floor_char_boundary(DETAIL_BYTES_MAX)).filter(|it| !it.is_empty());
+        tracing::warn!(%peer, cause, detail, "SASL login refused");
+    }
+    (exchange, Some(result))
+}
+
+/// Applies the result of a SASL token, and returns the reply. If this server offers no SASL, the
+/// reply has no token, as in ZooKeeper, and the client decides whether to go on without a login.
+pub(super) fn continue_sasl(client: &mut ClientState, config: &AuthConfig, outcome: SaslOutcome) -> Reply {
+    let Some((sasl, result)) = config.sasl.as_ref().zip(outcome) else { return Reply::SaslToken(None) };
+    let accepted = result.ok().and_then(|SaslAnswer { token, user }| {
+        let added = user.map_or(Ok(()), |user| auth::add_sasl_user(user, sasl, &mut client.identities));
+        added.ok().map(|()| token)
+    });
+    client.publish_identities(config);
+    match accepted {
+        Some(token) => Reply::SaslToken(token.map(Bytes::from)),
+        None if auth::requires_sasl(config) => Reply::SaslFailed(Code::SessionClosedRequireSaslAuth),
+        None if sasl.failed_may_stay => Reply::SaslToken(None),
+        None => Reply::SaslFailed(Code::AuthFailed),
+    }
+}

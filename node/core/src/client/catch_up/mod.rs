@@ -1,0 +1,367 @@
+//! Sends a reconnected client the events that it missed.
+//!
+//! All members know the watches of a session, so the client can return to any of them. The catch-up
+//! has two steps:
+//!
+//! 1. **Watches that are known at the reconnect.** Their events are due before the reply to the
+//!    client's first request that is no login, because the client takes the zxid of a reply as
+//!    seen. They are never sent earlier: the logins decide which events the client may see, and
+//!    kazoo takes any message for the answer to its login. So a silent client receives them with
+//!    its first ping.
+//! 2. **Late watches.** The member that the client left may replicate the client's last watches
+//!    only after the reconnect, so step 1 may not know them. Their events are due when the watches
+//!    arrive, but not before step 1. They begin at the zxid that the client had seen when it left.
+//!
+//! Many clients also list their watches in `setWatches` requests, as ZooKeeper expects it. The
+//! events of a list are due before its reply. A list that comes before all other requests replaces
+//! the replicated watches: see [`watch_list`]. Late watches that a list covers need no step of
+//! their own. [`DeliveredEvents`] prevents that an event is sent twice.
+//!
+//! Each step runs under one read lock on the replica: it computes the events, puts the watches that
+//! remain into the watch table, and fills the mailbox. So the next transaction finds these watches,
+//! and its events follow.
+
+mod watch_list;
+
+use std::ops::ControlFlow;
+
+use consensus::Consensus;
+use machine::{CatchUp, DeliveredEvents, Identities, Machine, WatchKind};
+use proto::limits::{CATCH_UP_DELIVERED_BYTES_MAX, CONNECTION_WATCH_BYTES_MIN};
+use proto::request::SetWatches;
+use proto::{Event, ZnodePath, Zxid};
+use watch_list::{ListedKinds, WatchList};
+
+use super::client_state::ClientState;
+use crate::budget::Account;
+use crate::metrics::CatchUpCause;
+use crate::recorder::connections::NoticeKind;
+use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
+use crate::watch::{unshared_bytes, watch_lists};
+
+/// Why missed events are due.
+#[derive(Debug)]
+pub(super) enum Due {
+    /// A request is about to be answered that has neither credentials nor a list of watches.
+    BeforeReply,
+    /// These watches of an earlier connection were replicated only now.
+    LateWatches(SetWatches),
+}
+
+/// Sends the events that are due. The caller holds no lock on the replica.
+pub(super) fn catch_up(consensus: &Consensus, client: &mut ClientState, mailbox: &Mailbox, due: Due) {
+    let send = match due {
+        Due::BeforeReply if matches!(client.catch_up.phase, Phase::Done) => return,
+        Due::BeforeReply => catch_up_before_reply,
+        Due::LateWatches(watches) => {
+            client.catch_up.late_watches.push(watches);
+            send_events_of_late_watches
+        }
+    };
+    consensus.read(|machine| {
+        if !machine.has_history() {
+            return mailbox.close(CloseReason::NoHistory);
+        }
+        let mut events = Vec::new();
+        send(machine, client, &mut events);
+        mailbox.extend(events);
+    });
+}
+
+/// The catch-up of one connection.
+#[derive(Debug)]
+pub(super) struct CatchUpState {
+    /// Whether the session had another connection before.
+    has_reconnected: bool,
+    phase: Phase,
+    /// The last zxid that the client named in its connect request.
+    client_zxid: Zxid,
+    /// Whether the session's `received` zxid counts too.
+    infers_delivery: bool,
+    /// Late watches whose events are not sent yet. Their number is bounded by what earlier members
+    /// of the session may have in flight.
+    late_watches: Vec<SetWatches>,
+    listed_kinds: ListedKinds,
+    /// The estimated memory of the watches in the client's lists.
+    listed_bytes: u64,
+    /// That of its replicated watches, when a list first met the memory limit.
+    granted_bytes: Option<u64>,
+    /// The events sent by the catch-up, for deduplication. Kept until the client sets a new watch.
+    delivered: DeliveredEvents,
+    /// The same events after the client has set a new watch. They still deduplicate the events of
+    /// late watches and of lists from the reconnect, until the client removes a persistent watch.
+    delivered_to_old_watches: Option<DeliveredEvents>,
+    /// Counts what lists have added to those two, beyond the entries of watches that still wait.
+    account: Account,
+}
+
+/// How far a client has come after its connect response.
+#[derive(Debug)]
+enum Phase {
+    /// It has sent nothing but logins.
+    LoggingIn,
+    /// It has sent nothing but logins and these watches.
+    Listing(Box<WatchList>),
+    /// It has sent another request, or its session is new.
+    Done,
+}
+
+impl CatchUpState {
+    /// Creates the state of a connection whose client has named `client_zxid` in its connect
+    /// request, and has sent nothing else.
+    pub(super) fn new(
+        has_reconnected: bool,
+        client_zxid: Zxid,
+        infers_delivery: bool,
+        account: Account,
+    ) -> Self {
+        Self {
+            has_reconnected,
+            phase: if has_reconnected { Phase::LoggingIn } else { Phase::Done },
+            client_zxid,
+            infers_delivery,
+            late_watches: Vec::new(),
+            listed_kinds: ListedKinds::None,
+            listed_bytes: 0,
+            granted_bytes: None,
+            delivered: DeliveredEvents::default(),
+            delivered_to_old_watches: None,
+            account,
+        }
+    }
+
+    /// Returns whether the session had another connection before. If so, late watches may arrive.
+    pub(super) const fn has_reconnected(&self) -> bool {
+        self.has_reconnected
+    }
+
+    /// Returns the last zxid that the client named in its connect request.
+    pub(super) const fn client_zxid(&self) -> Zxid {
+        self.client_zxid
+    }
+
+    /// Returns whether the next request may cause missed events, whatever it is.
+    pub(super) const fn is_due(&self) -> bool {
+        !matches!(self.phase, Phase::Done)
+    }
+
+    /// Returns whether all missed events have entered the mailbox.
+    pub(super) fn is_complete(&self) -> bool {
+        match &self.phase {
+            Phase::LoggingIn => false,
+            Phase::Listing(list) => !list.may_continue(),
+            Phase::Done => true,
+        }
+    }
+
+    /// Records that the client has set a new watch. From now on it may list this watch too, at the
+    /// path of an old one, and must receive its events.
+    pub(super) fn watch_added(&mut self) {
+        if !self.delivered.is_empty() {
+            let delivered = std::mem::take(&mut self.delivered);
+            self.delivered_to_old_watches.get_or_insert(delivered);
+        }
+    }
+
+    /// Records that the client has removed a persistent watch, which delivers no more events.
+    pub(super) fn persistent_watch_removed(&mut self) {
+        self.delivered_to_old_watches = Some(DeliveredEvents::default());
+    }
+
+    /// Returns the events that the watches of earlier connections have received on this one.
+    fn delivered_to_old_watches(&mut self) -> &mut DeliveredEvents {
+        self.delivered_to_old_watches.as_mut().unwrap_or(&mut self.delivered)
+    }
+
+    /// Returns the events that the watches of this request have received. Go writes all requests of
+    /// its list at the reconnect, and its application may set watches again before they are sent.
+    fn delivered_to(&mut self, request: &SetWatches) -> &mut DeliveredEvents {
+        let is_from_reconnect = self.has_reconnected && request.relative_zxid == self.client_zxid;
+        if is_from_reconnect { self.delivered_to_old_watches() } else { &mut self.delivered }
+    }
+}
+
+/// Sends the events that are due before the reply to a request that has neither credentials nor a
+/// list of watches. The caller holds the read lock on the replica, and puts `out` into the mailbox
+/// before it unlocks.
+pub(super) fn catch_up_before_reply(machine: &Machine, client: &mut ClientState, out: &mut Vec<Delivery>) {
+    if matches!(client.catch_up.phase, Phase::Done) || client.must_authenticate {
+        return;
+    }
+    match std::mem::replace(&mut client.catch_up.phase, Phase::Done) {
+        Phase::LoggingIn => {
+            out.extend(Delivery::missed_events(events_of_known_watches(machine, client, None)));
+        }
+        Phase::Listing(list) => remove_unlisted_watches(machine, client, &list),
+        Phase::Done => {}
+    }
+    send_events_of_late_watches(machine, client, out);
+}
+
+/// Sends the missed events for a `setWatches` or `setWatches2` request, and runs both steps if they
+/// are due. Returns the zxid of the reply, or `Break` if the connection closes without one.
+pub(super) fn restore_watches(
+    machine: &Machine,
+    client: &mut ClientState,
+    op: i32,
+    watches: &SetWatches,
+    out: &mut Vec<Delivery>,
+) -> ControlFlow<CloseReason, Zxid> {
+    if !may_restore(machine, client, watches)
+        || client.catch_up.delivered_to(watches).bytes() > CATCH_UP_DELIVERED_BYTES_MAX
+    {
+        client.metrics.watches.refused.inc();
+        // The client would take the zxid of a reply as seen, although it has received no events.
+        return ControlFlow::Break(CloseReason::WatchLimit);
+    }
+    let kinds = ListedKinds::of(op);
+    client.catch_up.listed_kinds = client.catch_up.listed_kinds.max(kinds);
+    if kinds == ListedKinds::All {
+        client.watcher.expect_late_watches(false);
+    }
+    let mut events = Vec::new();
+    match &mut client.catch_up.phase {
+        Phase::LoggingIn => {
+            // A watch whose event the client has seen is over, whatever the list says.
+            let seen = client.catch_up.client_zxid;
+            let known = machine.watches_of(client.session, None);
+            let known = known.filter(|(_, watch)| watch.fired.is_none_or(|event| event.zxid > seen));
+            let list = WatchList::begin(known.map(|(path, watch)| (path, watch.kind)), kinds, watches);
+            events = events_of_known_watches(machine, client, Some(&list));
+            client.catch_up.phase = Phase::Listing(Box::new(list));
+        }
+        Phase::Listing(list) => list.extend(kinds, watches),
+        Phase::Done => {}
+    }
+
+    // The request may contain watches that were never replicated, and their events may be older.
+    let received = received_zxid(machine, client);
+    let identities = Identities { address: &client.address, authenticated: &client.identities };
+    let delivered = client.catch_up.delivered_to(watches);
+    let caught_up = machine.catch_up_after(watches, received, identities, delivered);
+    record(machine, client, &caught_up, CatchUpCause::SetWatches, watches.relative_zxid.max(received));
+    events.extend(caught_up.events);
+    events.sort_by_key(|event| event.zxid);
+    out.extend(Delivery::missed_events(events));
+
+    let zxid = machine.last_zxid();
+    let ClientState { watcher, watch_replicator, metrics, .. } = client;
+    watcher.register_all(&caught_up.waiting, |path, kind| {
+        metrics.watches.armed_of(kind).inc();
+        watch_replicator.record(path, kind, zxid, true);
+    });
+    send_events_of_late_watches(machine, client, out);
+    let state = &mut client.catch_up;
+    let recorded =
+        state.delivered.bytes() + state.delivered_to_old_watches.as_ref().map_or(0, DeliveredEvents::bytes);
+    state.account.set(recorded.saturating_sub(client.watcher.bytes() as usize));
+    // The client takes the zxid of a reply as seen. If the connection broke now, the client would
+    // send its remaining lists with this zxid, and would lose the events that those watches missed
+    // before it. So the reply does not exceed the zxid that the client named.
+    let reply_zxid = if client.catch_up.is_complete() { zxid } else { zxid.min(watches.relative_zxid) };
+    ControlFlow::Continue(reply_zxid)
+}
+
+/// Returns whether the memory limit allows this list. A client whose list is refused loses its
+/// session unless another member has more memory. So it may always bring the watches that it was
+/// granted.
+fn may_restore(machine: &Machine, client: &mut ClientState, watches: &SetWatches) -> bool {
+    let state = &mut client.catch_up;
+    let listed = watch_lists(watches).into_iter().flat_map(|(_, paths)| paths);
+    state.listed_bytes += listed.map(|path| unshared_bytes(path)).sum::<u64>();
+    // Computed once, because the listed watches are replicated too.
+    let granted = || machine.watches_of(client.session, None).map(|(path, _)| unshared_bytes(path)).sum();
+    (client.watcher.may_restore() && !state.account.exhausts_pool())
+        || state.listed_bytes <= *state.granted_bytes.get_or_insert_with(granted) + CONNECTION_WATCH_BYTES_MIN
+}
+
+/// Returns the zxid up to which the client has evidently received all events. It is read as late as
+/// possible, because a member that stops replicates it while the client reconnects.
+fn received_zxid(machine: &Machine, client: &ClientState) -> Zxid {
+    let session = machine.session(client.session).filter(|_| client.catch_up.infers_delivery);
+    session.map_or(Zxid::ZERO, |session| session.received)
+}
+
+/// Runs step 1: returns the missed events of the replicated watches, except for those that `list`
+/// holds back.
+fn events_of_known_watches(
+    machine: &Machine,
+    client: &mut ClientState,
+    list: Option<&WatchList>,
+) -> Vec<Event> {
+    let client_zxid = client.catch_up.client_zxid;
+    let received = client_zxid.max(received_zxid(machine, client));
+    let seen = |path: &ZnodePath, kind: WatchKind| match list {
+        Some(list) if list.holds_back(path, kind) => None,
+        Some(list) if list.proves_waiting(path, kind) => Some(client_zxid),
+        _ => Some(received),
+    };
+    let identities = Identities { address: &client.address, authenticated: &client.identities };
+    let caught_up = machine.missed_events(client.session, seen, identities, &mut client.catch_up.delivered);
+    record(machine, client, &caught_up, CatchUpCause::Attach, received);
+    // These watches are replicated already.
+    client.watcher.register_all(&caught_up.waiting, |_, _| {});
+    client
+        .watcher
+        .expect_replacements(caught_up.events.iter().map(|event| unshared_bytes(&event.path)).sum());
+    caught_up.events
+}
+
+/// Removes the watches that the client's list lacks, here and on all members.
+fn remove_unlisted_watches(machine: &Machine, client: &mut ClientState, list: &WatchList) {
+    for (path, kind) in list.given_up() {
+        if client.watcher.remove(path, kind) {
+            // The record says that this watch receives its events live. A later list must be able
+            // to restore the watch.
+            client.catch_up.delivered = DeliveredEvents::default();
+        }
+        client.watch_replicator.record(path, kind, machine.last_zxid(), false);
+    }
+}
+
+/// Runs step 2 for the late watches that have arrived, unless step 1 is still to come.
+fn send_events_of_late_watches(machine: &Machine, client: &mut ClientState, out: &mut Vec<Delivery>) {
+    if matches!(client.catch_up.phase, Phase::LoggingIn) {
+        return;
+    }
+    for mut late in std::mem::take(&mut client.catch_up.late_watches) {
+        let state = &mut client.catch_up;
+        // The lists that the client has sent cover these watches too.
+        match state.listed_kinds {
+            ListedKinds::None => {}
+            ListedKinds::OneShot => {
+                [&mut late.data, &mut late.exist, &mut late.child].into_iter().for_each(Vec::clear);
+            }
+            ListedKinds::All => continue,
+        }
+        let identities = Identities { address: &client.address, authenticated: &client.identities };
+        let delivered = state.delivered_to_old_watches();
+        // Other watches, or the same ones set again, have fired since the reconnect.
+        for event in client.watcher.sent_events() {
+            delivered.insert(event);
+        }
+        let caught_up = machine.missed_by_late_watches(client.session, &late, identities, delivered);
+        record(machine, client, &caught_up, CatchUpCause::Late, late.relative_zxid);
+        out.extend(Delivery::missed_events(caught_up.events));
+        client.watcher.register_all(&caught_up.waiting, |_, _| {});
+    }
+}
+
+/// Records the events of a step as sent, and counts them.
+fn record(machine: &Machine, client: &ClientState, caught_up: &CatchUp, cause: CatchUpCause, since: Zxid) {
+    client.watcher.record_sent(&caught_up.first_ids);
+    let metrics = &client.metrics.watches;
+    metrics.replayed(cause).inc_by(caught_up.events.len() as u64);
+    if !caught_up.is_complete {
+        metrics.incomplete_catch_ups.inc();
+        let until = machine.history_pruned_to();
+        client.recorder.notice(client.session, NoticeKind::IncompleteCatchUp { since, until });
+    }
+    // An ensemble has no history of ZooKeeper or of a backup, whose zxids are of an earlier epoch.
+    if !caught_up.is_complete && since.get() >> 32 == machine.last_zxid().get() >> 32 {
+        tracing::warn!(
+            session = %client.session, %since,
+            "history does not cover all missed events: persistent watches receive only those visible in the tree"
+        );
+    }
+}

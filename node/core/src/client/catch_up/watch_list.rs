@@ -1,0 +1,142 @@
+//! Compares the watches that a reconnected client lists with the replicated ones.
+//!
+//! A client can give up a watch without telling the server: Java's `removeWatches` for one watcher
+//! does. ZooKeeper forgets such a watch at the next reconnect. So does Corral, once it has the
+//! client's complete list. The protocol does not mark the end of a list, but libraries agree:
+//!
+//! * They split a long list into [full](FULL_WATCH_LIST_BYTES) requests and one short request. Java
+//!   sends the short request first, and Go sends it last.
+//! * So a list is complete when it has a short request, and a request of another kind follows.
+//!
+//! Until then an unlisted watch is *held back*: it stays replicated, and sends no events. If the
+//! list evidently has more requests, no watch is held back, so that the missed events of all of
+//! them arrive in one order.
+use consensus::random::Hashing;
+use hashbrown::HashSet;
+use machine::WatchKind;
+use proto::limits::FULL_WATCH_LIST_BYTES;
+use proto::request::SetWatches;
+use proto::{OpCode, ZnodePath};
+
+use crate::watch::watch_lists;
+
+/// The kinds of watches for which a client's requests speak.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ListedKinds {
+    /// None. Some clients never send a list.
+    None,
+    /// One-shot watches. `setWatches` has no place for others, so it says nothing about them.
+    OneShot,
+    /// All kinds, by `setWatches2`.
+    All,
+}
+
+impl ListedKinds {
+    /// Returns the kinds that a request with this operation code can carry.
+    pub(super) fn of(op: i32) -> Self {
+        if op == OpCode::SetWatches2.to_wire() { Self::All } else { Self::OneShot }
+    }
+
+    fn contains(self, kind: WatchKind) -> bool {
+        self == Self::All || self == Self::OneShot && is_one_shot(kind)
+    }
+}
+
+/// The list that a client sends before all other requests, as far as it has arrived.
+#[derive(Debug)]
+pub(super) struct WatchList {
+    /// The replicated watches that no request has named, by [`slot`].
+    unlisted: HashSet<(ZnodePath, WatchKind), Hashing>,
+    kinds: ListedKinds,
+    /// The kinds of unlisted watches that are held back.
+    held_back: ListedKinds,
+    /// The number of such watches.
+    held_back_count: usize,
+    has_short_request: bool,
+    /// Whether the size of the latest request, or of the unlisted watches, announces another one.
+    expects_more: bool,
+}
+
+impl WatchList {
+    /// Begins a list with its first request. `known` are the replicated watches of the session.
+    pub(super) fn begin<'a>(
+        known: impl Iterator<Item = (&'a ZnodePath, WatchKind)>,
+        kinds: ListedKinds,
+        request: &SetWatches,
+    ) -> Self {
+        let mut list = Self {
+            unlisted: known.map(|(path, kind)| (path.clone(), slot(kind))).collect(),
+            kinds,
+            held_back: ListedKinds::None,
+            held_back_count: 0,
+            has_short_request: false,
+            expects_more: false,
+        };
+        list.extend(kinds, request);
+        let covered = || list.unlisted.iter().filter(|(_, kind)| kinds.contains(*kind));
+        let (count, is_more_known) = (covered().count(), is_full(covered().map(|(path, _)| path.as_str())));
+        list.expects_more |= is_more_known;
+        if !list.expects_more {
+            (list.held_back, list.held_back_count) = (kinds, count);
+        }
+        list
+    }
+
+    /// Adds a request.
+    pub(super) fn extend(&mut self, kinds: ListedKinds, request: &SetWatches) {
+        let lists = watch_lists(request);
+        for (kind, paths) in lists {
+            for path in paths.iter().filter_map(|path| ZnodePath::parse(path).ok()) {
+                let was_unlisted = self.unlisted.remove(&(path, slot(kind)));
+                self.held_back_count -= usize::from(was_unlisted && self.held_back.contains(kind));
+            }
+        }
+        self.kinds = self.kinds.max(kinds);
+        self.expects_more = is_full(lists.into_iter().flat_map(|(_, paths)| paths).map(|path| &**path));
+        self.has_short_request |= !self.expects_more;
+    }
+
+    /// Returns whether another request may name a watch that has not received its missed events.
+    pub(super) const fn may_continue(&self) -> bool {
+        self.expects_more || self.held_back_count > 0
+    }
+
+    /// Returns whether a replicated watch must send no events unless a request names it.
+    pub(super) fn holds_back(&self, path: &ZnodePath, kind: WatchKind) -> bool {
+        self.held_back.contains(kind) && self.is_unlisted(path, kind)
+    }
+
+    /// Returns whether the list proves that the event of a replicated watch has not arrived. A
+    /// client forgets a one-shot watch when it receives the event.
+    pub(super) fn proves_waiting(&self, path: &ZnodePath, kind: WatchKind) -> bool {
+        is_one_shot(kind) && !self.is_unlisted(path, kind)
+    }
+
+    /// Returns the replicated watches that the client does not have, if the list ends here.
+    pub(super) fn given_up(&self) -> Vec<(&ZnodePath, WatchKind)> {
+        let is_given_up = |kind| self.has_short_request && self.kinds.contains(kind);
+        let unlisted = self.unlisted.iter().map(|(path, kind)| (path, *kind));
+        let mut given_up: Vec<_> = unlisted.filter(|(_, kind)| is_given_up(*kind)).collect();
+        // They enter the log in this order, and a simulation must be repeatable.
+        given_up.sort_unstable();
+        given_up
+    }
+
+    fn is_unlisted(&self, path: &ZnodePath, kind: WatchKind) -> bool {
+        self.unlisted.contains(&(path.clone(), slot(kind)))
+    }
+}
+
+/// Returns whether these paths fill a request. Each path follows four bytes with its length.
+fn is_full<'a>(paths: impl Iterator<Item = &'a str>) -> bool {
+    paths.map(|path| 4 + path.len()).sum::<usize>() >= FULL_WATCH_LIST_BYTES
+}
+
+const fn is_one_shot(kind: WatchKind) -> bool {
+    matches!(kind, WatchKind::Data | WatchKind::Exist | WatchKind::Child)
+}
+
+/// A session has a data watch or an exist watch at a path, and its client may list the other kind.
+const fn slot(kind: WatchKind) -> WatchKind {
+    if matches!(kind, WatchKind::Exist) { WatchKind::Data } else { kind }
+}

@@ -1,0 +1,188 @@
+//! Holds the identities and the watches of a connected client.
+use std::sync::Arc;
+
+use consensus::LogLimiter;
+use machine::{Identities, Machine, WatchKind};
+use node_config::AuthConfig;
+use proto::request::WatcherType;
+use proto::{Code, Id, SessionId, Text, Zxid};
+
+use super::catch_up::CatchUpState;
+use crate::auth;
+use crate::context::ServerContext;
+use crate::metrics::Metrics;
+use crate::recorder::Recorder;
+use crate::recorder::connections::NoticeKind;
+use crate::session::mailbox::ConnectResponse;
+use crate::watch::{WatchReplicator, Watcher, kinds_of};
+
+/// A connected client, as requests and events see it.
+pub(super) struct ClientState {
+    /// The client's session.
+    pub(super) session: SessionId,
+    /// The client's IP address.
+    pub(super) address: Text,
+    /// The identities that the client has proved.
+    pub(super) identities: Vec<Id>,
+    /// Whether the client must authenticate before it may send other requests or receive events.
+    pub(super) must_authenticate: bool,
+    /// The state of the SASL exchange.
+    pub(super) sasl: auth::SaslExchange,
+    /// The client's place in the watch table of this member.
+    pub(super) watcher: Watcher,
+    /// Watches that the client sets and removes, on their way to all members.
+    pub(super) watch_replicator: WatchReplicator,
+    /// The events that the client missed before it reconnected.
+    pub(super) catch_up: CatchUpState,
+    /// The metrics of this member.
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) recorder: Arc<Recorder>,
+    /// The error for a watch beyond the memory limit.
+    limit_error: Code,
+    limit_log: LogLimiter<&'static str>,
+    /// The watches of the replies that are being prepared: see [`Self::register_watches`].
+    new_watches: Vec<(Text, WatchKind)>,
+    /// Whether the memory limit for watches was reached when the client last set some. If so, the
+    /// next watch checks the limit again.
+    watch_limit_reached: bool,
+    has_rejected_watch: bool,
+}
+
+impl ClientState {
+    /// Creates the state of a client that has just received its connect response.
+    pub(super) fn new(
+        context: &ServerContext,
+        session: &ConnectResponse,
+        address: Text,
+        identities: Vec<Id>,
+        watcher: Watcher,
+        catch_up: CatchUpState,
+    ) -> Self {
+        Self {
+            session: session.session,
+            address,
+            must_authenticate: !auth::may_send_requests(&context.config.auth, &identities),
+            identities,
+            sasl: auth::SaslExchange::default(),
+            watcher,
+            watch_replicator: if session.read_only {
+                WatchReplicator::disabled()
+            } else {
+                WatchReplicator::default()
+            },
+            catch_up,
+            metrics: context.metrics.clone(),
+            recorder: context.recorder.clone(),
+            limit_error: context.config.limit_error,
+            limit_log: context.client_limit_log.clone(),
+            new_watches: Vec::new(),
+            // The first watch checks the memory limit.
+            watch_limit_reached: true,
+            has_rejected_watch: false,
+        }
+    }
+
+    /// Returns the identities that permissions are checked against.
+    pub(super) fn as_identities(&self) -> Identities<'_> {
+        Identities { address: &self.address, authenticated: &self.identities }
+    }
+
+    /// Publishes the identities that the client has proved.
+    pub(super) fn publish_identities(&mut self, config: &AuthConfig) {
+        self.must_authenticate = !auth::may_send_requests(config, &self.identities);
+        self.watcher.set_identities(Arc::from(&*self.identities));
+    }
+
+    /// Logs that credentials beyond the limits have given the client no identity.
+    pub(super) fn report_ignored_credentials(&self) {
+        if self.limit_log.allows(&"credentials") {
+            tracing::warn!(
+                session = %self.session, peer = %self.address,
+                "credentials ignored, so the client lacks their permissions: a connection may have 128 \
+                 identities of 16 KiB in total. Use shorter credentials, or more connections"
+            );
+        }
+    }
+
+    /// Logs that a read on Keeper's port was refused for its size.
+    pub(super) fn report_large_read(&self) {
+        if self.limit_log.allows(&"reads") {
+            tracing::warn!(
+                session = %self.session, peer = %self.address,
+                "read refused, because it exceeds 1.5 GiB of data or a million znodes: the client must read fewer \
+                 znodes at once"
+            );
+        }
+    }
+
+    /// Logs that a request on Keeper's port was refused for its size.
+    pub(super) fn report_large_request(&self, bytes: usize) {
+        if self.limit_log.allows(&"requests") {
+            tracing::warn!(
+                session = %self.session, peer = %self.address, bytes,
+                "request refused, because it exceeds `jute.maxbuffer`: write less at once, or raise that key. \
+                 Further refusals are not logged for a minute"
+            );
+        }
+    }
+
+    /// Records the watch of a reply, for [`Self::register_watches`].
+    ///
+    /// # Errors
+    /// If the memory limit for watches is exceeded. The client then receives only this error.
+    pub(super) fn add_watch(&mut self, path: &Text, kind: WatchKind) -> Result<(), Code> {
+        if self.watch_limit_reached && !self.watcher.admit(path, kind) {
+            return Err(self.reject_watch());
+        }
+        self.catch_up.watch_added();
+        self.new_watches.push((path.clone(), kind));
+        Ok(())
+    }
+
+    /// Reports that the memory limit has rejected a watch, and returns the error for the client.
+    pub(super) fn reject_watch(&mut self) -> Code {
+        if !std::mem::replace(&mut self.has_rejected_watch, true) {
+            self.recorder.notice(self.session, NoticeKind::WatchRejected);
+        }
+        self.metrics.watches.refused.inc();
+        if self.limit_log.allows(&"watches") {
+            tracing::warn!(
+                session = %self.session, peer = %self.address,
+                "memory limit for watches reached: reads that set a watch are rejected. The clients of a \
+                 member may use a quarter of `corral.memoryMaxMiB` for watches, and one client half of \
+                 that. Raise the key, or find the clients with many watches: `corral sessions`"
+            );
+        }
+        self.limit_error
+    }
+
+    /// Records removed watches, so that all members know of them before the client gets its reply.
+    /// A watch that is not in this member's table may come from an earlier connection, whose member
+    /// has not replicated it yet. It must not come back either.
+    pub(super) fn remove_watches(&mut self, zxid: Zxid, removals: &[(Text, WatcherType)]) {
+        for (path, watcher_type) in removals {
+            let kinds = if self.catch_up.has_reconnected() {
+                kinds_of(*watcher_type).to_vec()
+            } else {
+                self.watcher.find(path, *watcher_type, false)
+            };
+            for kind in kinds {
+                self.watch_replicator.record(path, kind, zxid, false);
+            }
+        }
+    }
+
+    /// Adds the watches of all replies since the last call, under one lock of the watch table. It
+    /// must run before the replica is unlocked, because the next transaction may trigger them, and
+    /// before any lookup in the watch table.
+    pub(super) fn register_watches(&mut self, machine: &Machine) {
+        if !self.new_watches.is_empty() {
+            // Watches that were in the table before need no update: they have not been triggered
+            // since they were replicated.
+            self.watch_limit_reached = !self.watcher.register(&mut self.new_watches);
+            for (path, kind) in self.new_watches.drain(..) {
+                self.watch_replicator.record(&path, kind, machine.last_zxid(), true);
+            }
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! Opens or attaches the session that a connect request names.
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use consensus::random::secret;
+use consensus::{Proposal, Unavailable};
+use machine::{ConnectionId, PASSWORD_BYTES};
+use node_config::{RolloutStage, SessionConfig};
+use proto::jute::connect;
+use proto::request::ConnectRequest;
+use proto::{SessionId, Text, Zxid};
+use zookeeper_data::session_password;
+
+use crate::context::ServerContext;
+use crate::serving::Serving;
+use crate::session::ReadOnlyConnect;
+use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
+
+/// Why a connect request gets no session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ConnectError {
+    /// This member lacked transactions that the client has seen. The client tries again.
+    #[error("client has seen newer transactions than this member had")]
+    ClientAhead,
+    /// The client comes from an ensemble that was replaced or restored. It would retry for ever, so
+    /// it receives the response for an expired session.
+    #[error("client has seen zxid {0}, which this ensemble never had: its session counts as expired")]
+    ForeignZxid(Zxid),
+    /// Such a client asks for a new session, and has kept its zxid. ClickHouse does so for ever.
+    #[error("client has seen zxid {0}, which this ensemble never had, and keeps it: restart that client")]
+    ForeignZxidWithoutSession(Zxid),
+    /// No leader answered.
+    #[error(transparent)]
+    NoLeader(#[from] Unavailable),
+    /// The member is in read-only mode, and the client does not accept a read-only session.
+    #[error("member is in read-only mode, and the client needs writes")]
+    NeedsWrites,
+    /// The member is in read-only mode, and the client names a replicated session.
+    #[error("cannot resume a replicated session without a leader")]
+    NeedsLeader,
+    /// The connection was closed meanwhile.
+    #[error("{0}")]
+    Closed(CloseReason),
+}
+
+/// Opens or attaches the session through the log. Returns `None` if the session does not exist
+/// or the password is wrong.
+///
+/// # Errors
+/// If the client must try another member, or belongs to another ensemble.
+pub(super) async fn open_or_attach(
+    context: &ServerContext,
+    connection: ConnectionId,
+    request: &ConnectRequest,
+    address: Text,
+    mailbox: &Arc<Mailbox>,
+    taken: &mut VecDeque<Delivery>,
+) -> Result<Option<ConnectResponse>, ConnectError> {
+    // A client must never see an older state than before. If its zxid is ahead, this member may
+    // only lag, so it first catches up with the leader. This check must precede the proposal: an
+    // attach would take the session away from its present connection, even if its history is not
+    // this ensemble's.
+    let is_ahead = || context.consensus.read(|machine| request.last_zxid > machine.last_zxid());
+    let timeout_ms = negotiate_timeout(request.timeout_ms, &context.config.session);
+    if *context.serving.borrow() == Serving::ReadOnly {
+        return if is_ahead() {
+            Err(ConnectError::ClientAhead)
+        } else {
+            open_read_only(context, connection, request, timeout_ms)
+        };
+    }
+    if is_ahead() {
+        tokio::select! {
+            biased;
+            confirmed = context.consensus.wait_for_read_index() => confirmed?,
+            () = context.shutdown.cancelled() => return Err(ConnectError::Closed(CloseReason::Shutdown)),
+        }
+        if is_ahead() {
+            // "Expired" is final for the client, so it rests on the log and not on a read index.
+            // This attach has no effect, and it follows every transaction that the client can have
+            // seen in this ensemble.
+            let (session, password, seen) = (SessionId::NONE, Bytes::new(), Zxid::ZERO);
+            let attach = Proposal::Attach { connection, session, password, timeout_ms, seen, address };
+            propose(context, attach, mailbox, taken).await?;
+            // The connection cannot go on: a second copy of that attach may still be applied, and
+            // would pass for the outcome of the real one.
+            return Err(match (is_ahead(), request.session) {
+                (false, _) => ConnectError::ClientAhead,
+                (true, SessionId::NONE) => ConnectError::ForeignZxidWithoutSession(request.last_zxid),
+                (true, _) => ConnectError::ForeignZxid(request.last_zxid),
+            });
+        }
+    }
+    // The member that held a read-only session has forgotten it. A password of the wrong length is
+    // rejected here, without a log entry.
+    let is_new = request.session == SessionId::NONE;
+    if is_read_only(context, request.session) || !is_new && request.password.len() != PASSWORD_BYTES {
+        return Ok(None);
+    }
+    if is_new {
+        let open = Proposal::Open { connection, password: secret(), timeout_ms, address };
+        return propose(context, open, mailbox, taken).await;
+    }
+    if has_zookeeper_password(context, request) && stored_password(context, request).is_none() {
+        context.consensus.wait_for_read_index().await?;
+    }
+    let stored = stored_password(context, request);
+    let password = stored.clone().unwrap_or_else(|| request.password.clone());
+    let (session, seen) = (request.session, request.last_zxid);
+    let attach = Proposal::Attach { connection, session, password, timeout_ms, seen, address };
+    let response = propose(context, attach, mailbox, taken).await?;
+    if response.is_none() && stored.is_none() && stored_password(context, request).is_some() {
+        // The log has rejected the wrong password, because this member did not know the session.
+        return Err(ConnectError::ClientAhead);
+    }
+    Ok(response)
+}
+
+/// Proposes an open or attach, and waits until it is applied here. Returns `None` if it is
+/// rejected.
+async fn propose(
+    context: &ServerContext,
+    proposal: Proposal,
+    mailbox: &Mailbox,
+    taken: &mut VecDeque<Delivery>,
+) -> Result<Option<ConnectResponse>, ConnectError> {
+    // After the proposal, a member that shuts down waits for the outcome as for any other write.
+    if context.shutdown.is_cancelled() {
+        return Err(ConnectError::Closed(CloseReason::Shutdown));
+    }
+    context.consensus.propose(proposal);
+    loop {
+        let reason = mailbox.take(taken);
+        match (taken.pop_front(), reason) {
+            (Some(Delivery::Connected(mut response)), _) => {
+                if context.config.zookeeper_passwords == RolloutStage::Send {
+                    response.password = session_password(response.session);
+                }
+                return Ok(Some(response));
+            }
+            (Some(Delivery::ConnectRejected), _) => return Ok(None),
+            // A connection without a session receives no other deliveries.
+            (Some(_), _) => {}
+            (None, Some(reason)) => return Err(ConnectError::Closed(reason)),
+            (None, None) => mailbox.wait().await,
+        }
+    }
+}
+
+/// Sessions that were imported from a ZooKeeper with the id 0 only look like read-only ones.
+fn is_read_only(context: &ServerContext, session: SessionId) -> bool {
+    session.is_read_only() && context.consensus.read(|machine| machine.session(session).is_none())
+}
+
+/// Whether the client has the password that ZooKeeper derives from the session id, and may use it.
+fn has_zookeeper_password(context: &ServerContext, request: &ConnectRequest) -> bool {
+    context.config.zookeeper_passwords != RolloutStage::Off
+        && *request.password == session_password(request.session)
+}
+
+/// The stored password of a known session, if the client uses ZooKeeper's password instead. The log
+/// cannot have ZooKeeper's, because a session has no id yet when its password is proposed.
+fn stored_password(context: &ServerContext, request: &ConnectRequest) -> Option<Bytes> {
+    let stored = || context.consensus.read(|machine| Some(machine.session(request.session)?.password));
+    has_zookeeper_password(context, request).then(stored)?.map(Bytes::from_owner)
+}
+
+/// Opens a read-only session if the client accepts one.
+fn open_read_only(
+    context: &ServerContext,
+    connection: ConnectionId,
+    request: &ConnectRequest,
+    timeout_ms: u32,
+) -> Result<Option<ConnectResponse>, ConnectError> {
+    if request.read_only != Some(true) {
+        return Err(ConnectError::NeedsWrites);
+    }
+    // This member may not have applied the session's creation yet, and only a leader knows whether
+    // the session has ended.
+    if request.session != SessionId::NONE && !is_read_only(context, request.session) {
+        return Err(ConnectError::NeedsLeader);
+    }
+    match context.registry.open_read_only(connection, request.session, &request.password, timeout_ms) {
+        ReadOnlyConnect::Opened(response) => Ok(Some(response)),
+        ReadOnlyConnect::Rejected => Ok(None),
+        ReadOnlyConnect::PeriodEnded => Err(ConnectError::Closed(CloseReason::LeavingReadOnlyMode)),
+    }
+}
+
+/// Encodes the connect response.
+pub(super) fn write_response(
+    out: &mut BytesMut,
+    request: &ConnectRequest,
+    response: Option<&ConnectResponse>,
+) {
+    let read_only = request.read_only.map(|_| response.is_some_and(|response| response.read_only));
+    match response {
+        Some(ConnectResponse { session, password, timeout_ms, .. }) => {
+            let timeout_ms = i32::try_from(*timeout_ms).unwrap_or(i32::MAX);
+            connect::write_connect_response(out, *session, password, timeout_ms, read_only);
+        }
+        None => connect::write_connect_rejection(out, read_only),
+    }
+}
+
+/// Returns the negotiated timeout in milliseconds: the requested one within the configured limits.
+/// Zero and negative values become the minimum.
+fn negotiate_timeout(requested_ms: i32, config: &SessionConfig) -> u32 {
+    let millis = |bound: Duration| u32::try_from(bound.as_millis()).unwrap_or(u32::MAX);
+    let (min, max) = (millis(config.timeout_min), millis(config.timeout_max));
+    u32::try_from(requested_ms).unwrap_or(0).min(max).max(min)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::Attachment;
+
+    use super::*;
+
+    #[test]
+    fn timeouts_are_clamped() {
+        let config = SessionConfig {
+            tick: Duration::from_secs(2),
+            timeout_min: Duration::from_secs(4),
+            timeout_max: Duration::from_secs(40),
+        };
+        let rows = [
+            (0, 4_000),
+            (-1, 4_000),
+            (i32::MIN, 4_000),
+            (3_999, 4_000),
+            (10_000, 10_000),
+            (i32::MAX, 40_000),
+        ];
+        for (requested, negotiated) in rows {
+            assert_eq!(negotiate_timeout(requested, &config), negotiated, "{requested}");
+        }
+    }
+
+    #[test]
+    fn response_has_a_read_only_flag_only_if_the_request_has_one() {
+        let response = ConnectResponse {
+            session: SessionId::from_wire(0x1_0000),
+            attachment: Attachment::new(1),
+            password: [7; 16],
+            timeout_ms: 4_000,
+            read_only: false,
+        };
+        for (read_only, response, bytes) in [
+            (None, Some(&response), 36),
+            (Some(true), Some(&response), 37),
+            (None, None, 36),
+            (Some(false), None, 37),
+        ] {
+            let request = ConnectRequest {
+                last_zxid: Zxid::ZERO,
+                timeout_ms: 0,
+                session: SessionId::NONE,
+                password: Bytes::new(),
+                read_only,
+            };
+            let mut out = BytesMut::new();
+            write_response(&mut out, &request, response);
+            assert_eq!(out.len(), 4 + bytes);
+            let timeout = if response.is_some() { [0, 0, 15, 160] } else { [0; 4] };
+            assert_eq!(out[8..12], timeout);
+        }
+    }
+}

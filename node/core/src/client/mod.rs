@@ -1,0 +1,75 @@
+//! Serves client connections, from the accepted socket to the last reply.
+//!
+//! Each connection is one task. A client expects its replies in the order of its requests, and a
+//! watch event before any reply that shows the change. Two structures keep these orders:
+//!
+//! * The [`pipeline`] decides when a request may start. Writes follow each other into the log
+//!   without waiting, and a read waits until the requests before it are answered. If a write
+//!   follows it, the read is *interleaved*: apply answers it between the two writes.
+//! * The [`Mailbox`](crate::session::mailbox::Mailbox) holds all replies and events for the client.
+//!   The connection adds replies to reads, and [`crate::apply_listener`] adds events and replies to
+//!   writes. Both hold the replica's lock meanwhile, so the mailbox has the order of the log.
+//!
+//! # One connection
+//!
+//! 1. [`listener`] accepts the socket within the connection limits, and [`tls_handshake`] secures
+//!    it if the client uses TLS. From here on it is a [`stream`]. If its first four bytes are a
+//!    four-letter word, the handler that the server has supplied answers it. The port selects the
+//!    dialect of the protocol: ZooKeeper's, or that of the [`keeper_port`].
+//! 2. [`accept`] reads the connect request. [`handshake`] proposes to open or attach the session,
+//!    and waits until this member has applied that. The connection now has a [`client_state`],
+//!    with the identities and the watches of its client.
+//! 3. [`connection`] runs the loop. Each pass decodes the received frames into the pipeline, starts
+//!    the requests that the pipeline and the [`request_permits`] allow, and turns the mailbox into
+//!    frames ([`encode`]). Then it waits for the socket, the mailbox or a timer ([`wait`]). It
+//!    starts nothing unless the [`session_lease`] shows that the session lives.
+//! 4. The client logs in, and [`authenticate`] adds the identities that it proves.
+//! 5. The client sends `setData` and `getData` together. The connection proposes the write with its
+//!    body unparsed, and the read stays in the pipeline.
+//! 6. This member applies the write, and its reply enters the mailbox. When the reply is encoded,
+//!    the pipeline releases the read. [`read`] answers it from the local replica, and its watch
+//!    enters the table of [`crate::watch`] under the same lock.
+//! 7. The connection ends, for one of the reasons in [`close`], which [`refusal_log`] logs. It
+//!    proposes the watches that are not replicated yet. The session lives on until its client
+//!    closes it or the leader expires it.
+//!
+//! # After a reconnect
+//!
+//! A client that returns, to this or another member, may have missed events. [`catch_up`] sends
+//! them before the reply to its first request that is no login. They begin after the last zxid that
+//! the client names, or after the events that it has evidently received if that is later. The
+//! protocol has no acknowledgement, so [`delivery_ack`] infers which events those are. The operator
+//! may also let a stopping member take the client's [`close`] as one.
+//!
+//! # Backpressure
+//!
+//! The loop takes up no request while the pipeline is full, while the client does not read its
+//! replies, or while too many of its watches wait for replication. It reads the socket when it has
+//! no whole request left, so a backlog stays with its client. Events cannot be held back in this
+//! way, so a mailbox that overflows closes the connection. The buffers of all connections count in
+//! one [`budget`](crate::budget).
+
+mod accept;
+mod authenticate;
+mod catch_up;
+mod client_state;
+mod close;
+mod connection;
+mod delivery_ack;
+mod encode;
+mod handshake;
+mod keeper_port;
+mod listener;
+mod pipeline;
+mod read;
+mod refusal_log;
+mod request_permits;
+mod session_lease;
+mod stream;
+mod tls_handshake;
+mod wait;
+
+pub(crate) use listener::connections_max;
+pub(crate) use listener::serve_stream;
+pub use listener::{ClientListener, WordHandler, connect_in_memory};
+pub use stream::WordStream;

@@ -1,0 +1,442 @@
+//! Orders the requests of one session: decides which may run now.
+//!
+//! Replies are sent in the order of requests (`docs/protocol.md`, "Reply order"):
+//! * A write may be proposed while earlier writes are in flight, because the log keeps their order.
+//! * Every other request reads this member's state. It waits until all requests before it are
+//!   answered, and later writes wait for it.
+//! * Writes need not wait for plain reads, because apply can answer these: see [`interleaving`].
+//! * Requests after a `reconfig` wait for its reply, which comes later than its log entry. Only
+//!   pings are answered meanwhile, once the change has passed its checks.
+//! * Requests after a write to quotas or a recursive removal wait for its reply too. Such a write
+//!   may walk a large subtree, and many of them in a row would block all other sessions.
+//!
+//! The pipeline is pure: it has no socket, clock or lock.
+mod interleaving;
+mod local_request;
+mod queued_request;
+mod rejections;
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use interleaving::InterleavedRead;
+pub(crate) use local_request::LocalRequest;
+use machine::QUOTAS;
+use memchr::memmem;
+use proto::limits::{
+    CONCURRENT_WRITES_BYTES_MAX, CONCURRENT_WRITES_MAX, PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX,
+};
+use proto::request::WatcherType;
+use proto::{Code, OpCode, Request, Seq, Text, Xid};
+use queued_request::{Progress, QueuedRequest, RequestKind};
+
+use super::authenticate::SaslOutcome;
+
+/// Requests for which an empty pipeline keeps its memory.
+const CAPACITY_KEPT: usize = 16;
+
+/// The next thing for the connection to do.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Step {
+    /// Propose this write.
+    Propose {
+        /// The sequence number of the write in its connection.
+        seq: Seq,
+        /// The operation.
+        op: OpCode,
+        /// The encoded request, as the client sent it.
+        body: Bytes,
+    },
+    /// Request a read index, and call [`Pipeline::read_index_confirmed`] when it is confirmed.
+    ReadIndex,
+    /// Replicate the removal of these watches, and call [`Pipeline::removals_applied`] when it is
+    /// applied.
+    ReplicateRemovals(Vec<(Text, WatcherType)>),
+    /// Check this SASL token, and call [`Pipeline::token_checked`] with the result.
+    CheckToken(Bytes),
+    /// Take local requests with [`Pipeline::take_local_request`], and answer them.
+    AnswerLocal,
+}
+
+/// Identifies a request. `N` is the caller's type for the arrival time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RequestInfo<N> {
+    /// The client's number of the request.
+    pub(crate) xid: Xid,
+    /// When the request arrived.
+    pub(crate) arrived: N,
+}
+
+/// The unanswered requests of one connection.
+///
+/// Invariants:
+/// * writes in flight and interleaved reads are older than queued requests;
+/// * a local request is taken only if all requests before it are answered. Pings are exempt
+///   while a membership change is in progress;
+/// * no request is accepted after a `closeSession` or a forbidden operation.
+#[derive(Debug)]
+pub(crate) struct Pipeline<N> {
+    in_flight: VecDeque<(RequestInfo<N>, Seq, usize)>,
+    in_flight_bytes: usize,
+    interleaved: VecDeque<InterleavedRead<N>>,
+    /// Estimated bytes of the replies to the interleaved reads.
+    interleaved_reply_bytes: usize,
+    queued: VecDeque<QueuedRequest<N>>,
+    bytes: usize,
+    /// Bytes of requests that are larger than `large_threshold`.
+    large_bytes: usize,
+    large_threshold: usize,
+    next_seq: Seq,
+    read_index_in_flight: bool,
+    /// A write in flight that blocks all later requests: a `reconfig`, whose reply would come after
+    /// those of later writes, or a write that may walk a subtree.
+    blocking_write: Option<Seq>,
+    /// Whether the `reconfig` in flight has passed its checks. Its reply may then take a while.
+    reconfig_started: bool,
+    /// Whether removed watches are being replicated.
+    removals_in_flight: bool,
+    closing: bool,
+    /// Whether requests that need a leader are rejected.
+    read_only: bool,
+}
+
+impl<N: Copy> Pipeline<N> {
+    /// Creates an empty pipeline. Requests of more than `large_threshold` bytes are large.
+    pub(crate) const fn new(large_threshold: usize) -> Self {
+        Self {
+            in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
+            interleaved: VecDeque::new(),
+            interleaved_reply_bytes: 0,
+            queued: VecDeque::new(),
+            bytes: 0,
+            large_bytes: 0,
+            large_threshold,
+            next_seq: Seq::new(1),
+            read_index_in_flight: false,
+            blocking_write: None,
+            reconfig_started: false,
+            removals_in_flight: false,
+            closing: false,
+            read_only: false,
+        }
+    }
+
+    /// Makes the pipeline reject all requests that need a leader.
+    pub(crate) fn read_only(self) -> Self {
+        Self { read_only: true, ..self }
+    }
+
+    /// Returns whether more requests may be accepted. If not, the socket must not be read.
+    pub(crate) fn has_capacity(&self) -> bool {
+        !self.closing && self.len() < PIPELINE_REQUESTS_MAX && self.bytes < PIPELINE_BYTES_MAX
+    }
+
+    /// Returns the number of unanswered requests.
+    pub(crate) fn len(&self) -> usize {
+        self.in_flight.len() + self.interleaved.len() + self.queued.len()
+    }
+
+    /// Returns the number of writes, syncs and watch removals in flight.
+    pub(crate) fn in_flight_count(&self) -> usize {
+        self.in_flight.len() + usize::from(self.read_index_in_flight) + usize::from(self.removals_in_flight)
+    }
+
+    /// Returns whether the writes in flight have reached the limit that applies while other
+    /// sessions write too. The next reply changes that.
+    pub(crate) fn has_reached_fair_share(&self) -> bool {
+        self.in_flight.len() >= CONCURRENT_WRITES_MAX || self.in_flight_bytes >= CONCURRENT_WRITES_BYTES_MAX
+    }
+
+    /// Returns the number of queued requests, which have not started.
+    pub(crate) fn queued_count(&self) -> usize {
+        self.queued.len()
+    }
+
+    /// Returns the first queued request.
+    pub(crate) fn first_queued(&self) -> Option<RequestInfo<N>> {
+        self.queued.front().map(|queued| queued.info)
+    }
+
+    /// Returns the first queued request, if it needs nothing but this member's state.
+    pub(crate) fn first_local(&self) -> Option<&LocalRequest> {
+        let RequestKind::Local(request) = &self.queued.front()?.kind else { return None };
+        Some(request)
+    }
+
+    /// Frees the memory that a burst of requests has needed.
+    pub(crate) fn shrink(&mut self) {
+        let needed = CAPACITY_KEPT.max(2 * self.len());
+        if self.queued.capacity().max(self.in_flight.capacity()) > 2 * needed {
+            self.queued.shrink_to(needed);
+            self.in_flight.shrink_to(needed);
+            self.interleaved.shrink_to(needed);
+        }
+    }
+
+    /// Returns whether the next step proposes a `closeSession`.
+    pub(crate) fn closes_next(&self) -> bool {
+        self.closing
+            && self.blocking_write.is_none()
+            && self.queued.front().is_some_and(QueuedRequest::is_close)
+    }
+
+    /// Returns the size of all unanswered large requests.
+    pub(crate) const fn large_bytes(&self) -> usize {
+        self.large_bytes
+    }
+
+    const fn release_bytes(&mut self, bytes: usize) {
+        self.bytes -= bytes;
+        if bytes > self.large_threshold {
+            self.large_bytes -= bytes;
+        }
+    }
+
+    /// Queues a request of this size, or the error if its body did not parse. Requests after a
+    /// `closeSession` are dropped: the session ends, and the protocol requires no reply.
+    pub(crate) fn push(&mut self, xid: Xid, request: Result<Request, Code>, bytes: usize, arrived: N) {
+        if self.closing {
+            return;
+        }
+        let kind = match request {
+            Ok(Request::Write(OpCode::CloseSession, _)) if self.read_only => {
+                self.closing = true;
+                RequestKind::Local(LocalRequest::Close)
+            }
+            Ok(Request::Write(..) | Request::Sync(_)) if self.read_only => {
+                RequestKind::Local(LocalRequest::Rejected(Code::NotReadOnly))
+            }
+            Ok(Request::Write(op, body)) => {
+                self.closing = op == OpCode::CloseSession;
+                RequestKind::Write(op, body)
+            }
+            Ok(Request::Sync(path)) => RequestKind::Sync(path, Progress::Needed),
+            Ok(Request::Read(read)) => RequestKind::Local(LocalRequest::Read(read)),
+            Ok(Request::Fact(data)) => RequestKind::Local(LocalRequest::Fact(data)),
+            Ok(Request::Ping) => RequestKind::Local(LocalRequest::Ping),
+            Ok(Request::Auth(auth)) => RequestKind::Local(LocalRequest::Auth(auth)),
+            Ok(Request::Sasl(token)) => RequestKind::Token(Some(token)),
+            Ok(Request::SetWatches(watches)) => RequestKind::Local(LocalRequest::SetWatches(watches)),
+            Ok(Request::AddWatch { path, recursive }) => {
+                RequestKind::Local(LocalRequest::AddWatch { path, recursive })
+            }
+            Ok(Request::FindWatches { path, kind, remove: true }) => {
+                RequestKind::Removal(path, kind, Progress::Needed)
+            }
+            Ok(Request::FindWatches { path, kind, remove }) => {
+                RequestKind::Local(LocalRequest::FindWatches { path, kind, remove })
+            }
+            Ok(Request::WhoAmI) => RequestKind::Local(LocalRequest::WhoAmI),
+            Ok(Request::Unsupported(_) | Request::Internal) => {
+                self.closing = true;
+                RequestKind::Local(LocalRequest::Forbidden(Code::Unimplemented))
+            }
+            Err(code) => RequestKind::Local(LocalRequest::Rejected(code)),
+        };
+        self.bytes += bytes;
+        if bytes > self.large_threshold {
+            self.large_bytes += bytes;
+        }
+        let queued = QueuedRequest { info: RequestInfo { xid, arrived }, bytes, kind };
+        if self.reconfig_started && queued.is_ping() {
+            let pings = self.queued.iter().take_while(|queued| queued.is_ping()).count();
+            self.queued.insert(pings, queued);
+        } else {
+            self.queued.push_back(queued);
+        }
+    }
+
+    /// Returns the next step, if one is allowed. Only [`Step::AnswerLocal`] is returned again until
+    /// it is done.
+    pub(crate) fn next_step(&mut self) -> Option<Step> {
+        let is_idle = self.is_idle();
+        let front = self.queued.front_mut()?;
+        match &mut front.kind {
+            RequestKind::Write(..) if self.blocking_write.is_some() => None,
+            RequestKind::Write(..) => self.start_write(),
+            RequestKind::Token(token) => token.take().map(Step::CheckToken),
+            RequestKind::Sync(_, Progress::Needed) if !self.read_index_in_flight => {
+                // One read index serves all syncs that are queued when it starts.
+                for queued in &mut self.queued {
+                    if let RequestKind::Sync(_, progress) = &mut queued.kind {
+                        *progress = Progress::InFlight;
+                    }
+                }
+                self.read_index_in_flight = true;
+                Some(Step::ReadIndex)
+            }
+            // An interleaved read may still set the watch that is to be removed.
+            RequestKind::Removal(_, _, Progress::Needed)
+                if self.blocking_write.is_some() || !self.interleaved.is_empty() =>
+            {
+                None
+            }
+            RequestKind::Removal(_, _, Progress::Needed) => Some(self.start_removals()),
+            RequestKind::Sync(_, Progress::Needed | Progress::InFlight)
+            | RequestKind::Removal(_, _, Progress::InFlight) => None,
+            // Nothing else can be answered during a membership change, and a client that receives
+            // nothing disconnects.
+            RequestKind::Local(LocalRequest::Ping) if self.reconfig_started => Some(Step::AnswerLocal),
+            RequestKind::Sync(_, Progress::Done)
+            | RequestKind::Removal(_, _, Progress::Done)
+            | RequestKind::Local(_) => is_idle.then_some(Step::AnswerLocal),
+        }
+    }
+
+    /// Returns whether all requests before the queued ones are answered.
+    fn is_idle(&self) -> bool {
+        self.in_flight.is_empty() && self.interleaved.is_empty()
+    }
+
+    fn start_write(&mut self) -> Option<Step> {
+        let QueuedRequest { info, bytes, kind } = self.queued.pop_front()?;
+        let RequestKind::Write(op, body) = kind else { return None };
+        let seq = self.next_seq;
+        self.next_seq = seq.next();
+        self.in_flight.push_back((info, seq, bytes));
+        self.in_flight_bytes += bytes;
+        if op == OpCode::Reconfig || may_walk_a_subtree(op, &body) {
+            self.blocking_write = Some(seq);
+        }
+        Some(Step::Propose { seq, op, body })
+    }
+
+    /// One log entry serves all consecutive removals.
+    fn start_removals(&mut self) -> Step {
+        self.removals_in_flight = true;
+        let mut removals = Vec::new();
+        for queued in &mut self.queued {
+            let RequestKind::Removal(path, kind, progress @ Progress::Needed) = &mut queued.kind else {
+                break;
+            };
+            *progress = Progress::InFlight;
+            removals.push((path.clone(), *kind));
+        }
+        Step::ReplicateRemovals(removals)
+    }
+
+    /// Takes the next local request, if it can be answered now. It counts as answered afterwards.
+    pub(crate) fn take_local_request(&mut self) -> Option<(RequestInfo<N>, LocalRequest)> {
+        let answerable = match &self.queued.front()?.kind {
+            RequestKind::Local(LocalRequest::Ping) if self.reconfig_started => true,
+            RequestKind::Local(_)
+            | RequestKind::Sync(_, Progress::Done)
+            | RequestKind::Removal(_, _, Progress::Done) => self.is_idle(),
+            RequestKind::Write(..)
+            | RequestKind::Sync(..)
+            | RequestKind::Removal(..)
+            | RequestKind::Token(_) => false,
+        };
+        if !answerable {
+            return None;
+        }
+        let QueuedRequest { info, bytes, kind } = self.queued.pop_front()?;
+        self.release_bytes(bytes);
+        match kind {
+            RequestKind::Local(request) => Some((info, request)),
+            RequestKind::Sync(path, _) => Some((info, LocalRequest::Synced(path))),
+            RequestKind::Removal(path, kind, _) => {
+                Some((info, LocalRequest::FindWatches { path, kind, remove: true }))
+            }
+            RequestKind::Write(..) | RequestKind::Token(_) => None,
+        }
+    }
+
+    /// Completes a write. Returns `None` if it is not the oldest one in flight, which the order
+    /// of the log rules out.
+    pub(crate) fn complete_write(&mut self, seq: Seq) -> Option<RequestInfo<N>> {
+        let (info, _, bytes) = self.in_flight.pop_front_if(|(_, oldest, _)| *oldest == seq)?;
+        self.in_flight_bytes -= bytes;
+        self.release_bytes(bytes);
+        if self.blocking_write.take_if(|blocking| *blocking == seq).is_some() {
+            self.reconfig_started = false;
+        }
+        Some(info)
+    }
+
+    /// Records that the `reconfig` in flight has passed its checks, and that all earlier writes are
+    /// answered. Until it completes, pings overtake all queued requests: clients recognize the
+    /// replies to pings by their xid.
+    pub(crate) fn reconfig_started(&mut self) {
+        self.reconfig_started = self.blocking_write.is_some();
+        if self.reconfig_started {
+            self.queued.make_contiguous().sort_by_key(|queued| !queued.is_ping());
+        }
+    }
+
+    /// Returns the oldest write in flight.
+    pub(crate) fn oldest_write(&self) -> Option<Seq> {
+        self.in_flight.front().map(|(_, seq, _)| *seq)
+    }
+
+    /// Records that the read index is confirmed.
+    pub(crate) fn read_index_confirmed(&mut self) {
+        self.read_index_in_flight = false;
+        for queued in &mut self.queued {
+            if let RequestKind::Sync(_, progress @ Progress::InFlight) = &mut queued.kind {
+                *progress = Progress::Done;
+            }
+        }
+    }
+
+    /// Records the result of [`Step::CheckToken`].
+    pub(crate) fn token_checked(&mut self, outcome: SaslOutcome) {
+        // Pings may have overtaken the token.
+        if let Some(queued) = self.queued.iter_mut().find(|it| matches!(it.kind, RequestKind::Token(None))) {
+            queued.kind = RequestKind::Local(LocalRequest::Sasl(Box::new(outcome)));
+        }
+    }
+
+    /// Records that the removals are applied. Returns whether a request waited for that.
+    pub(crate) fn removals_applied(&mut self) -> bool {
+        for queued in &mut self.queued {
+            if let RequestKind::Removal(_, _, progress @ Progress::InFlight) = &mut queued.kind {
+                *progress = Progress::Done;
+            }
+        }
+        std::mem::take(&mut self.removals_in_flight)
+    }
+
+    /// Returns the queued writes, if the last one closes the session. The replies to all other
+    /// requests are lost, because the client has disconnected.
+    pub(crate) fn take_final_writes(&mut self) -> Vec<Step> {
+        if !self.queued.back().is_some_and(QueuedRequest::is_close) {
+            return Vec::new();
+        }
+        // Writes after unprocessed credentials would run without these identities, so they are
+        // dropped.
+        let mut has_identities = true;
+        self.queued.retain(|queued| {
+            has_identities &= !queued.kind.is_login();
+            queued.is_close() || has_identities && matches!(queued.kind, RequestKind::Write(..))
+        });
+        std::iter::from_fn(|| self.start_write()).collect()
+    }
+
+    /// Drops all queued requests, and accepts no more.
+    pub(crate) fn close(&mut self) {
+        self.closing = true;
+        while let Some(queued) = self.queued.pop_front() {
+            self.release_bytes(queued.bytes);
+        }
+    }
+}
+
+/// Returns whether a short write may work on a large subtree: a change of quotas, or a recursive
+/// removal.
+fn may_walk_a_subtree(op: OpCode, body: &[u8]) -> bool {
+    let contains = |bytes: &[u8]| memmem::find(body, bytes).is_some();
+    match op {
+        OpCode::Multi => contains(QUOTAS.as_bytes()),
+        OpCode::KeeperMulti => {
+            contains(QUOTAS.as_bytes()) || contains(&OpCode::RemoveRecursive.to_wire().to_be_bytes())
+        }
+        OpCode::RemoveRecursive => true,
+        // All other bodies begin with the path, after four bytes for its length.
+        _ => body.get(4..).is_some_and(|path| path.starts_with(QUOTAS.as_bytes())),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,176 @@
+//! Answers the requests that need no log, from the local replica.
+//!
+//! A read, its watch and its reply share one read lock on the replica, so no event is lost between
+//! them.
+use std::ops::ControlFlow;
+
+use machine::{Machine, WatchKind};
+use node_config::AuthConfig;
+use proto::request::{List, Read};
+use proto::{Code, Reply, Stat, Xid, Zxid};
+
+use super::authenticate::{add_credentials, continue_sasl};
+use super::catch_up::{catch_up_before_reply, restore_watches};
+use super::client_state::ClientState;
+use super::pipeline::{LocalRequest, RequestInfo};
+use crate::auth::{self, AuthError};
+use crate::session::mailbox::{CloseReason, Delivery};
+use crate::stats::{self, ConnectionTraffic};
+use crate::watch::watch_of;
+
+/// Answers a request. The events that belong before the reply are queued first. Returns `Break`
+/// with the reason if the connection closes after the reply.
+///
+/// The caller holds the read lock on the replica. Before it unlocks, it calls
+/// [`ClientState::register_watches`] and puts `out` into the mailbox. So the client receives an
+/// event for every change that the reply does not show, and receives it after the reply.
+pub(super) fn answer(
+    machine: &Machine,
+    client: &mut ClientState,
+    traffic: &mut ConnectionTraffic,
+    config: &AuthConfig,
+    info: RequestInfo<stats::RequestInfo>,
+    request: LocalRequest,
+    out: &mut Vec<Delivery>,
+) -> ControlFlow<CloseReason> {
+    if !machine.has_history() && (client.catch_up.is_due() || matches!(request, LocalRequest::SetWatches(_)))
+    {
+        return ControlFlow::Break(CloseReason::NoHistory);
+    }
+    let mut zxid = machine.last_zxid();
+    match &request {
+        // Credentials decide which missed events the client may see, so they are answered first.
+        LocalRequest::Auth(_) | LocalRequest::Sasl(_) => zxid = Zxid::ZERO,
+        LocalRequest::SetWatches(_) => {}
+        _ => catch_up_before_reply(machine, client, out),
+    }
+    let mut outcome = ControlFlow::Continue(());
+    // As in ZooKeeper, every ping gets the reserved xid, whatever the client sent.
+    let xid = if matches!(request, LocalRequest::Ping) { Xid::PING } else { info.xid };
+    let is_login = matches!(request, LocalRequest::Auth(_) | LocalRequest::Sasl(_));
+    let result = match request {
+        LocalRequest::Read(read) => match (query(machine, client, traffic, &read), read) {
+            // ZooKeeper sends a reply of any size, and Java's client then drops the connection.
+            // Pulsar splits its batch only after that.
+            (Err(Code::MarshallingError), Read::MultiRead(_)) => {
+                return ControlFlow::Break(CloseReason::ReplyTooLarge);
+            }
+            (Err(Code::BadArguments), Read::KeeperMultiRead(_) | Read::List(_)) => {
+                client.report_large_read();
+                Err(Code::BadArguments)
+            }
+            (result, _) => result,
+        },
+        LocalRequest::Fact(data) => {
+            let stat = Stat { data_length: i32::try_from(data.len()).unwrap_or_default(), ..Stat::default() };
+            Ok(Reply::Data(Some((*data).into()), stat))
+        }
+        LocalRequest::Synced(path) => Ok(Reply::SyncPath(path)),
+        // The reply to a ping carries a zxid, and the client may later ask for the events that it
+        // missed after this zxid. So the reply must not overtake the event of an older transaction,
+        // and is ordered like a read.
+        LocalRequest::Ping => Ok(Reply::Empty),
+        LocalRequest::Auth(auth) => match add_credentials(client, config, &auth) {
+            Ok(()) => Ok(Reply::Empty),
+            // An error would end the session in every library. ZooKeeper accepts a wrong password
+            // too, and the client notices at its next request that needs the identity.
+            Err(AuthError::BeyondLimit) => {
+                client.report_ignored_credentials();
+                Ok(Reply::Empty)
+            }
+            Err(AuthError::Rejected) => {
+                outcome = ControlFlow::Break(CloseReason::AuthFailed);
+                Err(Code::AuthFailed)
+            }
+            Err(AuthError::OtherEnsemble) => return ControlFlow::Break(CloseReason::WrongEnsemble),
+        },
+        LocalRequest::Sasl(checked) => {
+            let answer = continue_sasl(client, config, *checked);
+            if matches!(answer, Reply::SaslFailed(_)) {
+                outcome = ControlFlow::Break(CloseReason::AuthFailed);
+            }
+            Ok(answer)
+        }
+        LocalRequest::SetWatches(watches) => {
+            zxid = restore_watches(machine, client, info.arrived.op, &watches, out)?;
+            Ok(Reply::Empty)
+        }
+        LocalRequest::AddWatch { path, recursive } => {
+            let kind = if recursive { WatchKind::Recursive } else { WatchKind::Persistent };
+            client.add_watch(&path, kind).map(|()| Reply::NoError)
+        }
+        LocalRequest::FindWatches { path, kind, remove } => {
+            // Watches of the requests before this one must be in the table for the lookup.
+            client.register_watches(machine);
+            let found = client.watcher.find(&path, kind, remove);
+            // The persistent watch has delivered its events, and delivers no more.
+            if remove && found.iter().any(|it| matches!(it, WatchKind::Persistent | WatchKind::Recursive)) {
+                client.catch_up.persistent_watch_removed();
+            }
+            if found.is_empty() { Err(Code::NoWatcher) } else { Ok(Reply::Empty) }
+        }
+        LocalRequest::WhoAmI => {
+            Ok(Reply::Identities(auth::who_am_i(&client.address, config, &client.identities)))
+        }
+        LocalRequest::Close => {
+            outcome = ControlFlow::Break(CloseReason::ClosedByClient);
+            Ok(Reply::Empty)
+        }
+        LocalRequest::Rejected(code @ Code::SessionClosedRequireSaslAuth) => {
+            zxid = Zxid::ZERO;
+            outcome = ControlFlow::Break(CloseReason::AuthRequired);
+            Err(code)
+        }
+        LocalRequest::Rejected(code) => Err(code),
+        LocalRequest::BeyondLimit(reply) => reply,
+        LocalRequest::Forbidden(code) => {
+            outcome = ControlFlow::Break(CloseReason::Forbidden);
+            Err(code)
+        }
+    };
+    if is_login {
+        traffic.set_users(&client.identities);
+    }
+    out.push(Delivery::Reply { xid, zxid, result });
+    outcome
+}
+
+fn query(
+    machine: &Machine,
+    client: &mut ClientState,
+    traffic: &mut ConnectionTraffic,
+    read: &Read,
+) -> Result<Reply, Code> {
+    let result = machine.read(read, client.session, client.as_identities());
+    count_read(read, &result, traffic);
+    if let Some((path, kind)) = watch_of(read, &result) {
+        client.add_watch(path, kind)?;
+    }
+    result
+}
+
+/// Counts the data and child names that a read returned, by top-level znode, as ZooKeeper does.
+pub(super) fn count_read(read: &Read, result: &Result<Reply, Code>, traffic: &mut ConnectionTraffic) {
+    let Ok(reply) = result else { return };
+    let path = match read {
+        Read::Exists { path, .. }
+        | Read::GetData { path, .. }
+        | Read::GetChildren { path, .. }
+        | Read::GetChildren2 { path, .. }
+        | Read::List(List { path, .. }) => path,
+        Read::GetAcl { .. } | Read::GetEphemerals { .. } | Read::GetAllChildrenNumber { .. } => return,
+        Read::MultiRead(reads) | Read::KeeperMultiRead(reads) => {
+            let (Reply::Multi(results) | Reply::KeeperMultiRead(results)) = reply else { return };
+            for (read, (_, result)) in reads.iter().zip(results) {
+                count_read(read, result, traffic);
+            }
+            return;
+        }
+    };
+    let bytes = match reply {
+        Reply::Children(names) | Reply::ChildrenStat(names, _) => names.text_bytes(),
+        Reply::Listing(listing) => listing.names.text_bytes() + reply.data_bytes(),
+        _ => reply.data_bytes(),
+    };
+    traffic.znode_read(path, bytes);
+}

@@ -1,0 +1,159 @@
+//! Holds one connection's permits of the server-wide request limits.
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use node_config::ThrottleConfig;
+
+use super::close::ConnectionEnd;
+use super::pipeline::Pipeline;
+use crate::metrics::Metrics;
+use crate::stats::RequestInfo;
+use crate::throttle::requests::RequestThrottle;
+
+/// The permits of one connection. They are released on drop.
+#[derive(Debug)]
+pub(super) struct RequestPermits {
+    throttle: Arc<RequestThrottle>,
+    in_flight: usize,
+    large_bytes: usize,
+    /// Size of a large request that is announced and has not arrived completely. 0 if there is
+    /// none.
+    announced_bytes: usize,
+    /// When the limit began to block new requests. `None` if it does not.
+    stalled_since: Option<Instant>,
+    /// When the limit is checked again.
+    retry_at: Option<Instant>,
+}
+
+impl RequestPermits {
+    /// Creates the permits of a connection without requests.
+    pub(super) const fn new(throttle: Arc<RequestThrottle>) -> Self {
+        Self {
+            throttle,
+            in_flight: 0,
+            large_bytes: 0,
+            announced_bytes: 0,
+            stalled_since: None,
+            retry_at: None,
+        }
+    }
+
+    /// Returns the size in bytes above which a request is large.
+    pub(super) fn large_threshold(&self) -> usize {
+        self.throttle.limits.large.map_or(usize::MAX, |large| large.threshold)
+    }
+
+    /// Returns whether more requests may be read from the client. `own` counts its unanswered
+    /// requests, `all` those of all clients.
+    pub(super) fn may_accept(&self, own: usize, all: usize) -> bool {
+        // A client without unanswered requests may always send one.
+        own == 0 || all <= self.throttle.limits.outstanding
+    }
+
+    /// Reserves memory for the next frame if it is a large one.
+    ///
+    /// # Errors
+    /// [`ConnectionEnd::LargeRequestLimit`] if the limit for large requests is exceeded.
+    pub(super) fn acquire_large(&mut self, bytes: usize, metrics: &Metrics) -> Result<(), ConnectionEnd> {
+        let Some(limit) = self.throttle.limits.large.filter(|limit| limit.is_large(bytes)) else {
+            return Ok(());
+        };
+        if self.announced_bytes > 0 {
+            return Ok(());
+        }
+        let bytes_before = self.throttle.large_bytes.fetch_add(bytes, Relaxed);
+        self.large_bytes += bytes;
+        if bytes_before + bytes > limit.bytes {
+            metrics.counts.large_requests_rejected.inc();
+            return Err(ConnectionEnd::LargeRequestLimit);
+        }
+        self.announced_bytes = bytes;
+        Ok(())
+    }
+
+    /// Records that the announced request has arrived.
+    pub(super) const fn large_request_received(&mut self) {
+        self.announced_bytes = 0;
+    }
+
+    /// Returns whether the next queued request may start. If not, the caller must ask again at
+    /// [`Self::retry_at`].
+    ///
+    /// # Errors
+    /// [`ConnectionEnd::StaleRequest`] if the request waited longer than the session timeout, and
+    /// the configuration drops such connections.
+    pub(super) fn may_start(
+        &mut self,
+        pipeline: &mut Pipeline<RequestInfo>,
+        timeout: Duration,
+        metrics: &Metrics,
+    ) -> Result<bool, ConnectionEnd> {
+        let (Some(limit), Some(front)) = (self.throttle.limits.requests, pipeline.first_queued()) else {
+            (self.stalled_since, self.retry_at) = (None, None);
+            return Ok(true);
+        };
+        let has_capacity = self.throttle.in_flight.load(Relaxed) < limit.max;
+        let now = Instant::now();
+        let stalled_since = match self.stalled_since {
+            None if has_capacity => return Ok(true),
+            None => *self.stalled_since.insert(now),
+            Some(stalled_since) => stalled_since,
+        };
+        let waited = |arrived: Instant| now.saturating_duration_since(stalled_since.max(arrived));
+        if limit.stale_latency && waited(front.arrived.arrived) > timeout {
+            metrics.counts.stale_requests.inc();
+            if limit.drop_stale {
+                metrics.counts.stale_requests_dropped.inc_by(pipeline.queued_count() as u64);
+                return Err(ConnectionEnd::StaleRequest);
+            }
+        }
+        if has_capacity {
+            (self.stalled_since, self.retry_at) = (None, None);
+            metrics.summaries.request_throttle_queue_time_ms.record_duration(waited(front.arrived.arrived));
+            if let Some(max) = limit.wait_max {
+                let rejected = pipeline.reject_overdue(|arrived| waited(arrived.arrived) > max);
+                metrics.counts.throttled_ops.inc_by(rejected);
+            }
+        } else if self.retry_at.is_none_or(|retry_at| retry_at <= now) {
+            self.retry_at = Some(now + limit.stall);
+            metrics.counts.request_throttle_wait_count.inc();
+        }
+        Ok(has_capacity)
+    }
+
+    /// Returns when to check again whether the next request may start.
+    pub(super) const fn retry_at(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    /// Acquires a permit for a write or a sync.
+    pub(super) fn acquire(&mut self) {
+        if self.throttle.limits.requests.is_some() {
+            self.throttle.in_flight.fetch_add(1, Relaxed);
+            self.in_flight += 1;
+        }
+    }
+
+    /// Releases the permits of completed requests.
+    pub(super) fn release_completed(&mut self, pipeline: &Pipeline<RequestInfo>) {
+        let ThrottleConfig { requests, large, .. } = &self.throttle.limits;
+        if requests.is_some() {
+            let in_flight = pipeline.in_flight_count().min(self.in_flight);
+            self.throttle.in_flight.fetch_sub(self.in_flight - in_flight, Relaxed);
+            self.in_flight = in_flight;
+        }
+        if large.is_some() {
+            let large = (pipeline.large_bytes() + self.announced_bytes).min(self.large_bytes);
+            self.throttle.large_bytes.fetch_sub(self.large_bytes - large, Relaxed);
+            self.large_bytes = large;
+        }
+    }
+}
+
+impl Drop for RequestPermits {
+    fn drop(&mut self) {
+        self.throttle.in_flight.fetch_sub(self.in_flight, Relaxed);
+        self.throttle.large_bytes.fetch_sub(self.large_bytes, Relaxed);
+    }
+}

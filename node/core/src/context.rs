@@ -1,0 +1,89 @@
+//! Holds the state that all client connections share.
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use consensus::{Consensus, watch_channel};
+use node_config::Config;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::audit::AuditLog;
+use crate::auth::TicketChecker;
+use crate::budget::ClientBudget;
+use crate::metrics::Metrics;
+use crate::recorder::Recorder;
+use crate::serving::Serving;
+use crate::session::Registry;
+use crate::session::drain::Drain;
+use crate::stats::Stats;
+use crate::stats::leadership::LeadershipMetrics;
+use crate::throttle::full_disks::FullDisks;
+use crate::throttle::recent_writers::RecentWriters;
+use crate::throttle::requests::RequestThrottle;
+use crate::watch::WatchManager;
+
+/// The state that all connections of this member share.
+pub struct ServerContext {
+    /// The configuration.
+    pub config: Config,
+    /// Proposes transactions, and reads the replicated state.
+    pub consensus: Consensus,
+    /// The watches of the clients that are connected here.
+    pub watches: Arc<WatchManager>,
+    /// The connections of this member, and the sessions attached to them.
+    pub registry: Arc<Registry>,
+    /// Whether an operator drains this member, and which clients it still accepts.
+    pub drain: Drain,
+    /// The sessions that wrote recently, on any member.
+    pub(crate) recent_writers: Arc<RecentWriters>,
+    /// Whether the leader rejects writes for lack of disk space.
+    pub(crate) full_disks: Arc<FullDisks>,
+    /// The limits on requests in flight of all clients.
+    pub throttle: Arc<RequestThrottle>,
+    /// The memory for the buffers of all connections.
+    pub budget: ClientBudget,
+    /// Traffic and latencies of all connections.
+    pub stats: Arc<Stats>,
+    /// What this member has recently seen, for explanations.
+    pub recorder: Arc<Recorder>,
+    /// The audit log, if it is enabled.
+    pub audit: Option<Arc<AuditLog>>,
+    /// Checks Kerberos tickets, if Kerberos is configured.
+    pub ticket_checker: Option<TicketChecker>,
+    /// All other metrics.
+    pub metrics: Arc<Metrics>,
+    /// Permits for client connections, one for each file descriptor that nothing else needs.
+    pub(crate) connection_permits: Arc<Semaphore>,
+    /// Permits for the watches and ephemeral znodes of the sessions that their clients are closing.
+    pub(crate) ending_permits: Arc<Semaphore>,
+    /// Limits the lines about refused SASL logins, by cause and address.
+    pub(crate) failed_sasl_log: consensus::LogLimiter<(String, proto::Text)>,
+    /// Limits the lines about connections that close because no leader confirms their sessions.
+    pub(crate) lost_lease_log: consensus::LogLimiter<()>,
+    /// Limits the lines about each limit that clients reach.
+    pub(crate) client_limit_log: consensus::LogLimiter<&'static str>,
+    /// How long this member has been the leader.
+    pub leadership: Arc<LeadershipMetrics>,
+    /// Which requests this member serves.
+    pub serving: watch_channel::Receiver<Serving>,
+    /// When the member started, by the clock that simulations control.
+    pub started: tokio::time::Instant,
+    /// When the first client came to Keeper's port.
+    pub(crate) first_keeper_client: OnceLock<tokio::time::Instant>,
+    /// Cancelled when the member shuts down. No more connections are accepted then.
+    pub shutdown: CancellationToken,
+}
+
+impl ServerContext {
+    /// Waits until the member accepts sessions. Returns false if the ensemble has had no leader for
+    /// `wait_max`.
+    pub async fn serves_within(&self, wait_max: Duration) -> bool {
+        let mut serving = self.serving.clone();
+        // By tokio's clock, which simulations control.
+        let since = self.consensus.status().borrow().leaderless_since.map(tokio::time::Instant::from_std);
+        let wait_max = wait_max.saturating_sub(since.map_or(Duration::ZERO, |since| since.elapsed()));
+        let serves = serving.wait_for(|serving| *serving != Serving::No);
+        matches!(timeout(wait_max, serves).await, Ok(Ok(_)))
+    }
+}

@@ -1,0 +1,36 @@
+//! Serves the clients of one member: connections, sessions and watches.
+//!
+//! This crate is the path of every request, and it knows no tool for operators. It only keeps the
+//! figures and records that those tools read, in [`metrics`], [`stats`] and [`recorder`].
+//!
+//! # One write
+//!
+//! 1. [`client`] accepts the connection, with [`tls`] and [`auth`] if they are configured.
+//!    [`serving`] says whether this member may open its [`session`].
+//! 2. The connection reads a request when `throttle` and `budget` have room for it. It answers a
+//!    read from the local replica, and proposes a write to `consensus`.
+//! 3. `consensus` applies the write on each member, and calls `apply_listener`. That puts the
+//!    events of `watch` into the mailboxes of the sessions, and then the reply.
+//! 4. Each connection sends what its mailbox holds.
+//!
+//! [`builder`] joins these parts into the [`context`] that all connections share. It opens no
+//! socket, so [`simulated`] builds the same member for simulations.
+
+mod apply_listener;
+pub mod audit;
+pub mod auth;
+mod budget;
+pub mod builder;
+pub mod client;
+pub mod context;
+pub mod log_output;
+pub mod metrics;
+pub mod recorder;
+pub mod serving;
+pub mod session;
+pub mod simulated;
+pub mod stats;
+pub mod stuck_work;
+mod throttle;
+pub mod tls;
+mod watch;

@@ -1,0 +1,117 @@
+//! Defines the records of the archive, and the groups that share its space.
+//!
+//! The file has them as JSON, and later releases read it. So rename nothing here or in the types
+//! that they contain, and add fields only with a default.
+use std::hash::{BuildHasher as _, Hash};
+
+use foldhash::fast::FixedState;
+use machine::Millis;
+use proto::{SessionId, ZnodePath};
+use serde::{Deserialize, Serialize};
+
+use crate::recorder::Moment;
+use crate::recorder::authors::Author;
+use crate::recorder::series::MemberEvent;
+use crate::recorder::sessions::SessionEvent;
+use crate::recorder::testimony::Testimony;
+
+/// Something that an operator may ask about days later.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Record {
+    Change(RareChange),
+    Expiry(Box<Expiry>),
+    StaleClient(Box<StaleClient>),
+    Member(MemberEvent),
+}
+
+/// A deletion or a change of an ACL.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RareChange {
+    pub at: Moment,
+    pub path: ZnodePath,
+    pub is_deletion: bool,
+    pub author: Author,
+}
+
+/// An expired session, with all that this member knew about it. The facts stay or go together,
+/// because one without the others would suggest a wrong cause.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Expiry {
+    pub end: SessionEvent,
+    pub testimony: Testimony,
+}
+
+/// An expired session whose address has opened new sessions, which lacked its watches.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StaleClient {
+    pub end: SessionEvent,
+    pub successors: Vec<SessionId>,
+}
+
+/// The groups of a record, as hashes, from the widest to the narrowest. The first is its kind.
+pub(super) type Groups = [u32; 8];
+
+/// The number of groups up to the author of a change: kind, four for the parent, and author.
+pub(super) const SOURCE_DEPTH: usize = 6;
+
+impl Record {
+    /// When it happened.
+    pub(super) const fn time(&self) -> Millis {
+        match self {
+            Self::Change(change) => change.at.time,
+            Self::Expiry(expiry) => expiry.end.at.time,
+            Self::StaleClient(stale) => stale.end.at.time,
+            Self::Member(event) => event.time,
+        }
+    }
+
+    pub(super) fn groups(&self) -> Groups {
+        let of_session = |kind: &str, event: &SessionEvent| {
+            // Addresses change when pods restart, but an application keeps its paths.
+            let end = event.end();
+            let path =
+                end.and_then(|it| it.first_ephemerals.first().or(Some(&it.first_watches.first()?.path)));
+            let application = path.map(|path| Vec::from_iter(path.split('/').map(stem)));
+            [hash(kind), hash(application), hash(end.map(|it| &it.address)), 0, 0, 0, 0, 0]
+        };
+        match self {
+            Self::Change(change) => groups_of_change(&change.path, change.is_deletion, &change.author),
+            Self::Expiry(expiry) => of_session("expiry", &expiry.end),
+            Self::StaleClient(stale) => of_session("stale client", &stale.end),
+            Self::Member(event) => {
+                [hash("member"), hash(std::mem::discriminant(&event.kind)), 0, 0, 0, 0, 0, 0]
+            }
+        }
+    }
+}
+
+/// The groups of a change: its kind, the names down to its parent, its author, and its own name.
+/// Apply calls this, so it allocates nothing.
+pub(super) fn groups_of_change(path: &str, is_deletion: bool, author: &Author) -> Groups {
+    let mut groups = Groups::default();
+    groups[0] = hash((is_deletion, std::mem::discriminant(author)));
+    let (parent, name) = path.rsplit_once('/').unwrap_or_default();
+    for (depth, name) in parent.split('/').enumerate().skip(1) {
+        let group = &mut groups[depth.min(SOURCE_DEPTH - 2)];
+        *group = hash((*group, stem(name)));
+    }
+    if let Author::Client { address, users, .. } = author {
+        groups[SOURCE_DEPTH - 1] = hash((address, users));
+    }
+    groups[SOURCE_DEPTH..].copy_from_slice(&[hash(stem(name)), hash(path)]);
+    groups
+}
+
+/// A name without its counter or random id, which would make a group of each znode: `task-` for
+/// `task-0000000017`, and `_c_` for Curator's `_c_af3e…-lock-0000000002`.
+fn stem(name: &str) -> &str {
+    match name.bytes().position(|byte| byte.is_ascii_digit()) {
+        Some(digit) => name[..digit].trim_end_matches(|c: char| c.is_ascii_hexdigit() || c == '-'),
+        None => name,
+    }
+}
+
+/// Two groups with the same hash only share their space.
+fn hash(value: impl Hash) -> u32 {
+    FixedState::default().hash_one(value) as u32
+}

@@ -1,0 +1,234 @@
+//! Records when and by whom each transaction was made. The history has its paths.
+use std::sync::Arc;
+
+use consensus::random::Hashing;
+use hashbrown::HashMap;
+use machine::{Action, Applied, ChangeKind, Command, Machine, Millis, Operation, Outcome};
+use proto::limits::RECORDED_USERS_CHARS_MAX;
+use proto::request::Write;
+use proto::{Attachment, Id, SessionId, ZnodePath, Zxid};
+use serde::{Deserialize, Serialize};
+
+use super::Moment;
+use super::archive::Archive;
+use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
+
+/// Bits of a [`Stamp`] for the number of its author. The time in the other 42 lasts until 2109.
+const AUTHOR_BITS: u32 = 22;
+const AUTHOR_MASK: u64 = (1 << AUTHOR_BITS) - 1;
+
+/// Who or what made a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Author {
+    /// A request of a client.
+    Client { session: SessionId, address: String, users: String },
+    /// The end of a session, which deletes its ephemeral znodes.
+    SessionEnd { session: SessionId, address: String, is_expiry: bool },
+    /// The leader, which deletes expired container and TTL znodes.
+    Cleanup,
+    /// The leader, which publishes the member list.
+    Reconfiguration,
+}
+
+/// A transaction that has changed a znode or its ACL.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transaction {
+    pub at: Moment,
+    /// `None` if the record of the author was dropped.
+    pub author: Option<Author>,
+}
+
+/// A transaction in 16 bytes, because there are as many as the history has changes.
+#[derive(Debug)]
+struct Stamp {
+    zxid: Zxid,
+    time_and_author: u64,
+}
+
+/// The author under which a session's writes are recorded.
+#[derive(Debug)]
+struct KnownWriter {
+    /// A connection only gains identities, so their number tells whether they have changed.
+    key: (Attachment, usize),
+    number: u64,
+}
+
+/// The authors of the latest transactions.
+#[derive(Debug)]
+pub struct Authors {
+    stamps: Ring<Stamp>,
+    authors: Ring<Arc<Author>>,
+    writers: HashMap<SessionId, KnownWriter, Hashing>,
+}
+
+impl Authors {
+    pub(super) fn new(share: usize) -> Self {
+        // Each author comes with a stamp. So with this limit, no two authors that stamps name have
+        // the same low bits.
+        let stamps_bytes = (16 * share).min(size_of::<Stamp>() << AUTHOR_BITS);
+        Self { stamps: Ring::new(stamps_bytes), authors: Ring::new(3 * share), writers: HashMap::default() }
+    }
+
+    pub(super) fn applied(
+        &mut self,
+        machine: &Machine,
+        at: Moment,
+        command: &Command,
+        applied: &Applied,
+        archive: &Archive,
+    ) {
+        if let Outcome::Closed { session, .. } = &applied.outcome {
+            self.writers.remove(session);
+        }
+        let acl_path = changed_acl(command, applied);
+        if applied.changes.is_empty() && acl_path.is_none() {
+            return;
+        }
+        let number = match (&command.action, &applied.outcome) {
+            (_, Outcome::Closed { session, seq, ended, .. }) => {
+                let address = ended.address.to_string();
+                self.add(Author::SessionEnd { session: *session, address, is_expiry: seq.is_none() })
+            }
+            (Action::Write { session, attachment, identities, .. }, _) => {
+                self.writer(machine, *session, *attachment, identities)
+            }
+            (_, Outcome::ZnodeExpired) => self.add(Author::Cleanup),
+            _ => self.add(Author::Reconfiguration),
+        };
+        self.stamps.push(Stamp::new(at, number));
+
+        let deleted = applied.changes.iter().filter(|change| change.kind == ChangeKind::Deleted);
+        let deleted = deleted.map(|change| (&change.path, true));
+        let mut inbox = None;
+        for (path, is_deletion) in deleted.chain(acl_path.iter().map(|path| (path, false))) {
+            let Some(author) = self.authors.get(number) else { return };
+            inbox.get_or_insert_with(|| archive.inbox()).add_change(at, path, is_deletion, author);
+        }
+    }
+
+    /// Forgets the writers, because a snapshot may have ended their sessions.
+    pub(super) fn forget_sessions(&mut self) {
+        self.writers = HashMap::default();
+    }
+
+    /// The transaction with this zxid, if it is recorded.
+    pub fn get(&self, zxid: Zxid) -> Option<Transaction> {
+        let stamp = self.stamps.iter_from(|stamp| stamp.zxid < zxid).next()?;
+        let newest = self.authors.added().checked_sub(1)?;
+        let age = newest.wrapping_sub(stamp.time_and_author) & AUTHOR_MASK;
+        let author = self.authors.get(newest - age).map(|author| Author::clone(author));
+        (stamp.zxid == zxid).then(|| Transaction { at: stamp.moment(), author })
+    }
+
+    /// The first recorded transaction after this time.
+    pub fn first_after(&self, time: Millis) -> Option<Moment> {
+        self.stamps.iter_from(|stamp| stamp.moment().time <= time).next().map(Stamp::moment)
+    }
+
+    /// The oldest recorded transaction, if older ones were dropped.
+    pub fn cut_at(&self) -> Option<Moment> {
+        self.stamps.cut_at(Stamp::moment, Moment::default())
+    }
+
+    fn writer(&mut self, machine: &Machine, session: SessionId, attachment: Attachment, ids: &[Id]) -> u64 {
+        let key = (attachment, ids.len());
+        if let Some(known) = self.writers.get(&session)
+            && known.key == key
+            && self.authors.get(known.number).is_some()
+        {
+            return known.number;
+        }
+        let address = machine.session(session).map(|live| live.address.to_string()).unwrap_or_default();
+        let number = self.add(Author::Client { session, address, users: user_names(ids) });
+        self.writers.insert(session, KnownWriter { key, number });
+        number
+    }
+
+    fn add(&mut self, author: Author) -> u64 {
+        self.authors.push(Arc::new(author));
+        self.authors.added() - 1
+    }
+}
+
+/// The znode whose ACL a command has written. The history has no such changes.
+fn changed_acl(command: &Command, applied: &Applied) -> Option<ZnodePath> {
+    match (&command.action, &applied.outcome) {
+        (
+            Action::Write { operation: Operation { write: Some(Write::SetAcl { path, .. }), .. }, .. },
+            Outcome::Answered { result: Ok(_), .. },
+        ) => ZnodePath::parse(path).ok(),
+        _ => None,
+    }
+}
+
+/// The users of a connection, without the password hash that a `digest` identity contains. Anyone
+/// can claim a `digest` name, so those come last and cannot push out a proven one.
+pub(crate) fn user_names(identities: &[Id]) -> String {
+    let with_scheme = |scheme: &'static str| identities.iter().filter(move |id| id.scheme == scheme);
+    let proven = with_scheme("x509").chain(with_scheme("sasl")).map(Id::to_string);
+    let claimed = with_scheme("digest").map(|id| id.id.split(':').next().unwrap_or_default());
+    let names: Vec<String> = proven.chain(claimed.map(|name| format!("claimed digest:{name}"))).collect();
+    names.join(", ").chars().take(RECORDED_USERS_CHARS_MAX).collect()
+}
+
+impl Stamp {
+    const fn new(at: Moment, author: u64) -> Self {
+        Self { zxid: at.zxid, time_and_author: at.time.cast_unsigned() << AUTHOR_BITS | author & AUTHOR_MASK }
+    }
+
+    const fn moment(&self) -> Moment {
+        Moment { zxid: self.zxid, time: (self.time_and_author >> AUTHOR_BITS).cast_signed() }
+    }
+}
+
+impl HeapSize for Stamp {
+    const HAS_HEAP: bool = false;
+
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}
+
+impl HeapSize for Arc<Author> {
+    fn heap_bytes(&self) -> usize {
+        let text = match &**self {
+            Author::Client { address, users, .. } => address.len() + users.capacity(),
+            Author::SessionEnd { address, .. } => address.len(),
+            Author::Cleanup | Author::Reconfiguration => 0,
+        };
+        size_of::<Author>() + 2 * ALLOCATION_BYTES + text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn authors_are_found_after_their_numbers_have_wrapped() {
+        let mut authors = Authors::new(1 << 10);
+        let author = |number| if number % 3 == 0 { Author::Cleanup } else { Author::Reconfiguration };
+        let at = |number| Moment { zxid: Zxid::new(number), time: 7 };
+        for number in 0..AUTHOR_MASK + 4 {
+            let added = authors.add(author(number));
+            authors.stamps.push(Stamp::new(at(number), added));
+        }
+        for number in AUTHOR_MASK - 4..AUTHOR_MASK + 4 {
+            assert_eq!(
+                authors.get(Zxid::new(number)),
+                Some(Transaction { at: at(number), author: Some(author(number)) })
+            );
+        }
+    }
+
+    #[test]
+    fn user_names_have_no_hash_and_proven_ones_come_first() {
+        let long = format!("{}:hash", "x".repeat(1_000));
+        let identities = [Id::new("digest", "bob:hash"), Id::new("super", ""), Id::new("sasl", "alice")];
+        assert_eq!(user_names(&identities), "sasl:alice, claimed digest:bob");
+        let names = user_names(&[Id::new("digest", long), Id::new("x509", "CN=app")]);
+        assert!(
+            names.starts_with("x509:CN=app, claimed digest:x") && names.len() == RECORDED_USERS_CHARS_MAX
+        );
+    }
+}

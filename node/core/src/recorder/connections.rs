@@ -1,0 +1,271 @@
+//! Records what only the member of a connection knows: its events, its traffic and its end.
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::AddAssign;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use machine::Millis;
+use proto::limits::RECORDED_EVENTS_PER_CONNECTION_MAX;
+use proto::{Attachment, EventKind, SessionId, Zxid};
+use serde::{Deserialize, Serialize};
+
+use super::Recorder;
+use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
+
+/// A connection with a session, while it is open or after its end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConnectionRecord {
+    pub session: SessionId,
+    pub attachment: Attachment,
+    pub peer: SocketAddr,
+    pub users: String,
+    /// This member's last zxid when the session had been attached.
+    pub attached_at: Zxid,
+    /// When the session had been attached; `None` from older releases.
+    #[serde(default)]
+    pub began: Option<Millis>,
+    pub last_packet: Millis,
+    /// Whether the events that the client missed before this connection are encoded.
+    pub is_caught_up: bool,
+    /// The last events, oldest first.
+    pub events: VecDeque<SentEvent>,
+    /// How many of the newest events the socket has not accepted.
+    pub unsent_events: usize,
+    /// The newest zxid among the events that no longer fit into `events`.
+    pub dropped_until: Zxid,
+    pub end: Option<Disconnect>,
+}
+
+/// An event for a client. It has no path, so that its size is fixed; the history has the path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SentEvent {
+    pub time: Millis,
+    /// Zero for an event that was derived from stats.
+    pub zxid: Zxid,
+    /// The result of [`path_hash`].
+    pub path_hash: u32,
+    pub kind: EventKind,
+    /// Whether the client had missed it, and got it in a catch-up.
+    pub is_missed: bool,
+}
+
+/// The end of a connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Disconnect {
+    pub time: Millis,
+    pub cause: DisconnectCause,
+    pub reason: String,
+}
+
+/// Who has ended a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DisconnectCause {
+    /// The client or the network closed it.
+    Client,
+    /// The client sent nothing for its session timeout.
+    Silence,
+    /// Its session ended or moved.
+    Session,
+    /// The member closed it for a reason of its own.
+    Member,
+}
+
+/// Something that this member did to a session, and that left no trace in the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notice {
+    pub time: Millis,
+    pub session: SessionId,
+    pub kind: NoticeKind,
+}
+
+/// The kinds of [`Notice`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NoticeKind {
+    /// An event was not sent, because the client may not read the znode.
+    Withheld { zxid: Zxid, path_hash: u32 },
+    /// A catch-up after `since` lacked changes, because the history began later.
+    IncompleteCatchUp { since: Zxid, until: Zxid },
+    /// The memory limit rejected a watch. Only the first of a connection is recorded.
+    WatchRejected,
+    /// An operator asked this member, as the leader, to end the session.
+    EndedByOperator { operator: String },
+}
+
+/// A connection that got no session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedConnection {
+    pub time: Millis,
+    pub address: IpAddr,
+    pub reason: String,
+}
+
+/// Counts of requests other than pings, and of what they caused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Load {
+    pub reads: u64,
+    pub writes: u64,
+    pub errors: u64,
+    pub events: u64,
+    /// In both directions.
+    pub bytes: u64,
+}
+
+/// The load of one session during at most a second that ends at `time`.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionLoad {
+    pub time: Millis,
+    pub session: SessionId,
+    pub address: IpAddr,
+    pub load: Load,
+}
+
+/// The path of a read that stands for [`proto::limits::READS_PER_SAMPLE`] of them.
+#[derive(Debug)]
+pub struct SampledRead {
+    pub time: Millis,
+    pub path: Box<str>,
+}
+
+/// The records of this member's connections, apart from those that open connections hold.
+#[derive(Debug)]
+pub struct ConnectionRecords {
+    /// Connections that ended with their session, or because it moved.
+    pub(crate) finished: Ring<ConnectionRecord>,
+    /// The others. They explain an expiry that comes later, so short sessions must not displace
+    /// them.
+    pub(crate) broken: Ring<ConnectionRecord>,
+    pub notices: Ring<Notice>,
+    pub refused: Ring<RefusedConnection>,
+    pub loads: Ring<SessionLoad>,
+    pub reads: Ring<SampledRead>,
+}
+
+impl ConnectionRecord {
+    /// Drops all events but the last ones.
+    pub fn keep_last_events(&mut self, count: usize) {
+        let dropped = self.events.drain(..self.events.len().saturating_sub(count));
+        self.dropped_until = dropped.fold(self.dropped_until, |until, event| until.max(event.zxid));
+    }
+}
+
+impl ConnectionRecords {
+    pub(super) fn new(share: usize) -> Self {
+        Self {
+            finished: Ring::new(3 * share / 2),
+            broken: Ring::new(3 * share / 2),
+            notices: Ring::new(share / 2),
+            refused: Ring::new(share / 2),
+            loads: Ring::new(2 * share),
+            reads: Ring::new(share),
+        }
+    }
+}
+
+/// Limits how many open connections keep their last events.
+#[derive(Debug)]
+pub(super) struct EventRingPermits(AtomicUsize);
+
+impl EventRingPermits {
+    pub(super) const fn new(share: usize) -> Self {
+        Self(AtomicUsize::new(3 * share / (RECORDED_EVENTS_PER_CONNECTION_MAX * size_of::<SentEvent>())))
+    }
+}
+
+impl Recorder {
+    /// Adds an event to the record of an open connection.
+    pub fn event_encoded(&self, connection: &mut ConnectionRecord, event: SentEvent) {
+        let take_permit = || self.event_rings.0.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        connection.unsent_events += 1;
+        // A connection has a permit exactly if it has events.
+        let dropped = match connection.events.len() {
+            0 if take_permit().is_err() => Some(event),
+            len => {
+                let is_full = len == RECORDED_EVENTS_PER_CONNECTION_MAX;
+                let oldest = connection.events.pop_front_if(|_| is_full);
+                connection.events.push_back(event);
+                oldest
+            }
+        };
+        connection.dropped_until = connection.dropped_until.max(dropped.map_or(Zxid::ZERO, |it| it.zxid));
+    }
+
+    /// Keeps the record of a connection after its end.
+    pub fn connection_ended(&self, connection: ConnectionRecord) {
+        self.event_rings.0.fetch_add(usize::from(!connection.events.is_empty()), Relaxed);
+        let mut records = self.connections();
+        match connection.end.as_ref().map(|end| end.cause) {
+            Some(DisconnectCause::Session) => records.finished.push(connection),
+            _ => records.broken.push(connection),
+        }
+    }
+
+    /// Records a notice at the present time.
+    pub fn notice(&self, session: SessionId, kind: NoticeKind) {
+        self.connections().notices.push(Notice { time: consensus::wall(), session, kind });
+    }
+
+    /// Records a connection that got no session.
+    pub fn refused(&self, address: IpAddr, reason: String) {
+        self.connections().refused.push(RefusedConnection { time: consensus::wall(), address, reason });
+    }
+}
+
+/// Stands for a path in records of a fixed size. It is equal on all members.
+pub fn path_hash(path: &str) -> u32 {
+    crc32fast::hash(path.as_bytes())
+}
+
+impl Load {
+    /// Whether there was a request or an event.
+    pub const fn is_active(&self) -> bool {
+        self.reads + self.writes + self.events > 0
+    }
+}
+
+impl AddAssign for Load {
+    fn add_assign(&mut self, other: Self) {
+        self.reads += other.reads;
+        self.writes += other.writes;
+        self.errors += other.errors;
+        self.events += other.events;
+        self.bytes += other.bytes;
+    }
+}
+
+impl HeapSize for ConnectionRecord {
+    fn heap_bytes(&self) -> usize {
+        let text = self.users.capacity() + self.end.as_ref().map_or(0, |end| end.reason.capacity());
+        3 * ALLOCATION_BYTES + text + self.events.capacity() * size_of::<SentEvent>()
+    }
+}
+
+impl HeapSize for Notice {
+    fn heap_bytes(&self) -> usize {
+        match &self.kind {
+            NoticeKind::EndedByOperator { operator } => ALLOCATION_BYTES + operator.len(),
+            NoticeKind::Withheld { .. }
+            | NoticeKind::IncompleteCatchUp { .. }
+            | NoticeKind::WatchRejected => 0,
+        }
+    }
+}
+
+impl HeapSize for RefusedConnection {
+    fn heap_bytes(&self) -> usize {
+        ALLOCATION_BYTES + self.reason.capacity()
+    }
+}
+
+impl HeapSize for SessionLoad {
+    const HAS_HEAP: bool = false;
+
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}
+
+impl HeapSize for SampledRead {
+    fn heap_bytes(&self) -> usize {
+        ALLOCATION_BYTES + self.path.len()
+    }
+}

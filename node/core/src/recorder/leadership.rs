@@ -1,0 +1,68 @@
+//! Records what only the leader knows when it expires a session.
+use std::collections::{BTreeMap, BTreeSet};
+
+use machine::Millis;
+use proto::{MemberId, SessionId};
+use serde::{Deserialize, Serialize};
+
+use super::Recorder;
+
+/// The end of a session is applied within this many milliseconds after an operator asked for it, or
+/// never: its client may have moved meanwhile.
+const OPERATOR_DELAY_MAX: Millis = 10_000;
+
+/// The circumstances of an expiry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpiryDecision {
+    /// Who asked for it; `None` if the timeout ran out.
+    pub operator: Option<String>,
+    /// For how many milliseconds the session's member had not responded.
+    pub member_silent_for: Millis,
+}
+
+/// The knowledge of a member while it leads.
+#[derive(Debug, Default)]
+pub(super) struct Leadership {
+    silent_since: BTreeMap<MemberId, Millis>,
+    ended_by_operators: BTreeMap<SessionId, (Millis, String)>,
+}
+
+impl Recorder {
+    /// Records which members do not respond to this one; `None` if it does not lead.
+    pub fn set_silent_members(&self, silent: Option<&BTreeSet<MemberId>>, now: Millis) {
+        let mut leadership = self.leadership.lock();
+        let Some(silent) = silent else { return *leadership = None };
+        let since = &mut leadership.get_or_insert_default().silent_since;
+        *since = silent.iter().map(|id| (*id, since.get(id).copied().unwrap_or(now))).collect();
+    }
+
+    /// Records that this leader is about to end a session for an operator.
+    pub fn operator_ends(&self, session: SessionId, operator: &str, now: Millis) {
+        if let Some(Leadership { ended_by_operators, .. }) = &mut *self.leadership.lock() {
+            ended_by_operators.retain(|_, (asked, _)| now - *asked <= OPERATOR_DELAY_MAX);
+            ended_by_operators.insert(session, (now, operator.to_owned()));
+        }
+    }
+
+    /// The circumstances of an expiry that is being applied; `None` if this member does not lead.
+    pub(super) fn decision(
+        &self,
+        session: SessionId,
+        member: MemberId,
+        now: Millis,
+    ) -> Option<ExpiryDecision> {
+        let mut leadership = self.leadership.lock();
+        let Leadership { silent_since, ended_by_operators } = leadership.as_mut()?;
+        let request =
+            ended_by_operators.remove(&session).filter(|(asked, _)| now - asked <= OPERATOR_DELAY_MAX);
+        Some(ExpiryDecision {
+            operator: request.map(|(_, operator)| operator),
+            member_silent_for: silent_since.get(&member).map_or(0, |since| now - since),
+        })
+    }
+
+    /// The members that do not respond to this leader, each with the time since when.
+    pub(super) fn silent_members(&self) -> Vec<(MemberId, Millis)> {
+        self.leadership.lock().iter().flat_map(|it| it.silent_since.clone()).collect()
+    }
+}

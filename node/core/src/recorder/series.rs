@@ -1,0 +1,176 @@
+//! Records the figures of each second, and the rare events of this member.
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use machine::Millis;
+use proto::MemberId;
+use proto::limits::SERIES_SECONDS_MAX;
+use serde::{Deserialize, Serialize};
+
+use super::ring::{HeapSize, Ring};
+
+/// The figures of one second. Counts are of this member's clients, and durations are microseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Second {
+    /// The end of the second.
+    pub time: Millis,
+    pub reads: f32,
+    pub writes: f32,
+    pub events: f32,
+    /// Writes of any member's clients that were rejected for lack of memory or disk space.
+    pub rejected: f32,
+    pub connections: f32,
+    /// Bytes of the replicated state.
+    pub memory: f32,
+    pub read_median: f32,
+    pub read_p99: f32,
+    pub write_median: f32,
+    pub write_p99: f32,
+    pub write_mean: f32,
+    /// The mean duration of each [`WriteStage`], or 0 if there was none.
+    pub stages: [f32; WriteStage::COUNT],
+    /// The longest delay of the timer that detects pauses of the process.
+    pub timer_delay: f32,
+}
+
+/// A part of the time of a write. Each is measured on the clock of one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteStage {
+    /// From its arrival until the connection proposes it.
+    Connection,
+    /// On the leader, until it enters a log entry.
+    Batch,
+    /// On the leader, until that entry is committed and applied.
+    Commit,
+    /// One sync of the log, without a pause of the process.
+    Sync,
+    /// One apply of committed entries, without a pause of the process.
+    Apply,
+}
+
+impl WriteStage {
+    const COUNT: usize = 5;
+}
+
+/// The sum of microseconds and the count of each stage.
+#[derive(Debug, Default)]
+pub struct StageTimes([[AtomicU64; 2]; WriteStage::COUNT]);
+
+impl StageTimes {
+    /// Adds a measurement.
+    pub fn add(&self, stage: WriteStage, took: Duration) {
+        let [sum, count] = &self.0[stage as usize];
+        sum.fetch_add(took.as_micros() as u64, Relaxed);
+        count.fetch_add(1, Relaxed);
+    }
+
+    /// The means since the last call.
+    pub fn take_means(&self) -> [f32; WriteStage::COUNT] {
+        self.0
+            .each_ref()
+            .map(|[sum, count]| sum.swap(0, Relaxed) as f32 / count.swap(0, Relaxed).max(1) as f32)
+    }
+}
+
+/// A rare event of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberEvent {
+    pub time: Millis,
+    pub kind: MemberEventKind,
+}
+
+/// The kinds of [`MemberEvent`]. Durations end at the time of the event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberEventKind {
+    Started,
+    Leader {
+        leader: MemberId,
+        term: u64,
+    },
+    LeaderLost,
+    SnapshotInstalled,
+    SlowSync {
+        millis: i64,
+    },
+    SlowApply {
+        millis: i64,
+    },
+    /// The threads for clients did not run, because they were blocked or the process was paused.
+    Stalled {
+        millis: i64,
+    },
+    /// Another member did not answer just after a session of its clients had expired. Only older
+    /// releases record this.
+    PeerSilent {
+        member: MemberId,
+    },
+    DiskLow,
+    RejectsWrites,
+}
+
+/// The last hour of this member.
+#[derive(Debug)]
+pub struct Series {
+    pub seconds: Ring<Second>,
+    pub events: Ring<MemberEvent>,
+}
+
+impl Series {
+    pub(super) fn new(share: usize) -> Self {
+        let hour = SERIES_SECONDS_MAX * size_of::<Second>();
+        Self { seconds: Ring::new(hour.min(share / 2)), events: Ring::new(share / 32) }
+    }
+}
+
+impl Second {
+    /// The mean duration of a stage in microseconds.
+    pub const fn stage(&self, stage: WriteStage) -> f32 {
+        self.stages[stage as usize]
+    }
+
+    /// Sums up several seconds: counts by their mean, durations by the mean of the seconds that
+    /// have any, and p99 and delays by their maximum.
+    pub fn summary(seconds: &[Self]) -> Self {
+        let values = |value: &dyn Fn(&Self) -> f32| Vec::from_iter(seconds.iter().map(value));
+        let mean_of =
+            |values: Vec<f32>| values.iter().fold(0.0, |sum, it| sum + it) / values.len().max(1) as f32;
+        let mean = |value: &dyn Fn(&Self) -> f32| mean_of(values(value));
+        let max = |value: &dyn Fn(&Self) -> f32| values(value).into_iter().fold(0.0, f32::max);
+        let duration = |value: &dyn Fn(&Self) -> f32| {
+            mean_of(values(value).into_iter().filter(|micros| *micros > 0.0).collect())
+        };
+        Self {
+            time: seconds.last().map_or(0, |last| last.time),
+            reads: mean(&|it| it.reads),
+            writes: mean(&|it| it.writes),
+            events: mean(&|it| it.events),
+            rejected: mean(&|it| it.rejected),
+            connections: mean(&|it| it.connections),
+            memory: mean(&|it| it.memory),
+            read_median: duration(&|it| it.read_median),
+            read_p99: max(&|it| it.read_p99),
+            write_median: duration(&|it| it.write_median),
+            write_p99: max(&|it| it.write_p99),
+            write_mean: duration(&|it| it.write_mean),
+            stages: std::array::from_fn(|stage| duration(&|it| it.stages[stage])),
+            timer_delay: max(&|it| it.timer_delay),
+        }
+    }
+}
+
+impl HeapSize for Second {
+    const HAS_HEAP: bool = false;
+
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}
+
+impl HeapSize for MemberEvent {
+    const HAS_HEAP: bool = false;
+
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}

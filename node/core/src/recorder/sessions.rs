@@ -1,0 +1,228 @@
+//! Records the life of sessions, and the watches that they set and remove.
+use machine::{Action, Applied, Command, ConnectionId, EndedSession, Outcome, WatchKind};
+use proto::limits::ENDED_SESSION_PATHS_MAX;
+use proto::{Attachment, MemberId, SessionId, ZnodePath, Zxid};
+use serde::{Deserialize, Serialize};
+
+use super::Moment;
+use super::leadership::ExpiryDecision;
+use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
+
+/// One step in the life of a session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionEvent {
+    pub at: Moment,
+    pub session: SessionId,
+    pub kind: SessionEventKind,
+}
+
+/// What happened to a session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SessionEventKind {
+    /// It was opened, or attached to another connection.
+    Attached(Attach),
+    /// A client named it after its end, or with a wrong password.
+    AttachRejected {
+        member: MemberId,
+        address: String,
+    },
+    /// Some of its watches were not replicated, because a limit was reached.
+    WatchesRejected {
+        count: usize,
+    },
+    Ended(Box<SessionEnd>),
+}
+
+/// The beginning of one connection of a session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attach {
+    /// 1 for a new session.
+    pub attachment: Attachment,
+    pub member: MemberId,
+    /// Tells the runs of that member apart.
+    pub boot: u64,
+    pub address: String,
+    /// The last zxid that the client had seen.
+    pub seen: Zxid,
+}
+
+/// A session as it was at its end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionEnd {
+    pub is_expiry: bool,
+    pub attachment: Attachment,
+    pub member: MemberId,
+    pub address: String,
+    pub timeout_ms: u32,
+    /// The client had received all events up to this zxid.
+    pub received: Zxid,
+    pub watches: usize,
+    pub first_watches: Vec<KnownWatch>,
+    pub ephemerals: usize,
+    pub first_ephemerals: Vec<ZnodePath>,
+    /// The run of `member` that had the last connection; `None` from older releases.
+    #[serde(default)]
+    pub boot: Option<u64>,
+    /// Only the member that led at an expiry has this.
+    #[serde(default)]
+    pub decision: Option<ExpiryDecision>,
+}
+
+/// A watch in the replicated table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownWatch {
+    pub path: ZnodePath,
+    pub kind: WatchKind,
+    pub set_at: Zxid,
+    /// The transaction that has used up a one-shot watch.
+    pub fired: Option<Zxid>,
+}
+
+/// A watch that was set or removed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WatchRequest {
+    /// When it was replicated.
+    pub at: Moment,
+    pub session: SessionId,
+    /// Its place among the requests of the session: attachment, update, and place in the update.
+    pub order: (u32, u32, u16),
+    /// The last zxid that the reply showed.
+    pub zxid: Zxid,
+    pub path: ZnodePath,
+    pub kind: WatchKind,
+    pub is_set: bool,
+}
+
+/// The latest events and watch requests of all sessions, in the order of the log.
+#[derive(Debug)]
+pub struct SessionRecords {
+    pub events: Ring<SessionEvent>,
+    pub watch_requests: Ring<WatchRequest>,
+}
+
+impl SessionRecords {
+    pub(super) fn new(share: usize) -> Self {
+        Self { events: Ring::new(5 * share), watch_requests: Ring::new(8 * share) }
+    }
+
+    /// Records the watch requests of a command, and returns its event for the caller to record.
+    pub(super) fn applied(
+        &mut self,
+        at: Moment,
+        command: &Command,
+        applied: &Applied,
+        decide: impl FnOnce(SessionId, MemberId) -> Option<ExpiryDecision>,
+    ) -> Option<SessionEvent> {
+        let attach = |attachment, connection: &ConnectionId, address: &str, seen| {
+            let (member, boot, address) = (connection.member, connection.boot, address.to_owned());
+            SessionEventKind::Attached(Attach { attachment, member, boot, address, seen })
+        };
+        let (session, kind) = match (&command.action, &applied.outcome) {
+            (Action::Open { address, .. }, Outcome::Opened { session, connection, .. }) => {
+                (*session, attach(Attachment::new(1), connection, address, Zxid::ZERO))
+            }
+            (
+                Action::Attach { address, seen, .. },
+                Outcome::Attached { session, attachment, connection, .. },
+            ) => (*session, attach(*attachment, connection, address, *seen)),
+            (Action::Attach { address, .. }, Outcome::AttachRejected { session, connection }) => {
+                let (member, address) = (connection.member, address.to_string());
+                (*session, SessionEventKind::AttachRejected { member, address })
+            }
+            (_, Outcome::Closed { session, attachment, connection, seq, ended }) => {
+                let EndedSession { address, timeout_ms, received, watches, first_watches } = &**ended;
+                let ephemerals = applied.changes.iter().map(|change| change.path.clone());
+                let end = SessionEnd {
+                    is_expiry: seq.is_none(),
+                    attachment: *attachment,
+                    member: connection.member,
+                    address: address.to_string(),
+                    timeout_ms: *timeout_ms,
+                    received: *received,
+                    watches: *watches,
+                    first_watches: first_watches
+                        .iter()
+                        .map(|(path, it)| KnownWatch::new(path, *it))
+                        .collect(),
+                    ephemerals: applied.changes.len(),
+                    first_ephemerals: ephemerals.take(ENDED_SESSION_PATHS_MAX).collect(),
+                    boot: Some(connection.boot),
+                    decision: seq.is_none().then(|| decide(*session, connection.member)).flatten(),
+                };
+                (*session, SessionEventKind::Ended(Box::new(end)))
+            }
+            (
+                Action::UpdateWatches { changes, .. },
+                &Outcome::WatchesUpdated { session, attachment, number, current, rejected, .. },
+            ) => {
+                // As in the state machine, a removal over an earlier attachment has no effect.
+                let changes = (0..).zip(changes).filter(|(_, it)| it.is_set || attachment == current);
+                for (place, change) in changes {
+                    let order = (attachment.get() as u32, number as u32, place);
+                    let (zxid, path, kind, is_set) =
+                        (change.zxid, change.path.clone(), change.kind, change.is_set);
+                    self.watch_requests.push(WatchRequest { at, session, order, zxid, path, kind, is_set });
+                }
+                if rejected == 0 {
+                    return None;
+                }
+                (session, SessionEventKind::WatchesRejected { count: rejected })
+            }
+            _ => return None,
+        };
+        Some(SessionEvent { at, session, kind })
+    }
+}
+
+impl SessionEvent {
+    /// Orders the events of a session. Attaches take no zxid, so several can have the same moment.
+    pub fn order(&self) -> (Moment, u64) {
+        let place = match &self.kind {
+            SessionEventKind::Attached(attach) => attach.attachment.get(),
+            SessionEventKind::WatchesRejected { .. } => u64::MAX - 2,
+            SessionEventKind::Ended(_) => u64::MAX - 1,
+            SessionEventKind::AttachRejected { .. } => u64::MAX,
+        };
+        (self.at, place)
+    }
+
+    /// Whether a client named the session, and did not get it.
+    pub const fn is_rejected_attach(&self) -> bool {
+        matches!(self.kind, SessionEventKind::AttachRejected { .. })
+    }
+
+    /// The attach, if the event is one.
+    pub fn attach(&self) -> Option<&Attach> {
+        if let SessionEventKind::Attached(attach) = &self.kind { Some(attach) } else { None }
+    }
+
+    /// The end of the session, if the event is that.
+    pub fn end(&self) -> Option<&SessionEnd> {
+        if let SessionEventKind::Ended(end) = &self.kind { Some(end) } else { None }
+    }
+}
+
+impl KnownWatch {
+    /// Describes a watch of the replicated table.
+    pub fn new(path: &ZnodePath, watch: machine::ArmedWatch) -> Self {
+        let fired = watch.fired.map(|event| event.zxid);
+        Self { path: path.clone(), kind: watch.kind, set_at: watch.set_at, fired }
+    }
+}
+
+impl HeapSize for SessionEvent {
+    fn heap_bytes(&self) -> usize {
+        // Enough for the text of any IP address.
+        let address = 2 * ALLOCATION_BYTES;
+        let Some(end) = self.end() else { return address };
+        let paths = end.first_watches.iter().map(|watch| &watch.path).chain(&end.first_ephemerals);
+        let paths = paths.map(|path| size_of::<KnownWatch>() + ALLOCATION_BYTES + path.len());
+        address + size_of::<SessionEnd>() + paths.sum::<usize>()
+    }
+}
+
+impl HeapSize for WatchRequest {
+    fn heap_bytes(&self) -> usize {
+        ALLOCATION_BYTES + self.path.len()
+    }
+}

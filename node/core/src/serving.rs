@@ -1,0 +1,389 @@
+//! Decides whether this member serves clients.
+//!
+//! It serves while it knows a leader, keeps up with the leader's commit index and is not stalled. A
+//! leader change is only a pause for connected clients: they are disconnected after a long time
+//! without service.
+//!
+//! If the operator allows read-only mode, a member without a leader serves reads of its own state
+//! to clients that accept it.
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::watch_channel::error::RecvError;
+use consensus::{Status, Work, watch_channel};
+use proto::limits::{READ_ONLY_MODE_DELAY, STALL_TIMEOUT};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::session::Registry;
+use crate::session::mailbox::CloseReason;
+
+/// Which requests are served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Serving {
+    /// None: no leader is known, or this member lacks committed entries.
+    No,
+    /// Reads only, for clients that accept a read-only session.
+    ReadOnly,
+    /// Reads and writes.
+    ReadWrite,
+}
+
+/// Returns why a member with this status does not serve reads and writes.
+fn obstacle(status: &Status) -> Option<&'static str> {
+    match status {
+        Status { stopped: true, .. } => Some("this member has stopped"),
+        Status { excluded: true, .. } => Some("this member is not part of the ensemble"),
+        Status { outvoted: true, .. } => Some("a majority has another history"),
+        Status { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked"),
+        Status { stall: Some(Work::LogSync), .. } => Some("the disk of the log hangs"),
+        Status { stall: Some(Work::StateWrite), .. } => Some("the disk of the state hangs"),
+        Status { cut_off: true, .. } => Some("calls to the leader fail on a one-way link"),
+        Status { leader: None, .. } => Some("no leader"),
+        Status { lagging: true, .. } => {
+            Some("committed entries have not arrived or not been applied within syncLimit")
+        }
+        Status { recovered: false, .. } => Some("catching up with the leader"),
+        _ => None,
+    }
+}
+
+/// Returns whether a member with this status serves reads and writes.
+fn serves(status: &Status) -> bool {
+    obstacle(status).is_none()
+}
+
+/// Returns whether a member with this status may enter read-only mode if the status lasts. With a
+/// new disk or another history it may not: its tree is no old state of the ensemble.
+fn may_serve_reads(status: &Status) -> bool {
+    let has_had_data = status.cluster_id.is_some() && status.vote_recovered;
+    has_had_data
+        && status.other_history.is_empty()
+        && status.leader.is_none()
+        && !status.stopped
+        && !status.excluded
+}
+
+/// Returns how long clients stay connected without a leader. Each must be able to reach another
+/// member before its session expires, so the shortest session timeout decides.
+fn disconnect_after(shortest_in_use: Option<Duration>, timeout_min: Duration) -> Duration {
+    shortest_in_use.unwrap_or(timeout_min).max(timeout_min) / 3
+}
+
+/// Updates the serving state, and disconnects clients that another member can serve better.
+pub(crate) struct ServingMonitor {
+    /// The client connections.
+    pub(crate) registry: Arc<Registry>,
+    /// The shortest session timeout that the configuration allows.
+    pub(crate) timeout_min: Duration,
+    /// Whether read-only mode is enabled.
+    pub(crate) read_only_mode: bool,
+    /// Publishes the serving state.
+    pub(crate) serving: watch_channel::Sender<Serving>,
+}
+
+impl ServingMonitor {
+    /// Runs until consensus stops. `raft_blocked_for` tells how old the status may be.
+    pub(crate) async fn run(
+        self,
+        status: watch_channel::Receiver<Status>,
+        raft_blocked_for: impl Fn() -> Duration,
+    ) {
+        let (sender, checked) = watch_channel::channel(Status::default());
+        tokio::join!(age_status(status, raft_blocked_for, sender), self.follow(checked));
+    }
+
+    async fn follow(&self, mut status: watch_channel::Receiver<Status>) {
+        let mut since = Instant::now();
+        while self.wait_until_serving(&mut status).await.is_ok() {
+            self.serving.send_replace(Serving::ReadWrite);
+            tracing::info!(after_ms = since.elapsed().as_millis() as u64, "serving clients");
+            let Ok(ended) = status.wait_for(|status| !serves(status)).await.map(|it| it.clone()) else {
+                break;
+            };
+            self.serving.send_replace(Serving::No);
+            since = Instant::now();
+            if ended.lagging || ended.stall.is_some() {
+                tracing::warn!(cause = obstacle(&ended), "not serving clients");
+            } else {
+                tracing::info!(cause = obstacle(&ended), "not serving clients");
+            }
+        }
+        self.serving.send_replace(Serving::No);
+    }
+
+    /// Waits until the member serves. Disconnects clients, or enters read-only mode, if that takes
+    /// too long.
+    async fn wait_until_serving(
+        &self,
+        status: &mut watch_channel::Receiver<Status>,
+    ) -> Result<(), RecvError> {
+        let wait_max = disconnect_after(self.registry.shortest_timeout(), self.timeout_min);
+        let mut disconnect_at = Some(Instant::now() + wait_max);
+        let mut is_read_only = false;
+        loop {
+            let current = status.borrow_and_update().clone();
+            if is_read_only && !may_serve_reads(&current) {
+                is_read_only = false;
+                self.leave_read_only_mode(&current);
+            }
+            if serves(&current) {
+                return Ok(());
+            }
+            // The ensemble has removed this member, or goes on without it, so waiting is useless. A
+            // blocked thread may be a short pause of the whole machine.
+            if current.excluded
+                || current.cut_off
+                || matches!(current.stall, Some(Work::LogSync | Work::StateWrite))
+            {
+                disconnect_at = disconnect_at.map(|_| Instant::now());
+            }
+            let since = current
+                .leaderless_since
+                .filter(|_| self.read_only_mode && !is_read_only && may_serve_reads(&current));
+            let read_only_at = since.map(|since| Instant::from_std(since) + READ_ONLY_MODE_DELAY);
+            tokio::select! {
+                biased;
+                changed = status.changed() => changed?,
+                () = sleep_until_some(read_only_at), if read_only_at.is_some() => {
+                    is_read_only = true;
+                    self.enter_read_only_mode();
+                }
+                () = sleep_until_some(disconnect_at), if disconnect_at.is_some() => {
+                    disconnect_at = None;
+                    // Once is enough: no session can be opened before the member serves again.
+                    let connections = self.registry.close_all_replicated(CloseReason::NoLeader);
+                    if connections > 0 {
+                        let cause = obstacle(&current);
+                        tracing::warn!(connections, ?wait_max, cause, "no service for too long: clients disconnected");
+                    }
+                }
+            }
+        }
+    }
+
+    // In both functions the new state is published before connections are closed. A client that
+    // connects meanwhile must not wait for a leader when read-only mode begins, nor get a read-only
+    // session when it has ended.
+
+    fn enter_read_only_mode(&self) {
+        self.serving.send_replace(Serving::ReadOnly);
+        self.registry.enter_read_only_mode();
+        tracing::warn!(
+            "no leader for too long: entering read-only mode for clients that connect with readOnly"
+        );
+    }
+
+    fn leave_read_only_mode(&self, status: &Status) {
+        self.serving.send_replace(if serves(status) { Serving::ReadWrite } else { Serving::No });
+        self.registry.leave_read_only_mode(if status.stopped {
+            CloseReason::NoLeader
+        } else {
+            CloseReason::LeavingReadOnlyMode
+        });
+        tracing::info!("leaving read-only mode");
+    }
+}
+
+/// Passes the status on, and marks it as stalled while the thread that publishes it is blocked.
+async fn age_status(
+    mut status: watch_channel::Receiver<Status>,
+    raft_blocked_for: impl Fn() -> Duration,
+    checked: watch_channel::Sender<Status>,
+) {
+    loop {
+        let mut current = status.borrow_and_update().clone();
+        let time_left = STALL_TIMEOUT.saturating_sub(raft_blocked_for());
+        if time_left.is_zero() {
+            current.stall.get_or_insert(Work::Raft);
+        }
+        checked.send_if_modified(|known| std::mem::replace(known, current.clone()) != current);
+        tokio::select! {
+            biased;
+            changed = status.changed() => if changed.is_err() { return },
+            () = sleep(time_left.max(STALL_TIMEOUT / 20)) => {}
+        }
+    }
+}
+
+/// Waits until `deadline`. Returns at once if there is none.
+async fn sleep_until_some(deadline: Option<Instant>) {
+    if let Some(deadline) = deadline {
+        sleep_until(deadline).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use consensus::Role;
+    use parking_lot::Mutex;
+    use proto::{ClusterId, MemberId, SessionId};
+
+    use super::*;
+    use crate::session::ReadOnlyConnect;
+    use crate::session::mailbox::Mailbox;
+
+    const MIN: Duration = Duration::from_secs(9);
+    const MARGIN: Duration = Duration::from_millis(2);
+
+    fn status(has_leader: bool) -> Status {
+        let leader = has_leader.then_some(MemberId::new(1));
+        let leaderless_since = (!has_leader).then(|| Instant::now().into_std());
+        Status {
+            recovered: true,
+            vote_recovered: true,
+            cluster_id: ClusterId::new(7),
+            leader,
+            leaderless_since,
+            role: Role::Follower,
+            ..Status::default()
+        }
+    }
+
+    /// A serving member whose consensus status the test sets.
+    struct Fixture {
+        registry: Arc<Registry>,
+        status: watch_channel::Sender<Status>,
+        serving: watch_channel::Receiver<Serving>,
+        raft_blocked_for: Arc<Mutex<Duration>>,
+    }
+
+    impl Fixture {
+        async fn new(read_only_mode: bool) -> Self {
+            let registry = Arc::new(Registry::new(MemberId::new(1), 1));
+            let (status_sender, status) = watch_channel::channel(status(true));
+            let (serving_sender, serving) = watch_channel::channel(Serving::No);
+            let monitor = ServingMonitor {
+                registry: registry.clone(),
+                timeout_min: MIN,
+                read_only_mode,
+                serving: serving_sender,
+            };
+            let raft_blocked_for = Arc::<Mutex<Duration>>::default();
+            let blocked_for = raft_blocked_for.clone();
+            tokio::spawn(monitor.run(status, move || *blocked_for.lock()));
+            let fixture = Self { registry, status: status_sender, serving, raft_blocked_for };
+            fixture.expect_after(MARGIN, Serving::ReadWrite).await;
+            fixture
+        }
+
+        async fn expect_after(&self, time: Duration, serving: Serving) {
+            sleep(time).await;
+            assert_eq!(*self.serving.borrow(), serving);
+        }
+    }
+
+    fn close_reason(mailbox: &Mailbox) -> Option<CloseReason> {
+        mailbox.take(&mut VecDeque::new())
+    }
+
+    #[test]
+    fn a_member_serves_when_it_has_recovered_and_knows_a_leader() {
+        assert!(serves(&status(true)));
+        assert!(!serves(&status(false)));
+        assert!(!serves(&Status { recovered: false, ..status(true) }));
+        assert!(!serves(&Status { stopped: true, ..status(true) }));
+        assert!(!serves(&Status { excluded: true, ..status(true) }));
+    }
+
+    #[test]
+    fn member_that_never_had_the_data_serves_no_reads() {
+        assert!(may_serve_reads(&status(false)));
+        assert!(!may_serve_reads(&Status { cluster_id: None, ..status(false) }));
+        assert!(!may_serve_reads(&Status { vote_recovered: false, ..status(false) }));
+    }
+
+    #[test]
+    fn clients_are_held_for_a_third_of_the_shortest_timeout() {
+        assert_eq!(disconnect_after(None, MIN), MIN / 3);
+        assert_eq!(disconnect_after(Some(2 * MIN), MIN), 2 * MIN / 3);
+        assert_eq!(disconnect_after(Some(MIN / 2), MIN), MIN / 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_are_disconnected_only_after_a_long_election() {
+        let fixture = Fixture::new(false).await;
+        let mailbox = Arc::new(Mailbox::default());
+        let _slot = fixture.registry.add_connection(mailbox.clone(), true);
+        fixture.status.send_replace(status(false));
+        fixture.expect_after(MIN / 3 - MARGIN, Serving::No).await;
+        fixture.status.send_replace(status(true));
+        fixture.expect_after(MIN, Serving::ReadWrite).await;
+        assert_eq!(close_reason(&mailbox), None);
+
+        fixture.status.send_replace(status(false));
+        fixture.expect_after(MIN / 3 + MARGIN, Serving::No).await;
+        assert_eq!(close_reason(&mailbox), Some(CloseReason::NoLeader));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn read_only_mode_lasts_until_a_leader_is_found() {
+        let fixture = Fixture::new(true).await;
+        let [read_write_client, read_only_client, reader] = [(); 3].map(|()| Arc::new(Mailbox::default()));
+        let _read_write_slot = fixture.registry.add_connection(read_write_client.clone(), false);
+        let _read_only_slot = fixture.registry.add_connection(read_only_client.clone(), true);
+        fixture.status.send_replace(status(false));
+        fixture.expect_after(READ_ONLY_MODE_DELAY - MARGIN, Serving::No).await;
+        assert_eq!(close_reason(&read_only_client), None);
+        fixture.expect_after(2 * MARGIN, Serving::ReadOnly).await;
+        assert_eq!(
+            (close_reason(&read_only_client), close_reason(&read_write_client)),
+            (Some(CloseReason::EnteringReadOnlyMode), None)
+        );
+        let slot = fixture.registry.add_connection(reader.clone(), true);
+        let entered = fixture.registry.open_read_only(slot.id(), SessionId::NONE, &[], 4_000);
+        assert!(matches!(entered, ReadOnlyConnect::Opened(_)), "{entered:?}");
+
+        fixture.expect_after(MIN, Serving::ReadOnly).await;
+        assert_eq!(
+            (close_reason(&read_write_client), close_reason(&reader)),
+            (Some(CloseReason::NoLeader), None)
+        );
+        // A leader is known, but entries acknowledged before the restart are not applied yet.
+        fixture.status.send_replace(Status { recovered: false, ..status(true) });
+        fixture.expect_after(MARGIN, Serving::No).await;
+        assert_eq!(close_reason(&reader), Some(CloseReason::LeavingReadOnlyMode));
+        fixture.status.send_replace(status(true));
+        fixture.expect_after(MARGIN, Serving::ReadWrite).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn removed_member_disconnects_its_clients_at_once() {
+        let fixture = Fixture::new(true).await;
+        let mailbox = Arc::new(Mailbox::default());
+        let _slot = fixture.registry.add_connection(mailbox.clone(), true);
+        fixture.status.send_replace(Status { excluded: true, ..status(false) });
+        fixture.expect_after(MARGIN, Serving::No).await;
+        assert_eq!(close_reason(&mailbox), Some(CloseReason::NoLeader));
+        fixture.expect_after(READ_ONLY_MODE_DELAY + MARGIN, Serving::No).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn status_of_a_blocked_thread_ends_the_service() {
+        let fixture = Fixture::new(false).await;
+        *fixture.raft_blocked_for.lock() = STALL_TIMEOUT;
+        fixture.expect_after(STALL_TIMEOUT, Serving::No).await;
+        *fixture.raft_blocked_for.lock() = Duration::ZERO;
+        fixture.expect_after(STALL_TIMEOUT / 10, Serving::ReadWrite).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn member_with_a_hung_disk_disconnects_its_clients_at_once() {
+        let fixture = Fixture::new(false).await;
+        let mailbox = Arc::new(Mailbox::default());
+        let _slot = fixture.registry.add_connection(mailbox.clone(), true);
+        fixture.status.send_replace(Status { stall: Some(Work::LogSync), ..status(true) });
+        fixture.expect_after(MARGIN, Serving::No).await;
+        assert_eq!(close_reason(&mailbox), Some(CloseReason::NoLeader));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stopped_member_serves_no_reads() {
+        let fixture = Fixture::new(true).await;
+        fixture.status.send_replace(status(false));
+        fixture.expect_after(READ_ONLY_MODE_DELAY + MARGIN, Serving::ReadOnly).await;
+        fixture.status.send_replace(Status { stopped: true, ..status(false) });
+        fixture.expect_after(MIN, Serving::No).await;
+    }
+}

@@ -1,0 +1,62 @@
+//! Names the reasons for which the server closes a mailbox, and with it the connection.
+
+/// Why the server closes a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CloseReason {
+    /// The client closed its session.
+    #[error("client closed the session")]
+    ClosedByClient,
+    /// The leader received no touch for the session within its timeout.
+    #[error("session expired")]
+    SessionExpired,
+    /// The session was attached to another connection.
+    #[error("session moved to another connection")]
+    SessionMoved,
+    /// The client's credentials were rejected.
+    #[error("authentication failed: credentials were rejected")]
+    AuthFailed,
+    /// The client sent an unknown operation, or one that ZooKeeper reserves for servers.
+    #[error("client sent an operation that is unknown or reserved for servers")]
+    Forbidden,
+    /// The client expects to talk to another ensemble.
+    #[error("client expects another ensemble")]
+    WrongEnsemble,
+    /// The client sent a request before it authenticated.
+    #[error("client must authenticate before it sends requests")]
+    AuthRequired,
+    /// The client does not read, and its mailbox is full.
+    #[error("client reads too slowly: its outgoing queue is full")]
+    SlowReader,
+    /// The client holds memory that others need, and makes no progress.
+    #[error("client has stopped reading, or stopped within a request, and others need its memory")]
+    Stalled,
+    /// The client needs its missed events while a snapshot replaces the history.
+    #[error("a snapshot is being installed, so missed events cannot be sent now")]
+    NoHistory,
+    /// The client reconnected with more watches than the memory limit allows.
+    #[error(
+        "memory limit for watches exceeded: the client's watches cannot be restored. Raise `corral.memoryMaxMiB`"
+    )]
+    WatchLimit,
+    /// The reply to a multiRead would exceed its limit.
+    #[error("the reply to a multiRead would exceed 32 MiB: the client must read fewer znodes at once")]
+    ReplyTooLarge,
+    /// The member was without a leader for too long.
+    #[error("member has had no leader for too long")]
+    NoLeader,
+    /// The member enters read-only mode, and the client accepts a read-only session.
+    #[error("member enters read-only mode")]
+    EnteringReadOnlyMode,
+    /// The member leaves read-only mode, which ends all read-only sessions.
+    #[error("member leaves read-only mode")]
+    LeavingReadOnlyMode,
+    /// A snapshot hides the outcome of a write of this connection.
+    #[error("a snapshot was installed, and the outcome of a write in flight is unknown")]
+    SnapshotInstalled,
+    /// The process shuts down.
+    #[error("member is shutting down")]
+    Shutdown,
+    /// An operator drains the member.
+    #[error("an operator has drained the member")]
+    Drained,
+}

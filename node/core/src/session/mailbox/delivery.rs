@@ -1,0 +1,135 @@
+//! Defines what a mailbox carries to its connection.
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use machine::WatchKind;
+use proto::request::{Read, SetWatches};
+use proto::{Attachment, Code, Event, Reply, Seq, SessionId, Text, Xid, Zxid};
+
+use crate::session::event_block::Events;
+
+/// A message to the client, or a notice to the connection's own task.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Delivery {
+    /// The session was opened or attached.
+    Connected(ConnectResponse),
+    /// The connect request named a session that does not exist, or a wrong password.
+    ConnectRejected,
+    /// Watch events. All connections that receive an event share its frame.
+    Events(Events),
+    /// The events that a client missed. They are encoded only when they are sent, because many
+    /// clients may have missed many events at the same time.
+    MissedEvents(VecDeque<Event>),
+    /// The reply to a request that this member answered without the log.
+    Reply {
+        /// The client's number of the request.
+        xid: Xid,
+        /// The last zxid of the state that the reply shows.
+        zxid: Zxid,
+        /// The result of the request.
+        result: Result<Reply, Code>,
+    },
+    /// The reply to a write. The request pipeline knows its xid.
+    WriteReply {
+        /// The sequence number of the write in its connection.
+        seq: Seq,
+        /// The last zxid after the write was applied.
+        zxid: Zxid,
+        /// The result of the write.
+        result: Result<Reply, Code>,
+    },
+    /// The reply to the oldest interleaved read. The request pipeline knows its xid.
+    InterleavedReply {
+        /// The last zxid after the write before it.
+        zxid: Zxid,
+        /// The result of the read; `None` if the memory limit has rejected its watch.
+        result: Option<Result<Reply, Code>>,
+    },
+    /// The membership change that the client requested has passed its checks and is in progress.
+    ReconfigStarted,
+    /// Watches that the client set over an earlier connection, and that were replicated only now.
+    LateWatches(Box<SetWatches>),
+    /// A snapshot replaced the replicated state. Earlier writes are applied or rejected, and their
+    /// outcome is unknown.
+    SnapshotInstalled {
+        /// The sequence number of the session's next write.
+        next_seq: Seq,
+    },
+}
+
+impl Delivery {
+    /// Estimates the memory that the delivery takes in the pool for replies. The reply to a write
+    /// still counts as its request.
+    pub(crate) fn estimated_bytes(&self) -> usize {
+        match self {
+            Self::Reply { result: Ok(reply), .. }
+            | Self::InterleavedReply { result: Some(Ok(reply)), .. } => reply.estimated_bytes(),
+            Self::Reply { .. } => size_of::<Self>(),
+            Self::MissedEvents(events) => {
+                events.iter().map(|event| size_of_val(event) + event.path.len()).sum()
+            }
+            _ => 0,
+        }
+    }
+
+    /// Packs missed events into one delivery. Returns `None` if there are none.
+    pub(crate) fn missed_events(events: Vec<Event>) -> Option<Self> {
+        (!events.is_empty()).then(|| Self::MissedEvents(events.into()))
+    }
+}
+
+/// News for the replication of a connection's watches. Replies can wait for it, so it does not
+/// queue behind them.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum WatchNotice {
+    /// An interleaved read has set a new watch, in the state at this zxid.
+    Set(Text, WatchKind, Zxid),
+    /// The watch update with this number was applied.
+    UpdateApplied(u64),
+}
+
+/// Identifies a connection in the watch table. An id is reused when its connection is gone.
+pub(crate) type WatcherId = u32;
+
+/// Interleaved reads, which apply answers right after a write of their connection.
+#[derive(Debug)]
+pub(crate) struct WaitingReads {
+    /// The write that they follow.
+    pub(crate) after: Seq,
+    pub(crate) reads: Vec<Read>,
+    /// The connection's place in the watch table.
+    pub(crate) watcher: WatcherId,
+}
+
+/// The session that a connect request opened or attached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConnectResponse {
+    /// The id of the session.
+    pub session: SessionId,
+    /// The attachment of the session to this connection.
+    pub attachment: Attachment,
+    /// The password of the session.
+    pub password: [u8; machine::command::PASSWORD_BYTES],
+    /// The negotiated session timeout, in milliseconds.
+    pub timeout_ms: u32,
+    /// Whether the session exists on this member only, for reads in read-only mode.
+    pub(crate) read_only: bool,
+}
+
+impl ConnectResponse {
+    /// Returns the negotiated session timeout.
+    pub fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms.into())
+    }
+
+    /// Describes a replicated session that was just opened or attached.
+    pub(crate) const fn for_session(session: &machine::Session) -> Self {
+        Self {
+            session: session.id,
+            attachment: session.attachment,
+            password: session.password,
+            timeout_ms: session.timeout_ms,
+            read_only: false,
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Names what hangs on this member, by the age of its unfinished work.
+//!
+//! The log, `corral status` and the metrics show the same list. It is made on the threads of the
+//! clients, so it is also right while Raft is blocked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::Work;
+use proto::MemberId;
+use proto::limits::OVERDUE_AFTER;
+use serde::{Deserialize, Serialize};
+
+use crate::context::ServerContext;
+use crate::log_output;
+use crate::metrics::{Sample, Value};
+
+/// How often the list is checked for the log.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A kind of work that can hang, in the order in which one causes the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum WorkKind {
+    LogSync,
+    StateWrite,
+    RaftThread,
+    /// A call to a member whose own calls arrive.
+    OneWayLink(MemberId),
+    AuditWrite,
+    LogOutput,
+    TicketCheck,
+    ClientWrite,
+}
+
+impl WorkKind {
+    /// The key in the metric.
+    fn key(self) -> &'static str {
+        match self {
+            Self::LogSync => "log_sync",
+            Self::StateWrite => "state_write",
+            Self::RaftThread => "raft_thread",
+            Self::OneWayLink(_) => "one_way_link",
+            Self::AuditWrite => "audit_write",
+            Self::LogOutput => "log_output",
+            Self::TicketCheck => "ticket_check",
+            Self::ClientWrite => "client_write",
+        }
+    }
+
+    /// The work, as the subject of a sentence.
+    pub fn subject(self) -> String {
+        match self {
+            Self::LogSync => Work::LogSync.to_string(),
+            Self::StateWrite => Work::StateWrite.to_string(),
+            Self::RaftThread => Work::Raft.to_string(),
+            Self::OneWayLink(member) => format!("a call on the one-way link to member {member}"),
+            Self::AuditWrite => "a write to the audit log's disk".to_owned(),
+            Self::LogOutput => "a write of the log output".to_owned(),
+            Self::TicketCheck => "the check of a Kerberos ticket".to_owned(),
+            Self::ClientWrite => "a client's write".to_owned(),
+        }
+    }
+}
+
+/// The age of the oldest unfinished work of each kind.
+fn unfinished(context: &ServerContext) -> Vec<(WorkKind, Duration)> {
+    let work = context.consensus.unfinished_work();
+    let links = context.consensus.one_way_links().into_iter();
+    let mut ages = Vec::from_iter(links.map(|(member, age)| (WorkKind::OneWayLink(member), age)));
+    ages.extend([
+        (WorkKind::LogSync, work.log_sync),
+        (WorkKind::StateWrite, work.state_write),
+        (WorkKind::RaftThread, work.raft_thread),
+        (WorkKind::AuditWrite, context.audit.as_ref().map_or(Duration::ZERO, |audit| audit.unfinished_for())),
+        (WorkKind::LogOutput, log_output::blocked_for()),
+        (WorkKind::ClientWrite, work.client_write),
+    ]);
+    ages.extend(context.ticket_checker.as_ref().map(|it| (WorkKind::TicketCheck, it.failing_for())));
+    ages.sort_unstable();
+    ages
+}
+
+/// The work that has been unfinished for too long, causes first.
+pub fn overdue(context: &ServerContext) -> Vec<(WorkKind, Duration)> {
+    unfinished(context).into_iter().filter(|(_, age)| *age >= OVERDUE_AFTER).collect()
+}
+
+/// The metrics.
+pub fn samples(context: &ServerContext) -> Vec<Sample> {
+    let mut ages = BTreeMap::from([(WorkKind::OneWayLink(context.config.member).key(), 0)]);
+    for (kind, age) in unfinished(context) {
+        let oldest = ages.entry(kind.key()).or_default();
+        *oldest = i64::try_from(age.as_millis()).unwrap_or(i64::MAX).max(*oldest);
+    }
+    vec![
+        Sample {
+            name: "corral_unfinished_work_ms",
+            help: "Age of the oldest unfinished work of a kind in milliseconds, 0 if there is none",
+            value: Value::KeyedLevel(ages.into_iter().map(|(key, age)| (key.to_owned(), age)).collect()),
+        },
+        Sample {
+            name: "corral_log_lines_dropped",
+            help: "Log lines that were dropped because standard error was blocked",
+            value: Value::Count(log_output::dropped_lines()),
+        },
+    ]
+}
+
+/// Logs when work becomes overdue, and when it has ended. Runs until it is cancelled.
+pub async fn log_changes(context: Arc<ServerContext>) {
+    let limiter = consensus::LogLimiter::default();
+    let mut reported = BTreeSet::new();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let overdue = overdue(&context);
+        reported.retain(|kind: &WorkKind| {
+            let is_overdue = overdue.iter().any(|(other, _)| other == kind);
+            if !is_overdue {
+                tracing::info!(work = kind.subject(), "overdue work has ended");
+            }
+            is_overdue
+        });
+        for (kind, age) in overdue {
+            if limiter.allows(&kind.key()) {
+                reported.insert(kind);
+                tracing::warn!(
+                    work = kind.subject(),
+                    age_ms = age.as_millis() as u64,
+                    "work is overdue; it hangs or is very slow"
+                );
+            }
+        }
+    }
+}

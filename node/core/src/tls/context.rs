@@ -1,0 +1,96 @@
+//! Builds both sides of TLS from the present content of the stores.
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use node_config::{ClientAuth, TlsConfig};
+use openssl::x509::X509;
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::SingleCertAndKey;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, ServerConfig};
+
+use super::acceptor::Acceptor;
+use super::expiry::Expiry;
+use super::key_store::{self, Identity};
+use super::revocation::RevocationLists;
+use super::trust::TrustStore;
+use super::verifier::Verifier;
+use super::{CertificateNames, Connector};
+
+/// The certificates of one port at one time.
+pub(super) struct TlsContext {
+    pub(super) acceptor: Acceptor,
+    /// `None` if the port asks for no certificates, and so has no use for a trust store.
+    pub(super) connector: Option<Connector>,
+    pub(super) expiry: Expiry,
+    /// The member's own certificate, followed by its issuers.
+    pub(super) chain: Vec<X509>,
+}
+
+impl TlsContext {
+    /// Reads the stores and the revocation lists.
+    ///
+    /// # Errors
+    /// An unreadable file, or protocols and cipher suites that exclude each other.
+    pub(super) fn load(config: &TlsConfig) -> anyhow::Result<Self> {
+        let provider = Arc::new(crypto_provider(config)?);
+        let versions = [config.tls12.then_some(&TLS12), config.tls13.then_some(&TLS13)];
+        let versions: Vec<_> = versions.into_iter().flatten().collect();
+        let server = ServerConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&versions)
+            .context("no cipher suite is left for the TLS protocols that are enabled")?;
+        let client = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions)?;
+
+        let lists = RevocationLists::load(&config.revocation_lists)?;
+        let Identity { chain, certified_key } = key_store::identity(&config.key_store)?;
+        let expiry = Expiry::of(&chain, &lists);
+        let verifier = match config.trust_store.as_ref().filter(|_| config.client_auth != ClientAuth::None) {
+            Some(store) => Some(Verifier::new(
+                TrustStore::new(key_store::certificates(store)?, lists)?,
+                config.client_auth,
+            )),
+            None => None,
+        };
+        let server = match verifier.clone() {
+            Some(verifier) => server.with_client_cert_verifier(verifier),
+            None => server.with_no_client_auth(),
+        };
+        let mut server = server.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified_key.clone())));
+        // No session resumption: every connection verifies the client's certificate again, which
+        // may have expired. Connections live long, so this costs little.
+        server.session_storage = Arc::new(NoServerSessionStorage {});
+        server.send_tls13_tickets = 0;
+        let connector =
+            verifier.clone().map(|verifier| Connector::new(client, verifier, Some(certified_key)));
+        Ok(Self { acceptor: Acceptor { tls: Arc::new(server).into(), verifier }, connector, expiry, chain })
+    }
+
+    /// The trust store, if the port asks for certificates.
+    pub(super) fn trust(&self) -> Option<&TrustStore> {
+        self.acceptor.verifier.as_ref().map(|verifier| &verifier.trust)
+    }
+
+    /// The names in the member's own certificate.
+    pub(super) fn names(&self) -> CertificateNames {
+        CertificateNames::of(&self.chain, self.trust())
+    }
+}
+
+/// The enabled algorithms. For TLS 1.3, rustls prefixes the names of cipher suites with `TLS13_`,
+/// Java with `TLS_`.
+fn crypto_provider(config: &TlsConfig) -> anyhow::Result<CryptoProvider> {
+    let mut provider = ring::default_provider();
+    if !config.cipher_suites.is_empty() {
+        let java_name = |suite: &rustls::SupportedCipherSuite| {
+            let name = suite.suite().as_str().unwrap_or_default();
+            name.strip_prefix("TLS13_").map_or_else(|| name.to_owned(), |rest| format!("TLS_{rest}"))
+        };
+        provider.cipher_suites.retain(|suite| config.cipher_suites.contains(&java_name(suite)));
+        if provider.cipher_suites.is_empty() {
+            let known: Vec<_> = ring::ALL_CIPHER_SUITES.iter().map(java_name).collect();
+            bail!("`ciphersuites` contains no supported cipher suite; supported are {}", known.join(", "));
+        }
+    }
+    Ok(provider)
+}

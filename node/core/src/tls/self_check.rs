@@ -1,0 +1,79 @@
+//! Checks the member's own certificates as the other side of a connection would.
+//!
+//! Open connections hide a bad certificate until the next restart, and by then all members may have
+//! loaded one.
+use consensus::HostNames as _;
+use rustls::CertificateError;
+use rustls_pki_types::UnixTime;
+
+use super::context::TlsContext;
+use super::trust::{Purpose, check_dates, check_purpose, explain};
+
+/// Who verifies the certificate of a port.
+#[derive(Clone, Debug)]
+pub enum Audience {
+    /// Clients or operators. The member knows neither their trust stores nor the names that they
+    /// use.
+    Clients,
+    /// The other members, whose trust stores should equal this member's.
+    Members {
+        /// The host in the member's own server line, if the others check it.
+        host: Option<String>,
+    },
+}
+
+/// A reason why handshakes would fail.
+#[derive(Debug)]
+pub(super) struct Defect {
+    pub(super) check: Check,
+    pub(super) reason: String,
+}
+
+/// The checks, by which the defects of two sets of files are compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Check {
+    Dates,
+    Purpose(Purpose),
+    Chain,
+    Name,
+    Lists,
+}
+
+/// The defects of the files at this time.
+pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) -> Vec<Defect> {
+    let (own, trust) = (&context.chain[0], context.trust());
+    let rejected = |result: Result<(), CertificateError>| {
+        result.err().map(|error| format!("the own certificate would be rejected: {}", explain(&error)))
+    };
+    // A certificate in the trust store needs no purpose.
+    let is_anchor = trust.is_some_and(|trust| trust.anchors.contains(own));
+    let purpose =
+        |purpose| (Check::Purpose(purpose), rejected(check_purpose(own, purpose)).filter(|_| !is_anchor));
+    let mut results = vec![(Check::Dates, rejected(check_dates(own, now))), purpose(Purpose::Server)];
+    if let Some(trust) = trust {
+        let authorities: Vec<_> = trust.anchors.iter().chain(&context.chain[1..]).collect();
+        results.push((Check::Lists, trust.lists.mismatch(&authorities)));
+    }
+    if let Audience::Members { host } = audience {
+        let names = context.names();
+        let unnamed = host.as_ref().filter(|host| !names.contains(host));
+        results.extend([
+            purpose(Purpose::Client),
+            (Check::Chain, trust.and_then(|trust| rejected(trust.validate(&context.chain, None, now)))),
+            (Check::Name, unnamed.map(|host| format!("the own certificate names {names}, not {host}"))),
+        ]);
+    }
+    results.into_iter().filter_map(|(check, reason)| Some(Defect { check, reason: reason? })).collect()
+}
+
+/// A change that breaks some callers unless they have been prepared for it.
+pub(super) fn risky_change(old: &TlsContext, new: &TlsContext) -> Option<String> {
+    if let Some(names) = old.names().missing_in(&new.names()) {
+        return Some(format!("it no longer names {names}"));
+    }
+    let is_trusted =
+        |context: &TlsContext| context.trust().is_some_and(|trust| trust.path(&context.chain).is_ok());
+    let has_other_issuer = old.chain[0].issuer_name_hash() != new.chain[0].issuer_name_hash();
+    (old.chain != new.chain && !is_trusted(new) && (is_trusted(old) || has_other_issuer))
+        .then(|| "it has another issuer than before, or the key store lacks an intermediate".to_owned())
+}

@@ -1,0 +1,417 @@
+//! Registers watches, and sends events to the connections that watch a changed path.
+mod memory_limit;
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use machine::{
+    AclCheckCache, Change, ChangeKind, DeliveredEvents, EventId, Identities, Machine, WatchKind, is_readable,
+};
+use parking_lot::Mutex;
+use proto::limits::{CLIENT_WATCHES_DIVISOR, SENT_EVENTS_DIVISOR};
+use proto::request::{SetWatches, WatcherType};
+use proto::{Acl, ArcSlice, EventKind, Id, Permissions, SessionId, Text, Zxid, jute};
+
+use super::kinds::kinds_of;
+use super::replicate::watch_lists;
+use super::sent_events::{SentEvents, SentEventsMemory};
+use super::table::{Kind, Side, Table};
+use crate::budget::Pool;
+use crate::metrics::{CatchUpCause, Metrics};
+use crate::recorder::Recorder;
+use crate::recorder::connections::{NoticeKind, path_hash};
+use crate::session::event_block::EventBlocks;
+use crate::session::mailbox::{Delivery, Mailbox, WatchNotice, WatcherId};
+
+/// Watches that are removed under one lock when a connection closes. A client with a million
+/// watches must not delay the apply of writes.
+const PATHS_REMOVED_PER_LOCK: usize = 1_024;
+
+/// All watches of this member's clients.
+#[derive(Debug, Default)]
+pub struct WatchManager {
+    state: Mutex<State>,
+    /// The memory limit for them, in bytes.
+    bytes_max: Option<u64>,
+    metrics: Arc<Metrics>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    table: Table,
+    blocks: EventBlocks,
+    watchers: Vec<Option<WatcherState>>,
+    free_ids: Vec<WatcherId>,
+    sent_memory: SentEventsMemory,
+    /// When the memory limit last rejected a watch.
+    rejected_at: Option<tokio::time::Instant>,
+    /// The number of the present trigger. A watcher that carries it has received the event.
+    trigger_number: u64,
+    recorder: Arc<Recorder>,
+}
+
+/// Cached permission checks of one transaction: for each watcher, or for all of them.
+type PermissionCache = AclCheckCache<Option<WatcherId>>;
+
+/// A connection that watches: its mailbox, and the identities that decide which events it may
+/// receive.
+#[derive(Debug)]
+struct WatcherState {
+    session: SessionId,
+    mailbox: Arc<Mailbox>,
+    address: Text,
+    identities: Arc<[Id]>,
+    last_trigger: u64,
+    sent: SentEvents,
+}
+
+/// A connection's place in the watch table. Its watches are removed when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Watcher {
+    manager: Arc<WatchManager>,
+    id: WatcherId,
+}
+
+impl WatchManager {
+    /// Creates an empty table. Its memory limit is a fixed share of the limit for the replicated
+    /// state.
+    pub fn new(
+        state_bytes_max: Option<u64>,
+        events: Arc<Pool>,
+        metrics: Arc<Metrics>,
+        recorder: Arc<Recorder>,
+    ) -> Self {
+        let bytes_max = state_bytes_max.map(|max| max / CLIENT_WATCHES_DIVISOR);
+        let sent_memory =
+            SentEventsMemory { bytes: 0, bytes_max: bytes_max.unwrap_or(u64::MAX) / SENT_EVENTS_DIVISOR };
+        let blocks = EventBlocks::new(events);
+        Self {
+            state: Mutex::new(State { blocks, sent_memory, recorder, ..State::default() }),
+            bytes_max,
+            metrics,
+        }
+    }
+
+    /// Adds a connection to the table.
+    pub(crate) fn add_watcher(
+        self: &Arc<Self>,
+        session: SessionId,
+        mailbox: Arc<Mailbox>,
+        address: Text,
+        identities: Arc<[Id]>,
+    ) -> Watcher {
+        let watcher = Some(WatcherState {
+            session,
+            mailbox,
+            address,
+            identities,
+            last_trigger: 0,
+            sent: SentEvents::default(),
+        });
+        let mut state = self.state.lock();
+        let id = match state.free_ids.pop() {
+            Some(id) => {
+                state.watchers[id as usize] = watcher;
+                id
+            }
+            None => {
+                state.watchers.push(watcher);
+                // A process cannot have as many connections as a `u32` can count.
+                u32::try_from(state.watchers.len() - 1).unwrap_or(u32::MAX)
+            }
+        };
+        Watcher { manager: self.clone(), id }
+    }
+
+    /// Sends the events of these changes to all watchers, in order. The caller holds the write lock
+    /// on the replica, and has not delivered the reply to the write yet.
+    pub fn trigger(&self, zxid: Zxid, changes: &[Change]) {
+        if changes.is_empty() {
+            return;
+        }
+        let mut state = self.state.lock();
+        if state.table.len() == 0 {
+            return;
+        }
+        let (mut all, mut acl_checks) = (0, AclCheckCache::default());
+        for (ordinal, change) in (0..).zip(changes) {
+            let [own, children] = state.trigger_change(zxid, ordinal, change, &mut acl_checks);
+            all += own + children;
+            self.count_fired(change.kind, own, children);
+        }
+        self.metrics.watches.events_fired.inc_by(all);
+    }
+
+    /// Sets the watch of an interleaved read at `zxid`, and tells its connection. Returns `false`
+    /// if the memory limit rejects it. The caller holds the write lock on the replica.
+    pub(crate) fn set_in_apply(
+        &self,
+        id: WatcherId,
+        mailbox: &Mailbox,
+        path: &Text,
+        kind: WatchKind,
+        zxid: Zxid,
+    ) -> bool {
+        let mut state = self.state.lock();
+        // The connection may have ended, and another one may have its id.
+        let watcher = state.watchers[id as usize].as_ref();
+        if !watcher.is_some_and(|watcher| std::ptr::eq(&raw const *watcher.mailbox, mailbox))
+            || !self.admit(&mut state, id, path, kind)
+        {
+            return false;
+        }
+        self.metrics.watches.armed_of(kind).inc();
+        if state.table.add(id, path, kind.into()) {
+            mailbox.notify(WatchNotice::Set(path.clone(), kind, zxid));
+        }
+        true
+    }
+
+    /// Records the number of events of one change. As in ZooKeeper, a change without events is not
+    /// recorded.
+    fn count_fired(&self, kind: ChangeKind, own: u64, children: u64) {
+        let summaries = &self.metrics.summaries;
+        if own > 0 {
+            match kind {
+                ChangeKind::Created => summaries.node_created_watch_count.record(own),
+                ChangeKind::Deleted => summaries.node_deleted_watch_count.record(own),
+                ChangeKind::DataChanged => summaries.node_changed_watch_count.record(own),
+            }
+        }
+        if children > 0 {
+            summaries.node_children_watch_count.record(children);
+        }
+    }
+
+    /// Sends the events that a snapshot skipped, and keeps the watches that they did not trigger.
+    /// The caller holds the write lock on the replica.
+    pub(crate) fn snapshot_installed(&self, old: &Machine, new: &Machine) {
+        let mut state = self.state.lock();
+        let State { table, watchers, sent_memory, recorder, .. } = &mut *state;
+        for (id, watcher) in (0..).zip(watchers.iter_mut()) {
+            let Some(watcher) = watcher else { continue };
+            let watches_before = watches_of(table, id, old);
+            let identities = Identities { address: &watcher.address, authenticated: &watcher.identities };
+            let caught_up = new.catch_up(&watches_before, identities, &mut DeliveredEvents::default());
+            for (kind, paths) in watch_lists(&watches_before) {
+                for path in paths {
+                    table.remove(id, path, kind.into());
+                }
+            }
+            for (kind, paths) in watch_lists(&caught_up.waiting) {
+                for path in paths {
+                    table.add(id, path, kind.into());
+                }
+            }
+            self.metrics.watches.replayed(CatchUpCause::Snapshot).inc_by(caught_up.events.len() as u64);
+            self.metrics.watches.incomplete_catch_ups.inc_by(u64::from(!caught_up.is_complete));
+            if !caught_up.is_complete {
+                let (since, until) = (old.last_zxid(), new.last_zxid());
+                recorder.notice(watcher.session, NoticeKind::IncompleteCatchUp { since, until });
+            }
+            watcher.sent.record(&caught_up.first_ids, sent_memory);
+            if let Some(delivery) = Delivery::missed_events(caught_up.events) {
+                watcher.mailbox.push(delivery);
+            }
+        }
+    }
+
+    /// Returns the number of entries in both tables, which is ZooKeeper's `zk_watch_count`.
+    pub fn len(&self) -> usize {
+        self.state.lock().table.len()
+    }
+}
+
+impl State {
+    /// Triggers the watches of one change, as `docs/protocol.md`, "Transactions and events" defines
+    /// it. Returns the number of events for the znode itself and for its parent's children.
+    fn trigger_change(
+        &mut self,
+        zxid: Zxid,
+        ordinal: u32,
+        change: &Change,
+        acl_checks: &mut PermissionCache,
+    ) -> [u64; 2] {
+        let path = &change.path;
+        let event = EventId { zxid, ordinal, kind: change.kind.event() };
+        self.trigger_number += 1;
+        let mut sent = self.notify(event, Side::Data, path, &change.acl, acl_checks);
+        if change.kind == ChangeKind::Deleted {
+            // The trigger number stays the same: a watcher receives the deletion only once. Its
+            // one-shot child watch is removed all the same.
+            sent += self.notify(event, Side::Child, path, &change.acl, acl_checks);
+        }
+        if change.kind == ChangeKind::DataChanged {
+            return [sent, 0];
+        }
+        let Some(parent) = path.parent() else { return [sent, 0] };
+        self.trigger_number += 1;
+        let event = EventId { kind: EventKind::ChildrenChanged, ..event };
+        [sent, self.notify(event, Side::Child, parent, &change.parent_acl, acl_checks)]
+    }
+
+    fn notify(
+        &mut self,
+        event: EventId,
+        side: Side,
+        path: &str,
+        acl: &ArcSlice<Acl>,
+        acl_checks: &mut PermissionCache,
+    ) -> u64 {
+        let Self { table, blocks, watchers, sent_memory, trigger_number, recorder, .. } = self;
+        let EventId { zxid, kind, .. } = event;
+        // Encoded when the first watcher is found, and shared by all.
+        let mut frame = None;
+        // Most znodes are readable by all clients, and then no identity is checked.
+        let open = acl_checks.get_or_check(acl, None, || is_readable(acl));
+        let mut sent = 0;
+        table.trigger(side, path, |id| {
+            let Some(Some(watcher)) = watchers.get_mut(id as usize) else { return };
+            if watcher.last_trigger == *trigger_number {
+                return;
+            }
+            watcher.last_trigger = *trigger_number;
+            let identities = Identities { address: &watcher.address, authenticated: &watcher.identities };
+            if open
+                || acl_checks
+                    .get_or_check(acl, Some(id), || machine::permits(acl, identities, Permissions::READ))
+            {
+                let frame = frame.get_or_insert_with(|| blocks.store(encode_event(zxid, kind, path)));
+                watcher.mailbox.push_event(frame);
+                watcher.sent.record(&[event], sent_memory);
+                sent += 1;
+            } else {
+                recorder.notice(watcher.session, NoticeKind::Withheld { zxid, path_hash: path_hash(path) });
+            }
+        });
+        sent
+    }
+}
+
+fn encode_event(zxid: Zxid, kind: EventKind, path: &str) -> bytes::Bytes {
+    let mut out = BytesMut::with_capacity(jute::reply::EVENT_BYTES + path.len());
+    jute::reply::write_event(&mut out, Some(zxid), kind, path);
+    out.freeze()
+}
+
+/// Lists the watches of one connection, as its client would list them after a reconnect.
+fn watches_of(table: &Table, id: WatcherId, machine: &Machine) -> SetWatches {
+    let mut watches = SetWatches { relative_zxid: machine.last_zxid(), ..SetWatches::default() };
+    for (path, kind) in table.watches_of(id) {
+        let list = match kind {
+            // A data watch that has not been triggered waits for a change of the znode, or for its
+            // creation.
+            Kind::Data if machine.contains(path) => &mut watches.data,
+            Kind::Data => &mut watches.exist,
+            Kind::Child => &mut watches.child,
+            Kind::Persistent => &mut watches.persistent,
+            Kind::Recursive => &mut watches.recursive,
+        };
+        list.push(Text::from(path));
+    }
+    watches
+}
+
+impl Watcher {
+    /// Returns the id for [`WatchManager::set_in_apply`].
+    pub(crate) const fn id(&self) -> WatcherId {
+        self.id
+    }
+
+    /// Registers watches, and leaves only the new ones in `watches`. Returns whether the memory
+    /// limit allows more. The caller has held the read lock on the replica since it read the
+    /// watched znodes.
+    pub(crate) fn register(&self, watches: &mut Vec<(Text, WatchKind)>) -> bool {
+        for kind in WatchKind::ALL {
+            let count = watches.iter().filter(|(_, watch_kind)| *watch_kind == kind).count();
+            if count > 0 {
+                self.manager.metrics.watches.armed_of(kind).inc_by(count as u64);
+            }
+        }
+        let mut state = self.manager.state.lock();
+        watches.retain(|(path, kind)| state.table.add(self.id, path, (*kind).into()));
+        self.manager.has_room(&state, self.id)
+    }
+
+    /// Registers the watches that a reconnected client still has. Calls `new` for each one that was
+    /// not registered.
+    pub(crate) fn register_all(&self, waiting: &SetWatches, mut new: impl FnMut(&str, WatchKind)) {
+        let mut state = self.manager.state.lock();
+        for (kind, paths) in watch_lists(waiting) {
+            for path in paths {
+                if state.table.add(self.id, path, kind.into()) {
+                    new(path, kind);
+                }
+            }
+        }
+    }
+
+    /// Returns which of the requested kinds of watch this connection has on exactly this path.
+    /// Removes them if `remove` is set.
+    pub(crate) fn find(&self, path: &str, watcher_type: WatcherType, remove: bool) -> Vec<WatchKind> {
+        let table = &mut self.manager.state.lock().table;
+        let mut found = kinds_of(watcher_type).to_vec();
+        found.retain(|&kind| {
+            let kind = kind.into();
+            if remove { table.remove(self.id, path, kind) } else { table.has(self.id, path, kind) }
+        });
+        found
+    }
+
+    /// Removes a watch. Returns whether this connection had it.
+    pub(crate) fn remove(&self, path: &str, kind: WatchKind) -> bool {
+        self.manager.state.lock().table.remove(self.id, path, kind.into())
+    }
+
+    /// Updates the identities of the connection. Later events are checked against them.
+    pub(crate) fn set_identities(&self, identities: Arc<[Id]>) {
+        self.with_state(|watcher, _| watcher.identities = identities);
+    }
+
+    /// Begins to remember the events of this connection, or forgets them: see [`SentEvents`].
+    pub(crate) fn expect_late_watches(&self, are_expected: bool) {
+        self.with_state(|watcher, memory| watcher.sent.reset(are_expected, memory));
+    }
+
+    /// Records events that the connection puts into its mailbox itself.
+    pub(crate) fn record_sent(&self, events: &[EventId]) {
+        self.with_state(|watcher, memory| watcher.sent.record(events, memory));
+    }
+
+    /// Returns the events that a late watch need not send again.
+    pub(crate) fn sent_events(&self) -> Vec<EventId> {
+        self.with_state(|watcher, _| watcher.sent.to_vec()).unwrap_or_default()
+    }
+
+    fn with_state<T>(&self, access: impl FnOnce(&mut WatcherState, &mut SentEventsMemory) -> T) -> Option<T> {
+        let State { watchers, sent_memory, .. } = &mut *self.manager.state.lock();
+        Some(access(watchers.get_mut(self.id as usize)?.as_mut()?, sent_memory))
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        let mut state = self.manager.state.lock();
+        if let Some(mut watcher) = state.watchers[self.id as usize].take() {
+            watcher.sent.reset(false, &mut state.sent_memory);
+        }
+        let mut paths = state.table.take_paths(self.id);
+        drop(state);
+        loop {
+            let mut state = self.manager.state.lock();
+            let mut left = PATHS_REMOVED_PER_LOCK;
+            for path in paths.by_ref().take(PATHS_REMOVED_PER_LOCK) {
+                state.table.remove_all(self.id, &path);
+                left -= 1;
+            }
+            // The id is reused only after all of its entries are gone.
+            if left > 0 {
+                state.free_ids.push(self.id);
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,399 @@
+//! Defines an answer, from which the JSON, the text for a terminal and the page are made.
+//!
+//! Texts hold what users wrote unchanged. Each of the three forms escapes them in its own way.
+
+pub mod format;
+mod json;
+mod text;
+
+use machine::{Millis, WatchKind};
+use proto::{MemberId, SessionId, ZnodePath, Zxid};
+
+/// The answer to one question.
+#[derive(Clone, Debug, Default)]
+pub struct Answer {
+    pub title: String,
+    /// The words after `corral` that give the same answer in a terminal.
+    pub command: Vec<String>,
+    /// Pages and forms that change the question. They stand before the conclusion.
+    pub controls: Vec<Block>,
+    pub conclusion: Option<Conclusion>,
+    pub blocks: Vec<Block>,
+    /// The next page of a list. Its parameter `after` is the cursor.
+    pub next: Option<Link>,
+    /// Whether it takes a long search, so that a page must not repeat it every second.
+    pub is_costly: bool,
+    pub source: Source,
+}
+
+/// What an answer rests on.
+#[derive(Clone, Debug, Default)]
+pub struct Source {
+    pub member: MemberId,
+    pub zxid: Zxid,
+    /// `None` if the leader has confirmed that the member's state is current.
+    pub old_state: Option<OldState>,
+    /// Since when that member knows the authors of changes; `None` if its recorder is off.
+    pub records_since: Option<Millis>,
+    /// The members that did not answer, each with the reason.
+    pub(crate) missing: Vec<(MemberId, String)>,
+    /// Whether a limit has ended a search early.
+    pub is_partial: bool,
+}
+
+/// The state of a member that is cut off, is behind or has no leader.
+#[derive(Clone, Copy, Debug)]
+pub struct OldState {
+    pub member: MemberId,
+    /// The time of the last command that it has applied; `None` if there is none.
+    pub(crate) last_change: Option<Millis>,
+    pub now: Millis,
+}
+
+/// One sentence, its evidence, and what to do.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Conclusion {
+    /// A word for scripts, which stays the same in later releases.
+    pub verdict: &'static str,
+    pub tone: Tone,
+    pub text: String,
+    pub evidence: Vec<Evidence>,
+    pub advice: Vec<String>,
+}
+
+/// How good something is. Pages show it as a colour, beside the words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tone {
+    Good,
+    Neutral,
+    Warning,
+    Bad,
+}
+
+/// One fact that supports a conclusion.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Evidence {
+    pub time: Option<Millis>,
+    /// Whether it follows from other facts. Otherwise a member has recorded it.
+    pub(crate) is_inferred: bool,
+    pub text: String,
+    /// A session that the text names.
+    pub session: Option<SessionId>,
+}
+
+/// A part of an answer. Names are the keys of the JSON.
+#[derive(Clone, Debug)]
+pub enum Block {
+    Table(Table),
+    Fields {
+        name: &'static str,
+        fields: Vec<(&'static str, Cell)>,
+    },
+    /// Text whose lines and blanks matter.
+    Code {
+        name: &'static str,
+        text: String,
+    },
+    Plots(Plots),
+    Panel(Panel),
+    /// Only pages have trees, links and forms.
+    Tree(Vec<TreeRow>),
+    Links(Vec<(String, Link)>),
+    /// Links of which one is the present page: the one that equals the second field.
+    Choices(Vec<(String, Link)>, Link),
+    Form(Form),
+}
+
+/// Blocks that a page shows under one heading. Fields in it are notes, shown without their keys.
+#[derive(Clone, Debug)]
+pub struct Panel {
+    pub name: &'static str,
+    /// Links and forms beside the heading.
+    pub controls: Vec<Block>,
+    pub blocks: Vec<Block>,
+}
+
+/// One line of the tree of znodes.
+#[derive(Clone, Debug)]
+pub struct TreeRow {
+    pub path: ZnodePath,
+    /// The root has level 1.
+    pub level: usize,
+    pub kind: TreeRowKind,
+}
+
+/// What a line of the tree stands for.
+#[derive(Clone, Copy, Debug)]
+pub enum TreeRowKind {
+    Znode {
+        /// `None` if the viewer may not read the znode.
+        children: Option<usize>,
+        is_open: bool,
+    },
+    /// This many children of the znode, which have no line of their own.
+    Omitted(usize),
+}
+
+/// Rows with the same columns.
+#[derive(Clone, Debug)]
+pub struct Table {
+    pub name: &'static str,
+    /// The keys of the JSON. Those of durations end in `_ms`.
+    pub columns: Vec<String>,
+    pub rows: Vec<Vec<Cell>>,
+    /// Whether the list has further rows, which a page cannot include when it sorts.
+    pub is_excerpt: bool,
+}
+
+/// One value of a table.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Cell {
+    Empty,
+    Text(String),
+    State(&'static str, Tone),
+    Count(i64),
+    /// A count for each second.
+    Rate(f32),
+    Bytes(u64),
+    Micros(f32),
+    Time(Millis),
+    Zxid(Zxid),
+    Session(SessionId),
+    Path(String),
+    Address(String),
+    Link(String, Link),
+}
+
+/// A route with its parameters.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Link {
+    pub route: String,
+    pub(crate) parameters: Vec<(&'static str, String)>,
+}
+
+/// Plots over the same times.
+#[derive(Clone, Debug)]
+pub struct Plots {
+    pub times: Vec<Millis>,
+    pub elections: Vec<Millis>,
+    pub plots: Vec<Plot>,
+}
+
+/// Lines with a common scale.
+#[derive(Clone, Debug)]
+pub struct Plot {
+    pub name: &'static str,
+    /// Gives a value its unit.
+    pub cell: fn(f32) -> Cell,
+    /// The name of each line, and its value at each time.
+    pub lines: Vec<(String, Vec<Option<f32>>)>,
+}
+
+/// A form. With the method `GET` it leads to another page.
+#[derive(Clone, Debug)]
+pub struct Form {
+    pub method: &'static str,
+    /// The route, and the parameters that the user cannot change.
+    pub target: Link,
+    /// Name, label and first value of each field. The field `data` is the body of the request.
+    pub fields: Vec<(&'static str, &'static str, String)>,
+    pub button: String,
+}
+
+impl Answer {
+    /// An empty answer with a title and the words of its command.
+    pub fn new(title: impl Into<String>, command: &[&str]) -> Self {
+        let command = command.iter().map(|word| (*word).to_owned()).collect();
+        Self { title: title.into(), command, ..Self::default() }
+    }
+
+    /// Adds a table.
+    pub(crate) fn add_table(&mut self, name: &'static str, columns: &[&str], rows: Vec<Vec<Cell>>) {
+        let columns = columns.iter().map(|column| (*column).to_owned()).collect();
+        self.blocks.push(Block::Table(Table { name, columns, rows, is_excerpt: false }));
+    }
+
+    /// Marks all tables as parts of longer lists.
+    pub fn mark_excerpts(&mut self) {
+        let blocks = self.blocks.iter_mut().flat_map(|block| match block {
+            Block::Panel(panel) => panel.blocks.as_mut_slice(),
+            other => std::slice::from_mut(other),
+        });
+        for block in blocks {
+            if let Block::Table(table) = block {
+                table.is_excerpt = true;
+            }
+        }
+    }
+
+    /// The blocks, with each panel replaced by its content.
+    fn flat_blocks(&self) -> impl Iterator<Item = &Block> {
+        self.blocks.iter().flat_map(|block| match block {
+            Block::Panel(panel) => panel.blocks.as_slice(),
+            other => std::slice::from_ref(other),
+        })
+    }
+}
+
+impl std::fmt::Display for OldState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let member = self.member;
+        let Some(time) = self.last_change else { return write!(f, "Member {member} has no state yet.") };
+        let (age, time) = (format::millis(self.now - time), format::time(time));
+        write!(
+            f,
+            "The state of member {member} may be {age} old: its last change is from {time}, and no leader confirms it."
+        )
+    }
+}
+
+impl Conclusion {
+    /// A conclusion without evidence and advice.
+    pub fn new(verdict: &'static str, tone: Tone, text: impl Into<String>) -> Self {
+        Self { verdict, tone, text: text.into(), evidence: Vec::new(), advice: Vec::new() }
+    }
+
+    /// The records cannot decide, for this reason.
+    pub(super) fn unknown(reason: impl std::fmt::Display) -> Self {
+        Self::new("unknown", Tone::Neutral, format!("Unknown: {reason}."))
+    }
+
+    /// The question is about the present, and this member's state may be old.
+    pub(super) fn old_state() -> Self {
+        Self::unknown("the member that was asked cannot tell what has happened since").advise(
+            "Name all members with `--server`, so that one that serves answers. `corral status` shows them.",
+        )
+    }
+
+    /// Adds a piece of advice.
+    #[must_use]
+    pub(super) fn advise(mut self, advice: impl Into<String>) -> Self {
+        self.advice.push(advice.into());
+        self
+    }
+
+    /// Adds evidence, and orders all of it by time. Evidence without a time comes last.
+    #[must_use]
+    pub(super) fn because(mut self, evidence: impl IntoIterator<Item = Evidence>) -> Self {
+        self.evidence.extend(evidence);
+        self.evidence.sort_by_key(|evidence| evidence.time.unwrap_or(Millis::MAX));
+        self
+    }
+}
+
+impl Evidence {
+    /// A fact that a member has recorded, or that is part of the state.
+    pub(super) fn recorded(time: impl Into<Option<Millis>>, text: impl Into<String>) -> Self {
+        Self { time: time.into(), is_inferred: false, text: text.into(), session: None }
+    }
+
+    /// A fact that follows from others.
+    pub(super) fn inferred(time: impl Into<Option<Millis>>, text: impl Into<String>) -> Self {
+        Self { is_inferred: true, ..Self::recorded(time, text) }
+    }
+
+    /// Lets the evidence lead to a session.
+    #[must_use]
+    pub(super) fn about(self, session: impl Into<Option<SessionId>>) -> Self {
+        Self { session: session.into(), ..self }
+    }
+
+    /// `recorded` or `inferred`.
+    pub const fn source(&self) -> &'static str {
+        if self.is_inferred { "inferred" } else { "recorded" }
+    }
+}
+
+impl Cell {
+    /// A cell with the text of a value, or an empty one.
+    pub(super) fn text(value: impl std::fmt::Display) -> Self {
+        Some(value.to_string()).filter(|text| !text.is_empty()).map_or(Self::Empty, Self::Text)
+    }
+
+    /// A cell with a whole number.
+    pub(super) fn count(value: impl TryInto<i64>) -> Self {
+        value.try_into().map_or(Self::Empty, Self::Count)
+    }
+
+    /// A cell with a duration in milliseconds.
+    pub(super) fn millis(millis: Millis) -> Self {
+        Self::Micros(millis as f32 * 1_000.0)
+    }
+
+    /// A cell with a measured duration, where 0 stands for no measurement.
+    pub(super) fn measured(micros: f32) -> Self {
+        if micros > 0.0 { Self::Micros(micros) } else { Self::Empty }
+    }
+
+    /// Whether its column is aligned to the right.
+    pub(crate) const fn is_number(&self) -> bool {
+        matches!(self, Self::Count(_) | Self::Rate(_) | Self::Bytes(_) | Self::Micros(_))
+    }
+
+    /// Where a click on it leads.
+    pub fn link(&self) -> Option<Link> {
+        Some(match self {
+            Self::Zxid(zxid) => Link::to("search").with("q", zxid),
+            Self::Session(id) => Link::to(format!("sessions/{id}")),
+            Self::Path(path) => Link::to("znode").with("path", path),
+            Self::Address(address) => Link::to("sessions").with("address", address),
+            Self::Link(_, link) => link.clone(),
+            _ => return None,
+        })
+    }
+}
+
+impl<T: Into<Self>> From<Option<T>> for Cell {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Self::Empty, Into::into)
+    }
+}
+
+impl Table {
+    /// Whether a column has numbers.
+    pub fn has_numbers(&self, column: usize) -> bool {
+        self.columns[column].ends_with("_ms")
+            || self.rows.iter().any(|row| row.get(column).is_some_and(Cell::is_number))
+    }
+}
+
+impl Link {
+    /// A link without parameters.
+    pub fn to(route: impl Into<String>) -> Self {
+        Self { route: route.into(), parameters: Vec::new() }
+    }
+
+    /// Sets a parameter.
+    #[must_use]
+    pub fn with(mut self, name: &'static str, value: impl std::fmt::Display) -> Self {
+        match self.parameters.iter_mut().find(|(other, _)| *other == name) {
+            Some((_, present)) => *present = value.to_string(),
+            None => self.parameters.push((name, value.to_string())),
+        }
+        self
+    }
+
+    /// Copies those of the named parameters that a question has.
+    #[must_use]
+    pub(super) fn keeping(self, given: &super::Parameters, names: &[&'static str]) -> Self {
+        let present = names.iter().filter_map(|name| Some((*name, given.get(name)?)));
+        present.fold(self, |link, (name, value)| link.with(name, value))
+    }
+
+    /// The route with its encoded query.
+    pub fn url(&self) -> String {
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.parameters).finish();
+        if query.is_empty() { self.route.clone() } else { format!("{}?{query}", self.route) }
+    }
+}
+
+/// The name of a kind of watch in answers.
+pub(super) const fn watch_name(kind: WatchKind) -> &'static str {
+    match kind {
+        WatchKind::Data => "data",
+        WatchKind::Exist => "exists",
+        WatchKind::Child => "child",
+        WatchKind::Persistent => "persistent",
+        WatchKind::Recursive => "recursive",
+    }
+}

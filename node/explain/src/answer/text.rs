@@ -1,0 +1,89 @@
+//! Writes an answer as text for a terminal.
+use comfy_table::CellAlignment;
+use comfy_table::presets::NOTHING;
+
+use super::format::{label, visible, visible_lines};
+use super::{Answer, Block, Cell, Conclusion, Table};
+
+impl Answer {
+    /// The answer as paragraphs and tables. No character in it controls a terminal.
+    pub fn text(&self) -> String {
+        let mut parts = Vec::from_iter(self.source.old_state.map(|old| old.to_string()));
+        parts.extend(self.conclusion.iter().flat_map(conclusion));
+        for block in self.flat_blocks() {
+            match block {
+                Block::Table(table) if table.rows.is_empty() && self.conclusion.is_some() => {}
+                Block::Table(table) => parts.push(format!("{}\n{}", heading(table.name), columns(table))),
+                Block::Fields { name, fields } => {
+                    let rows = fields.iter().map(|(key, cell)| vec![label(key), cell.to_string()]);
+                    parts.push(format!("{}\n{}", heading(name), aligned(rows, |_| false)));
+                }
+                Block::Code { name, text } => {
+                    parts.push(format!("{}\n{}", heading(name), visible_lines(text)));
+                }
+                Block::Plots(_) | Block::Panel(_) | Block::Tree(_) => {}
+                Block::Links(_) | Block::Choices(..) | Block::Form(_) => {}
+            }
+        }
+        let cursor = self.next.iter().flat_map(|next| &next.parameters).find(|(name, _)| *name == "after");
+        parts.extend(cursor.map(|(_, after)| format!("There is more: --after {}", visible(after))));
+        parts.extend(self.caveats().iter().map(|caveat| visible(caveat)));
+        parts.join("\n\n") + "\n"
+    }
+
+    /// Sentences about what the answer lacks.
+    pub fn caveats(&self) -> Vec<String> {
+        let missing = self.source.missing.iter();
+        let missing =
+            missing.map(|(member, reason)| format!("Without the records of member {member}: {reason}."));
+        let partial = self.source.is_partial.then(|| "A limit has ended the search early.".to_owned());
+        // The list of members says it in its own words.
+        missing.filter(|_| self.command != ["status"]).chain(partial).collect()
+    }
+}
+
+fn conclusion(Conclusion { text, evidence, advice, .. }: &Conclusion) -> Vec<String> {
+    let mut parts = vec![visible(text)];
+    if !evidence.is_empty() {
+        let has_times = evidence.iter().any(|it| it.time.is_some());
+        let rows = evidence.iter().map(|it| {
+            let time = has_times.then(|| Cell::from(it.time.map(Cell::Time)).to_string());
+            time.into_iter().chain([it.source().to_owned(), it.text.clone()]).collect()
+        });
+        parts.push(format!(
+            "Evidence{}\n{}",
+            if has_times { " (UTC)" } else { "" },
+            aligned(rows, |_| false)
+        ));
+    }
+    if !advice.is_empty() {
+        parts.push(format!("What to do\n{}", aligned(advice.iter().map(|it| vec![it.clone()]), |_| false)));
+    }
+    parts
+}
+
+fn heading(name: &str) -> String {
+    let label = label(name);
+    label[..1].to_uppercase() + &label[1..]
+}
+
+fn columns(table: &Table) -> String {
+    if table.rows.is_empty() {
+        return "  none".to_owned();
+    }
+    // A column without a name has only links.
+    let shown: Vec<usize> = (0..table.columns.len()).filter(|at| !table.columns[*at].is_empty()).collect();
+    let header = shown.iter().map(|at| label(&table.columns[*at]).to_uppercase()).collect();
+    let rows = table.rows.iter().map(|row| shown.iter().map(|at| row[*at].to_string()).collect());
+    aligned([header].into_iter().chain(rows), |column| table.has_numbers(shown[column]))
+}
+
+fn aligned(rows: impl Iterator<Item = Vec<String>>, is_number: impl Fn(usize) -> bool) -> String {
+    let mut table = comfy_table::Table::new();
+    table.load_style(NOTHING).add_rows(rows.map(|row| Vec::from_iter(row.iter().map(|text| visible(text)))));
+    for (at, column) in table.column_iter_mut().enumerate() {
+        column.set_padding((2, 0));
+        column.set_cell_alignment(if is_number(at) { CellAlignment::Right } else { CellAlignment::Left });
+    }
+    table.trim_fmt()
+}

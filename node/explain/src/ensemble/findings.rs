@@ -1,0 +1,233 @@
+//! Says in words what is wrong with each member, and what to do about it.
+use consensus::InspectError;
+use node_core::recorder::series::WriteStage;
+use node_core::stuck_work::WorkKind;
+use proto::MemberId;
+
+use super::{MemberState, Roster};
+use crate::answer::{Cell, Tone, format};
+
+/// A mean sync above this many microseconds is a fault of the disk, whatever kind it is.
+const SLOW_SYNC_MICROS: f32 = 100_000.0;
+
+/// A certificate that expires within this many seconds must be renewed.
+const CERTIFICATE_WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
+
+/// The health of a member whose clients wait for a write.
+const WRITES_WAIT: &str = "writes wait";
+
+/// The health of a member in a majority of new logs.
+const LOGS_LOST: &str = "logs lost";
+
+/// The health of a member that knows no leader.
+const NO_LEADER: &str = "no leader";
+
+/// One thing that is wrong with a member.
+pub(super) struct Finding {
+    /// One or two words for the table of members.
+    health: &'static str,
+    tone: Tone,
+    /// What follows "Member 1".
+    pub(super) text: String,
+    pub(super) remedy: &'static str,
+}
+
+/// The findings of all members, the likely cause of the others first.
+pub(super) fn of_all(roster: &Roster) -> Vec<(MemberId, Finding)> {
+    let silent = roster.missing.iter().filter(|(_, error)| **error != InspectError::OtherVersion);
+    // The others reject the calls of an empty member until its snapshot has named the ensemble.
+    let silent = silent.filter(|(_, error)| {
+        !matches!(error, InspectError::Rejected(_)) || roster.lone_snapshot_receiver().is_none()
+    });
+    let silent = silent.map(|(id, error)| (*id, silence(roster, *id, error)));
+    let reported = roster.states.iter().flat_map(|(id, state)| {
+        // These links are the fault of the silent member.
+        let mut state = state.clone();
+        state.overdue.retain(|(kind, _)| !roster.missing.keys().any(|to| *kind == WorkKind::OneWayLink(*to)));
+        findings(&state).into_iter().map(|it| (*id, it))
+    });
+    let mut findings: Vec<(MemberId, Finding)> = silent.chain(reported).collect();
+    // Writes wait because of one of the other findings, and lost logs cause all others.
+    findings.sort_by_key(|(_, finding)| (finding.health == WRITES_WAIT, finding.health != LOGS_LOST));
+    if roster.needs_operator() {
+        findings.retain(|(_, finding)| finding.health != NO_LEADER);
+    }
+    findings
+}
+
+/// The finding of a member that gives no answer.
+fn silence(roster: &Roster, id: MemberId, error: &InspectError) -> Finding {
+    if let InspectError::Rejected(reason) = error {
+        let remedy = "A member that rejects calls runs: ask it with `--server`. If it has another ensemble, both may \
+                      serve: correct the addresses, or stop the members with the old data.";
+        let text = format!("rejects the member that was asked: {reason}");
+        return Finding { health: "rejects", tone: Tone::Bad, text, remedy };
+    }
+    let overdue = roster.states.values().flat_map(|state| &state.overdue);
+    let link = WorkKind::OneWayLink(id);
+    if let Some(millis) = overdue.filter(|(kind, _)| *kind == link).map(|(_, millis)| *millis).max() {
+        let (health, fault, tone, remedy) = describe_overdue(link);
+        let text =
+            format!("{fault}: its calls arrive, but calls to it have failed for {}", format::millis(millis));
+        return Finding { health, tone, text, remedy };
+    }
+    let remedy = "Start a member that does not answer. If it runs, read its log and check its peer port.";
+    Finding { health: "no answer", tone: Tone::Bad, text: format!("gives no answer: {error}"), remedy }
+}
+
+/// The worst finding of a member in one or two words.
+pub(super) fn health(state: &MemberState) -> (&'static str, Tone) {
+    findings(state).first().map_or(("ok", Tone::Good), |worst| (worst.health, worst.tone))
+}
+
+/// Whether the syncs of a member are too slow for any kind of disk.
+pub(super) fn has_slow_disk(state: &MemberState) -> bool {
+    state.stage(WriteStage::Sync) > SLOW_SYNC_MICROS
+}
+
+/// The findings of a member, worst first.
+fn findings(state: &MemberState) -> Vec<Finding> {
+    let mut found = Vec::new();
+    let mut check = |applies: bool, health, tone, text: &str, remedy| {
+        found.extend(applies.then(|| Finding { health, tone, text: text.to_owned(), remedy }));
+    };
+    let (bad, warning) = (Tone::Bad, Tone::Warning);
+    let free_space = "Delete znodes or other files, or enlarge the disk. No restart is needed.";
+    let disk = "Check the disk of the log, and what else writes to it.";
+    let memory_share = state.memory_max.map_or(0, |max| state.memory * 100 / max.max(1));
+    let sync = state.stage(WriteStage::Sync);
+    let certificate_left = state.certificate_seconds_left.unwrap_or(i64::MAX);
+
+    let text = "has a new log, like a majority of the voters: acknowledged writes may be lost";
+    let remedy =
+        "Stop all members, and run `corral recover --force-new-ensemble` on the one with the newest data.";
+    check(state.is_majority_lost, LOGS_LOST, bad, text, remedy);
+    for peer in &state.other_history {
+        let text = format!("has another history than member {peer}: a disk was restored or copied");
+        let remedy = "A leader replaces the history of a minority. If all voters run and none leads, stop them, and \
+                      choose one with `corral recover --force-new-ensemble`.";
+        check(true, "other history", bad, &text, remedy);
+    }
+    let remedy =
+        "Run `corral digest`. Stop a member that differs, run `corral recover --even-if-well`, and start it.";
+    check(
+        state.other_data.contains(&state.id),
+        "data differs",
+        bad,
+        "has other data than the majority",
+        remedy,
+    );
+    // Older builds name no member.
+    let is_unnamed = state.members_differ && state.other_history.is_empty() && state.other_data.is_empty();
+    check(is_unnamed, "data differs", bad, "has found that the members have different data", remedy);
+    let text = "sees that the old ZooKeeper ensemble serves again";
+    check(state.zookeeper_serves, "split brain", bad, text, "Stop ZooKeeper: see docs/migration.md.");
+    check(state.is_disk_full, "disk full", bad, "waits for disk space", free_space);
+    // A write that waits for space is no fault of the disk.
+    for (kind, millis) in state.overdue.iter().filter(|_| !state.is_disk_full) {
+        let (health, fault, tone, remedy) = describe_overdue(*kind);
+        let text = format!("{fault}: {} has not ended for {}", kind.subject(), format::millis(*millis));
+        check(true, health, tone, &text, remedy);
+    }
+    let remedy = "Wait for the snapshot, whose progress is in the member's log. A restart begins it again.";
+    check(state.receives_snapshot, "snapshot", warning, "receives a snapshot from the leader", remedy);
+    let text = "is unknown to the other members";
+    check(
+        state.is_excluded && !state.receives_snapshot && !state.is_majority_lost,
+        "excluded",
+        bad,
+        text,
+        "Add it with `corral member add`, or stop it.",
+    );
+    let remedy = match state.is_stuck() {
+        true => "A leader needs a majority of the voters whose disks and threads work.",
+        false => {
+            "A leader needs a majority of the voters. Check that they run and reach each other's peer ports."
+        }
+    };
+    check(state.leader.is_none() && !state.receives_snapshot, NO_LEADER, bad, "has no leader", remedy);
+    let text = "has moved a history aside: it may have acknowledged writes that the ensemble has lost";
+    let remedy = "Save what you need from `diverged-*` in its `dataDir` and `dataLogDir`, and delete both: see docs/recovery.md.";
+    check(state.has_history_aside, "writes lost", warning, text, remedy);
+    check(
+        state.is_lagging && !state.receives_snapshot,
+        "lagging",
+        bad,
+        "has lacked committed entries for longer than syncLimit",
+        disk,
+    );
+    let is_catching_up =
+        state.leader.is_some() && !state.serves_writes && !state.is_lagging && state.overdue.is_empty();
+    let remedy = "Stop no other member until this one has caught up.";
+    check(is_catching_up, "catching up", warning, "is catching up, and serves no clients yet", remedy);
+    let remedy = "A member with a new log votes when it has reached all other voters. Replace no other disk.";
+    check(
+        state.lacks_vote && !state.is_majority_lost,
+        "no vote",
+        warning,
+        "has a new log, and no vote yet",
+        remedy,
+    );
+    let remedy = "After the maintenance, restart the member or run `corral drain --undo MEMBER`.";
+    check(
+        state.is_draining,
+        "draining",
+        warning,
+        "is draining: it sends clients to the other members",
+        remedy,
+    );
+    let text = format!("has a low disk: {} are free", Cell::Bytes(state.disk_free.unwrap_or_default()));
+    check(state.is_disk_low && !state.is_disk_full, "disk low", warning, &text, free_space);
+    let text = format!("uses {memory_share} % of its memory limit");
+    check(memory_share >= 90, "memory", warning, &text, "Delete znodes, or raise `corral.memoryMaxMiB`.");
+    let remedy = "Raise `corral.memoryMaxMiB`, or stop a client with many watches: `corral sessions` counts them. \
+                  Then restart the applications whose watches were rejected.";
+    check(state.rejects_watches, "watches", warning, "has rejected watches for lack of memory", remedy);
+    let text = format!("has a slow disk: an fsync takes {}", format::micros(sync));
+    check(has_slow_disk(state), "slow disk", warning, &text, disk);
+    let (text, remedy) =
+        ("has faulty certificate files", "Correct the files before the next restart: see its log.");
+    check(state.has_faulty_certificates, "certificate", warning, text, remedy);
+    let text = match certificate_left {
+        ..=0 => "has an expired certificate".to_owned(),
+        left => format!("has a certificate that expires in {}", format::millis(left.saturating_mul(1_000))),
+    };
+    let remedy = "Renew the certificate. The member reads the new files by itself.";
+    check(certificate_left < CERTIFICATE_WARNING_SECONDS, "certificate", warning, &text, remedy);
+    found
+}
+
+/// The words for the table, the fault, its tone and its remedy.
+fn describe_overdue(kind: WorkKind) -> (&'static str, &'static str, Tone, &'static str) {
+    let disk = "Check that disk and its controller or volume. Stop no other member meanwhile.";
+    match kind {
+        WorkKind::LogSync | WorkKind::StateWrite => ("disk hangs", "has a disk that hangs", Tone::Bad, disk),
+        WorkKind::RaftThread => {
+            let remedy = "Check the CPU limit of the member and swapping. If that lasts, restart the member.";
+            ("blocked", "has a blocked thread", Tone::Bad, remedy)
+        }
+        WorkKind::OneWayLink(_) => {
+            let remedy = "Members must reach each other's peer ports in both directions. Check the addresses in the server lines, and firewalls.";
+            ("one-way link", "has a one-way link", Tone::Bad, remedy)
+        }
+        WorkKind::AuditWrite => {
+            let remedy = "Check the disk of the audit log. The member serves, and drops lines when its buffer is full.";
+            ("audit hangs", "cannot write its audit log", Tone::Warning, remedy)
+        }
+        WorkKind::LogOutput => {
+            let remedy =
+                "Check the program that reads the member's standard error. The member serves meanwhile.";
+            ("log blocked", "has a blocked log output", Tone::Warning, remedy)
+        }
+        WorkKind::TicketCheck => {
+            let remedy = "The member's log has the cause. Repair its keytab, which needs no restart.";
+            ("no Kerberos", "cannot check Kerberos tickets", Tone::Warning, remedy)
+        }
+        WorkKind::ClientWrite => (
+            WRITES_WAIT,
+            "has writes that wait",
+            Tone::Warning,
+            "`corral explain writes` shows what writes wait for.",
+        ),
+    }
+}

@@ -1,0 +1,228 @@
+//! Shows the members: who leads, what is wrong, their last hour, and where a write waits.
+//!
+//! Each member reports its own [`MemberState`]. [`findings`] judges each state, [`verdict`] all
+//! together, and [`writes`] their figures. [`mod@elections`] looks back for a week.
+
+mod elections;
+mod findings;
+mod plots;
+mod state;
+#[cfg(test)]
+mod tests;
+mod verdict;
+mod writes;
+
+use std::collections::BTreeMap;
+
+use consensus::InspectError;
+pub(super) use elections::{elections, own_elections};
+use node_core::recorder::series::{MemberEventKind, WriteStage};
+pub(super) use plots::{MemberSeries, plots};
+use proto::MemberId;
+use proto::limits::MEMBER_EVENTS_SHOWN;
+pub(super) use state::MemberState;
+use verdict::Troubles;
+use writes::WritesVerdict;
+
+use super::answer::{Answer, Block, Cell, Evidence, Link, Tone, format};
+use super::inspect::Question;
+use super::{Inquiry, session, top, tree};
+
+/// Stuck locks, and stale clients, that the overview names.
+const TROUBLES_SHOWN: usize = 5;
+
+/// The members, and what each has reported.
+struct Roster {
+    /// The peer address of each member, and whether it votes.
+    members: BTreeMap<MemberId, (String, bool)>,
+    states: BTreeMap<MemberId, MemberState>,
+    missing: BTreeMap<MemberId, InspectError>,
+}
+
+impl Roster {
+    fn gather(ask: &mut Inquiry<'_>) -> Self {
+        Self { states: ask.gather(&Question::State), members: ask.members(), missing: ask.missing.clone() }
+    }
+
+    fn voters(&self) -> Vec<MemberId> {
+        self.members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| *id).collect()
+    }
+
+    fn majority(&self) -> usize {
+        self.voters().len() / 2 + 1
+    }
+
+    /// Whether the voters without a report are enough to have a leader of their own.
+    fn may_hide_a_leader(&self) -> bool {
+        self.voters().iter().filter(|id| !self.states.contains_key(id)).count() >= self.majority()
+    }
+
+    /// Whether no leader is elected however many voters answer.
+    fn needs_operator(&self) -> bool {
+        let is_blocked = |state: &MemberState| state.is_majority_lost || !state.other_history.is_empty();
+        self.leader().is_none() && self.states.values().any(is_blocked)
+    }
+
+    /// The member that was asked, if it receives a snapshot and no other has answered it.
+    fn lone_snapshot_receiver(&self) -> Option<MemberId> {
+        let (id, state) = self.states.first_key_value()?;
+        (self.states.len() == 1 && state.receives_snapshot).then_some(*id)
+    }
+
+    /// The leader of the newest term that any member follows.
+    fn leader(&self) -> Option<MemberId> {
+        self.states.values().filter_map(|state| Some((state.term, state.leader?))).max().map(|(_, id)| id)
+    }
+}
+
+/// Answers `corral status`.
+pub(super) fn status(ask: &mut Inquiry<'_>) -> Answer {
+    let roster = Roster::gather(ask);
+    let conclusion = verdict::describe(&roster, verdict::judge(&roster), find_troubles(ask, &roster));
+    let mut answer = Answer { conclusion: Some(conclusion), ..Answer::new("Ensemble", &["status"]) };
+    let columns = [
+        "member",
+        "host",
+        "client_port",
+        "role",
+        "health",
+        "lag",
+        "version",
+        "level",
+        "connections",
+        "sync_ms",
+        "memory_bytes",
+        "disk_free_bytes",
+    ];
+    let rows = roster.members.iter().map(|(id, (address, _))| {
+        let host = Cell::text(address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host));
+        let port = roster.states.get(id).and_then(|state| state.client_port).map(Cell::text).into();
+        let mut row = [vec![Cell::count(id.get()), host, port], member_cells(&roster, *id)].concat();
+        row.resize(columns.len(), Cell::Empty);
+        row
+    });
+    answer.add_table("members", &columns, rows.collect());
+    if ask.viewer.wants_details {
+        add_details(&mut answer, &roster);
+    }
+    answer
+}
+
+fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
+    let mut troubles = Troubles::default();
+    let mut add = |clause, evidence: Vec<Evidence>, advice| {
+        if !evidence.is_empty() {
+            troubles.clauses.push(clause);
+            troubles.evidence.extend(evidence.into_iter().take(TROUBLES_SHOWN));
+            troubles.advice.push(advice);
+        }
+    };
+    let of_writes = writes::judge(roster);
+    let sentence = vec![Evidence::inferred(None, writes::describe(roster, &of_writes).text)];
+    match of_writes {
+        WritesVerdict::Rejected(_) => {
+            add("writes are rejected", sentence, "`corral explain writes` says what to do.");
+        }
+        WritesVerdict::Slow(..) => {
+            add("writes are slow", sentence, "`corral explain writes` shows the stages of a write.");
+        }
+        _ => {}
+    }
+    if ask.viewer.is_operator && ask.is_current {
+        add("a lock is stuck", tree::stuck_locks(ask), "`corral explain lock PATH` shows a lock.");
+        add("a client may keep stale data", session::stale_clients(ask), session::STALE_CLIENT_ADVICE);
+    }
+    troubles
+}
+
+/// Answers `corral explain writes`.
+pub(super) fn writes(ask: &mut Inquiry<'_>) -> Answer {
+    let roster = Roster::gather(ask);
+    // The rates of a session are wrong if its member does not record.
+    let shows_sessions = ask.viewer.is_operator && roster.states.values().all(|state| state.is_recording);
+    let busiest = shows_sessions.then(|| top::busiest_writer(ask)).flatten();
+    let conclusion = Some(writes::describe(&roster, &writes::judge(&roster)).because(busiest));
+    let mut answer = Answer { conclusion, ..Answer::new("Writes", &["explain", "writes"]) };
+    writes::add_stages(&mut answer, &roster);
+    answer
+}
+
+fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
+    let Some(state) = roster.states.get(&id) else {
+        let role = Cell::text(if roster.leader() == Some(id) { "leader" } else { "" });
+        return match roster.missing.get(&id) {
+            Some(InspectError::OtherVersion) => vec![role, Cell::State("older version", Tone::Neutral)],
+            Some(InspectError::Rejected(_)) if roster.lone_snapshot_receiver().is_some() => {
+                vec![role, Cell::State("unknown", Tone::Neutral)]
+            }
+            Some(InspectError::Rejected(_)) => vec![role, Cell::State("rejects", Tone::Bad)],
+            _ => vec![role, Cell::State("no answer", Tone::Bad)],
+        };
+    };
+    let newest = roster.states.values().map(|state| state.zxid).max().unwrap_or_default();
+    let (health, tone) = findings::health(state);
+    vec![
+        Cell::text(&state.role),
+        Cell::State(health, tone),
+        // The difference between zxids of two epochs is no number of transactions.
+        (newest.get() >> 32 == state.zxid.get() >> 32)
+            .then(|| Cell::count(newest.get() - state.zxid.get()))
+            .into(),
+        Cell::text(&state.version),
+        Cell::count(state.feature_level),
+        Cell::count(state.connections),
+        Cell::measured(state.recent.stage(WriteStage::Sync)),
+        Cell::Bytes(state.memory),
+        state.disk_free.map(Cell::Bytes).into(),
+    ]
+}
+
+/// Adds the stages of a write, the round trips between all pairs, and the events of the members.
+fn add_details(answer: &mut Answer, roster: &Roster) {
+    writes::add_stages(answer, roster);
+    answer.blocks.push(Block::Links(vec![("Why are writes slow?".to_owned(), Link::to("explain/writes"))]));
+    let targets: Vec<String> = roster.members.keys().map(|id| format!("to_{id}_ms")).collect();
+    let columns = Vec::from_iter(["from"].into_iter().chain(targets.iter().map(String::as_str)));
+    let rows = roster.states.iter().map(|(id, state)| {
+        let round_trips = roster
+            .members
+            .keys()
+            .map(|to| state.round_trip(*to).filter(|_| !roster.missing.contains_key(to)));
+        [Cell::count(id.get())].into_iter().chain(round_trips.map(|it| it.map(Cell::Micros).into())).collect()
+    });
+    answer.add_table("round_trips", &columns, rows.collect());
+
+    let events = roster.states.iter().flat_map(|(id, state)| state.events.iter().map(move |it| (it, id)));
+    let mut events: Vec<_> = events.collect();
+    events.sort_by_key(|(event, _)| std::cmp::Reverse(event.time));
+    let rows = events.into_iter().take(MEMBER_EVENTS_SHOWN).map(|(event, id)| {
+        vec![Cell::Time(event.time), Cell::count(id.get()), Cell::Text(describe_event(*id, event.kind))]
+    });
+    answer.add_table("member_events", &["time", "member", "event"], rows.collect());
+    answer.blocks.push(Block::Links(vec![("Earlier elections".to_owned(), Link::to("explain/elections"))]));
+}
+
+/// Says what a member did, without a subject.
+pub(super) fn describe_event(member: MemberId, kind: MemberEventKind) -> String {
+    match kind {
+        MemberEventKind::Started => "started".to_owned(),
+        MemberEventKind::Leader { leader, term } if leader == member => {
+            format!("became the leader of term {term}")
+        }
+        MemberEventKind::Leader { leader, term } => {
+            format!("found member {leader} as the leader of term {term}")
+        }
+        MemberEventKind::LeaderLost => "lost its leader".to_owned(),
+        MemberEventKind::SnapshotInstalled => "received a snapshot".to_owned(),
+        MemberEventKind::SlowSync { millis } => {
+            format!("needed {} for an fsync of the log", format::millis(millis))
+        }
+        MemberEventKind::SlowApply { millis } => format!("needed {} for an apply", format::millis(millis)),
+        MemberEventKind::Stalled { millis } => format!("did not run for at least {}", format::millis(millis)),
+        MemberEventKind::PeerSilent { member } => {
+            format!("got no answer from member {member} when its sessions expired")
+        }
+        MemberEventKind::DiskLow => "found its disk low".to_owned(),
+        MemberEventKind::RejectsWrites => "began to reject writes".to_owned(),
+    }
+}

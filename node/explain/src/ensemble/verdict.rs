@@ -1,0 +1,149 @@
+//! Judges the ensemble as a whole, and says it in one sentence.
+use consensus::InspectError;
+use proto::MemberId;
+
+use super::findings::{self, Finding};
+use super::{MemberState, Roster};
+use crate::answer::{Conclusion, Evidence, Tone, format};
+
+/// The state of the ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EnsembleVerdict {
+    Healthy {
+        leader: MemberId,
+    },
+    Degraded {
+        leader: MemberId,
+    },
+    Unavailable,
+    /// Those that answer have no leader, but the others are a majority and may have one.
+    CutOff,
+}
+
+/// What troubles clients, although it need be no fault of a member.
+#[derive(Debug, Default)]
+pub(super) struct Troubles {
+    /// Each as a clause, such as "writes are slow".
+    pub(super) clauses: Vec<&'static str>,
+    pub(super) evidence: Vec<Evidence>,
+    pub(super) advice: Vec<&'static str>,
+}
+
+impl EnsembleVerdict {
+    /// The word for scripts.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Healthy { .. } => "healthy",
+            Self::Degraded { .. } => "degraded",
+            Self::Unavailable => "unavailable",
+            Self::CutOff => "unknown",
+        }
+    }
+}
+
+/// Judges the ensemble by its members.
+pub(super) fn judge(roster: &Roster) -> EnsembleVerdict {
+    match roster.leader() {
+        None if roster.may_hide_a_leader() => EnsembleVerdict::CutOff,
+        None => EnsembleVerdict::Unavailable,
+        Some(leader) if findings::of_all(roster).is_empty() => EnsembleVerdict::Healthy { leader },
+        Some(leader) => EnsembleVerdict::Degraded { leader },
+    }
+}
+
+/// Words a verdict. Troubles show in the sentence and its colour, but scripts get the same word.
+pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Troubles) -> Conclusion {
+    let (findings, margin) = (findings::of_all(roster), margin(roster));
+    let clauses = troubles.clauses.join(", and ");
+    let (tone, text) = match (verdict, findings.first()) {
+        _ if let Some(id) = roster.lone_snapshot_receiver() => (
+            Tone::Warning,
+            format!("Member {id} receives a snapshot. Ask another member about the ensemble."),
+        ),
+        (EnsembleVerdict::Unavailable, _) => {
+            (Tone::Bad, format!("There is no leader, so no write succeeds: {}.", lack_of_voters(roster)))
+        }
+        (EnsembleVerdict::CutOff, _) => {
+            let lack = lack_of_voters(roster);
+            (
+                Tone::Bad,
+                format!(
+                    "No leader is in reach: {lack}. If the others are down, no write succeeds. If they run, ask them."
+                ),
+            )
+        }
+        (EnsembleVerdict::Degraded { leader }, Some((id, _)))
+            if *id == leader && !roster.states.contains_key(id) =>
+        {
+            (
+                Tone::Warning,
+                format!(
+                    "The leader, member {leader}, gives no answer. If it has failed, an election follows."
+                ),
+            )
+        }
+        (EnsembleVerdict::Degraded { leader }, Some((id, first))) => {
+            let fault = first.text.split(':').next().unwrap_or_default();
+            let more = if findings.len() > 1 { ", among other things" } else { "" };
+            let clauses = if clauses.is_empty() { clauses } else { format!(" Also, {clauses}.") };
+            (Tone::Warning, format!("Member {leader} leads, but member {id} {fault}{more}.{margin}{clauses}"))
+        }
+        (EnsembleVerdict::Healthy { leader } | EnsembleVerdict::Degraded { leader }, _)
+            if clauses.is_empty() =>
+        {
+            (Tone::Good, format!("Member {leader} leads, and nothing is wrong.{margin}"))
+        }
+        (EnsembleVerdict::Healthy { leader } | EnsembleVerdict::Degraded { leader }, _) => (
+            Tone::Warning,
+            format!("Member {leader} leads, and the members are healthy, but {clauses}.{margin}"),
+        ),
+    };
+    let mut conclusion = Conclusion::new(verdict.name(), tone, text);
+    for (id, Finding { text, remedy, .. }) in findings {
+        conclusion.evidence.push(Evidence::recorded(None, format!("Member {id} {text}.")));
+        if !conclusion.advice.iter().any(|advice| advice == remedy) {
+            conclusion.advice.push(remedy.to_owned());
+        }
+    }
+    conclusion.evidence.extend(troubles.evidence);
+    conclusion.advice.extend(troubles.advice.into_iter().map(str::to_owned));
+    conclusion
+}
+
+/// Says how many more voters can fail, after a blank.
+fn margin(roster: &Roster) -> String {
+    let voters = roster.voters();
+    let is_up = |id: &&MemberId| match roster.states.get(id) {
+        Some(state) => state.serves_writes && !state.lacks_vote && !state.is_stuck(),
+        None => roster.missing.get(id) == Some(&InspectError::OtherVersion),
+    };
+    let (stuck, majority) = (stuck_voters(roster), roster.majority());
+    let working = voters.iter().filter(|id| is_up(id) || roster.states.contains_key(id)).count() - stuck;
+    match voters.iter().filter(is_up).count().saturating_sub(majority) {
+        _ if voters.len() == 1 => String::new(),
+        _ if stuck > 0 && working < majority => " Too few voters work, so writes wait.".to_owned(),
+        0 => " If one more voter fails, writes stop.".to_owned(),
+        spare => format!(" {} can fail.", format::counted(spare, "voter")),
+    }
+}
+
+/// Says why the voters that answer elect no leader.
+fn lack_of_voters(roster: &Roster) -> String {
+    let (voters, stuck, majority) = (roster.voters(), stuck_voters(roster), roster.majority());
+    let (all, answering) = (voters.len(), voters.iter().filter(|id| roster.states.contains_key(id)).count());
+    let but = match stuck {
+        0 if roster.needs_operator() => ", but their logs are lost or differ".to_owned(),
+        0 => String::new(),
+        _ => format!(", but a disk or a thread hangs on {stuck} of them"),
+    };
+    let has_new_log = roster.states.values().any(|state| state.lacks_vote);
+    let needed = match has_new_log && but.is_empty() && (majority..all).contains(&answering) {
+        true => "all of them, because a member has a new log".to_owned(),
+        false => majority.to_string(),
+    };
+    format!("{answering} of {all} voters answer{but}, and a leader needs {needed}")
+}
+
+fn stuck_voters(roster: &Roster) -> usize {
+    roster.voters().iter().filter(|id| roster.states.get(id).is_some_and(MemberState::is_stuck)).count()
+}

@@ -1,0 +1,197 @@
+//! Finds the stage in which writes spend their time, and the member that causes it.
+//!
+//! A write waits for the *quorum*: the fastest majority of the voters. So a slow disk or a long
+//! round trip delays all writes only if the quorum needs that member. No rule compares the clocks
+//! of two members.
+
+mod wording;
+
+use node_core::recorder::series::WriteStage::{Apply, Commit, Sync};
+use node_core::stuck_work::WorkKind;
+use proto::MemberId;
+use proto::limits::PAUSE_MIN;
+pub(super) use wording::{add_stages, describe};
+
+use super::findings::has_slow_disk;
+use super::{MemberState, Roster};
+
+/// A mean write of more than this many microseconds is slow.
+const SLOW_MICROS: f32 = 10_000.0;
+
+/// Above this many microseconds, a write is also slow if it is [`UNUSUAL`] times slower than usual.
+const NOTICEABLE_MICROS: f32 = 3_000.0;
+
+/// A timer that is this many microseconds late shows that its member gets too little CPU time.
+const STARVED_MICROS: f32 = PAUSE_MIN.as_micros() as f32;
+
+/// The factor over the median of the last hour that counts as unusual.
+const UNUSUAL: f32 = 3.0;
+
+/// A stage can be the cause if it takes this part of a write's time. A write waits for the stage in
+/// progress and then for its own, and perhaps on two members.
+const STAGE_SHARE_MIN: f32 = 1.0 / 6.0;
+
+/// A follower can be the cause if its own delay is this part of a write's time.
+const FOLLOWER_SHARE_MIN: f32 = 1.0 / 8.0;
+
+/// How writes fare. A `Reporter` is the member through which they are slowest.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum WritesVerdict<'a> {
+    Idle,
+    Normal(Reporter<'a>),
+    Slow(Reporter<'a>, Cause<'a>),
+    /// A write through this member has waited for these milliseconds, and still does.
+    Stuck(MemberId, i64),
+    /// With the leader.
+    Rejected(&'a MemberState),
+    NoLeader,
+    /// The figures of this member are missing, and they matter.
+    Unknown(MemberId),
+}
+
+/// A member with its report.
+type Reporter<'a> = (MemberId, &'a MemberState);
+
+/// What slow writes wait for. A `Reporter` is the slowest member that the quorum needs.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Cause<'a> {
+    /// The member of these writes, which the quorum does not need.
+    Follower,
+    Disk(Reporter<'a>),
+    Network(Reporter<'a>),
+    Apply(Reporter<'a>),
+    /// The second member waits for a CPU.
+    Starved(Reporter<'a>, Reporter<'a>),
+    Queue(Reporter<'a>),
+}
+
+impl WritesVerdict<'_> {
+    /// The word for scripts.
+    pub(super) const fn name(&self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Normal(_) => "normal",
+            Self::Slow(_, Cause::Follower) => "slow_follower",
+            Self::Slow(_, Cause::Disk(_)) => "slow_disk",
+            Self::Slow(_, Cause::Network(_)) => "slow_network",
+            Self::Slow(_, Cause::Apply(_)) => "slow_apply",
+            Self::Slow(_, Cause::Starved(..)) => "starved",
+            Self::Slow(_, Cause::Queue(_)) => "queued",
+            Self::Stuck(..) => "stuck",
+            Self::Rejected(_) => "rejected",
+            Self::NoLeader => "no_leader",
+            Self::Unknown(_) => "unknown",
+        }
+    }
+}
+
+/// Judges the writes of the last seconds.
+pub(super) fn judge(roster: &Roster) -> WritesVerdict<'_> {
+    let leader = roster.leader().and_then(|id| Some((id, roster.states.get(&id)?)));
+    // A member that the leader does not hear is in no quorum and has no writes. Any other may be
+    // the slow one, or even lead.
+    let matters = |id: &&MemberId| match leader {
+        Some((_, leader)) => !leader.silent.contains(id),
+        None => roster.leader().map_or(roster.may_hide_a_leader(), |leader| leader == **id),
+    };
+    if let Some(id) = roster.members.keys().filter(matters).find(|id| !roster.states.contains_key(id)) {
+        return WritesVerdict::Unknown(*id);
+    }
+    let unrecorded = roster.states.iter().find(|(_, state)| !state.is_recording).map(|(id, _)| *id);
+    let leader = match (stuck(roster), leader, unrecorded) {
+        (Some(stuck), ..) => return stuck,
+        (None, None, _) => return WritesVerdict::NoLeader,
+        (None, Some(_), Some(id)) => return WritesVerdict::Unknown(id),
+        (None, Some(leader), None) => leader,
+    };
+    // Each member also rejects writes of its own clients before they reach the leader.
+    if roster.states.values().any(|state| state.recent.rejected > 0.0) {
+        return WritesVerdict::Rejected(leader.1);
+    }
+    let slowest =
+        roster.states.iter().max_by(|(_, a), (_, b)| a.recent.write_mean.total_cmp(&b.recent.write_mean));
+    let Some((&id, worst)) = slowest.filter(|(_, state)| state.recent.write_mean > 0.0) else {
+        return WritesVerdict::Idle;
+    };
+    let (latency, usual) = (worst.recent.write_mean, worst.usual.write_mean);
+    let is_unusual = latency >= NOTICEABLE_MICROS && usual > 0.0 && latency >= UNUSUAL * usual;
+    match latency >= SLOW_MICROS || is_unusual {
+        true => WritesVerdict::Slow((id, worst), find_cause(roster, leader, (id, worst))),
+        false => WritesVerdict::Normal((id, worst)),
+    }
+}
+
+fn find_cause<'a>(
+    roster: &'a Roster,
+    (leader_id, leader): Reporter<'a>,
+    (id, worst): Reporter<'a>,
+) -> Cause<'a> {
+    let (latency, apply) = (worst.recent.write_mean, leader.stage(Apply));
+    // A member applies a committed entry without waiting for its own fsync.
+    let own_delay = worst.stage(Apply).max(worst.round_trip(leader_id).unwrap_or(0.0));
+    if id != leader_id && own_delay > 2.0 * leader.stage(Commit) && own_delay > latency * FOLLOWER_SHARE_MIN {
+        return Cause::Follower;
+    }
+    let needed = last_of_quorum(roster, leader_id, leader);
+    let (sync, round_trip) = (needed.1.stage(Sync), needed.1.round_trip(leader_id).unwrap_or(0.0));
+    let starved = [(leader_id, leader), (id, worst)].into_iter().find(|(_, it)| was_paused(it));
+    let starved = starved.or_else(|| paused_in_quorum(roster));
+    // Beside a pause, a stage is the cause only if it alone makes writes slow.
+    let explains =
+        |micros: f32| micros > latency * STAGE_SHARE_MIN && (starved.is_none() || 2.0 * micros > SLOW_MICROS);
+    match starved {
+        _ if explains(sync) && sync >= round_trip.max(apply) => Cause::Disk(needed),
+        _ if explains(round_trip) && round_trip >= apply => Cause::Network(needed),
+        _ if explains(apply) => Cause::Apply(needed),
+        Some(starved) => Cause::Starved(needed, starved),
+        None => Cause::Queue(needed),
+    }
+}
+
+/// Judges writes that wait now. They have no duration yet, and neither has what they wait for.
+fn stuck(roster: &Roster) -> Option<WritesVerdict<'_>> {
+    let (id, _, millis) = overdue(roster).find(|(_, kind, _)| *kind == WorkKind::ClientWrite)?;
+    // The lack of a leader, or the fsyncs that have ended, explain the wait better.
+    let may_be_slow = |state: &MemberState| has_slow_disk(state) || !state.is_recording;
+    let is_explained = roster.leader().is_none() || roster.states.values().any(may_be_slow);
+    (hanging(roster).next().is_some() || !is_explained).then_some(WritesVerdict::Stuck(id, millis))
+}
+
+/// The work that has not ended in time, with its member and its age in milliseconds.
+fn overdue(roster: &Roster) -> impl Iterator<Item = (MemberId, WorkKind, i64)> {
+    roster
+        .states
+        .iter()
+        .flat_map(|(id, state)| state.overdue.iter().map(|(kind, millis)| (*id, *kind, *millis)))
+}
+
+/// The overdue work that writes can wait for.
+fn hanging(roster: &Roster) -> impl Iterator<Item = (MemberId, WorkKind, i64)> {
+    overdue(roster).filter(|(_, kind, _)| *kind < WorkKind::AuditWrite)
+}
+
+fn was_paused(state: &MemberState) -> bool {
+    state.recent.timer_delay > STARVED_MICROS
+}
+
+/// A voter that was paused, if those that kept running are no majority.
+fn paused_in_quorum(roster: &Roster) -> Option<(MemberId, &MemberState)> {
+    let voters = roster.voters();
+    let answering = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?)));
+    let (paused, running): (Vec<_>, Vec<_>) = answering.partition(|(_, state)| was_paused(state));
+    paused.first().copied().filter(|_| running.len() <= voters.len() / 2)
+}
+
+/// The slowest member that a commit waits for.
+fn last_of_quorum<'a>(
+    roster: &'a Roster,
+    leader_id: MemberId,
+    leader: &'a MemberState,
+) -> (MemberId, &'a MemberState) {
+    let voters = roster.voters();
+    let cost = |state: &MemberState| state.stage(Sync) + state.round_trip(leader_id).unwrap_or(0.0);
+    let mut answering: Vec<_> = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?))).collect();
+    answering.retain(|(_, state)| state.stage(Sync) > 0.0);
+    answering.sort_by(|(_, a), (_, b)| cost(a).total_cmp(&cost(b)));
+    answering.get(voters.len() / 2).or(answering.last()).copied().unwrap_or((leader_id, leader))
+}

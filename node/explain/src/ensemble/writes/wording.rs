@@ -1,0 +1,216 @@
+//! Words the verdict about writes, and shows their stages.
+use node_core::recorder::series::WriteStage::{Apply, Batch, Commit, Connection, Sync};
+use proto::MemberId;
+
+use super::{Cause, Reporter, WritesVerdict, hanging, was_paused};
+use crate::answer::{Answer, Cell, Conclusion, Evidence, Tone, format};
+use crate::ensemble::state::RECENT_SECONDS;
+use crate::ensemble::{MemberState, Roster};
+
+/// The sentence, the evidence and the advice for a verdict.
+pub(in crate::ensemble) fn describe(roster: &Roster, verdict: &WritesVerdict<'_>) -> Conclusion {
+    let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
+    let conclusion = match *verdict {
+        WritesVerdict::Idle => {
+            says(Tone::Neutral, format!("No write was answered in the last {RECENT_SECONDS} seconds."))
+                .advise("Ask again while clients write.")
+        }
+        WritesVerdict::Normal(slowest) => {
+            let took = format::micros(slowest.1.recent.write_mean);
+            says(Tone::Good, format!("Writes are not slow: they take {took} on average through the slowest member."))
+                .because([latency(slowest)])
+                .advise(match roster.states.values().any(was_paused) {
+                    true => "Clients may have waited longer, because a member reads no request while it does not run.",
+                    false => "If a client waits longer, the time passes in its own process or on its way to the member.",
+                })
+        }
+        WritesVerdict::Slow(slowest, cause) => {
+            let (text, evidence, advice) = describe_cause(roster, slowest, cause);
+            says(Tone::Warning, text).because([latency(slowest)].into_iter().chain(evidence)).advise(advice)
+        }
+        WritesVerdict::Stuck(id, millis) => {
+            let causes = Vec::from_iter(hanging(roster).map(|(id, kind, millis)| {
+                Evidence::recorded(
+                    None,
+                    format!(
+                        "On member {id}, {} has not ended for {}.",
+                        kind.subject(),
+                        format::millis(millis)
+                    ),
+                )
+            }));
+            let rest = match causes.is_empty() {
+                true => ". No disk or thread hangs, so a follower that the quorum needs may be behind",
+                false => ", while other work hangs",
+            };
+            says(
+                Tone::Bad,
+                format!("A write through member {id} has waited for {}{rest}.", format::millis(millis)),
+            )
+            .because(causes)
+            .advise("`corral status` shows each member.")
+        }
+        WritesVerdict::Rejected(leader) => {
+            let (text, evidence, advice) = describe_rejection(roster, leader);
+            says(Tone::Bad, text).because(evidence).advise(advice)
+        }
+        WritesVerdict::NoLeader => says(Tone::Bad, "There is no leader, so all writes wait.".to_owned())
+            .advise("`corral status` shows which members are missing."),
+        WritesVerdict::Unknown(id) if roster.states.contains_key(&id) => {
+            Conclusion::unknown(format_args!("`corral.recorderMiB` is 0 on member {id}"))
+        }
+        WritesVerdict::Unknown(_) if roster.leader().is_none() => Conclusion::unknown(
+            "no leader is in reach, and a majority gives no answer. If it is down, all writes wait",
+        )
+        .advise("`corral status` shows which members are missing."),
+        WritesVerdict::Unknown(id) => Conclusion::unknown(format_args!("member {id} has sent no figures"))
+            .advise("`corral status` shows which members are missing."),
+    };
+    conclusion.because(roster.states.iter().filter(|(_, state)| was_paused(state)).map(|(id, state)| {
+        let pause = format::micros(state.recent.timer_delay);
+        Evidence::recorded(None, format!("Member {id} did not run for at least {pause}."))
+    }))
+}
+
+/// The sentence, the evidence and the advice for slow writes.
+fn describe_cause(
+    roster: &Roster,
+    (id, slowest): Reporter<'_>,
+    cause: Cause<'_>,
+) -> (String, Vec<Evidence>, String) {
+    let took = format::micros(slowest.recent.write_mean);
+    let leader_id = roster.leader().unwrap_or(id);
+    let leader = roster.states.get(&leader_id).unwrap_or(slowest);
+    let because = |(needed_id, needed), cause: String, advice: &str| {
+        (
+            format!("Writes take {took}, because {cause}."),
+            delays(needed_id, needed, leader_id),
+            advice.to_owned(),
+        )
+    };
+    match cause {
+        Cause::Follower => {
+            let text = format!(
+                "Writes through member {id} take {took}, because that member is slow. The quorum does not need \
+                 it, so only its own clients wait."
+            );
+            let mut evidence = delays(id, slowest, leader_id);
+            let commit = format!("A commit on the leader, member {leader_id},");
+            evidence.push(change(&commit, leader.stage(Commit), leader.usual.stage(Commit)));
+            (
+                text,
+                evidence,
+                format!("Check the load of member {id} and its way to the leader, or move its clients."),
+            )
+        }
+        Cause::Disk(needed @ (id, state)) => {
+            let sync = state.stage(Sync);
+            let slow = roster.states.values().filter(|it| it.stage(Sync) > sync / 2.0).count();
+            let others = if slow > 1 { format!(". {slow} members have such a disk") } else { String::new() };
+            let cause = format!(
+                "an fsync of the log takes {} on member {id}, which the quorum needs{others}",
+                format::micros(sync)
+            );
+            because(needed, cause, "Give `dataLogDir` a disk of its own, and check what else writes to it.")
+        }
+        Cause::Network(needed @ (id, state)) => {
+            let round_trip = format::micros(state.round_trip(leader_id).unwrap_or(0.0));
+            let cause = format!("a round trip between the leader and member {id} takes {round_trip}");
+            because(needed, cause, "Place a majority of the voters close to each other.")
+        }
+        Cause::Apply(needed) => because(
+            needed,
+            format!("an apply takes {} on the leader", format::micros(leader.stage(Apply))),
+            "Look for large multis, for changes with many watchers, and for sessions with many ephemerals.",
+        ),
+        Cause::Starved(needed, (id, state)) => because(
+            needed,
+            format!(
+                "member {id} waits for a CPU: a timer was {} late",
+                format::micros(state.recent.timer_delay)
+            ),
+            "Check the CPU limit of its container, the load of its host, and swapping.",
+        ),
+        Cause::Queue((id, state)) => {
+            let rate = Cell::Rate(roster.states.values().map(|state| state.recent.writes).sum());
+            let text = format!(
+                "Writes take {took} at {rate} a second. No disk or round trip explains that, so they wait behind each other or for a CPU."
+            );
+            let advice =
+                "`corral top --by writes` shows who writes. Fewer writes in flight shorten the wait of each.";
+            (text, delays(id, state, leader_id), advice.to_owned())
+        }
+    }
+}
+
+/// The sentence, the evidence and the advice for rejected writes.
+fn describe_rejection(roster: &Roster, leader: &MemberState) -> (String, Vec<Evidence>, &'static str) {
+    let low = roster.states.iter().filter(|(_, state)| state.is_disk_low);
+    let low: Vec<_> =
+        low.map(|(id, _)| Evidence::recorded(None, format!("Member {id} has a low disk."))).collect();
+    let (cause, advice) = match leader.memory_max {
+        Some(max) if leader.memory > max || low.is_empty() => {
+            let [used, max] = [leader.memory, max].map(Cell::Bytes);
+            (
+                format!("the state has {used}, and the memory limit is {max}"),
+                "Delete znodes, or raise `corral.memoryMaxMiB`.",
+            )
+        }
+        _ => (
+            "too few voters have disk space".to_owned(),
+            "Delete znodes or other files, or enlarge the disks.",
+        ),
+    };
+    (format!("Writes that add data were rejected: {cause}."), low, advice)
+}
+
+/// Adds the stages of a write for each member.
+pub(in crate::ensemble) fn add_stages(answer: &mut Answer, roster: &Roster) {
+    let leader = roster.leader().and_then(|id| roster.states.get(&id));
+    let [batch, commit] = [Batch, Commit].map(|stage| leader.map_or(0.0, |leader| leader.stage(stage)));
+    let rows = roster.states.iter().map(|(id, state)| {
+        let total = state.recent.write_mean;
+        // What is left is the way to the leader and back, and the wait for this member's own apply.
+        let rest = total - state.stage(Connection) - batch - commit;
+        let of_writes = [total, state.stage(Connection), batch, commit, rest]
+            .map(|it| if total > 0.0 { it } else { 0.0 });
+        let durations =
+            of_writes.into_iter().chain([state.stage(Sync), state.stage(Apply)]).map(Cell::measured);
+        [Cell::count(id.get()), Cell::Rate(state.recent.writes)].into_iter().chain(durations).collect()
+    });
+    let columns = [
+        "member",
+        "writes_per_second",
+        "total_ms",
+        "connection_ms",
+        "batch_ms",
+        "commit_ms",
+        "to_leader_and_back_ms",
+        "sync_ms",
+        "apply_ms",
+    ];
+    answer.add_table("stages_of_a_write", &columns, rows.collect());
+}
+
+fn latency((id, state): Reporter<'_>) -> Evidence {
+    change(&format!("A write through member {id}"), state.recent.write_mean, state.usual.write_mean)
+}
+
+/// The delays that one member adds to a write.
+fn delays(id: MemberId, state: &MemberState, leader: MemberId) -> Vec<Evidence> {
+    let stage =
+        |name, stage| change(&format!("{name} on member {id}"), state.stage(stage), state.usual.stage(stage));
+    let round_trip = state
+        .round_trip(leader)
+        .map(|it| change(&format!("A round trip from member {id} to the leader"), it, 0.0));
+    [stage("An fsync", Sync), stage("An apply", Apply)].into_iter().chain(round_trip).collect()
+}
+
+fn change(what: &str, now: f32, usual: f32) -> Evidence {
+    let before = if usual > 0.0 {
+        format!("; the median of the last hour is {}", format::micros(usual))
+    } else {
+        String::new()
+    };
+    Evidence::recorded(None, format!("{what} takes {}{before}.", format::micros(now)))
+}

@@ -1,0 +1,217 @@
+//! Collects what is known about a session and a path, and says what that covers.
+use machine::{ChangeKind, FoundChange, Machine, Millis};
+use node_core::recorder::Moment;
+use node_core::recorder::sessions::KnownWatch;
+use proto::limits::{LOCK_CHILDREN_MAX, TESTIMONY_RECORDS_MAX};
+use proto::path::ancestors;
+use proto::{Attachment, EventKind, Stat, ZnodePath, Zxid};
+
+use super::watches::{self, WatchSpan};
+use crate::inquiry::Replica;
+use crate::session::Story;
+use crate::tree::search_history;
+
+/// What is known about a session and a path.
+pub(crate) struct Facts<'a> {
+    pub(super) history: &'a PathHistory,
+    pub(super) story: Story,
+    /// The known watches at the path and above it.
+    pub(super) spans: Vec<WatchSpan>,
+    /// Whether `spans` has each watch that the session has now, or had at its end.
+    pub(super) knows_table: bool,
+}
+
+/// The changes at a path up to a zxid.
+pub(crate) struct PathHistory {
+    pub(super) path: ZnodePath,
+    /// The last zxid that the question includes; `None` for the present.
+    pub(super) until: Option<Zxid>,
+    /// Newest first. If the history has none, it has the last change that the stat shows.
+    pub(crate) changes: Vec<PathChange>,
+    /// `changes` has all after this zxid.
+    pub(super) since: Zxid,
+    /// The newest other change below the path.
+    pub(super) deeper: Option<FoundChange>,
+    /// The znode as it is now.
+    pub(super) stat: Option<Stat>,
+}
+
+/// A change as watches at one path see it.
+#[derive(Clone, Debug)]
+pub(crate) struct PathChange {
+    pub(crate) zxid: Zxid,
+    pub(crate) time: Option<Millis>,
+    pub(super) event: EventKind,
+    /// For a change of the children: which one, unless only the stat shows the change.
+    pub(super) child: Option<ZnodePath>,
+    /// Whether an ACL may keep the event from a client.
+    pub(super) is_restricted: bool,
+}
+
+/// What the connections that could have sent an event say, if none has a record of it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Coverage {
+    /// A connection has sent later events, which have pushed this one out of its record.
+    pub(super) has_sent_later: bool,
+    /// A connection has left no record. The time is that of the next attach after it, or
+    /// `Millis::MIN` if none is known.
+    pub(super) lost_until: Option<Millis>,
+    /// A member may have forgotten that it withheld the event.
+    pub(super) lacks_notices: bool,
+    /// A connection is open, and has not sent the missed events yet.
+    pub(super) awaits_catch_up: bool,
+}
+
+impl PathHistory {
+    /// Searches the history. Do that before gathering a story, so that its records are no older
+    /// than any of these changes.
+    pub(crate) fn find(replica: &impl Replica, path: &ZnodePath, until: Option<Zxid>) -> Self {
+        let stat = replica.with_state(|machine| machine.stat_at(path));
+        let (mut changes, mut deeper) = (Vec::new(), None);
+        search_history(replica, path, until, |change| {
+            let (event, child) = match change.kind {
+                kind if change.path == *path => (kind.event(), None),
+                ChangeKind::Created | ChangeKind::Deleted if change.path.parent() == Some(path) => {
+                    (EventKind::ChildrenChanged, Some(change.path))
+                }
+                _ => {
+                    deeper.get_or_insert(change);
+                    return true;
+                }
+            };
+            changes.push(PathChange {
+                zxid: change.zxid,
+                time: None,
+                event,
+                child,
+                is_restricted: change.is_restricted,
+            });
+            changes.len() < LOCK_CHILDREN_MAX
+        });
+        let cut = changes.get(LOCK_CHILDREN_MAX - 1).map(|oldest| oldest.zxid);
+        let since = cut.unwrap_or_else(|| replica.with_state(Machine::history_pruned_to));
+        if let Some(stat) = stat.filter(|_| changes.is_empty()) {
+            changes.extend(last_changes(&stat).filter(|it| it.zxid <= since.min(until.unwrap_or(since))));
+        }
+        Self { path: path.clone(), until, changes, since, deeper, stat }
+    }
+
+    /// The changes of one transaction.
+    pub(super) fn at(&self, zxid: Zxid) -> impl Iterator<Item = &PathChange> + Clone {
+        self.changes.iter().skip_while(move |it| it.zxid > zxid).take_while(move |it| it.zxid == zxid)
+    }
+}
+
+/// The changes of the last transaction that a stat shows. A built-in znode may have none.
+fn last_changes(stat: &Stat) -> impl Iterator<Item = PathChange> + use<> {
+    let last = stat.mzxid.max(stat.pzxid);
+    let events = [
+        (EventKind::Created, stat.czxid == last),
+        (EventKind::DataChanged, stat.mzxid == last && stat.version != 0),
+        (EventKind::ChildrenChanged, stat.pzxid == last && stat.cversion != 0),
+    ];
+    let (zxid, time) = (Zxid::from_wire(last), Some(stat.mtime).filter(|_| stat.mzxid == last));
+    let happened = events.into_iter().filter(move |(_, has_happened)| *has_happened && last > 0);
+    happened.map(move |(event, _)| PathChange { zxid, time, event, child: None, is_restricted: true })
+}
+
+impl<'a> Facts<'a> {
+    /// Adds the session's watches to its story.
+    pub(crate) fn new(replica: &impl Replica, history: &'a PathHistory, story: Story) -> Self {
+        let (path, id) = (&history.path, story.id);
+        let (table, knows_table) = match story.end() {
+            Some((_, end)) => (end.first_watches.clone(), end.first_watches.len() == end.watches),
+            None => replica.with_state(|machine| {
+                let mut table = Vec::new();
+                for watched in [path.as_str()].into_iter().chain(ancestors(path)).flat_map(ZnodePath::parse) {
+                    let own = machine.watchers_at(&watched, id).take_while(|(other, _)| *other == id);
+                    table.extend(own.map(|(_, watch)| KnownWatch::new(&watched, watch)));
+                }
+                (table, machine.session(id).is_some())
+            }),
+        };
+        Self { history, spans: watches::rebuild(path, &story.watch_requests, &table), story, knows_table }
+    }
+
+    /// Whether the records of watches reach back to the opening of the session.
+    pub(super) fn knows_all_watches(&self) -> bool {
+        let story = &self.story;
+        story.opened().zip(story.watches_since).is_some_and(|(opened, since)| since < opened)
+    }
+
+    /// Whether the records have every watch that was set after this one.
+    pub(super) fn knows_watches_after(&self, span: &WatchSpan) -> bool {
+        self.knows_all_watches() || self.story.watches_since.is_some_and(|since| since.zxid < span.set_at)
+    }
+
+    /// The session's present or last attachment, and its timeout in milliseconds.
+    pub(super) fn last_attachment(&self) -> (Attachment, Millis) {
+        let live = self.story.live.as_ref().map(|it| (it.attachment, it.timeout_ms));
+        let (attachment, timeout) =
+            live.or(self.story.end().map(|(_, it)| (it.attachment, it.timeout_ms))).unwrap_or_default();
+        (attachment, timeout.into())
+    }
+
+    /// The newest attachment that is known to have begun before a transaction.
+    pub(super) fn attachment_at(&self, zxid: Zxid) -> Attachment {
+        let attaches = self.story.attaches().filter(|(at, _)| at.zxid < zxid).map(|(_, it)| it.attachment);
+        let connections = self.story.connections.iter().filter(|(_, it)| it.attached_at < zxid);
+        attaches.chain(connections.map(|(_, it)| it.attachment)).max().unwrap_or(Attachment::new(1))
+    }
+
+    /// Whether the session may have moved within a timeout before or after a change.
+    pub(super) fn may_have_moved_near(&self, change: &PathChange) -> bool {
+        let (last, timeout) = self.last_attachment();
+        let is_near = |at: Moment| change.time.is_none_or(|time| (time - at.time).abs() <= timeout);
+        (2..=last.get())
+            .any(|number| self.story.attach(Attachment::new(number)).is_none_or(|(at, _)| is_near(at)))
+    }
+
+    /// Looks at the connection at the time of a change, and at all later ones.
+    pub(super) fn coverage(&self, zxid: Zxid, time: Option<Millis>) -> Coverage {
+        let story = &self.story;
+        let numbers = self.attachment_at(zxid).get()..=self.last_attachment().0.get();
+        let mut coverage = Coverage::default();
+        // No member reports more connections, so one of these is lost if there are further ones.
+        for number in
+            numbers.take(TESTIMONY_RECORDS_MAX * (2 * story.witnesses.len() + 1)).map(Attachment::new)
+        {
+            let is_lost = match (story.connection(number), story.attach(number)) {
+                (Some((member, record)), attach) => {
+                    let since = story
+                        .testimonies_of(member)
+                        .next()
+                        .filter(|run| attach.is_some_and(|(_, it)| it.boot == run.boot));
+                    let since = since.and_then(|run| run.notices_since);
+                    coverage.lacks_notices |=
+                        since.is_none_or(|since| since > time.map_or(Millis::MIN, |time| time - 1));
+                    coverage.awaits_catch_up |= record.end.is_none() && !record.is_caught_up;
+                    let is_dropped = record.dropped_until >= zxid;
+                    coverage.has_sent_later |= is_dropped;
+                    let mut unsent = record.events.iter().rev().take(record.unsent_events);
+                    // A dropped event may not have left yet, and the socket may have taken an
+                    // unsent one.
+                    is_dropped && record.unsent_events > record.events.len()
+                        || record.end.is_some() && unsent.any(|it| it.zxid == zxid)
+                }
+                // If the member has all its connections, the client had left before it was served.
+                (None, Some((at, attach))) => !story.testimonies_of(attach.member).any(|run| {
+                    run.boot == attach.boot && run.connections_since.is_none_or(|since| since < at.time)
+                }),
+                (None, None) => true,
+            };
+            if is_lost && coverage.lost_until.is_none() {
+                coverage.lost_until =
+                    Some(story.attach(number.next()).map_or(Millis::MIN, |(at, _)| at.time));
+            }
+        }
+        coverage
+    }
+}
+
+impl Coverage {
+    /// Whether a record would exist if the event had been sent.
+    pub(super) const fn is_complete(self) -> bool {
+        !self.has_sent_later && self.lost_until.is_none()
+    }
+}

@@ -1,0 +1,172 @@
+//! Says why a client did or did not get an event.
+//!
+//! The question is always about one path and one transaction: was this session sent an event that
+//! names this path? So a new child counts as a change at its parent's path. [`facts`] finds the
+//! changes, [`watches`] rebuilds the watches of that time, [`rules`] judges, and [`wording`] says
+//! it. If the question names an [`address`], each of its sessions is judged.
+
+mod address;
+pub(super) mod facts;
+pub(super) mod rules;
+mod watches;
+mod wording;
+
+pub(super) use address::recent_watchers;
+use facts::{Facts, PathChange, PathHistory};
+use machine::{Machine, Millis};
+use node_core::context::ServerContext;
+use proto::{EventKind, Zxid};
+use rules::EventVerdict;
+
+use super::answer::{Answer, Block, Cell, Conclusion, Evidence, Form, Link};
+use super::inspect::Question;
+use super::parameters::client_address;
+use super::session::{Story, successors};
+use super::tree::{KnownAuthors, describe_author};
+use super::{Inquiry, Parameters, Rejection, session_id};
+
+/// Transactions that the table of recent changes has.
+const RECENT_CHANGES: usize = 8;
+
+/// Answers `corral explain event`. Without a path or a client, the answer is only the form.
+pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, Rejection> {
+    let labels = [
+        ("path", "Path"),
+        ("session", "Session id or client address"),
+        ("zxid", "Zxid (default: the last change)"),
+        ("time", "or time (UTC)"),
+    ];
+    let fields =
+        labels.map(|(name, label)| (name, label, given.get(name).unwrap_or_default().to_owned())).into();
+    let form =
+        Form { method: "GET", target: Link::to("explain/event"), fields, button: "Explain".to_owned() };
+    let mut answer =
+        Answer { controls: vec![Block::Form(form)], ..Answer::new("Why did this client get no event?", &[]) };
+    let (Some(_), Some(client)) = (given.get("path"), given.get("session")) else { return Ok(answer) };
+    let (path, until) = (given.path()?, last_zxid(ask, given)?);
+    let ids = match session_id(client) {
+        Ok(id) => vec![id],
+        Err(_) => address::sessions_of(ask, &client_address(client)?, &path),
+    };
+
+    let mut history = PathHistory::find(ask, &path, until);
+    let authors = KnownAuthors::gather(ask, recent(&history).map(|it| it.zxid).collect(), None);
+    for change in &mut history.changes {
+        change.time = authors.get(change.zxid).map(|it| it.at.time).or(change.time);
+    }
+    let mut all = Vec::new();
+    for id in ids {
+        let story = Story::gather(ask, id, Some(&path));
+        all.push(Facts::new(ask, &history, story));
+    }
+    let judged: Vec<_> = all.iter().map(|facts| (facts, rules::judge(facts))).collect();
+    let Some((facts, verdict)) = judged.get(address::choose(&judged)) else {
+        return Err(Rejection::not_found(format!(
+            "No session of {client} is known. `corral sessions` lists the addresses."
+        )));
+    };
+
+    let id = facts.story.id;
+    answer.command = ["explain", "event", &path, "--session", &id.to_string()].map(str::to_owned).into();
+    answer.command.extend(until.into_iter().flat_map(|zxid| ["--zxid".to_owned(), zxid.to_string()]));
+    let mut conclusion = conclude(ask, facts, verdict, &authors);
+    if session_id(client).is_err() {
+        if judged.iter().filter(|(facts, _)| !facts.spans.is_empty()).count() > 1 {
+            conclusion.text +=
+                &format!(" That is session {id}; the address has others that watched the path.");
+        }
+        add_sessions(&mut answer, &judged, facts);
+    }
+    answer.conclusion = Some(conclusion);
+    add_recent_changes(&mut answer, facts);
+    Ok(answer)
+}
+
+/// Words a verdict, with the change and with what the client did after an expiry.
+fn conclude(
+    ask: &Inquiry<'_>,
+    facts: &Facts<'_>,
+    verdict: &EventVerdict<'_>,
+    authors: &KnownAuthors,
+) -> Conclusion {
+    let path = &facts.history.path;
+    let change = facts.history.changes.first().map(|PathChange { zxid, time, event, child, .. }| {
+        let by = authors.get(*zxid).and_then(|it| it.author.as_ref()).map(describe_author);
+        let (by, session) = by.map_or((String::new(), None), |(by, session)| (format!(" {by}"), session));
+        let what = match (event, child) {
+            (EventKind::ChildrenChanged, Some(child)) => format!("The child {child} was created or deleted"),
+            (EventKind::ChildrenChanged, None) => format!("A child of {path} was created or deleted"),
+            (EventKind::Created, _) => format!("{path} was created"),
+            (EventKind::Deleted, _) => format!("{path} was deleted"),
+            (EventKind::DataChanged, _) => format!("{path} was written"),
+        };
+        Evidence::recorded(*time, format!("{what} at zxid {zxid}{by}.")).about(session)
+    });
+    let has_lost_watch = matches!(verdict, EventVerdict::SessionEnded(_)) && !facts.spans.is_empty();
+    let expiry = facts.story.end().filter(|(_, end)| end.is_expiry && has_lost_watch);
+    let later = expiry.and_then(|(at, end)| successors(ask, at, end, Some(path)));
+    wording::describe(facts, verdict).because(change.into_iter().chain(later))
+}
+
+fn add_sessions(answer: &mut Answer, judged: &[(&Facts<'_>, EventVerdict<'_>)], explained: &Facts<'_>) {
+    let rows = judged.iter().map(|(facts, verdict)| {
+        let (id, history) = (facts.story.id, facts.history);
+        let link = Link::to("explain/event").with("path", &history.path).with("session", id);
+        let link = history.until.into_iter().fold(link, |link, zxid| link.with("zxid", zxid));
+        let yes = |is_so: bool| Cell::text(if is_so { "yes" } else { "no" });
+        let port = facts.story.connections.last().map(|(_, it)| Cell::text(it.peer.port()));
+        let (watched, is_explained) = (yes(!facts.spans.is_empty()), yes(id == explained.story.id));
+        vec![Cell::Link(id.to_string(), link), port.into(), Cell::text(verdict.name()), watched, is_explained]
+    });
+    let columns = ["session", "port", "verdict", "watched_the_path", "explained_here"];
+    answer.add_table("sessions_of_the_address", &columns, rows.collect());
+}
+
+fn add_recent_changes(answer: &mut Answer, facts: &Facts<'_>) {
+    let question =
+        Link::to("explain/event").with("path", &facts.history.path).with("session", facts.story.id);
+    let exists = facts.story.live.is_some() || facts.story.end().is_some();
+    let rows = recent(facts.history).map(|change| {
+        let verdict = if exists { rules::judge_change(facts, change).name() } else { "unknown" };
+        let verdict = Cell::Link(verdict.to_owned(), question.clone().with("zxid", change.zxid));
+        vec![change.time.map(Cell::Time).into(), Cell::Zxid(change.zxid), Cell::text(change.event), verdict]
+    });
+    answer.add_table("recent_changes", &["time", "zxid", "event", "verdict"], rows.collect());
+}
+
+/// One change of each of the last transactions.
+fn recent(history: &PathHistory) -> impl Iterator<Item = &PathChange> {
+    history.changes.chunk_by(|a, b| a.zxid == b.zxid).take(RECENT_CHANGES).map(|changes| &changes[0])
+}
+
+/// The last transaction that the parameter `zxid` or `time` includes.
+fn last_zxid(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Option<Zxid>, Rejection> {
+    let Some(text) = given.get("time") else {
+        let last = ask.read(Machine::last_zxid);
+        return match given.zxid("zxid")? {
+            Some(zxid) if zxid > last => {
+                Err(Rejection::not_found(format!("There is no zxid {zxid} yet: this member is at {last}.")))
+            }
+            zxid => Ok(zxid),
+        };
+    };
+    let time = humantime::parse_rfc3339_weak(text.trim_end_matches(" UTC"))
+        .ok()
+        .and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok());
+    let time =
+        time.ok_or_else(|| Rejection::invalid("`time` must be in UTC, such as 2026-03-01 09:14:02."))?;
+    // A time without a fraction stands for its whole second.
+    let time = time.as_millis() as Millis + if time.subsec_millis() == 0 { 999 } else { 0 };
+    let known = ask.gather::<Option<Zxid>>(&Question::ZxidAt(time)).into_values().flatten().max();
+    let zxid =
+        known.ok_or_else(|| Rejection::not_found("No member has times that early. Name a zxid instead."))?;
+    Ok(Some(zxid.min(ask.read(Machine::last_zxid))))
+}
+
+/// The last transaction up to a time; `None` if this member's records begin later.
+pub(super) fn zxid_at(context: &ServerContext, time: Millis) -> Option<Zxid> {
+    let last = context.consensus.read(Machine::last_zxid);
+    let records = context.recorder.applied_records();
+    records.complete_after(records.authors.cut_at()).filter(|start| start.time <= time)?;
+    Some(records.authors.first_after(time).map_or(last, |next| Zxid::new(next.zxid.get() - 1)))
+}

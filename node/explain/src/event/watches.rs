@@ -1,0 +1,137 @@
+//! Rebuilds the watches that a session had at an earlier zxid.
+use machine::{Millis, WatchKind};
+use node_core::recorder::sessions::{KnownWatch, WatchRequest};
+use proto::{EventKind, ZnodePath, Zxid};
+
+use super::facts::PathHistory;
+use crate::answer::{Evidence, watch_name};
+
+/// One watch, from the request that set it.
+#[derive(Clone, Debug)]
+pub(crate) struct WatchSpan {
+    pub(super) path: ZnodePath,
+    pub(super) kind: WatchKind,
+    pub(super) set_at: Zxid,
+    /// When it was replicated, if that is recorded.
+    pub(super) time: Option<Millis>,
+    /// The place of the last request that has set it among those of the session, if it is recorded.
+    pub(super) last_request: Option<(u32, u32, u16)>,
+    /// The first removal after it.
+    pub(super) removal: Option<WatchRequest>,
+    /// If it is in the replicated table: the transaction that has fired it, if any has.
+    pub(super) fired_in_table: Option<Option<Zxid>>,
+}
+
+/// A watch at the time of a change that it would report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WatchState {
+    Active,
+    /// It had fired at this zxid, or before the history.
+    UsedUp(Zxid),
+    Removed,
+    /// A change before the history may have used it up.
+    Uncertain,
+}
+
+/// The watches at `path` and above it, ordered by the zxid at which they were set. `requests` are
+/// in the order of the session, and `table` has its present or last watches.
+pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[KnownWatch]) -> Vec<WatchSpan> {
+    let mut spans: Vec<WatchSpan> = Vec::new();
+    for request in requests {
+        let is_open =
+            |it: &&mut WatchSpan| it.removal.is_none() && it.is_in_slot(&request.path, request.kind);
+        if !request.is_set {
+            spans.iter_mut().filter(is_open).for_each(|span| span.removal = Some(request.clone()));
+        } else if let Some(span) = spans.iter_mut().find(is_open).filter(|_| !is_one_shot(request.kind)) {
+            span.last_request = Some(request.order);
+        } else {
+            let WatchRequest { path, kind, zxid, at, order, .. } = request.clone();
+            let (time, last_request) = (Some(at.time), Some(order));
+            spans.push(WatchSpan {
+                path,
+                kind,
+                set_at: zxid,
+                time,
+                last_request,
+                removal: None,
+                fired_in_table: None,
+            });
+        }
+    }
+    let concerns =
+        |watched: &ZnodePath| watched == path || proto::path::ancestors(path).any(|up| **watched == *up);
+    for KnownWatch { path, kind, set_at, fired } in table.iter().filter(|it| concerns(&it.path)).cloned() {
+        match spans.iter_mut().rfind(|it| it.set_at == set_at && it.is_in_slot(&path, kind)) {
+            Some(span) => span.fired_in_table = Some(fired),
+            None => spans.push(WatchSpan {
+                path,
+                kind,
+                set_at,
+                time: None,
+                last_request: None,
+                removal: None,
+                fired_in_table: Some(fired),
+            }),
+        }
+    }
+    spans.sort_by_key(|span| span.set_at);
+    spans
+}
+
+/// Whether a watch of this kind ends with its first event.
+const fn is_one_shot(kind: WatchKind) -> bool {
+    matches!(kind, WatchKind::Data | WatchKind::Exist | WatchKind::Child)
+}
+
+impl WatchSpan {
+    /// Whether it reports an event at a path, which is its own or below it.
+    pub(super) fn reports(&self, path: &ZnodePath, event: EventKind) -> bool {
+        match self.kind {
+            WatchKind::Recursive => event != EventKind::ChildrenChanged,
+            _ if self.path != *path => false,
+            WatchKind::Persistent => true,
+            WatchKind::Data | WatchKind::Exist => event != EventKind::ChildrenChanged,
+            WatchKind::Child => matches!(event, EventKind::ChildrenChanged | EventKind::Deleted),
+        }
+    }
+
+    /// Its state at a later transaction.
+    pub(super) fn state_at(&self, zxid: Zxid, history: &PathHistory) -> WatchState {
+        let removed = self.removal.as_ref().map(|it| it.zxid).filter(|removed| *removed < zxid);
+        if is_one_shot(self.kind) {
+            // A change at the zxid of the removal came before it.
+            let is_between =
+                |at: Zxid| self.set_at < at && at < zxid && removed.is_none_or(|removed| at <= removed);
+            let changes = history.changes.iter().rev().filter(|it| self.reports(&history.path, it.event));
+            let mut firings = self.fired_in_table.flatten().into_iter().chain(changes.map(|it| it.zxid));
+            if let Some(fired) = firings.find(|at| is_between(*at)) {
+                return WatchState::UsedUp(fired);
+            }
+            if self.set_at < history.since && self.fired_in_table.is_none() {
+                return WatchState::Uncertain;
+            }
+        }
+        removed.map_or(WatchState::Active, |_| WatchState::Removed)
+    }
+
+    /// Says when it was removed, if it was.
+    pub(super) fn removal_evidence(&self) -> Option<Evidence> {
+        let WatchRequest { at, path, zxid, .. } = self.removal.as_ref()?;
+        Some(Evidence::recorded(at.time, format!("The watch at {path} was removed at zxid {zxid}.")))
+    }
+
+    /// Says when it was set.
+    pub(super) fn evidence(&self) -> Evidence {
+        let Self { path, kind, set_at, time, .. } = self;
+        Evidence::recorded(
+            *time,
+            format!("The session set its {} watch at {path}, at zxid {set_at}.", watch_name(*kind)),
+        )
+    }
+
+    /// A session has one watch of each kind at a path, and data and exists are the same kind.
+    pub(super) fn is_in_slot(&self, path: &ZnodePath, kind: WatchKind) -> bool {
+        let slot = |kind| if kind == WatchKind::Exist { WatchKind::Data } else { kind };
+        self.path == *path && slot(self.kind) == slot(kind)
+    }
+}

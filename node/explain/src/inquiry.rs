@@ -1,0 +1,156 @@
+//! Reaches the facts for one answer, on this member and on the others.
+use std::collections::BTreeMap;
+
+use consensus::InspectError;
+use futures_util::future::join_all;
+use machine::{Identities, Machine, Millis};
+use node_core::context::ServerContext;
+use proto::limits::INSPECT_TIMEOUT;
+use proto::{Id, MemberId, Text, Zxid};
+use serde::de::DeserializeOwned;
+
+use super::answer::{Answer, OldState, Source};
+use super::inspect::{Question, respond};
+
+/// Who asks, and what they may do.
+#[derive(Clone, Debug)]
+pub struct Viewer {
+    /// The address for ACLs of the scheme `ip`; empty if the caller has named another scheme.
+    pub address: Text,
+    pub identities: Vec<Id>,
+    /// Whether they may see paths, sessions and client addresses.
+    pub is_operator: bool,
+    /// Whether the overview has more than the list of members, which is all that a terminal shows.
+    pub wants_details: bool,
+    /// Whether they may change znodes and end sessions.
+    pub is_writer: bool,
+}
+
+impl Viewer {
+    /// The identities that ACLs are matched against.
+    pub(super) fn as_identities(&self) -> Identities<'_> {
+        Identities { address: &self.address, authenticated: &self.identities }
+    }
+}
+
+/// The search for one answer. Its methods block, so it must not run on a thread of the runtime.
+pub struct Inquiry<'a> {
+    pub(super) context: &'a ServerContext,
+    pub(super) viewer: &'a Viewer,
+    /// When it began.
+    pub(super) now: Millis,
+    /// The members that have not answered.
+    pub(super) missing: BTreeMap<MemberId, InspectError>,
+    /// Whether a limit has ended a search early.
+    pub(super) is_partial: bool,
+    /// Whether this member has applied everything that was committed when the question arrived.
+    pub(super) is_current: bool,
+}
+
+/// The replicated state, from which facts are collected. Tests have it without a member.
+pub(super) trait Replica {
+    /// Reads it. `read` must be short, because it blocks apply.
+    fn with_state<T>(&self, read: impl FnOnce(&Machine) -> T) -> T;
+}
+
+impl Replica for Inquiry<'_> {
+    fn with_state<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        self.read(read)
+    }
+}
+
+impl<'a> Inquiry<'a> {
+    /// Begins an inquiry.
+    pub fn new(context: &'a ServerContext, viewer: &'a Viewer) -> Self {
+        Self {
+            context,
+            viewer,
+            now: consensus::wall(),
+            missing: BTreeMap::new(),
+            is_partial: false,
+            is_current: true,
+        }
+    }
+
+    /// Lets the leader confirm that this member's state is not old. No view of the member itself
+    /// can tell that: it learns only later that it is cut off or behind.
+    pub(super) fn confirm_state(&mut self) {
+        let consensus = &self.context.consensus;
+        let leaderless_since = consensus.status().borrow().leaderless_since;
+        let confirmation =
+            async { tokio::time::timeout(INSPECT_TIMEOUT, consensus.wait_for_read_index()).await };
+        self.is_current = leaderless_since.is_none_or(|since| since.elapsed() < INSPECT_TIMEOUT)
+            && matches!(tokio::runtime::Handle::current().block_on(confirmation), Ok(Ok(())));
+        self.now = consensus::wall();
+    }
+
+    /// The age of this member's state, unless it is current.
+    pub(super) fn old_state(&self) -> Option<OldState> {
+        (!self.is_current).then(|| {
+            let last_change = Some(self.read(Machine::clock)).filter(|time| *time > 0);
+            OldState { member: self.context.config.member, last_change, now: self.now }
+        })
+    }
+
+    /// Reads the replica. `read` must be short, because it blocks apply.
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        self.context.consensus.read(read)
+    }
+
+    /// All members, each with its peer address and whether it votes. Before a member has joined its
+    /// ensemble, they are those of its configuration.
+    pub(super) fn members(&self) -> BTreeMap<MemberId, (String, bool)> {
+        let config = &self.context.config.consensus;
+        let mut members = self.context.consensus.status().borrow().members.clone();
+        if members.is_empty() {
+            members.extend(config.members.iter().map(|(id, address)| (*id, (address.clone(), true))));
+            members.extend(config.observers.iter().map(|(id, address)| (*id, (address.clone(), false))));
+        }
+        members.entry(config.member).or_default();
+        members
+    }
+
+    /// Asks all members at once, and returns the answers of those that give one.
+    pub(super) fn gather<T: DeserializeOwned>(&mut self, question: &Question) -> BTreeMap<MemberId, T> {
+        let (context, own) = (self.context, self.context.config.member);
+        let request = question.encode();
+        // A member of another release may know this question, although it did not know the last
+        // one.
+        let is_silent =
+            |id: &MemberId| self.missing.get(id).is_some_and(|it| *it != InspectError::OtherVersion);
+        let peers = self.members().into_keys().filter(|id| *id != own && !is_silent(id));
+        let calls = peers.map(|peer| {
+            let request = request.clone();
+            async move { (peer, context.consensus.inspect(peer, request).await) }
+        });
+        let own_reply = (own, Ok(respond(context, question)));
+        let replies = tokio::runtime::Handle::current().block_on(join_all(calls));
+        let mut answers = BTreeMap::new();
+        for (member, reply) in replies.into_iter().chain([own_reply]) {
+            let decode =
+                |bytes: bytes::Bytes| serde_json::from_slice(&bytes).or(Err(InspectError::OtherVersion));
+            match reply.and_then(decode) {
+                Ok(answer) => drop(answers.insert(member, answer)),
+                Err(error) => drop(self.missing.insert(member, error)),
+            }
+        }
+        answers
+    }
+
+    /// Adds to an answer what it rests on.
+    pub fn finish(self, answer: Answer) -> Answer {
+        let zxid: Zxid = self.read(Machine::last_zxid);
+        let old_state = self.old_state();
+        let records = self.context.recorder.applied_records();
+        let records_since = records.complete_after(records.authors.cut_at()).map(|start| start.time);
+        let source = Source {
+            member: self.context.config.member,
+            zxid,
+            old_state,
+            records_since: self.context.recorder.is_on().then(|| records_since.unwrap_or(self.now)),
+            missing: self.missing.into_iter().map(|(member, error)| (member, error.to_string())).collect(),
+            is_partial: self.is_partial,
+        };
+        Answer { source, ..answer }
+    }
+}

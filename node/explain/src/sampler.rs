@@ -1,0 +1,107 @@
+//! Takes the figures of each second, and records the events of this member.
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::Role;
+use machine::Machine;
+use node_core::context::ServerContext;
+use node_core::recorder::archive::Record;
+use node_core::recorder::series::{MemberEventKind, Second};
+use proto::limits::{STALE_CLIENT_DELAY, STALL_MIN};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use super::session::find_stale_clients;
+
+/// How often it looks for clients that have not set their watches again, in seconds.
+const STALE_CLIENT_CHECK_SECONDS: u64 = 5;
+
+/// Runs until it is cancelled.
+pub async fn run(context: Arc<ServerContext>) {
+    if context.recorder.is_on() {
+        context.recorder.member_event(MemberEventKind::Started);
+        let _detector = context.recorder.pauses.start().inspect_err(|error| {
+            tracing::warn!(%error, "cannot start a thread; `corral explain writes` will not see pauses");
+        });
+        tokio::join!(
+            sample_seconds(&context),
+            record_leaders(&context),
+            record_stale_clients(&context),
+            record_silent_members(&context)
+        );
+    }
+}
+
+async fn sample_seconds(context: &ServerContext) {
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut last_sample = ticks.tick().await;
+    let (mut rejected_before, mut was_rejecting, mut was_low) = (0, false, false);
+    loop {
+        let delay = ticks.tick().await.elapsed();
+        let seconds = std::mem::replace(&mut last_sample, Instant::now()).elapsed().as_secs_f32();
+        let rejected_total = context.metrics.writes_rejected.get();
+        let rejected = rejected_total - std::mem::replace(&mut rejected_before, rejected_total);
+        let second = Second {
+            time: consensus::wall(),
+            rejected: rejected as f32 / seconds,
+            memory: context.consensus.read(Machine::state_bytes) as f32,
+            stages: context.recorder.stages.take_means(),
+            timer_delay: context.recorder.pauses.take_longest_delay().as_micros() as f32,
+            ..context.stats.take_second(seconds)
+        };
+
+        let (is_rejecting, is_low) = (rejected > 0, context.consensus.disk_status().is_low);
+        for (has_happened, event) in [
+            (delay >= STALL_MIN, MemberEventKind::Stalled { millis: delay.as_millis() as i64 }),
+            (is_rejecting && !was_rejecting, MemberEventKind::RejectsWrites),
+            (is_low && !was_low, MemberEventKind::DiskLow),
+        ] {
+            if has_happened {
+                context.recorder.member_event(event);
+            }
+        }
+        (was_rejecting, was_low) = (is_rejecting, is_low);
+        // After the events, because a second without a stall before it proves that there was none.
+        context.recorder.series().seconds.push(second);
+    }
+}
+
+async fn record_leaders(context: &ServerContext) {
+    let (mut status, mut known) = (context.consensus.status(), None);
+    let leader_of = |status: &consensus::Status| status.leader.map(|leader| (leader, status.term));
+    while let Ok(current) = status.wait_for(|now| leader_of(now) != known).await.map(|now| leader_of(&now)) {
+        known = current;
+        context.recorder.member_event(match known {
+            Some((leader, term)) => MemberEventKind::Leader { leader, term },
+            None => MemberEventKind::LeaderLost,
+        });
+    }
+}
+
+async fn record_silent_members(context: &ServerContext) {
+    let (mut status, mut known) = (context.consensus.status(), None);
+    let silent_of = |status: &consensus::Status| (status.role == Role::Leader).then(|| status.silent.clone());
+    while let Ok(current) = status.wait_for(|now| silent_of(now) != known).await.map(|now| silent_of(&now)) {
+        known = current;
+        context.recorder.set_silent_members(known.as_ref(), consensus::wall());
+    }
+}
+
+async fn record_stale_clients(context: &Arc<ServerContext>) {
+    let due = || consensus::wall() - STALE_CLIENT_DELAY.as_millis() as i64;
+    let mut checked_until = due();
+    loop {
+        tokio::time::sleep(Duration::from_secs(STALE_CLIENT_CHECK_SECONDS)).await;
+        let (since, until, context) = (checked_until, due(), context.clone());
+        checked_until = until;
+        // It fails only while the runtime shuts down.
+        let _ = tokio::task::spawn_blocking(move || {
+            let found = find_stale_clients(&context, since..until);
+            let count = found.len() as u64;
+            let records = found.into_iter().map(|client| Record::StaleClient(Box::new(client)));
+            context.recorder.archive.settle(records.collect(), consensus::wall());
+            context.metrics.stale_clients.inc_by(count);
+        })
+        .await;
+    }
+}

@@ -1,0 +1,63 @@
+//! Finds ended sessions in the records of all members, because any one may have restarted since.
+use std::cmp::Reverse;
+use std::ops::RangeInclusive;
+
+use machine::Millis;
+use node_core::recorder::Recorder;
+use node_core::recorder::archive::Record;
+use node_core::recorder::sessions::SessionEvent;
+use proto::{MemberId, Zxid};
+use serde::{Deserialize, Serialize};
+
+use crate::Inquiry;
+use crate::inspect::Question;
+
+/// Selects the newest ends of sessions.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct EndFilter {
+    pub(crate) address: Option<String>,
+    pub(crate) member: Option<MemberId>,
+    pub(crate) before: Option<Zxid>,
+    pub(crate) times: Option<RangeInclusive<Millis>>,
+    pub(crate) only_expiries: bool,
+    pub(crate) count: usize,
+}
+
+impl EndFilter {
+    /// The ends that all members remember, newest first.
+    pub(crate) fn gather(self, ask: &mut Inquiry<'_>) -> Vec<SessionEvent> {
+        let answers = ask.gather::<Vec<SessionEvent>>(&Question::EndedSessions(self.clone()));
+        self.newest(answers.into_values().flatten().collect())
+    }
+
+    /// The ends that this member remembers, newest first.
+    pub(crate) fn search(&self, recorder: &Recorder) -> Vec<SessionEvent> {
+        let records = recorder.applied_records();
+        let recent = records.sessions.events.iter().rev().filter(|event| self.matches(event));
+        let mut ends: Vec<_> = recent.take(self.count).cloned().collect();
+        drop(records);
+        // The archive has a session twice if its client returned late.
+        ends.extend(recorder.archive.search(self.count.saturating_mul(2), |record| match record {
+            Record::Expiry(expiry) if self.matches(&expiry.end) => Some(expiry.end.clone()),
+            _ => None,
+        }));
+        self.newest(ends)
+    }
+
+    fn matches(&self, event: &SessionEvent) -> bool {
+        event.end().is_some_and(|end| {
+            (end.is_expiry || !self.only_expiries)
+                && self.address.as_ref().is_none_or(|address| *address == end.address)
+                && self.member.is_none_or(|member| member == end.member)
+                && self.before.is_none_or(|before| event.at.zxid < before)
+                && self.times.as_ref().is_none_or(|times| times.contains(&event.at.time))
+        })
+    }
+
+    fn newest(&self, mut ends: Vec<SessionEvent>) -> Vec<SessionEvent> {
+        ends.sort_by_key(|event| Reverse(event.at.zxid));
+        ends.dedup_by_key(|event| event.at.zxid);
+        ends.truncate(self.count);
+        ends
+    }
+}

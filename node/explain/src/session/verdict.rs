@@ -1,0 +1,197 @@
+//! Judges why a session has ended, or how a live one is.
+//!
+//! The causes of an expiry are tried in order. Each but the first counts only if the records cover
+//! enough to rule out those before it.
+use machine::Millis;
+use node_core::recorder::Moment;
+use node_core::recorder::connections::{
+    ConnectionRecord, Disconnect, DisconnectCause, NoticeKind, RefusedConnection,
+};
+use node_core::recorder::series::{MemberEvent, MemberEventKind};
+use node_core::recorder::sessions::SessionEnd;
+use proto::MemberId;
+
+use super::story::{LiveSession, Story};
+
+/// An outage of its member is the cause of an expiry if it lasted for this part of the timeout.
+const OUTAGE_DIVISOR: Millis = 3;
+
+/// What has become of a session.
+#[derive(Debug)]
+pub(crate) enum SessionVerdict<'a> {
+    Connected(&'a LiveSession, &'a ConnectionRecord),
+    Disconnected(&'a LiveSession),
+    /// It lives, and its member does not tell whether it has the connection.
+    Unseen(&'a LiveSession),
+    Closed(Moment),
+    Expired(Moment, &'a SessionEnd, Result<Cause<'a>, Doubt>),
+    /// It does not live, and no member remembers its end.
+    Forgotten,
+    /// It has not ended as far as an old state knows.
+    OldState,
+}
+
+/// Why a session has expired.
+#[derive(Debug)]
+pub(crate) enum Cause<'a> {
+    Operator(&'a str),
+    MemberFailed(Outage),
+    /// The client sent nothing on an open connection for this many milliseconds.
+    Silent(Millis),
+    Refused(MemberId, &'a RefusedConnection),
+    ClosedByMember(&'a Disconnect),
+    /// The client returned this many milliseconds after the expiry.
+    ReturnedTooLate(Millis),
+    NeverReturned,
+}
+
+/// How the member of a session has failed. Durations are milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Outage {
+    Stalled(Millis),
+    Silent(Millis),
+    Leaderless(Millis),
+    Restarted,
+    /// It received packets of the client, and the leader did not learn of them.
+    Unreported,
+}
+
+/// What the records of an expiry lack.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Doubt {
+    /// The leader's record, which says whether an operator ended the session.
+    Decision,
+    /// The record of its last connection, or of the stalls of that member.
+    Connection,
+    /// The client had disconnected, and this member may have refused it.
+    Refusals(MemberId),
+    /// The client had disconnected, and may have returned after the expiry.
+    Returns,
+}
+
+impl SessionVerdict<'_> {
+    /// The word for scripts.
+    pub(crate) const fn name(&self) -> &'static str {
+        match self {
+            Self::Connected(..) => "connected",
+            Self::Disconnected(_) => "disconnected",
+            Self::Closed(_) => "closed",
+            Self::Expired(.., Ok(cause)) => match cause {
+                Cause::Operator(_) => "ended_by_operator",
+                Cause::MemberFailed(_) => "member_failed",
+                Cause::Silent(_) => "silent",
+                Cause::Refused(..) => "refused",
+                Cause::ClosedByMember(_) => "closed_by_member",
+                Cause::ReturnedTooLate(_) => "returned_too_late",
+                Cause::NeverReturned => "never_returned",
+            },
+            Self::Expired(.., Err(_)) | Self::Unseen(_) | Self::Forgotten | Self::OldState => "unknown",
+        }
+    }
+}
+
+/// Judges a session.
+pub(crate) fn judge(story: &Story) -> SessionVerdict<'_> {
+    match (story.end(), &story.live) {
+        (Some((at, end)), _) if end.is_expiry => SessionVerdict::Expired(at, end, find_cause(story, at, end)),
+        (Some((at, _)), _) => SessionVerdict::Closed(at),
+        _ if !story.is_current => SessionVerdict::OldState,
+        (None, None) => SessionVerdict::Forgotten,
+        (None, Some(live)) => match story.connection(live.attachment) {
+            Some((_, open)) if open.end.is_none() => SessionVerdict::Connected(live, open),
+            _ if story.testimonies_of(live.member).next().is_some_and(|it| !it.is_off) => {
+                SessionVerdict::Disconnected(live)
+            }
+            _ => SessionVerdict::Unseen(live),
+        },
+    }
+}
+
+fn find_cause<'a>(story: &'a Story, at: Moment, end: &'a SessionEnd) -> Result<Cause<'a>, Doubt> {
+    if let Some(operator) = operator(story, end) {
+        return Ok(Cause::Operator(operator));
+    }
+    let timeout = Millis::from(end.timeout_ms);
+    let last = story.connection(end.attachment).map(|(_, record)| record);
+    // The leader knows that no operator has ended the session. So does a silence of a whole
+    // timeout.
+    if end.decision.is_none() && last.is_none_or(|last| at.time - last.last_packet < timeout) {
+        return Err(if last.is_some() { Doubt::Decision } else { Doubt::Connection });
+    }
+    if let Some(outage) = find_outage(story, at, end) {
+        return Ok(Cause::MemberFailed(outage));
+    }
+    let last = last.ok_or(Doubt::Connection)?;
+    let (ended_at, ended_by) =
+        last.end.as_ref().map_or((at.time, DisconnectCause::Session), |it| (it.time, it.cause));
+    let mut runs = story.testimonies_of(end.member).filter(|it| Some(it.boot) == end.boot);
+    if !runs.any(|it| it.outages_during.start <= at.time - timeout && ended_at <= it.outages_during.end) {
+        return Err(Doubt::Connection);
+    }
+    // The end of the session may be the first thing that a paused client meets.
+    let silence = ended_at - last.last_packet;
+    let was_open = silence >= timeout * 9 / 10
+        || matches!(ended_by, DisconnectCause::Silence | DisconnectCause::Session);
+    match last.end.as_ref().filter(|_| !was_open) {
+        Some(disconnect) => after_disconnect(story, at, disconnect),
+        None if silence >= timeout / 2 => Ok(Cause::Silent(silence)),
+        None => Ok(Cause::MemberFailed(Outage::Unreported)),
+    }
+}
+
+fn operator<'a>(story: &'a Story, end: &'a SessionEnd) -> Option<&'a str> {
+    // A leader of an older release has only the notice.
+    let noticed = story.notices.iter().find_map(|(_, notice)| match &notice.kind {
+        NoticeKind::EndedByOperator { operator } => Some(operator.as_str()),
+        _ => None,
+    });
+    end.decision.as_ref().map_or(noticed, |decision| decision.operator.as_deref())
+}
+
+/// An outage of the session's member, as that member or else the leader has seen it.
+fn find_outage(story: &Story, at: Moment, end: &SessionEnd) -> Option<Outage> {
+    let timeout = Millis::from(end.timeout_ms);
+    let is_long = |millis: Millis| millis >= timeout / OUTAGE_DIVISOR;
+    let runs = story.testimonies_of(end.member);
+    let mut events = runs.flat_map(|run| run.outages.iter().map(move |event| (run.boot, event)));
+    let own_view = events.find_map(|(boot, &MemberEvent { time, kind })| match kind {
+        MemberEventKind::Stalled { millis } => {
+            let overlap = time.min(at.time) - (time - millis).max(at.time - timeout);
+            is_long(overlap).then_some(Outage::Stalled(millis))
+        }
+        MemberEventKind::LeaderLost => is_long(at.time - time).then_some(Outage::Leaderless(at.time - time)),
+        MemberEventKind::Started => {
+            (time <= at.time && end.boot.is_some_and(|last| last != boot)).then_some(Outage::Restarted)
+        }
+        _ => None,
+    });
+    let silence = end.decision.as_ref().map(|decision| decision.member_silent_for);
+    own_view.or(silence.filter(|millis| is_long(*millis)).map(Outage::Silent))
+}
+
+/// Says why a client whose connection had ended got no new one in time.
+fn after_disconnect<'a>(
+    story: &'a Story,
+    at: Moment,
+    disconnect: &'a Disconnect,
+) -> Result<Cause<'a>, Doubt> {
+    let mut refusals =
+        story.witnesses.iter().flat_map(|(id, it)| it.refused.iter().map(move |refused| (*id, refused)));
+    if let Some((member, refused)) = refusals.find(|(_, it)| (disconnect.time..=at.time).contains(&it.time)) {
+        return Ok(Cause::Refused(member, refused));
+    }
+    let knows_refusals = |member: &MemberId| {
+        story.testimonies_of(*member).any(|it| it.refused_since.is_some_and(|since| since <= disconnect.time))
+    };
+    if let Some(member) = story.members.iter().find(|member| !knows_refusals(member)) {
+        return Err(Doubt::Refusals(*member));
+    }
+    if disconnect.cause == DisconnectCause::Member {
+        return Ok(Cause::ClosedByMember(disconnect));
+    }
+    match story.events.iter().find(|event| event.at >= at && event.is_rejected_attach()) {
+        Some(late) => Ok(Cause::ReturnedTooLate(late.at.time - at.time)),
+        None if story.knows_returns => Ok(Cause::NeverReturned),
+        None => Err(Doubt::Returns),
+    }
+}

@@ -1,0 +1,193 @@
+//! Words the verdict about a session, and its story as evidence.
+use machine::Millis;
+use node_core::recorder::Moment;
+use node_core::recorder::connections::NoticeKind;
+use node_core::recorder::sessions::{Attach, SessionEnd, SessionEvent, SessionEventKind};
+
+use super::story::{LiveSession, Story};
+use super::verdict::{Cause, Doubt, Outage, SessionVerdict};
+use crate::answer::{Conclusion, Evidence, Tone, format};
+
+const OTHER_MEMBERS: &str =
+    "Give the client the addresses of all members, and a timeout that lets it try them.";
+
+/// The sentence and the advice for a verdict.
+pub(super) fn describe(story: &Story, verdict: &SessionVerdict<'_>) -> Conclusion {
+    let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
+    match verdict {
+        SessionVerdict::Connected(LiveSession { member, address, timeout_ms, .. }, open) => {
+            let timeout = format::millis((*timeout_ms).into());
+            let text = format!(
+                "The session is connected to member {member} from {address}, with a timeout of {timeout}."
+            );
+            says(Tone::Good, text).because([Evidence::recorded(open.last_packet, "Its last packet arrived.")])
+        }
+        SessionVerdict::Disconnected(LiveSession { address, .. }) => {
+            let left = story.expires_in().map(format::millis);
+            let left = left
+                .map(|left| format!(" It expires in {left} unless its client returns."))
+                .unwrap_or_default();
+            says(
+                Tone::Warning,
+                format!("The session lives, but its client at {address} is disconnected.{left}"),
+            )
+        }
+        SessionVerdict::Unseen(LiveSession { member, .. }) => {
+            let lack = silence_or(story, *member, "has no recorder: `corral.recorderMiB` is 0");
+            Conclusion::unknown(format_args!("the session lives, but its member {member} {lack}"))
+        }
+        SessionVerdict::Closed(at) => {
+            says(Tone::Neutral, format!("The client closed its session at {}.", format::time(at.time)))
+        }
+        SessionVerdict::Expired(at, _, Ok(Cause::Operator(operator))) => {
+            says(Tone::Neutral, format!("{operator} ended the session at {}.", format::time(at.time)))
+        }
+        SessionVerdict::Expired(at, end, Ok(cause)) => {
+            let (time, timeout) = (format::time(at.time), format::millis(end.timeout_ms.into()));
+            let (reason, advice) = describe_cause(end, cause);
+            let text =
+                format!("The session expired at {time} with a timeout of {timeout}, because {reason}.");
+            let refusal = if let Cause::Refused(member, it) = cause { Some((member, it)) } else { None };
+            let refusal = refusal.map(|(member, it)| {
+                Evidence::recorded(
+                    it.time,
+                    format!("Member {member} refused a connection from {}: {}.", it.address, it.reason),
+                )
+            });
+            says(Tone::Warning, text).because(refusal).advise(advice)
+        }
+        SessionVerdict::Expired(at, end, Err(doubt)) => describe_doubt(story, *at, end, *doubt),
+        SessionVerdict::Forgotten => Conclusion::unknown(format_args!(
+            "session {} does not exist, and no member remembers its end",
+            story.id
+        ))
+        .advise("`corral sessions --ended` lists the sessions that the members remember."),
+        SessionVerdict::OldState => Conclusion::old_state(),
+    }
+}
+
+/// What follows "because", and the advice.
+fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> (String, &'static str) {
+    let failed = |how: &str, millis: Millis| {
+        (
+            format!(
+                "its member {member} {how} for {}, and its client came to no other",
+                format::millis(millis)
+            ),
+            OTHER_MEMBERS,
+        )
+    };
+    match *cause {
+        Cause::Operator(operator) => (format!("{operator} ended it"), "Ask that operator."),
+        Cause::MemberFailed(Outage::Stalled(millis)) => failed("did not run", millis),
+        Cause::MemberFailed(Outage::Silent(millis)) => failed("gave no answer", millis),
+        Cause::MemberFailed(Outage::Leaderless(millis)) => failed("had not reached the leader", millis),
+        Cause::MemberFailed(Outage::Restarted) => (
+            format!("its member {member} had restarted, and its client did not return in time"),
+            OTHER_MEMBERS,
+        ),
+        Cause::MemberFailed(Outage::Unreported) => (
+            format!("its client was active, but member {member} did not report that to the leader"),
+            "Read the log of that member.",
+        ),
+        Cause::Silent(millis) => (
+            format!("its client sent nothing on an open connection for {}", format::millis(millis)),
+            "Look for a pause of the client, such as garbage collection or swapping, or for a network that dropped its packets.",
+        ),
+        Cause::Refused(_, refused) => {
+            (format!("members refused connections from its address ({})", refused.reason), OTHER_MEMBERS)
+        }
+        Cause::ClosedByMember(closed) => (
+            format!(
+                "member {member} closed its connection ({}), and its client did not return in time",
+                closed.reason
+            ),
+            OTHER_MEMBERS,
+        ),
+        Cause::ReturnedTooLate(millis) => (
+            format!("its client disconnected, and returned {} too late", format::millis(millis)),
+            "Give the session a longer timeout, or let the client reconnect sooner.",
+        ),
+        Cause::NeverReturned => (
+            "its client disconnected and never returned".to_owned(),
+            "Its process has probably ended without closing the session. Read its log.",
+        ),
+    }
+}
+
+fn describe_doubt(story: &Story, at: Moment, end: &SessionEnd, doubt: Doubt) -> Conclusion {
+    let lack = match doubt {
+        Doubt::Decision => ", but the leader of that time has no record of it, or gives no answer".to_owned(),
+        Doubt::Connection => {
+            let lack = silence_or(story, end.member, "lacks the records of that time");
+            format!(", but member {}, which had its last connection, {lack}", end.member)
+        }
+        Doubt::Refusals(member) => {
+            let lack = silence_or(story, member, "lacks the records of that time");
+            format!(
+                " after its connection had ended, but member {member}, where its client may have tried, {lack}"
+            )
+        }
+        Doubt::Returns => {
+            " after its client had disconnected, but no record says whether that returned later".to_owned()
+        }
+    };
+    Conclusion::unknown(format_args!("the session expired at {}{lack}", format::time(at.time)))
+}
+
+/// Says why a member does not help: it is silent, or else has this lack.
+fn silence_or(story: &Story, member: proto::MemberId, lack: &'static str) -> &'static str {
+    if story.testimonies_of(member).next().is_some() { lack } else { "gives no answer now" }
+}
+
+/// Everything that happened to the session and its connections.
+pub(crate) fn timeline(story: &Story) -> Vec<Evidence> {
+    let events = story.events.iter().map(|SessionEvent { at, kind, .. }| {
+        let text = match kind {
+            SessionEventKind::Attached(Attach { attachment, member, address, seen, .. }) => {
+                let record = story.connection(*attachment).map(|(_, it)| it);
+                let from = record.map_or_else(|| address.clone(), |it| it.peer.to_string());
+                let users = record.filter(|it| !it.users.is_empty()).map(|it| format!(" ({})", it.users)).unwrap_or_default();
+                match attachment.get() {
+                    1 => format!("The session was opened on member {member} from {from}{users}."),
+                    _ => format!("The client reconnected to member {member} from {from}{users}, having seen zxid {seen}."),
+                }
+            }
+            SessionEventKind::AttachRejected { member, address } => {
+                format!("A client at {address} named the session on member {member}, and was told that it had expired.")
+            }
+            SessionEventKind::WatchesRejected { count } => {
+                format!("A limit kept {} from being replicated.", format::counted(*count, "watch"))
+            }
+            SessionEventKind::Ended(end) => {
+                let how = if end.is_expiry { "expired" } else { "was closed" };
+                let lost = [format::counted(end.ephemerals, "ephemeral znode"), format::counted(end.watches, "watch")];
+                format!("The session {how} at zxid {}, with {}.", at.zxid, lost.join(" and "))
+            }
+        };
+        Evidence::recorded(at.time, text)
+    });
+    let ends = story.connections.iter().filter_map(|(member, it)| {
+        let end = it.end.as_ref()?;
+        let silence = format::millis(end.time - it.last_packet);
+        let text = format!(
+            "The connection to member {member} ended {silence} after its last packet: {}.",
+            end.reason
+        );
+        Some(Evidence::recorded(end.time, text))
+    });
+    let notices = story.notices.iter().filter_map(|(member, notice)| {
+        let text = match &notice.kind {
+            NoticeKind::Withheld { .. } => return None,
+            NoticeKind::IncompleteCatchUp { since, .. } => {
+                format!("The history of member {member} did not reach back to zxid {since}.")
+            }
+            NoticeKind::WatchRejected => {
+                format!("Member {member} began to reject its watches for lack of memory.")
+            }
+            NoticeKind::EndedByOperator { operator } => format!("{operator} asked to end the session."),
+        };
+        Some(Evidence::recorded(notice.time, text))
+    });
+    events.chain(ends).chain(notices).collect()
+}

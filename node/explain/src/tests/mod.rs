@@ -1,0 +1,125 @@
+//! Checks that fewer facts give the same verdict or none.
+//!
+//! A [`world`] runs twice from one seed: once with all records, and once with small rings, a short
+//! history, restarted and silent members, or an old state. Then both get the same questions.
+
+mod world;
+
+use std::collections::BTreeMap;
+
+use machine::Machine;
+use proto::{SessionId, ZnodePath, Zxid};
+use world::{Losses, PATHS, World};
+
+use super::event::facts::{Facts, PathHistory};
+use super::event::rules;
+use super::inquiry::Replica;
+use super::session::verdict;
+use super::tree::last_change::{self, ZnodeFacts};
+use super::tree::locks::queue::Recipe;
+use super::tree::locks::verdict::{self as lock, LockFacts};
+
+const SEEDS: u64 = 1_500;
+
+impl Replica for Machine {
+    fn with_state<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        read(self)
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Question {
+    Event(ZnodePath, Option<Zxid>),
+    Session,
+    Znode(ZnodePath),
+}
+
+fn ask(world: &World, question: &Question) -> &'static str {
+    match question {
+        Question::Event(path, until) => {
+            let mut history = PathHistory::find(&world.machine, path, *until);
+            let authors = world.authors(&Vec::from_iter(history.changes.iter().map(|it| it.zxid)), None);
+            for change in &mut history.changes {
+                change.time = authors.get(change.zxid).map(|it| it.at.time).or(change.time);
+            }
+            rules::judge(&Facts::new(&world.machine, &history, world.story(Some(path)))).name()
+        }
+        Question::Session => verdict::judge(&world.story(None)).name(),
+        Question::Znode(path) => {
+            let facts = ZnodeFacts::find(&world.machine, path, world.is_current);
+            last_change::judge(&facts, &world.authors(&facts.zxids(), Some(path))).name()
+        }
+    }
+}
+
+#[test]
+fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
+    // For each verdict: how often it was given, and how often it survived the losses.
+    let mut seen = BTreeMap::<&str, [u32; 2]>::new();
+    // The shortest story for each kind of failure.
+    let mut failures = BTreeMap::<String, String>::new();
+    for seed in 0..std::env::var("CORRAL_SEEDS").map_or(SEEDS, |it| SEEDS.max(it.parse().unwrap())) {
+        let losses = Losses::random(seed);
+        let (whole, partial) = (World::run(seed, &Losses::none()), World::run(seed, &losses));
+        let paths = PATHS.map(|path| ZnodePath::parse(path).unwrap());
+        let events = whole.events.iter().map(|event| Question::Event(event.path.clone(), Some(event.zxid)));
+        let last = paths
+            .iter()
+            .flat_map(|path| [Question::Event(path.clone(), None), Question::Znode(path.clone())]);
+        for question in events.chain(last).chain([Question::Session]) {
+            let (verdict, fewer) = (ask(&whole, &question), ask(&partial, &question));
+            let is_true = match &question {
+                _ if verdict == "unknown" => true,
+                Question::Event(path, Some(zxid)) => (verdict == "sent") == whole.was_sent(path, *zxid),
+                Question::Event(..) => true,
+                Question::Session => verdict == whole.fate,
+                Question::Znode(path) => (verdict == "deleted") != whole.machine.contains(path),
+            };
+            if !is_true || fewer != verdict && fewer != "unknown" {
+                let story = format!("seed {seed}, {question:?}, {losses:?}\n{}", whole.log.join("\n"));
+                let kind =
+                    if is_true { format!("{verdict} became {fewer}") } else { format!("{verdict} is false") };
+                let known = failures.entry(kind).or_insert_with(|| story.clone());
+                *known = std::cmp::min_by_key(story, known.clone(), String::len);
+            }
+            let [given, kept] = seen.entry(verdict).or_default();
+            (*given, *kept) = (*given + 1, *kept + u32::from(fewer == verdict));
+        }
+    }
+    failures.iter().for_each(|(kind, story)| println!("{kind}: {story}\n"));
+    assert!(failures.is_empty(), "{:?}", failures.keys());
+    println!("{seen:?}");
+    // Rules that always say "unknown" would pass so far.
+    let all = "sent withheld waiting session_ended no_watch watch_too_late watch_used_up watch_removed wrong_watch \
+               nothing_changed connected disconnected closed ended_by_operator silent member_failed refused \
+               closed_by_member returned_too_late never_returned created changed deleted";
+    for verdict in all.split(' ') {
+        assert!(seen.get(verdict).is_some_and(|[_, kept]| *kept > 0), "{verdict} never stayed: {seen:?}");
+    }
+}
+
+#[test]
+fn verdict_about_a_lock_stays_or_becomes_unknown_when_facts_are_lost() {
+    let mut random = fastrand::Rng::with_seed(59);
+    for _ in 0..10_000 {
+        let holders = (0..random.i64(0..3)).map(|id| (SessionId::from_wire(id), Some(random.u8(..4) > 0)));
+        let whole = LockFacts {
+            holders: holders.collect(),
+            is_current: true,
+            recipe: random.choice([Recipe::Single, Recipe::Queue, Recipe::Unknown]).unwrap(),
+            is_complete: true,
+            unwatching: Vec::from_iter(random.bool().then_some(SessionId::from_wire(9))),
+            is_settled: Some(random.bool()),
+        };
+        let (mut partial, mut is_kept) = (whole.clone(), || random.u8(..4) > 0);
+        (partial.is_current, partial.is_complete) = (is_kept(), is_kept());
+        partial.is_settled = whole.is_settled.filter(|_| is_kept());
+        partial
+            .holders
+            .iter_mut()
+            .for_each(|(_, is_connected)| *is_connected = is_connected.filter(|_| is_kept()));
+        partial.holders.retain(|_| partial.is_current && partial.is_complete || is_kept());
+        let (verdict, fewer) = (lock::judge(&whole).name(), lock::judge(&partial).name());
+        assert!(fewer == verdict || fewer == "unknown", "{whole:?} is {verdict}, but {partial:?} is {fewer}");
+    }
+}

@@ -1,0 +1,603 @@
+//! Plays a random life of one session on the real state machine and three real recorders.
+//!
+//! The world stands in for the connections: it decides which events a member sends, and records
+//! that as a connection would. Member 1 leads.
+use std::collections::BTreeMap;
+
+use fastrand::Rng;
+use machine::{
+    Action, Applied, ChangeKind, Command, ConnectionId, EntryFlags, HistoryLimits, Machine, Millis,
+    Operation, Outcome, WatchChange, WatchKind, is_readable,
+};
+use node_core::recorder::connections::{
+    ConnectionRecord, Disconnect, DisconnectCause, Notice, NoticeKind, RefusedConnection, SentEvent,
+    path_hash,
+};
+use node_core::recorder::series::{MemberEvent, MemberEventKind, Second};
+use node_core::recorder::testimony::Occasion;
+use node_core::recorder::{Moment, Recorder};
+use proto::request::{Create, Write};
+use proto::{
+    Acl, Attachment, EventKind, Id, MemberId, OpCode, Permissions, Seq, SessionId, Text, Version, ZnodePath,
+    Zxid,
+};
+
+use crate::session::Story;
+use crate::session::story::LiveSession;
+use crate::tree::KnownAuthors;
+
+/// The paths that the session watches, and that others change.
+pub(super) const PATHS: [&str; 3] = ["/a", "/a/b", "/a/b/c"];
+
+const TIMEOUT: Millis = 9_000;
+const ADDRESS: &str = "10.0.0.1";
+
+/// What the members forget. It has no influence on what happens.
+#[derive(Debug)]
+pub(super) struct Losses {
+    recorder_bytes: [usize; 3],
+    history: HistoryLimits,
+    /// The events that the record of a connection keeps.
+    events_kept: usize,
+    /// The members that restart at the end, each with whether its archive survives.
+    restarts: Vec<(usize, bool)>,
+    silent: Vec<usize>,
+    /// The steps that the member which is asked has not applied.
+    lag: usize,
+}
+
+/// An event that a watch at its path could get.
+#[derive(Clone, Debug)]
+pub(super) struct Event {
+    pub(super) path: ZnodePath,
+    pub(super) zxid: Zxid,
+    kind: EventKind,
+    is_readable: bool,
+}
+
+pub(super) struct World {
+    pub(super) machine: Machine,
+    pub(super) is_current: bool,
+    pub(super) events: Vec<Event>,
+    /// The true verdict about the session.
+    pub(super) fate: &'static str,
+    pub(super) log: Vec<String>,
+    random: Rng,
+    now: Millis,
+    commands: Vec<Command>,
+    /// The recorder and the run of each member that answers.
+    members: BTreeMap<usize, (Recorder, u64)>,
+    recorder_bytes: [usize; 3],
+    events_kept: usize,
+    /// The position of the members, which `machine` may lack at the end.
+    applied: Moment,
+    writer: (SessionId, u64),
+    session: SessionId,
+    attachment: Attachment,
+    updates: u64,
+    seen: Zxid,
+    connection: Option<(usize, ConnectionRecord)>,
+    watches: Vec<(ZnodePath, WatchKind)>,
+    /// The path of a data watch that was lost with its member.
+    unreplicated: Option<&'static str>,
+    missed: Vec<(Event, WatchKind)>,
+    /// The last event that was withheld from a data watch, until a reply shows its zxid.
+    withheld: Option<Event>,
+    sent: Vec<Event>,
+}
+
+impl Losses {
+    pub(super) fn none() -> Self {
+        Self {
+            recorder_bytes: [8 << 20; 3],
+            history: HistoryLimits::default(),
+            events_kept: usize::MAX,
+            restarts: vec![],
+            silent: vec![],
+            lag: 0,
+        }
+    }
+
+    pub(super) fn random(seed: u64) -> Self {
+        let mut random = Rng::with_seed(!seed);
+        let sizes = [0, 6_000, 15_000, 40_000, 100_000, 8 << 20];
+        let size = random.choice(sizes).unwrap();
+        Self {
+            recorder_bytes: [(); 3]
+                .map(|()| if random.bool() { size } else { random.choice(sizes).unwrap() }),
+            history: HistoryLimits {
+                changes: random.choice([1, 5, 20, 1_000, 1_000]).unwrap(),
+                ..HistoryLimits::default()
+            },
+            events_kept: random.choice([1, usize::MAX]).unwrap(),
+            restarts: (0..3)
+                .map(|member| (member, random.u8(..8)))
+                .filter(|it| it.1 < 2)
+                .map(|it| (it.0, it.1 == 0))
+                .collect(),
+            silent: (0..3).filter(|_| random.u8(..6) == 0).collect(),
+            lag: if random.u8(..8) == 0 { random.usize(1..20) } else { 0 },
+        }
+    }
+}
+
+impl World {
+    pub(super) fn run(seed: u64, losses: &Losses) -> Self {
+        let mut world = Self::new(seed, losses);
+        let steps = world.random.usize(5..80);
+        let end = world.random.usize(..2 * steps);
+        for step in 0..steps {
+            match world.random.u8(..20) {
+                _ if step == end => world.end_session(),
+                0..8 => world.change(),
+                8..12 => world.set_watch(),
+                12 => world.remove_watch(),
+                13..16 => world.move_session(),
+                _ => world.make_noise(),
+            }
+            let pause = world.random.choice([1, 1, 50, 600]).unwrap();
+            world.pass(pause);
+        }
+        world.lose(losses);
+        world
+    }
+
+    pub(super) fn was_sent(&self, path: &ZnodePath, zxid: Zxid) -> bool {
+        self.sent.iter().any(|it| it.path == *path && it.zxid == zxid)
+    }
+
+    pub(super) fn story(&self, path: Option<&ZnodePath>) -> Story {
+        let testimonies = self.members.iter().map(|(member, (recorder, boot))| {
+            let open = self.connection.iter().filter(|(at, _)| at == member && recorder.is_on());
+            let occasion = Occasion { boot: *boot, applied: self.applied, now: self.now };
+            (
+                id_of(*member),
+                recorder.testify(self.session, path, open.map(|(_, it)| it.clone()).collect(), occasion),
+            )
+        });
+        let (live, now) =
+            (LiveSession::of(&self.machine, self.session), self.is_current.then_some(self.applied));
+        Story::join(self.session, live, now, (0..3).map(id_of).collect(), testimonies.collect())
+    }
+
+    pub(super) fn authors(&self, zxids: &[Zxid], path: Option<&ZnodePath>) -> KnownAuthors {
+        KnownAuthors::join(self.members.values().map(|(recorder, _)| KnownAuthors::of(recorder, zxids, path)))
+    }
+
+    fn new(seed: u64, losses: &Losses) -> Self {
+        let mut world = Self {
+            machine: Machine::new(),
+            is_current: true,
+            events: Vec::new(),
+            fate: "connected",
+            log: Vec::new(),
+            random: Rng::with_seed(seed),
+            // A search of the archive drops what is a week older than the real clock.
+            now: consensus::wall(),
+            commands: Vec::new(),
+            members: BTreeMap::new(),
+            recorder_bytes: losses.recorder_bytes,
+            events_kept: losses.events_kept,
+            applied: Moment::default(),
+            writer: (SessionId::NONE, 0),
+            session: SessionId::NONE,
+            attachment: Attachment::new(1),
+            updates: 0,
+            seen: Zxid::ZERO,
+            connection: None,
+            watches: Vec::new(),
+            unreplicated: None,
+            missed: Vec::new(),
+            withheld: None,
+            sent: Vec::new(),
+        };
+        world.machine.set_history_limits(losses.history);
+        (0..3).for_each(|member| world.start(member));
+        world.writer.0 = world.open(0, "10.0.0.2");
+        (0..world.random.usize(..4)).for_each(|_| world.change());
+        let member = world.random.usize(..3);
+        world.session = world.open(member, ADDRESS);
+        world.connect(member);
+        world
+    }
+
+    fn start(&mut self, member: usize) {
+        let recorder = Recorder::new(self.recorder_bytes[member], self.now);
+        recorder.set_silent_members((member == 0).then(Default::default).as_ref(), self.now);
+        let boot = self.members.get(&member).map_or(0, |(_, boot)| boot + 1);
+        self.members.insert(member, (recorder, boot));
+    }
+
+    fn lose(&mut self, losses: &Losses) {
+        self.pass(1);
+        let serving = self.connection.as_ref().map(|(member, _)| *member);
+        for &(member, keeps_archive) in losses.restarts.iter().filter(|(member, _)| Some(*member) != serving)
+        {
+            let (old, boot) = self.members.remove(&member).unwrap();
+            let new = Recorder::new(self.recorder_bytes[member], self.now);
+            new.archive.settle(
+                old.archive
+                    .search(usize::MAX, |it| keeps_archive.then(|| it.clone()))
+                    .into_iter()
+                    .rev()
+                    .collect(),
+                self.now,
+            );
+            self.members.insert(member, (new, boot + 1));
+        }
+        self.members.retain(|member, _| !losses.silent.contains(member));
+        if losses.lag > 0 {
+            (self.machine, self.is_current) = (Machine::new(), false);
+            let applied = self.commands.len().saturating_sub(losses.lag);
+            self.commands[..applied].iter().for_each(|command| drop(self.machine.apply(command)));
+        }
+    }
+
+    /// Lets time pass, in which the members sample and archive.
+    fn pass(&mut self, millis: Millis) {
+        self.now += millis;
+        for (recorder, boot) in self.members.values() {
+            recorder.series().seconds.push(Second { time: self.now, ..Second::default() });
+            let occasion = Occasion { boot: *boot, applied: self.applied, now: self.now };
+            recorder.archive_sessions(recorder.take_session_events(usize::MAX), occasion);
+        }
+    }
+
+    fn apply(&mut self, action: Action) -> Applied {
+        self.now += 1;
+        let command = Command { time: self.now, flags: EntryFlags::default(), action };
+        let applied = self.machine.apply(&command);
+        self.members.values().for_each(|(recorder, _)| recorder.applied(&self.machine, &command, &applied));
+        self.applied = Moment::of(&self.machine);
+        self.commands.push(command);
+        applied
+    }
+
+    fn note(&mut self, text: impl std::fmt::Display) {
+        self.log.push(format!("{}: {text}", self.applied.zxid));
+    }
+
+    fn connection_id(&self, member: usize) -> ConnectionId {
+        ConnectionId {
+            member: id_of(member),
+            boot: self.members[&member].1,
+            number: self.commands.len() as u64,
+        }
+    }
+
+    fn open(&mut self, member: usize, address: &'static str) -> SessionId {
+        let (connection, address) = (self.connection_id(member), Text::from_static(address));
+        match self
+            .apply(Action::Open { connection, password: [1; 16], timeout_ms: TIMEOUT as u32, address })
+            .outcome
+        {
+            Outcome::Opened { session, .. } => session,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn attach(&mut self, member: usize) {
+        let (connection, session, seen) = (self.connection_id(member), self.session, self.seen);
+        let (password, address) = (bytes::Bytes::from_static(&[1; 16]), Text::from_static(ADDRESS));
+        self.apply(Action::Attach {
+            connection,
+            session,
+            password,
+            timeout_ms: TIMEOUT as u32,
+            seen,
+            address,
+        });
+    }
+
+    fn connect(&mut self, member: usize) {
+        self.note(format_args!("connects to {member}"));
+        let record = ConnectionRecord {
+            session: self.session,
+            attachment: self.attachment,
+            peer: (ADDRESS.parse::<std::net::IpAddr>().unwrap(), 1).into(),
+            users: String::new(),
+            attached_at: self.applied.zxid,
+            began: Some(self.now),
+            last_packet: self.now,
+            is_caught_up: true,
+            events: Default::default(),
+            unsent_events: 0,
+            dropped_until: Zxid::ZERO,
+            end: None,
+        };
+        (self.connection, self.updates, self.fate) = (Some((member, record)), 0, "connected");
+    }
+
+    /// Ends the connection, whose last packet has arrived this long ago. Returns its member.
+    fn disconnect(&mut self, cause: DisconnectCause, silence: Millis) -> usize {
+        self.note(format_args!("disconnects: {cause:?}"));
+        let (member, mut record) = self.connection.take().unwrap();
+        record.last_packet = self.now - silence;
+        record.end = Some(Disconnect { time: self.now, cause, reason: String::new() });
+        self.members[&member].0.connection_ended(record);
+        (self.seen, self.fate) = (self.applied.zxid, "disconnected");
+        member
+    }
+
+    fn move_session(&mut self) {
+        if self.connection.is_some() {
+            let member = self.disconnect(DisconnectCause::Client, 0);
+            // The client still has that watch, and gets the event if it lists the watch.
+            if let Some(event) = self.withheld.take().filter(|it| it.zxid == self.seen) {
+                self.seen = Zxid::new(event.zxid.get() - 1);
+                self.missed.push((Event { is_readable: true, ..event }, WatchKind::Data));
+            }
+            if member != 0 && self.random.bool() {
+                self.note("its member crashes");
+                self.start(member);
+                self.lose_newest_watch();
+            }
+        } else if self.fate == "disconnected" {
+            let member = self.random.usize(..3);
+            self.attach(member);
+            self.attachment = self.attachment.next();
+            self.connect(member);
+            self.list_lost_watch();
+            // Some clients do not list their persistent watches again.
+            let given_up = self.watches.iter().position(|(_, kind)| *kind == WatchKind::Persistent);
+            if let Some(place) = given_up.filter(|_| self.random.bool()) {
+                let (path, kind) = self.watches.remove(place);
+                self.missed.retain(|(event, of)| (&event.path, *of) != (&path, kind));
+                self.update_watch(path, kind, false, self.seen);
+            }
+            for (event, _) in std::mem::take(&mut self.missed).into_iter().filter(|(it, _)| it.is_readable) {
+                self.send(event, true);
+            }
+        }
+    }
+
+    /// Lets the client have a watch that its member has not replicated before the crash.
+    fn lose_newest_watch(&mut self) {
+        let path = self.random.choice(&PATHS[..2]).unwrap();
+        let watch = (ZnodePath::parse(path).unwrap(), WatchKind::Data);
+        if !self.watches.contains(&watch) {
+            self.note(format_args!("its data watch at {path} is not replicated"));
+            self.watches.push(watch);
+            self.unreplicated = Some(path);
+        }
+    }
+
+    /// Lets the client list its lost watch, which may fire between the attach and the list.
+    fn list_lost_watch(&mut self) {
+        let Some(path) = self.unreplicated.take() else { return };
+        if self.random.u8(..4) > 0 {
+            let connection = self.connection.take();
+            self.change_at(path);
+            self.connection = connection;
+        }
+        let watch = (ZnodePath::parse(path).unwrap(), WatchKind::Data);
+        if self.watches.contains(&watch) {
+            self.update_watch(watch.0, watch.1, true, self.applied.zxid);
+        }
+    }
+
+    fn set_watch(&mut self) {
+        let path = ZnodePath::parse(self.random.choice(&PATHS[..2]).unwrap()).unwrap();
+        let kinds =
+            [WatchKind::Data, WatchKind::Data, WatchKind::Child, WatchKind::Persistent, WatchKind::Recursive];
+        let kind = self.random.choice(kinds).unwrap();
+        if self.connection.is_some() && (kind != WatchKind::Child || self.machine.contains(&path)) {
+            self.watches.retain(|known| *known != (path.clone(), kind));
+            self.watches.push((path.clone(), kind));
+            self.update_watch(path, kind, true, self.applied.zxid);
+        }
+    }
+
+    fn remove_watch(&mut self) {
+        if self.connection.is_some() && !self.watches.is_empty() {
+            let (path, kind) = self.watches.remove(self.random.usize(..self.watches.len()));
+            self.update_watch(path, kind, false, self.applied.zxid);
+        }
+    }
+
+    fn update_watch(&mut self, path: ZnodePath, kind: WatchKind, is_set: bool, zxid: Zxid) {
+        self.note(format_args!("{kind:?} watch at {path}: {is_set}"));
+        self.updates += 1;
+        self.withheld = None;
+        let (session, attachment, number) = (self.session, self.attachment, self.updates);
+        let changes = vec![WatchChange { path, kind, zxid, is_set }];
+        self.apply(Action::UpdateWatches { session, attachment, number, changes, seen: zxid });
+    }
+
+    fn write(&mut self, write: Write) -> Applied {
+        self.writer.1 += 1;
+        let (session, seq, operation) =
+            (self.writer.0, Seq::new(self.writer.1), Operation { op: OpCode::Create, write: Some(write) });
+        self.apply(Action::Write {
+            session,
+            attachment: Attachment::new(1),
+            seq,
+            identities: Vec::new(),
+            operation,
+        })
+    }
+
+    fn change(&mut self) {
+        let path = self.random.choice(PATHS).unwrap();
+        self.change_at(path);
+    }
+
+    fn change_at(&mut self, path: &'static str) {
+        let (path, version) = (Text::from_static(path), Version::ANY);
+        let hidden = Acl { permissions: Permissions::from_bits(30), id: Id::anyone() };
+        let write = match self.random.u8(..12) {
+            _ if !self.machine.contains(&path) => create(path),
+            0 => Write::SetAcl { path, acl: Some(vec![hidden]), version },
+            1 => Write::SetAcl { path, acl: Some(vec![Acl::open()]), version },
+            2..6 => Write::Delete { path, version },
+            _ => Write::SetData { path, data: None, version },
+        };
+        let Applied { zxid, changes, .. } = self.write(write);
+        for change in changes {
+            self.note(format_args!("{} {:?}", change.path, change.kind));
+            let own = Event {
+                path: change.path.clone(),
+                zxid,
+                kind: change.kind.event(),
+                is_readable: is_readable(&change.acl),
+            };
+            self.trigger(own);
+            if change.kind != ChangeKind::DataChanged {
+                let path = ZnodePath::parse(change.path.parent().unwrap()).unwrap();
+                self.trigger(Event {
+                    path,
+                    zxid,
+                    kind: EventKind::ChildrenChanged,
+                    is_readable: is_readable(&change.parent_acl),
+                });
+            }
+        }
+    }
+
+    fn trigger(&mut self, event: Event) {
+        let is_own = event.kind != EventKind::ChildrenChanged;
+        let fires = |(path, kind): &(ZnodePath, WatchKind)| match kind {
+            WatchKind::Recursive => is_own && event.path.starts_with(path.as_str()),
+            _ if *path != event.path => false,
+            WatchKind::Data | WatchKind::Exist => is_own,
+            WatchKind::Child => !is_own || event.kind == EventKind::Deleted,
+            WatchKind::Persistent => true,
+        };
+        let fired: Vec<_> = self.watches.iter().filter(|it| fires(it)).map(|(_, kind)| *kind).collect();
+        self.watches.retain(|it| !fires(it) || matches!(it.1, WatchKind::Persistent | WatchKind::Recursive));
+        self.events.push(event.clone());
+        match &self.connection {
+            None => self.missed.extend(fired.into_iter().map(|kind| (event.clone(), kind))),
+            Some(_) if fired.is_empty() => {}
+            Some(_) if event.is_readable => self.send(event, false),
+            Some((member, _)) => {
+                self.withheld = fired.contains(&WatchKind::Data).then(|| event.clone());
+                let kind = NoticeKind::Withheld { zxid: event.zxid, path_hash: path_hash(&event.path) };
+                self.members[member].0.connections().notices.push(Notice {
+                    time: self.now,
+                    session: self.session,
+                    kind,
+                });
+            }
+        }
+    }
+
+    fn send(&mut self, event: Event, is_missed: bool) {
+        let (member, record) = self.connection.as_mut().unwrap();
+        let sent = SentEvent {
+            time: self.now,
+            zxid: event.zxid,
+            path_hash: path_hash(&event.path),
+            kind: event.kind,
+            is_missed,
+        };
+        self.members[member].0.event_encoded(record, sent);
+        record.unsent_events = 0;
+        record.keep_last_events(self.events_kept);
+        self.sent.push(event);
+    }
+
+    /// Lets another client fill the rings.
+    fn make_noise(&mut self) {
+        let member = self.random.usize(..3);
+        let session = self.open(member, "10.0.0.3");
+        let (attachment, zxid) = (Attachment::new(1), self.applied.zxid);
+        let watch = |number| WatchChange {
+            path: ZnodePath::parse(&format!("/{number}")).unwrap(),
+            kind: WatchKind::Exist,
+            zxid,
+            is_set: true,
+        };
+        let changes = (0..self.random.usize(..12)).map(watch).collect();
+        self.apply(Action::UpdateWatches { session, attachment, number: 1, changes, seen: zxid });
+        self.write(create(Text::from_static("/noise")));
+        self.write(Write::Delete { path: Text::from_static("/noise"), version: Version::ANY });
+        let records = &mut *self.members[&member].0.connections();
+        records.notices.push(Notice { time: self.now, session, kind: NoticeKind::WatchRejected });
+        records.refused.push(RefusedConnection {
+            time: self.now,
+            address: [10, 0, 0, 3].into(),
+            reason: String::new(),
+        });
+    }
+
+    fn end_session(&mut self) {
+        if self.connection.is_none() {
+            self.move_session();
+        }
+        let (session, attachment, member) =
+            (self.session, self.attachment, self.connection.as_ref().unwrap().0);
+        let fates = [
+            "closed",
+            "ended_by_operator",
+            "silent",
+            "member_failed",
+            "refused",
+            "closed_by_member",
+            "returned_too_late",
+            "never_returned",
+        ];
+        let fate = self.random.choice(fates).unwrap();
+        self.note(fate);
+        let is_gone = matches!(fate, "refused" | "returned_too_late" | "never_returned")
+            || fate == "ended_by_operator" && self.random.bool();
+        if is_gone || fate == "closed_by_member" {
+            self.disconnect(if is_gone { DisconnectCause::Client } else { DisconnectCause::Member }, 0);
+            (0..self.random.usize(..4)).for_each(|_| self.change());
+        }
+        let leader = &self.members[&0].0;
+        match fate {
+            "ended_by_operator" => leader.operator_ends(session, "Ann", self.now),
+            "member_failed" if member != 0 => {
+                leader.set_silent_members(Some(&[id_of(member)].into()), self.now);
+            }
+            "refused" => {
+                let refusal = RefusedConnection {
+                    time: self.now + 1,
+                    address: ADDRESS.parse().unwrap(),
+                    reason: String::new(),
+                };
+                self.members[&self.random.usize(..3)].0.connections().refused.push(refusal);
+            }
+            _ => {}
+        }
+        let silence = if matches!(fate, "closed" | "ended_by_operator") { 0 } else { TIMEOUT + 100 };
+        self.pass(silence);
+        if fate == "closed" {
+            let operation = Operation { op: OpCode::CloseSession, write: Some(Write::CloseSession) };
+            self.apply(Action::Write {
+                session,
+                attachment,
+                seq: Seq::new(1),
+                identities: Vec::new(),
+                operation,
+            });
+        } else {
+            self.apply(Action::ExpireSession { session, attachment });
+        }
+        if self.connection.is_some() {
+            self.disconnect(DisconnectCause::Session, silence);
+        }
+        if fate == "member_failed" {
+            self.members[&member].0.add_member_event(MemberEvent {
+                time: self.now,
+                kind: MemberEventKind::Stalled { millis: silence },
+            });
+            self.members[&0].0.set_silent_members(Some(&[].into()), self.now);
+        }
+        self.pass(1_000);
+        if fate == "returned_too_late" {
+            self.attach(member);
+        }
+        self.fate = fate;
+    }
+}
+
+fn id_of(member: usize) -> MemberId {
+    MemberId::new(member as u64 + 1)
+}
+
+fn create(path: Text) -> Write {
+    let acl = Some(vec![Acl::open()]);
+    Write::Create(Create { path, data: None, acl, flags: 0, ttl: None, container: false, with_stat: false })
+}

@@ -1,0 +1,217 @@
+//! Lists the sessions, addresses and paths that make the load.
+//!
+//! Connections count their own requests. The paths of writes come from the history, and those of
+//! reads from a sample, so their rates are estimates.
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use machine::Millis;
+use node_core::context::ServerContext;
+use node_core::recorder::connections::Load;
+use proto::limits::{PAGE_ROWS_MAX, READS_PER_SAMPLE, TOP_CHANGES_MAX};
+use proto::{SessionId, Zxid};
+use serde::{Deserialize, Serialize};
+
+use super::answer::{Answer, Block, Cell, Conclusion, Evidence, Link, Tone, format};
+use super::inspect::Question;
+use super::tree::search_history;
+use super::{Inquiry, Parameters, Rejection};
+
+const ORDERS: [&str; 6] = ["requests", "reads", "writes", "bytes", "errors", "events"];
+
+const RATE_COLUMNS: [&str; 5] =
+    ["reads_per_second", "writes_per_second", "errors_per_second", "events_per_second", "bytes_per_second"];
+
+/// The fields of a [`Load`] for each second.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+struct Rates([f32; 5]);
+
+/// The load of one member's clients.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct MemberLoad {
+    total: Rates,
+    sessions: Vec<((SessionId, IpAddr), Rates)>,
+    addresses: Vec<(IpAddr, Rates)>,
+    paths: Vec<(String, Rates)>,
+}
+
+impl MemberLoad {
+    /// Sums up the records since a time. A ring that begins later gives the rates of its own span.
+    pub(super) fn of(context: &ServerContext, since: Millis, by: &str, depth: usize) -> Self {
+        let now = consensus::wall();
+        let since = since.max(now - context.stats.uptime().as_millis() as i64);
+        let seconds_since =
+            |cut: Option<Millis>| (now - since.max(cut.unwrap_or(since))).max(100) as f32 / 1e3;
+        let mut loads = context.stats.unrecorded_loads();
+        let records = context.recorder.connections();
+        loads.extend(records.loads.iter().copied());
+        let seconds = seconds_since(records.loads.cut_at(|it| it.time, now));
+        let per_sample = READS_PER_SAMPLE as f32 / seconds_since(records.reads.cut_at(|it| it.time, now));
+        let reads: Vec<_> = records.reads.iter_from(|it| it.time < since).map(|it| it.path.clone()).collect();
+        drop(records);
+
+        let loads = loads.iter().filter(|it| it.time >= since).map(|it| (it, Rates::of(it.load, seconds)));
+        let reads = reads.iter().map(|path| (group(path, depth), Rates([per_sample, 0.0, 0.0, 0.0, 0.0])));
+        Self {
+            total: loads.clone().fold(Rates::default(), |sum, (_, rates)| sum.plus(rates)),
+            sessions: ranked(
+                loads.clone().map(|(it, rates)| ((it.session, it.address), rates)),
+                by,
+                PAGE_ROWS_MAX,
+            ),
+            addresses: ranked(loads.map(|(it, rates)| (it.address, rates)), by, PAGE_ROWS_MAX),
+            paths: ranked(reads, "reads", PAGE_ROWS_MAX),
+        }
+    }
+}
+
+/// Answers `corral top`.
+pub(super) fn top(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, Rejection> {
+    let by = given.choice("by", &ORDERS)?;
+    let window = given.number("window", 1..=600)?.unwrap_or(10);
+    let depth = given.number("depth", 1..=64)?.unwrap_or(2);
+    let rows = given.number("limit", 1..=PAGE_ROWS_MAX as i64)?.unwrap_or(10) as usize;
+    let since = ask.now - window * 1_000;
+    let members =
+        ask.gather::<MemberLoad>(&Question::Load { since, by: by.to_owned(), depth: depth as usize });
+
+    let [window_text, depth_text] = [window, depth].map(|number| number.to_string());
+    let mut answer =
+        Answer::new("Load", &["top", "--by", by, "--window", &window_text, "--depth", &depth_text]);
+    let link = Link::to("top").with("by", by).with("window", window).with("depth", depth);
+    let windows = [("10 seconds", 10), ("1 minute", 60), ("10 minutes", 600)];
+    answer.controls = [
+        Vec::from(windows.map(|(name, seconds)| (name.to_owned(), link.clone().with("window", seconds)))),
+        Vec::from(ORDERS.map(|order| (order.to_owned(), link.clone().with("by", order)))),
+        Vec::from([1, 2, 3, 8].map(|depth| (format!("depth {depth}"), link.clone().with("depth", depth)))),
+    ]
+    .map(|choices| Block::Choices(choices, link.clone()))
+    .into();
+    if !ask.context.recorder.is_on() {
+        return Ok(Answer { conclusion: Some(Conclusion::unknown("`corral.recorderMiB` is 0")), ..answer });
+    }
+
+    let total = members.values().fold(Rates::default(), |sum, member| sum.plus(member.total));
+    let [reads, writes, _, events, _] = total.0.map(Cell::Rate);
+    let span = format::counted(window as usize, "second");
+    let text = format!("{reads} reads, {writes} writes and {events} events a second in the last {span}.");
+    answer.conclusion = Some(Conclusion::new("measured", Tone::Neutral, text));
+
+    let sessions = ranked(members.values().flat_map(|it| it.sessions.iter().copied()), by, rows);
+    let sessions = sessions
+        .into_iter()
+        .map(|((id, address), rates)| rates.row(vec![Cell::Session(id), Cell::Address(address.to_string())]));
+    answer.add_table("sessions", &[&["session", "address"][..], &RATE_COLUMNS].concat(), sessions.collect());
+    let addresses = ranked(members.values().flat_map(|it| it.addresses.iter().copied()), by, rows);
+    let addresses =
+        addresses.into_iter().map(|(address, rates)| rates.row(vec![Cell::Address(address.to_string())]));
+    answer.add_table("addresses", &[&["address"][..], &RATE_COLUMNS].concat(), addresses.collect());
+
+    let paths =
+        members.into_values().flat_map(|it| it.paths).chain(changed_paths(ask, since, depth as usize));
+    let paths = ranked(paths, if matches!(by, "reads" | "writes") { by } else { "requests" }, rows);
+    let paths = paths.into_iter().map(|(group, Rates([reads, changes, ..]))| {
+        let parent =
+            group.split_once('*').map_or(&*group, |(before, _)| proto::path::parent(before).unwrap_or("/"));
+        vec![
+            Cell::Link(group.clone(), Link::to("znode").with("path", parent)),
+            Cell::Rate(reads),
+            Cell::Rate(changes),
+        ]
+    });
+    answer.add_table("paths", &["path", "sampled_reads_per_second", "changes_per_second"], paths.collect());
+    answer.mark_excerpts();
+    Ok(answer)
+}
+
+/// The session with the most writes in the last seconds.
+pub(super) fn busiest_writer(ask: &mut Inquiry<'_>) -> Option<Evidence> {
+    let question = Question::Load { since: ask.now - 10_000, by: "writes".to_owned(), depth: 1 };
+    let sessions = ask.gather::<MemberLoad>(&question).into_values().flat_map(|member| member.sessions);
+    let ((id, address), rates) = ranked(sessions, "writes", 1).pop()?;
+    let rate = Cell::Rate(rates.by("writes"));
+    Some(
+        Evidence::recorded(
+            None,
+            format!("The busiest writer is session {id} from {address}: {rate} a second."),
+        )
+        .about(id),
+    )
+}
+
+/// The rate of changes for each group of paths, from the newest changes since a time.
+fn changed_paths(ask: &mut Inquiry<'_>, since: Millis, depth: usize) -> Vec<(String, Rates)> {
+    let Some(first) = ask.context.recorder.applied_records().authors.first_after(since) else {
+        return Vec::new();
+    };
+    let (mut paths, mut oldest) = (Vec::new(), Zxid::ZERO);
+    search_history(ask, "/", None, |change| {
+        let is_wanted = change.zxid >= first.zxid && paths.len() < TOP_CHANGES_MAX;
+        if is_wanted {
+            paths.push(change.path);
+            oldest = change.zxid;
+        }
+        is_wanted
+    });
+    let oldest = ask.context.recorder.applied_records().authors.get(oldest).map(|it| it.at.time);
+    let since = oldest.filter(|_| paths.len() == TOP_CHANGES_MAX).unwrap_or(since);
+    let since = since.max(ask.now - ask.context.stats.uptime().as_millis() as i64);
+    let each = Rates([0.0, 1e3 / (ask.now - since).max(100) as f32, 0.0, 0.0, 0.0]);
+    paths.iter().map(|path| (group(path, depth), each)).collect()
+}
+
+/// The first `depth` names of a path. Sequence numbers, and the ids before them, become `*`.
+fn group(path: &str, depth: usize) -> String {
+    let names = path.split('/').skip(1).take(depth);
+    let folded = names.map(|name| if super::tree::sequence_number(name).is_some() { "*" } else { name });
+    // The limit keeps a member's reply small, whatever paths its clients name.
+    folded.flat_map(|name| ['/'].into_iter().chain(name.chars())).take(200).collect()
+}
+
+/// Sums the rates by key, and returns the highest ones.
+fn ranked<K: Ord>(items: impl Iterator<Item = (K, Rates)>, by: &str, rows: usize) -> Vec<(K, Rates)> {
+    let mut sums = BTreeMap::<K, Rates>::new();
+    for (key, rates) in items {
+        let sum = sums.entry(key).or_default();
+        *sum = sum.plus(rates);
+    }
+    let mut ranked: Vec<_> = sums.into_iter().filter(|(_, rates)| rates.by(by) > 0.0).collect();
+    ranked.sort_by(|(_, one), (_, other)| other.by(by).total_cmp(&one.by(by)));
+    ranked.truncate(rows);
+    ranked
+}
+
+impl Rates {
+    fn of(Load { reads, writes, errors, events, bytes }: Load, seconds: f32) -> Self {
+        Self([reads, writes, errors, events, bytes].map(|count| count as f32 / seconds))
+    }
+
+    fn plus(self, other: Self) -> Self {
+        Self(std::array::from_fn(|at| self.0[at] + other.0[at]))
+    }
+
+    fn by(self, order: &str) -> f32 {
+        let [reads, writes, errors, events, bytes] = self.0;
+        match order {
+            "reads" => reads,
+            "writes" => writes,
+            "errors" => errors,
+            "events" => events,
+            "bytes" => bytes,
+            _ => reads + writes,
+        }
+    }
+
+    fn row(self, mut cells: Vec<Cell>) -> Vec<Cell> {
+        let [counts @ .., bytes] = self.0;
+        cells.extend(counts.map(Cell::Rate).into_iter().chain([Cell::Bytes(bytes as u64)]));
+        cells
+    }
+}
+
+#[test]
+fn paths_are_grouped_by_depth_and_without_sequence_numbers() {
+    assert_eq!(group("/a/b/c", 2), "/a/b");
+    assert_eq!(group("/locks/_c_4f1e-lock-0000000007", 8), "/locks/*");
+    assert_eq!([group("/", 2), group("no path", 2)], ["/", ""]);
+}

@@ -1,0 +1,251 @@
+//! Says who has deleted or last changed a znode.
+//!
+//! The stat decides what happened last, because records may be missing. They only add when, and by
+//! whom.
+use std::collections::BTreeSet;
+
+use machine::{ChangeKind, FoundChange, Machine, Millis};
+use node_core::recorder::authors::Author;
+use proto::{Stat, ZnodePath, Zxid};
+
+use super::changes::{KnownAuthors, add_changes, describe_author, is_below, search_history};
+use crate::answer::{Answer, Conclusion, Evidence, Tone, format};
+use crate::inquiry::Replica;
+use crate::{Inquiry, Parameters, Rejection};
+
+const AUDIT_LOG: &str = "The audit log keeps the authors of all writes, if `audit.enable` is set.";
+
+/// What the state says about a path.
+pub(crate) struct ZnodeFacts {
+    /// Whether they are about the present.
+    is_current: bool,
+    stat: Option<Stat>,
+    /// The last creation or deletion of a child of its parent.
+    parent_changed: Option<Zxid>,
+    /// Its last deletion, if the history has it.
+    deletion: Option<Zxid>,
+    /// The last deletion below it that the history has.
+    deletion_below: Option<FoundChange>,
+}
+
+/// The last thing that happened to a znode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ZnodeVerdict {
+    Created(Zxid),
+    /// Unless all its ACL changes are known, one of them may be newer.
+    Written {
+        zxid: Zxid,
+        knows_acl_changes: bool,
+    },
+    AclChanged(Zxid),
+    /// Unless it is the last deletion for certain, the znode may have come and gone again.
+    Deleted {
+        zxid: Zxid,
+        is_last: bool,
+    },
+    BuiltIn,
+    /// It does not exist, and no deletion is recorded.
+    Forgotten,
+    OldState,
+}
+
+/// Answers `corral explain znode`.
+pub(crate) fn explain_znode(
+    ask: &mut Inquiry<'_>,
+    path: &ZnodePath,
+    given: &Parameters,
+) -> Result<Answer, Rejection> {
+    let mut answer = Answer::new(path.to_string(), &["explain", "znode", path]);
+    answer.command.extend(given.flag("recursive")?.then(|| "--recursive".to_owned()));
+    add_changes(ask, &mut answer, path, given)?;
+    if given.get("after").is_none() {
+        let facts = ZnodeFacts::find(ask, path, ask.is_current);
+        let known = KnownAuthors::gather(ask, facts.zxids(), Some(path.clone()));
+        let conclusion = describe(path, &facts, &known, judge(&facts, &known));
+        let shows_children =
+            facts.stat.is_some() && ask.is_current && super::require_readable(ask, path).is_ok();
+        answer.conclusion = Some(if shows_children {
+            with_deletion_below(conclusion, path, &facts, &known)
+        } else {
+            conclusion
+        });
+    }
+    Ok(answer)
+}
+
+impl ZnodeFacts {
+    /// Reads the state.
+    pub(crate) fn find(replica: &impl Replica, path: &ZnodePath, is_current: bool) -> Self {
+        let (stat, parent, now) = replica.with_state(|it| {
+            (it.stat_at(path), path.parent().and_then(|up| it.stat_at(up)), Machine::last_zxid(it))
+        });
+        let (mut deletion, mut deletion_below) = (None, None);
+        search_history(replica, path, Some(now), |change| {
+            match change.kind {
+                ChangeKind::Deleted if change.path == *path => deletion = Some(change.zxid),
+                ChangeKind::Deleted if stat.is_some() => deletion_below = Some(change),
+                _ => {}
+            }
+            deletion.is_none() && deletion_below.is_none()
+        });
+        Self {
+            is_current,
+            stat,
+            parent_changed: parent.map(|it| Zxid::from_wire(it.pzxid)),
+            deletion,
+            deletion_below,
+        }
+    }
+
+    /// The transactions whose authors matter.
+    pub(crate) fn zxids(&self) -> Vec<Zxid> {
+        let written = self.stat.map(|stat| Zxid::from_wire(stat.mzxid));
+        [written, self.deletion, self.deletion_below.as_ref().map(|it| it.zxid)]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+}
+
+impl ZnodeVerdict {
+    /// The word for scripts.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Created(_) => "created",
+            Self::Written { .. } | Self::AclChanged(_) => "changed",
+            Self::Deleted { .. } => "deleted",
+            Self::BuiltIn => "unchanged",
+            Self::Forgotten | Self::OldState => "unknown",
+        }
+    }
+}
+
+/// Judges a path.
+pub(crate) fn judge(facts: &ZnodeFacts, known: &KnownAuthors) -> ZnodeVerdict {
+    let recorded = |deletions: bool| {
+        known
+            .rare_changes
+            .iter()
+            .filter(move |(_, is_deletion)| *is_deletion == deletions)
+            .map(|(it, _)| it.at.zxid)
+    };
+    match (facts.stat, facts.deletion) {
+        _ if !facts.is_current => ZnodeVerdict::OldState,
+        (None, Some(zxid)) => ZnodeVerdict::Deleted { zxid, is_last: true },
+        (None, None) => recorded(true).max().map_or(ZnodeVerdict::Forgotten, |zxid| ZnodeVerdict::Deleted {
+            zxid,
+            is_last: facts.parent_changed == Some(zxid),
+        }),
+        (Some(stat), _) => {
+            let (created, zxid) = (Zxid::from_wire(stat.czxid), Zxid::from_wire(stat.mzxid));
+            // Earlier ones concern a znode that was deleted since.
+            let acl_changes = BTreeSet::from_iter(recorded(false).filter(|it| *it > created));
+            match acl_changes.last() {
+                Some(&last) if last > zxid => ZnodeVerdict::AclChanged(last),
+                _ if stat.version != 0 || stat.aversion > 0 => ZnodeVerdict::Written {
+                    zxid,
+                    knows_acl_changes: acl_changes.len() as i64 >= stat.aversion.into(),
+                },
+                _ if stat.mtime == 0 => ZnodeVerdict::BuiltIn,
+                _ => ZnodeVerdict::Created(zxid),
+            }
+        }
+    }
+}
+
+fn describe(path: &ZnodePath, facts: &ZnodeFacts, known: &KnownAuthors, verdict: ZnodeVerdict) -> Conclusion {
+    let (zxid, kind, start) = match verdict {
+        ZnodeVerdict::Created(zxid) => (zxid, "created", format!("{path} was created")),
+        ZnodeVerdict::Written { zxid, knows_acl_changes: true } => {
+            (zxid, "data-changed", format!("{path} was last changed"))
+        }
+        ZnodeVerdict::Written { zxid, .. } => (
+            zxid,
+            "written",
+            format!("{path} got a new ACL at an unknown time, and its data was last written"),
+        ),
+        ZnodeVerdict::AclChanged(zxid) => (zxid, "acl-changed", format!("{path} got a new ACL")),
+        ZnodeVerdict::Deleted { zxid, is_last: true } => (zxid, "deleted", format!("{path} was deleted")),
+        ZnodeVerdict::Deleted { zxid, .. } => {
+            (zxid, "deleted", format!("As far as the members remember, {path} was deleted"))
+        }
+        ZnodeVerdict::BuiltIn => {
+            return Conclusion::new(
+                verdict.name(),
+                Tone::Neutral,
+                format!("{path} is built in, and no client has written its data."),
+            );
+        }
+        ZnodeVerdict::Forgotten => {
+            // Of a large subtree, the archive may have only the last deletions, which are its top.
+            let above = known
+                .around
+                .iter()
+                .filter(|it| is_below(path, &it.path))
+                .max_by_key(|it| (it.path.len(), it.at));
+            let above = above.map(|it| {
+                deletion_evidence("Its ancestor", &it.path, it.at.zxid, Some(it.at.time), Some(&it.author))
+            });
+            let lack = format!("{path} does not exist, and no member remembers its deletion");
+            return Conclusion::unknown(lack).because(above).advise(AUDIT_LOG);
+        }
+        ZnodeVerdict::OldState => return Conclusion::old_state(),
+    };
+    let transaction = known.get(zxid);
+    let written =
+        facts.stat.filter(|it| Zxid::from_wire(it.mzxid) == zxid && it.mtime > 0).map(|it| it.mtime);
+    let time = transaction.map(|it| it.at.time).or(written);
+    let when = time.map_or_else(|| format!("zxid {zxid}"), format::time);
+    let says = |text| Conclusion::new(verdict.name(), Tone::Neutral, text);
+    let Some(author) = transaction.and_then(|it| it.author.as_ref()) else {
+        return says(format!("{start} at {when}, but no member has a record of the author."))
+            .advise(AUDIT_LOG);
+    };
+    let (cause, session) = describe_author(author);
+    let found = says(format!("{start} at {when} {cause}.")).because([Evidence::recorded(
+        time,
+        format!("Transaction {zxid}: {kind} {cause}."),
+    )
+    .about(session)]);
+    match author {
+        Author::SessionEnd { session, is_expiry: true, .. } => {
+            found.advise(format!("`corral explain session {session}` says why it expired."))
+        }
+        _ => found,
+    }
+}
+
+/// Adds the last deletion below a znode, which its own stat may not show.
+fn with_deletion_below(
+    mut conclusion: Conclusion,
+    path: &ZnodePath,
+    facts: &ZnodeFacts,
+    known: &KnownAuthors,
+) -> Conclusion {
+    let recent = facts.deletion_below.as_ref().map(|it| {
+        let transaction = known.get(it.zxid);
+        (&it.path, it.zxid, transaction.map(|it| it.at.time), transaction.and_then(|it| it.author.as_ref()))
+    });
+    let archived = known.around.iter().filter(|it| it.is_deletion && is_below(&it.path, path));
+    let archived = archived.min_by_key(|it| (std::cmp::Reverse(it.at), it.path.len()));
+    let archived = archived.map(|it| (&it.path, it.at.zxid, Some(it.at.time), Some(&it.author)));
+    let is_later = |zxid: Zxid| facts.stat.is_some_and(|stat| zxid > Zxid::from_wire(stat.mzxid));
+    let Some((below, zxid, time, author)) = recent.or(archived).filter(|(_, zxid, ..)| is_later(*zxid))
+    else {
+        return conclusion;
+    };
+    conclusion.text += &format!(" Below it, {below} was deleted since.");
+    conclusion.because([deletion_evidence("Its descendant", below, zxid, time, author)])
+}
+
+fn deletion_evidence(
+    relation: &str,
+    path: &ZnodePath,
+    zxid: Zxid,
+    time: Option<Millis>,
+    author: Option<&Author>,
+) -> Evidence {
+    let (by, session) =
+        author.map(describe_author).map_or((String::new(), None), |(by, id)| (format!(" {by}"), id));
+    Evidence::recorded(time, format!("{relation} {path} was deleted at zxid {zxid}{by}.")).about(session)
+}

@@ -1,0 +1,268 @@
+//! Reads the queue of a lock, by the rules of the recipes of Curator and kazoo.
+//!
+//! Ephemeral children that end in ten digits are a *queue*, ordered by these digits, because names
+//! may begin with a random id. A semaphore has *leases* instead, and beside them a *gate*: an
+//! ordinary lock that a client holds while it waits for a lease.
+use std::collections::BTreeSet;
+
+use machine::{Machine, Millis};
+use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX};
+use proto::{SessionId, ZnodePath};
+
+use crate::Inquiry;
+
+/// The sessions that hold a lock or wait for it.
+pub(super) struct Lock {
+    pub(super) path: ZnodePath,
+    pub(super) recipe: Recipe,
+    /// In order, so the holders come first.
+    pub(super) contenders: Vec<Contender>,
+    /// Whether all children were read.
+    pub(super) is_complete: bool,
+}
+
+/// How a lock is built.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recipe {
+    /// One ephemeral znode. Its watchers wait.
+    Single,
+    /// Children with the names of a known lock, election or semaphore.
+    Queue,
+    /// Children in order, but with other names.
+    Unknown,
+}
+
+/// A session in the queue of a lock.
+pub(super) struct Contender {
+    pub(super) path: ZnodePath,
+    pub(super) session: SessionId,
+    /// When its znode was created; `None` if it has none.
+    pub(super) since: Option<Millis>,
+    /// The `czxid` of its znode, which orders znodes with the same number or without a number.
+    pub(super) created: i64,
+    pub(super) holds: bool,
+}
+
+impl Contender {
+    /// The owner of an ephemeral znode.
+    fn at(machine: &Machine, path: &ZnodePath) -> Option<Self> {
+        let stat = machine.stat_at(path).filter(|stat| stat.ephemeral_owner != 0)?;
+        let session = SessionId::from_wire(stat.ephemeral_owner);
+        Some(Self { path: path.clone(), session, since: Some(stat.ctime), created: stat.czxid, holds: false })
+    }
+
+    fn number(&self) -> Option<u64> {
+        sequence_number(self.path.name()).filter(|_| !is_uuid(self.path.name()))
+    }
+}
+
+impl Lock {
+    /// Reads the lock at a path, as it is without the contenders for which `leaves` is true.
+    pub(super) fn read(ask: &mut Inquiry<'_>, path: &ZnodePath, leaves: impl Fn(&Contender) -> bool) -> Self {
+        if let Some(owner) = ask.read(|machine| Contender::at(machine, path)) {
+            return Self::single(ask, Contender { holds: true, ..owner });
+        }
+        let mut is_complete = true;
+        let mut read = |path: &ZnodePath| {
+            let (mut contenders, has_all) = read_contenders(ask, path);
+            is_complete &= has_all;
+            contenders.retain(|it| !leaves(it));
+            ordered(contenders)
+        };
+        let own = read(path);
+        let gate = match (own.first().map(|first| first.path.name()), path.strip_suffix("/leases")) {
+            (Some(name), _) if is_uuid(name) => ZnodePath::parse(&format!("{path}-__lock__")).ok(),
+            (Some(name), Some(semaphore)) if is_lease(name) => {
+                ZnodePath::parse(&format!("{semaphore}/locks")).ok()
+            }
+            _ => None,
+        };
+        let at_gate = gate.as_ref().map(&mut read).unwrap_or_default();
+        // kazoo names the members of a barrier as it names leases, but only a semaphore has a gate.
+        let has_gate = gate.is_some_and(|gate| ask.read(|machine| machine.contains(&gate)));
+        let recipe = if has_gate || own.iter().any(|it| is_lock_name(it.path.name())) {
+            Recipe::Queue
+        } else {
+            Recipe::Unknown
+        };
+        ask.is_partial |= !is_complete;
+        Self { path: path.clone(), recipe, contenders: with_gate(own, at_gate), is_complete }
+    }
+
+    fn single(ask: &Inquiry<'_>, owner: Contender) -> Self {
+        let path = owner.path.clone();
+        let waiting: BTreeSet<_> = ask
+            .read(|machine| other_watchers(machine, &path, owner.session).take(LOCK_CHILDREN_MAX).collect());
+        let waiter =
+            |session| Contender { path: path.clone(), session, since: None, created: 0, holds: false };
+        let contenders = [owner].into_iter().chain(waiting.into_iter().map(waiter)).collect();
+        Self { path, recipe: Recipe::Single, contenders, is_complete: true }
+    }
+
+    /// Whether a session other than its owner watches a znode.
+    pub(super) fn is_watched_by_others(ask: &Inquiry<'_>, path: &ZnodePath, owner: SessionId) -> bool {
+        ask.read(|machine| other_watchers(machine, path, owner).next().is_some())
+    }
+
+    /// The sessions that hold it.
+    pub(super) fn holders(&self) -> BTreeSet<SessionId> {
+        self.contenders.iter().take_while(|it| it.holds).map(|it| it.session).collect()
+    }
+
+    /// Those that wait for it, in order.
+    pub(super) fn waiters(&self) -> impl Iterator<Item = &Contender> {
+        self.contenders.iter().filter(|it| !it.holds)
+    }
+}
+
+fn other_watchers(machine: &Machine, path: &str, owner: SessionId) -> impl Iterator<Item = SessionId> {
+    let watchers = machine.watchers_at(path, SessionId::from_wire(i64::MIN));
+    watchers.filter(move |(id, watch)| *id != owner && watch.fired.is_none()).map(|(id, _)| id)
+}
+
+/// The word before the counter of a sequential name, with which recipes mark their znodes.
+fn mark(name: &str) -> &str {
+    let start = sequence_number(name).map_or("", |_| &name[..name.len() - 10]);
+    start.rsplit(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty()).unwrap_or_default()
+}
+
+/// Whether a name is that of a recipe for locks or elections. Lists of services and of tasks are
+/// queues too, but nobody waits there.
+pub(super) fn is_lock_name(name: &str) -> bool {
+    ["lock", "rlock", "READ", "WRIT", "lease", "latch", "leader", "elect", "election", "n"]
+        .contains(&mark(name))
+}
+
+/// Whether a name may be that of a lease of a semaphore.
+pub(super) fn is_lease(name: &str) -> bool {
+    is_uuid(name) || mark(name) == "lease"
+}
+
+/// The counter at the end of a sequential name.
+pub(crate) fn sequence_number(name: &str) -> Option<u64> {
+    let digits = name.get(name.len().checked_sub(10)?..)?;
+    digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
+}
+
+/// Whether a name is a UUID without a counter, as in kazoo's semaphore and barrier.
+fn is_uuid(name: &str) -> bool {
+    name.len() == 32 && name.bytes().all(|digit| digit.is_ascii_hexdigit())
+}
+
+/// Whether an ephemeral child with this name belongs to a queue.
+pub(super) fn is_queued(name: &str) -> bool {
+    is_uuid(name) || sequence_number(name).is_some()
+}
+
+/// The ephemeral children of a queue, and whether all children were read.
+fn read_contenders(ask: &Inquiry<'_>, parent: &ZnodePath) -> (Vec<Contender>, bool) {
+    let (mut found, mut after, mut seen) = (Vec::new(), Some(String::new()), 0);
+    while let Some(name) = after.take_if(|_| seen < LOCK_CHILDREN_MAX) {
+        ask.read(|machine| {
+            let children = machine.children_from(parent, &name).filter(|child| child.name() != name);
+            let children: Vec<_> = children.take(ITEMS_PER_LOCK_MAX).collect();
+            after = children.get(ITEMS_PER_LOCK_MAX - 1).map(|last| last.name().to_owned());
+            seen += children.len();
+            let queued = children.into_iter().filter(|child| is_queued(child.name()));
+            found.extend(queued.filter_map(|child| Contender::at(machine, child)));
+        });
+    }
+    (found, after.is_none())
+}
+
+/// Sorts a queue and marks its holders: all leases, the readers before the first writer, or else
+/// the first.
+fn ordered(mut queue: Vec<Contender>) -> Vec<Contender> {
+    queue.sort_by_key(|it| (it.number(), it.created));
+    let is_shared = |name: &&str| is_lease(name) || matches!(mark(name), "READ" | "rlock");
+    let holders = queue.iter().map(|it| it.path.name()).take_while(is_shared).count().max(1);
+    // A writer of Curator that also takes the read lock gives both znodes the same number.
+    let first = queue.first().and_then(Contender::number);
+    for (place, it) in queue.iter_mut().enumerate() {
+        it.holds = place < holders || first.is_some() && it.number() == first;
+    }
+    queue
+}
+
+/// Adds the sessions at the gate of a semaphore as waiters.
+fn with_gate(mut leases: Vec<Contender>, gate: Vec<Contender>) -> Vec<Contender> {
+    let mut gate = gate.into_iter().map(|it| Contender { holds: false, ..it }).peekable();
+    // Curator creates its lease first, and then waits at the gate until there is room for it.
+    if let [_, .., last] = &mut leases[..]
+        && last.number().is_some()
+        && gate.next_if(|first| first.session == last.session && first.created < last.created).is_some()
+    {
+        last.holds = false;
+    }
+    leases.extend(gate);
+    leases
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Znodes in the order of their creation, each as `session:name`. A name that begins with `+`
+    /// is at the gate. Returns the sessions in order, with a star for each that holds.
+    fn judged(znodes: &str) -> String {
+        let contenders = znodes.split(' ').zip(0..).map(|(znode, created)| {
+            let (session, name) = znode.split_once(':').unwrap();
+            let path = ZnodePath::parse(&format!("/{}", name.replace('#', "000000000"))).unwrap();
+            let session = SessionId::from_wire(session.parse().unwrap());
+            Contender { path, session, since: None, created, holds: false }
+        });
+        let (gate, own) = contenders.partition(|it| it.path.starts_with("/+"));
+        let queue = with_gate(ordered(own), ordered(gate));
+        let sessions =
+            queue.iter().map(|it| format!("{}{}", it.session.to_wire(), if it.holds { "*" } else { "" }));
+        Vec::from_iter(sessions).join(" ")
+    }
+
+    #[test]
+    fn only_the_whole_word_before_the_counter_marks_a_lock() {
+        for name in [
+            "_c_9f-lock-",
+            "a1__lock__",
+            "a1__rlock__",
+            "_c_9f-__READ__",
+            "_c_9f-latch-",
+            "n_",
+            "7-core-n_",
+            "lease-",
+        ] {
+            assert!(is_lock_name(&format!("{name}0000000001")), "{name}");
+        }
+        for name in [
+            "blockstore-",
+            "clock-",
+            "release-",
+            "selector-",
+            "leaderboard-",
+            "lock-service-",
+            "n_gram-",
+            "é",
+            "",
+        ] {
+            assert!(!is_lock_name(&format!("{name}0000000001")), "{name}");
+        }
+        assert!(!is_lock_name("lock") && !is_lease("release-0000000001"));
+    }
+
+    #[test]
+    fn holders_follow_the_recipes_of_curator_and_kazoo() {
+        let [a, b] = ["f", "0"].map(|digit| digit.repeat(32));
+        for (znodes, expected) in [
+            ("1:_c_9-lock-#0 2:_c_1-lock-#1 3:_c_5-lock-#2", "1* 2 3"),
+            ("1:a__READ__#0 2:b__READ__#1 3:c__WRIT__#2 4:d__READ__#3", "1* 2* 3 4"),
+            ("1:a__lock__#0 2:b__rlock__#1", "1* 2"),
+            ("1:z__WRIT__#0 2:b__WRIT__#1 1:a__READ__#0", "1* 1* 2"),
+            ("1:_c_9-lease-#0 2:_c_1-lease-#1", "1* 2*"),
+            ("1:lease-#0 2:+lock-#1 2:lease-#1 3:+lock-#2", "1* 2 3"),
+            ("1:lease-#0 2:lease-#1 2:+lock-#2", "1* 2* 2"),
+            (&format!("1:{a} 2:{b} 3:+__lock__#7"), "1* 2* 3"),
+        ] {
+            assert_eq!(judged(znodes), expected, "{znodes}");
+        }
+        assert_eq!(["x-0000000012", "123", "é000000012"].map(sequence_number), [Some(12), None, None]);
+    }
+}

@@ -1,0 +1,307 @@
+//! Shows znodes: their content, who watches them, who has changed them, and who holds them as a
+//! lock. Data, children and ACLs are read with the identities of the viewer.
+
+mod changes;
+mod data;
+pub(super) mod last_change;
+pub(super) mod locks;
+mod outline;
+mod walk;
+
+pub(super) use changes::{KnownAuthors, describe_author, search_history, transaction};
+pub(super) use last_change::explain_znode;
+pub(super) use locks::{explain_lock, locks, next_holders, sequence_number, stuck_locks};
+use machine::WatchKind;
+use node_core::recorder::sessions::KnownWatch;
+pub(super) use outline::outline;
+use proto::limits::ITEMS_PER_LOCK_MAX;
+use proto::path::ancestors;
+use proto::request::Read;
+use proto::{Code, Permissions, Reply, SessionId, Stat, ZnodePath, Zxid};
+use walk::readable_stat;
+pub(super) use walk::walk;
+
+use super::answer::{Answer, Block, Cell, Conclusion, Form, Link, Panel, Table, Tone, watch_name};
+use super::{Inquiry, Parameters, Rejection, session_id};
+
+/// Rows of the watchers and of the changes on the page of a znode.
+const SUMMARY_ROWS: &str = "10";
+
+/// Answers the route `znode`.
+pub(super) fn znode(
+    ask: &mut Inquiry<'_>,
+    path: &ZnodePath,
+    given: &Parameters,
+) -> Result<Answer, Rejection> {
+    let mut answer = Answer::new(path.to_string(), &["get", path]);
+    let mut links =
+        Vec::from_iter(path.parent().map(|up| ("↑ Parent".to_owned(), Link::to("znode").with("path", up))));
+    let identities = ask.viewer.as_identities();
+    let read = |read: Read| ask.read(|machine| machine.read(&read, SessionId::NONE, identities));
+    let text = || path.as_str().into();
+    let (data, stat) = match read(Read::GetData { path: text(), watch: false }) {
+        Ok(Reply::Data(data, stat)) => (data, stat),
+        Err(Code::NoAuth) => {
+            let Rejection { status, text } = not_readable(path);
+            return Err(Rejection::new(
+                status,
+                format!("{text} `corral explain znode` still says who changed it."),
+            ));
+        }
+        _ => {
+            links.push(("Search for this name".to_owned(), Link::to("search").with("q", path.name())));
+            return Ok(Answer { controls: vec![Block::Links(links)], ..explain_znode(ask, path, given)? });
+        }
+    };
+    let acl = match read(Read::GetAcl { path: text() }) {
+        Ok(Reply::Acl(acl, _)) => acl.iter().map(ToString::to_string).collect::<Vec<_>>().join("  "),
+        _ => String::new(),
+    };
+    let to = |route: &str| Link::to(route).with("path", path);
+    links.extend([
+        ("Who changed it?".to_owned(), to("explain/znode")),
+        ("Who holds it?".to_owned(), to("explain/lock")),
+        ("Changes below".to_owned(), to("changes").with("recursive", true)),
+        ("Size of the subtree".to_owned(), to("usage")),
+    ]);
+    let may_delete = ask.viewer.is_writer && path.parent().is_some();
+    links.extend(may_delete.then(|| ("Delete…".to_owned(), to("preview/deletion"))));
+    answer.controls.push(Block::Links(links));
+    let data = data.as_deref().unwrap_or_default();
+    let version = ask.viewer.is_writer.then_some(stat.version);
+    answer.blocks.extend(data::panel(data, &to("znode"), version, given)?.map(Block::Panel));
+    if stat.num_children > 0 || (ask.viewer.is_writer && stat.ephemeral_owner == 0) {
+        add_children(ask, &mut answer, path, given, "znode")?;
+    }
+
+    let quota = ask.read(|machine| machine.quotas().find(|quota| quota.path == **path));
+    let quota = quota.map(|it| Cell::Text(format!("counts {} znodes and {} bytes", it.count, it.bytes)));
+    let owner = Some(SessionId::from_wire(stat.ephemeral_owner)).filter(|owner| *owner != SessionId::NONE);
+    let zxid = |zxid| Cell::Zxid(Zxid::from_wire(zxid));
+    let fields = vec![
+        ("data_size_bytes", Cell::Bytes(data.len() as u64)),
+        ("children", Cell::count(stat.num_children)),
+        ("version", Cell::count(stat.version)),
+        ("cversion", Cell::count(stat.cversion)),
+        ("aversion", Cell::count(stat.aversion)),
+        ("ctime", Cell::Time(stat.ctime)),
+        ("mtime", Cell::Time(stat.mtime)),
+        ("czxid", zxid(stat.czxid)),
+        ("mzxid", zxid(stat.mzxid)),
+        ("pzxid", zxid(stat.pzxid)),
+        ("ephemeral_owner", owner.map(Cell::Session).into()),
+        ("acl", Cell::text(acl)),
+        ("quota", quota.into()),
+    ];
+    answer.blocks.push(Block::Fields { name: "stat", fields });
+    let few = Parameters::of(&[("limit", SUMMARY_ROWS)]);
+    for name in ["watchers", "changes"] {
+        let mut part = part(ask, name, path, &few)?;
+        if part.next.is_some() {
+            part.mark_excerpts();
+        }
+        answer.blocks.extend(part.blocks);
+        answer.blocks.extend(part.next.map(|_| Block::Links(vec![(format!("All {name}"), to(name))])));
+    }
+    Ok(answer)
+}
+
+/// Answers the routes `children`, `usage`, `watchers` and `changes`.
+pub(super) fn part(
+    ask: &mut Inquiry<'_>,
+    route: &str,
+    path: &ZnodePath,
+    given: &Parameters,
+) -> Result<Answer, Rejection> {
+    let mut answer = Answer::new(path.to_string(), &[]);
+    answer
+        .controls
+        .push(Block::Links(vec![("Show the znode".to_owned(), Link::to("znode").with("path", path))]));
+    match route {
+        "children" => add_children(ask, &mut answer, path, given, route)?,
+        "usage" => (answer.conclusion, answer.is_costly) = (Some(usage(ask, path)?), true),
+        "watchers" => add_watchers(ask, &mut answer, path, given)?,
+        _ => changes::add_changes(ask, &mut answer, path, given)?,
+    }
+    Ok(answer)
+}
+
+/// The watches that a change of a znode concerns, ordered by session: those at its path and the
+/// recursive ones above it. Returns at most `count`, from the session `first` on.
+pub(super) fn watchers(
+    ask: &Inquiry<'_>,
+    path: &ZnodePath,
+    first: SessionId,
+    count: usize,
+) -> Vec<(SessionId, KnownWatch)> {
+    let mut found = Vec::new();
+    for watched in [path.as_str()].into_iter().chain(ancestors(path)).flat_map(ZnodePath::parse) {
+        ask.read(|machine| {
+            let all = machine.watchers_at(&watched, first);
+            let concerned = all.filter(|(_, it)| {
+                it.fired.is_none() && (watched == *path || it.kind == WatchKind::Recursive)
+            });
+            found.extend(concerned.take(count).map(|(id, watch)| (id, KnownWatch::new(&watched, watch))));
+        });
+    }
+    found.sort_by_key(|(id, _)| *id);
+    found.truncate(count);
+    found
+}
+
+/// Adds a table of watchers, each with a link to the question about `path`.
+pub(super) fn add_watcher_table(
+    ask: &Inquiry<'_>,
+    answer: &mut Answer,
+    path: &ZnodePath,
+    watchers: &[(SessionId, KnownWatch)],
+) {
+    let rows = watchers.iter().map(|(id, watch)| {
+        let address =
+            ask.read(|machine| machine.session(*id).map(|live| Cell::Address(live.address.to_string())));
+        let question = Link::to("explain/event").with("path", path).with("session", id);
+        let (kind, at) = (Cell::text(watch_name(watch.kind)), Cell::Path(watch.path.to_string()));
+        vec![
+            Cell::Session(*id),
+            address.into(),
+            kind,
+            at,
+            Cell::Zxid(watch.set_at),
+            Cell::Link("explain".to_owned(), question),
+        ]
+    });
+    answer.add_table("watchers", &["session", "address", "kind", "path", "set_at", ""], rows.collect());
+}
+
+fn add_watchers(
+    ask: &Inquiry<'_>,
+    answer: &mut Answer,
+    path: &ZnodePath,
+    given: &Parameters,
+) -> Result<(), Rejection> {
+    let after = given.get("after").map(session_id).transpose()?;
+    let first = SessionId::from_wire(after.map_or(i64::MIN, |after| after.to_wire().saturating_add(1)));
+    let limit = given.limit()?;
+    // A page ends between two sessions, and a session has few watches on one way to the root.
+    let mut found = watchers(ask, path, first, limit + ITEMS_PER_LOCK_MAX);
+    if let Some(&(last, _)) = found.get(limit - 1)
+        && found.last().is_some_and(|(id, _)| *id > last)
+    {
+        found.retain(|(id, _)| *id <= last);
+        answer.next = Some(Link::to("watchers").with("path", path).with("after", last));
+    }
+    add_watcher_table(ask, answer, path, &found);
+    Ok(())
+}
+
+fn add_children(
+    ask: &Inquiry<'_>,
+    answer: &mut Answer,
+    path: &ZnodePath,
+    given: &Parameters,
+    route: &str,
+) -> Result<(), Rejection> {
+    require_readable(ask, path)?;
+    let (prefix, after, limit) =
+        (given.get("prefix").unwrap_or_default(), given.get("after"), given.limit()?);
+    let mut children: Vec<_> = ask.read(|machine| {
+        let from = machine.children_from(path, prefix.max(after.unwrap_or_default()));
+        let listed =
+            from.filter(|child| Some(child.name()) != after).take_while(|it| it.name().starts_with(prefix));
+        listed
+            .take(limit + 1)
+            .map(|child| (child.clone(), readable_stat(machine, ask.viewer, child)))
+            .collect()
+    });
+    let link = Link::to(route).with("path", path);
+    if children.len() > limit {
+        children.truncate(limit);
+        answer.next = children
+            .last()
+            .map(|(last, _)| link.clone().keeping(given, &["prefix", "limit"]).with("after", last.name()));
+    }
+    let is_excerpt = answer.next.is_some() || after.is_some();
+    let mut panel = Panel { name: "children", controls: Vec::new(), blocks: Vec::new() };
+    if is_excerpt || !prefix.is_empty() {
+        let fields = vec![("prefix", "Names that begin with", prefix.to_owned())];
+        panel.controls.push(Block::Form(Form {
+            method: "GET",
+            target: link,
+            fields,
+            button: "Filter".to_owned(),
+        }));
+    }
+    if ask.viewer.is_writer {
+        offer_new_child(&mut panel, path, given)?;
+    }
+    // The JSON of a znode without children has no such list.
+    if !children.is_empty() || route == "children" || after.is_some() || !prefix.is_empty() {
+        let columns =
+            ["name", "children", "data_bytes", "mtime", "ephemeral_owner"].map(str::to_owned).into();
+        let rows = children.iter().map(|(child, stat)| child_row(child, *stat)).collect();
+        panel.blocks.push(Block::Table(Table { name: "children", columns, rows, is_excerpt }));
+    }
+    panel
+        .blocks
+        .extend(answer.next.clone().map(|next| Block::Links(vec![("Next children".to_owned(), next)])));
+    answer.blocks.push(Block::Panel(panel));
+    Ok(())
+}
+
+/// Adds the form for a new child if the parameter `create` asks for it, or else a link to it.
+fn offer_new_child(panel: &mut Panel, parent: &ZnodePath, given: &Parameters) -> Result<(), Rejection> {
+    let page = Link::to("znode").with("path", parent);
+    if !given.flag("create")? {
+        panel.controls.push(Block::Links(vec![("New child…".to_owned(), page.with("create", true))]));
+        return Ok(());
+    }
+    let child = format!("{}/", parent.trim_end_matches('/'));
+    let fields = vec![("path", "Path of a new child", child), ("data", "Its data", String::new())];
+    let form = Form { method: "POST", target: Link::to("znode"), fields, button: "Create".to_owned() };
+    panel.controls.push(Block::Links(vec![("Cancel".to_owned(), page)]));
+    panel.blocks.push(Block::Form(form));
+    Ok(())
+}
+
+fn child_row(child: &ZnodePath, stat: Option<Stat>) -> Vec<Cell> {
+    let name = Cell::Link(child.name().to_owned(), Link::to("znode").with("path", child));
+    let owner =
+        stat.map(|stat| SessionId::from_wire(stat.ephemeral_owner)).filter(|id| *id != SessionId::NONE);
+    [name].into_iter().chain(summary(stat)).chain([owner.map(Cell::Session).into()]).collect()
+}
+
+/// The cells `children`, `data_bytes` and `mtime` of a znode, which are empty without its stat.
+pub(super) fn summary(stat: Option<Stat>) -> [Cell; 3] {
+    let Some(stat) = stat else { return [const { Cell::Empty }; 3] };
+    [Cell::count(stat.num_children), Cell::Bytes(stat.data_length as u64), Cell::Time(stat.mtime)]
+}
+
+/// Counts the readable znodes of a subtree, and their data.
+fn usage(ask: &mut Inquiry<'_>, root: &ZnodePath) -> Result<Conclusion, Rejection> {
+    require_readable(ask, root)?;
+    let (mut znodes, mut bytes) = (1, ask.read(|machine| machine.data_bytes_at(root)));
+    walk(ask, root, |_, stat| {
+        (znodes, bytes) = (znodes + 1, bytes + stat.unwrap_or_default().data_length as usize);
+        true
+    });
+    let (znodes, bytes) = (super::format::counted(znodes, "znode"), Cell::Bytes(bytes as u64));
+    Ok(Conclusion::new(
+        "measured",
+        Tone::Neutral,
+        format!("The subtree has {znodes} with {bytes} of data, as far as you may read it."),
+    ))
+}
+
+/// Rejects a viewer who may not read a znode that exists.
+fn require_readable(ask: &Inquiry<'_>, path: &ZnodePath) -> Result<(), Rejection> {
+    let identities = ask.viewer.as_identities();
+    let is_allowed = ask.read(|it| !it.contains(path) || it.permits_all(path, identities, Permissions::READ));
+    is_allowed.then_some(()).ok_or_else(|| not_readable(path))
+}
+
+fn not_readable(path: &ZnodePath) -> Rejection {
+    Rejection::new(
+        403,
+        format!("The ACL of {path} does not let you read it. Log in as a user that it names."),
+    )
+}

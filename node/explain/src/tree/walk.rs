@@ -1,0 +1,56 @@
+//! Visits the znodes of a subtree, as far as the viewer may list them.
+use std::collections::VecDeque;
+
+use machine::Machine;
+use proto::limits::{ITEMS_PER_LOCK_MAX, ITEMS_PER_SEARCH_MAX};
+use proto::{Permissions, Stat, ZnodePath};
+
+use crate::{Inquiry, Viewer};
+
+/// Visits the descendants of `root`, each with its stat if the viewer may read it. The answer is
+/// partial if `visit` ends the walk by returning false, or if `ITEMS_PER_SEARCH_MAX` does.
+///
+/// Parents take turns, so a parent with a million children does not hide the rest of the tree.
+pub(crate) fn walk(
+    ask: &mut Inquiry<'_>,
+    root: &ZnodePath,
+    mut visit: impl FnMut(&ZnodePath, Option<Stat>) -> bool,
+) {
+    // Each parent that is not finished, with the last child that was visited.
+    let mut parents = VecDeque::from([(root.clone(), None::<ZnodePath>)]);
+    let mut left = ITEMS_PER_SEARCH_MAX;
+    while let Some((parent, last)) = parents.pop_front() {
+        let after = last.as_ref().map_or("", |last| last.name());
+        let children = children(ask, &parent, after, ITEMS_PER_LOCK_MAX);
+        for (child, stat) in &children {
+            if left == 0 || !visit(child, *stat) {
+                ask.is_partial = true;
+                return;
+            }
+            left -= 1;
+            parents.extend(stat.filter(|stat| stat.num_children > 0).map(|_| (child.clone(), None)));
+        }
+        parents.extend(children.get(ITEMS_PER_LOCK_MAX - 1).map(|(last, _)| (parent, Some(last.clone()))));
+    }
+}
+
+/// At most `count` children that follow the name `after`; none if the viewer may not read `parent`.
+pub(super) fn children(
+    ask: &Inquiry<'_>,
+    parent: &ZnodePath,
+    after: &str,
+    count: usize,
+) -> Vec<(ZnodePath, Option<Stat>)> {
+    ask.read(|machine| {
+        if readable_stat(machine, ask.viewer, parent).is_none() {
+            return Vec::new();
+        }
+        let children = machine.children_from(parent, after).filter(|child| child.name() != after);
+        children.take(count).map(|child| (child.clone(), readable_stat(machine, ask.viewer, child))).collect()
+    })
+}
+
+/// The stat of a znode that exists and that the viewer may read.
+pub(super) fn readable_stat(machine: &Machine, viewer: &Viewer, path: &str) -> Option<Stat> {
+    machine.stat_at(path).filter(|_| machine.permits_all(path, viewer.as_identities(), Permissions::READ))
+}

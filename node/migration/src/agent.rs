@@ -1,0 +1,181 @@
+//! Carries out one order of the coordinator on the host of a member or of an old server.
+//!
+//! The order is one line of JSON on standard input, so no text of it passes through a shell. A
+//! snapshot follows that line. The answer on standard output is one line of JSON, or a snapshot.
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, Write};
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use node_config::{Config, LocalHost, ZooKeeperConfig};
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Runtime;
+
+use super::control::{Control, POLL_INTERVAL};
+use super::old_servers::ServerState;
+use super::record::{Export, OldServer};
+use super::report::{Phase, Report, Request};
+use super::{export, old_servers};
+
+/// Longest wait for the end of ZooKeeper's majority. It outlasts the operator's stop command.
+pub(super) const DRAIN_WAIT: Duration = Duration::from_secs(150);
+
+/// Longest wait for a retiring member to close the client port that it has from ZooKeeper.
+const CLOSE_WAIT: Duration = Duration::from_secs(3);
+
+/// What the coordinator wants on one host.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Order {
+    /// Answer the member's report, with what this host sees of the old servers.
+    Report,
+    /// Answer it after this request.
+    Request(Request),
+    /// Answer it as soon as the member is no longer in the phase `Ready`.
+    AwaitDrain,
+    /// Answer the snapshot of the retired member.
+    SendExport,
+    /// Act on the data of an old server, and answer its id and the export that it has. The agent's
+    /// `zoo.cfg` is that of a member or of the server.
+    Install { installation: Installation, is_member: bool },
+}
+
+/// What is to be done with the data of an old server.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Installation {
+    /// Nothing.
+    Look,
+    /// Check that a state of this epoch could replace it.
+    Check { epoch: Option<u64> },
+    /// Replace it by the snapshot that follows the order, unless that has been done.
+    Write(Export),
+}
+
+/// The report of the member with this configuration.
+///
+/// # Errors
+/// Its files cannot be read.
+pub fn report(config: &Config) -> Result<Report> {
+    Control::of(config).report()
+}
+
+/// Sends a request to the member with this configuration, and returns its report afterwards.
+///
+/// # Errors
+/// The member does not run, does not answer, or refuses to switch.
+pub fn request(config: &Config, request: &Request) -> Result<Report> {
+    let control = Control::of(config);
+    let is_switch = matches!(request, Request::Switch { .. });
+    let before = control.report()?;
+    if before.has_data && (is_switch || *request == Request::Cancel && !before.record.is_retired) {
+        bail!("this member has taken over already");
+    }
+    let report = control.request(request)?;
+    if is_switch && !matches!(report.phase, Phase::Ready | Phase::Drained | Phase::Deciding) {
+        bail!("no switch   {}", report.refusal.as_deref().unwrap_or("the member has restarted"));
+    }
+    if matches!(request, Request::Cancel | Request::Resume) && report.has_data && report.record.is_retired {
+        bail!("this member stays retired, because ZooKeeper serves or may have its export");
+    }
+    Ok(report)
+}
+
+/// Reads an order and answers it. `load` reads `zoo_cfg` as the configuration of a member.
+///
+/// # Errors
+/// The order cannot be read, or has failed.
+pub fn run(
+    zoo_cfg: Option<&Path>,
+    load: impl Fn() -> Result<Config>,
+    mut input: impl BufRead,
+    mut output: impl Write,
+) -> Result<()> {
+    let mut line = String::new();
+    input.read_line(&mut line)?;
+    let order = serde_json::from_str(&line).context(
+        "no order on standard input. The command of --via must pass it on, and all hosts need the same Corral",
+    )?;
+    let answer = match order {
+        Order::Report => serde_json::to_string(&with_old_servers(report(&load()?)?)?),
+        Order::Request(wanted) => serde_json::to_string(&request(&load()?, &wanted)?),
+        Order::AwaitDrain => serde_json::to_string(&await_drain(&Control::of(&load()?))?),
+        Order::SendExport => return Ok(output.write_all(&export::read_own(&Control::of(&load()?))?)?),
+        Order::Install { installation, is_member: true } => {
+            let record = Control::of(&load()?).record()?;
+            serde_json::to_string(&install(&record.from, &record.old_servers, &installation, input)?)
+        }
+        Order::Install { installation, is_member: false } => {
+            let zoo_cfg = zoo_cfg.context("--old-via must end with the zoo.cfg of ZooKeeper")?;
+            serde_json::to_string(&install(zoo_cfg, &BTreeMap::new(), &installation, input)?)
+        }
+    };
+    Ok(writeln!(output, "{}", answer?)?)
+}
+
+/// Adds what the member's process does not know: a stopped member sees nothing, and one that
+/// follows sees only the leader, which stays for a tick after the end of its majority.
+fn with_old_servers(mut report: Report) -> Result<Report> {
+    let servers = &report.record.old_servers;
+    if report.follows() {
+        report.old_voters_down = runtime()?.block_on(old_servers::voters_down(servers));
+    } else if !report.runs() {
+        let serving = runtime()?.block_on(old_servers::find_serving(servers));
+        report.zookeeper_serves_at = serving.map(|server| server.address);
+    }
+    Ok(report)
+}
+
+fn await_drain(control: &Control) -> Result<Report> {
+    let start = Instant::now();
+    loop {
+        let report = control.report()?;
+        if report.phase != Phase::Ready || start.elapsed() >= DRAIN_WAIT {
+            return Ok(report);
+        }
+        sleep(POLL_INTERVAL);
+    }
+}
+
+fn install(
+    zoo_cfg: &Path,
+    known: &BTreeMap<u64, OldServer>,
+    installation: &Installation,
+    mut input: impl BufRead,
+) -> Result<(u64, Option<Export>)> {
+    let server = ZooKeeperConfig::load(zoo_cfg, &LocalHost)?;
+    let (id, installed) = (old_servers::id_of(&server), export::installed(&server));
+    match installation {
+        Installation::Look => {}
+        Installation::Check { epoch } => export::check_installable(&server, *epoch)?,
+        Installation::Write(export) if installed.as_ref().is_some_and(|own| own.has_same_state(export)) => {}
+        Installation::Write(export) => {
+            export::check_installable(&server, Some(export.zxid >> 32))?;
+            let mut snapshot = Vec::new();
+            input.read_to_end(&mut snapshot)?;
+            runtime()?.block_on(ensure_stopped(&server, id.and_then(|id| known.get(&id))))?;
+            export::install(&server, export, &snapshot)?;
+        }
+    }
+    Ok((id.with_context(|| format!("{} has no valid `myid`", server.data_dir.display()))?, installed))
+}
+
+/// Also asks the `known` addresses, because the server may run in another container.
+async fn ensure_stopped(server: &ZooKeeperConfig, known: Option<&OldServer>) -> Result<()> {
+    let (addresses, start) = (known.map_or(&[][..], |known| &known.addresses), Instant::now());
+    loop {
+        let answers = matches!(
+            ServerState::at_any(addresses).await,
+            ServerState::NotServing | ServerState::Serving { .. }
+        );
+        let running =
+            old_servers::running_at(server).await.or_else(|| answers.then(|| addresses.join(" or ")));
+        let Some(address) = running else { return Ok(()) };
+        ensure!(start.elapsed() < CLOSE_WAIT, "a server runs at {address}: stop it");
+        tokio::time::sleep(10 * POLL_INTERVAL).await;
+    }
+}
+
+fn runtime() -> io::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}

@@ -1,0 +1,178 @@
+//! Connects the operator's commands with the process of a member, through files in `dataDir`.
+//!
+//! So only a user who may change the member's data can switch it.
+use std::fs::{self, File, Permissions, TryLockError};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use consensus::durable;
+use consensus::offline::DataDirs;
+use node_config::Config;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::record::MigrationRecord;
+use super::report::{Phase, Report, Request};
+
+/// The [`MigrationRecord`].
+const RECORD: &str = "record";
+/// The last [`Report`] of the process.
+const REPORT: &str = "report";
+/// An open [`Request`]. The process deletes it when its report shows the result.
+const REQUEST: &str = "request";
+/// Says, in place of a record, that an earlier build has taken over.
+const TAKEN_OVER: &str = "taken-over";
+
+/// Pause between two looks at a file.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const LOCK_WAIT: Duration = Duration::from_secs(1);
+const ANSWER_WAIT: Duration = Duration::from_secs(15);
+
+/// The folder `dataDir/migration`. The member's process holds a lock on it.
+pub(super) struct Control {
+    pub(super) folder: PathBuf,
+    pub(super) data: DataDirs,
+    /// The report of this member without a process.
+    stopped: Report,
+}
+
+impl Control {
+    pub(super) fn of(config: &Config) -> Self {
+        Self {
+            folder: config.consensus.data_dir.join("migration"),
+            data: DataDirs::of(&config.consensus),
+            stopped: Report::new(config, Phase::Stopped),
+        }
+    }
+
+    /// Whether the member has had no data when it began to follow. Then any data that it has now
+    /// comes from ZooKeeper.
+    pub(super) fn has_begun(&self) -> bool {
+        [RECORD, TAKEN_OVER].iter().any(|name| self.folder.join(name).exists())
+    }
+
+    /// Takes the lock, and forgets the report and the request of an earlier process.
+    pub(super) fn lock(&self) -> Result<File> {
+        let lock = fs::create_dir_all(&self.folder).and_then(|()| File::open(&self.folder));
+        let lock = lock.with_context(|| format!("cannot create {}", self.folder.display()))?;
+        // A reader of the report holds the lock for a moment.
+        let start = Instant::now();
+        while lock.try_lock().is_err() {
+            ensure!(
+                start.elapsed() < LOCK_WAIT,
+                "another `corral migrate` runs for this member, or `corral serve`"
+            );
+            sleep(POLL_INTERVAL);
+        }
+        [REPORT, REQUEST].into_iter().try_for_each(|name| self.remove(name))?;
+        Ok(lock)
+    }
+
+    pub(super) fn record(&self) -> Result<MigrationRecord> {
+        self.read(RECORD).map(Option::unwrap_or_default)
+    }
+
+    /// Replaces the record. It is durable on return.
+    pub(super) fn save(&self, record: &MigrationRecord) -> Result<()> {
+        let saved = self.write_draft(RECORD, record).and_then(|draft| {
+            durable::rename(&draft, &self.folder.join(RECORD))?;
+            // The folder itself may be new.
+            self.folder.parent().map_or(Ok(()), durable::fsync)
+        });
+        saved.with_context(|| format!("cannot write {}", self.folder.join(RECORD).display()))
+    }
+
+    /// Replaces the report. A member with a full disk goes on without one.
+    pub(super) fn publish(&self, report: &Report) {
+        let draft = self.write_draft(REPORT, report);
+        if let Err(error) = draft.and_then(|draft| fs::rename(draft, self.folder.join(REPORT))) {
+            tracing::debug!(%error, "`corral migrate --status` will show an old state");
+        }
+    }
+
+    /// The request that waits for the process. One that cannot be read is left to its timeout.
+    pub(super) fn open_request(&self) -> Option<Request> {
+        self.read(REQUEST).ok().flatten()
+    }
+
+    /// Publishes the result of the open request.
+    pub(super) fn answer(&self, report: &Report) -> io::Result<()> {
+        self.publish(report);
+        self.remove(REQUEST)
+    }
+
+    /// The state of the member, for another process.
+    pub(super) fn report(&self) -> Result<Report> {
+        let is_running = match File::open(&self.folder) {
+            Err(error) if error.kind() == ErrorKind::NotFound => false,
+            folder => {
+                let folder = folder.with_context(|| format!("cannot open {}", self.folder.display()))?;
+                matches!(folder.try_lock_shared(), Err(TryLockError::WouldBlock))
+            }
+        };
+        // A loss of power may leave half a report.
+        let published = self.read::<Report>(REPORT).ok().flatten();
+        let record = self.record()?;
+        let has_data = self.has_begun() && self.data.exist() && !record.discards_data;
+        let first_phase = if has_data { Phase::Starting } else { Phase::Searching };
+        let report = match published {
+            Some(report) if is_running => report,
+            None if is_running => Report { phase: first_phase, ..self.stopped.clone() },
+            last => Report { refusal: last.and_then(|last| last.refusal), ..self.stopped.clone() },
+        };
+        let is_ordinary = !self.has_begun() && self.data.exist();
+        Ok(Report { has_data, is_ordinary, record, ..report })
+    }
+
+    /// Sends a request to the process, and returns its report afterwards.
+    pub(super) fn request(&self, request: &Request) -> Result<Report> {
+        ensure!(self.report()?.phase != Phase::Stopped, "no `corral migrate --from` runs for this member");
+        let (file, start) = (self.folder.join(REQUEST), Instant::now());
+        let draft = self.write_draft(&format!("{REQUEST}.{}", std::process::id()), request);
+        let draft = draft.with_context(|| format!("cannot write to {}", self.folder.display()))?;
+        let is_answered = || {
+            while file.exists() && start.elapsed() < ANSWER_WAIT {
+                sleep(POLL_INTERVAL);
+            }
+            !file.exists()
+        };
+        // A link, unlike a rename, does not replace the open request of another command.
+        let is_sent = is_answered() && fs::hard_link(&draft, &file).is_ok();
+        fs::remove_file(draft)?;
+        if !is_sent || !is_answered() {
+            self.remove(REQUEST)?;
+            bail!("the member does not answer");
+        }
+        self.report()
+    }
+
+    fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
+        let file = self.folder.join(name);
+        let value = match fs::read(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            bytes => bytes.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+        };
+        value.with_context(|| format!("cannot read {}", file.display()))
+    }
+
+    fn write_draft(&self, name: &str, value: &impl Serialize) -> io::Result<PathBuf> {
+        let draft = self.folder.join(format!("{name}.part"));
+        fs::write(&draft, serde_json::to_vec(value)?)?;
+        // The member must read a request of root, whatever the umask of root is.
+        fs::set_permissions(&draft, Permissions::from_mode(0o644))?;
+        Ok(draft)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        ignore_missing(fs::remove_file, &self.folder.join(name))
+    }
+}
+
+/// Removes a file or folder that may not exist.
+pub(super) fn ignore_missing<'a>(remove: fn(&'a Path) -> io::Result<()>, path: &'a Path) -> io::Result<()> {
+    remove(path).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

@@ -1,0 +1,107 @@
+//! Joins the findings of all members into one list.
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::server_line::is_wildcard;
+
+use super::survey::Survey;
+use crate::report::Report;
+use crate::review::{Finding, FindingKind};
+
+/// The findings for the whole ensemble, with the changes last.
+pub(super) fn findings(survey: &Survey, are_clients_prepared: bool) -> Vec<Finding> {
+    let mut members_by_finding: BTreeMap<&Finding, Vec<u64>> = BTreeMap::new();
+    for report in survey.reports.values() {
+        for finding in &report.findings {
+            members_by_finding.entry(finding).or_default().push(report.member);
+        }
+    }
+    let mut findings = Vec::new();
+    for (Finding { kind, text }, members) in members_by_finding {
+        let is_common = members.len() == survey.reports.len();
+        findings.push(match kind {
+            FindingKind::NewAddress if are_clients_prepared => continue,
+            FindingKind::NewAddress if is_common => {
+                FindingKind::Change.with(format!("{text}. Then add --clients-prepared"))
+            }
+            FindingKind::NewAddress => {
+                FindingKind::Note.with(format!("the members {members:?} take over no address of ZooKeeper"))
+            }
+            _ if is_common || *kind == FindingKind::Fact => kind.with(text),
+            _ => kind.with(format!("members {members:?}: {text}")),
+        });
+    }
+
+    let change = |text| FindingKind::Change.with(text);
+    let builds: BTreeSet<&str> = survey.reports.values().map(|report| report.build.as_str()).collect();
+    if builds.len() > 1 {
+        findings.push(change(format!(
+            "the members differ: {builds:?}. Give them one version and `corral.featureLevelMax`"
+        )));
+    }
+    let voters = survey.voters();
+    if survey.reports.values().any(|report| report.voters != voters) {
+        findings
+            .push(change("the members name different voters: give them the same server lines".to_owned()));
+    }
+    let down = survey.members_except(Report::runs);
+    if !down.is_empty() {
+        findings.push(change(format!(
+            "the members {down:?} do not answer: start them with `corral.migrateFrom`"
+        )));
+    }
+    for (id, server) in survey.old_servers().iter().filter(|(_, server)| is_wildcard(&server.host)) {
+        findings.push(change(format!(
+            "ZooKeeper's server {id} is known only as {}: name its host in the file of `corral.migrateFrom`",
+            server.host
+        )));
+    }
+    findings.sort();
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::OldServer;
+    use crate::report::Phase;
+
+    /// The changes after member 3 of a healthy ensemble was altered.
+    fn changes(alter: impl Fn(&mut Report)) -> Vec<String> {
+        let report = |member| Report {
+            member,
+            voters: [1, 2, 3].into(),
+            phase: Phase::Following,
+            ..Report::default()
+        };
+        let mut survey = Survey { reports: [1, 2, 3].map(|id| (id, report(id))).into() };
+        alter(survey.reports.get_mut(&3).unwrap());
+        let changes = findings(&survey, false).into_iter().filter(|it| it.kind == FindingKind::Change);
+        changes.map(|finding| finding.text).collect()
+    }
+
+    #[test]
+    fn only_differences_and_missing_members_are_to_be_changed() {
+        assert_eq!(changes(|_| {}), [""; 0]);
+        assert_eq!(changes(|it| it.findings = vec![FindingKind::NewAddress.with("")]), [""; 0]);
+        assert_eq!(changes(|it| it.findings = vec![FindingKind::Change.with("a")]), ["members [3]: a"]);
+        assert!(changes(|it| it.build = "other".to_owned())[0].starts_with("the members differ"));
+        assert!(changes(|it| it.voters = [3].into())[0].contains("different voters"));
+        assert!(changes(|it| it.phase = Phase::Stopped)[0].contains("[3] do not answer"));
+    }
+
+    #[test]
+    fn host_of_an_old_server_comes_from_a_member_that_knows_its_name() {
+        let survey = |hosts: &[&str]| {
+            let report = |(member, host): (u64, &&str)| {
+                let mut report = Report { member, phase: Phase::Following, ..Report::default() };
+                let server = OldServer { host: (*host).to_owned(), addresses: Vec::new(), is_voter: true };
+                report.record.old_servers.insert(1, server);
+                (member, report)
+            };
+            Survey { reports: (1..).zip(hosts).map(report).collect() }
+        };
+        assert_eq!(survey(&["0.0.0.0", "zoo1", "::"]).old_servers()[&1].host, "zoo1");
+        assert_eq!(survey(&["zoo1", "localhost"]).old_servers()[&1].host, "zoo1");
+        assert!(findings(&survey(&["0.0.0.0"; 2]), false)[0].text.contains("known only as 0.0.0.0"));
+    }
+}

@@ -1,0 +1,120 @@
+//! Gives the export of a retired member to the servers of ZooKeeper.
+//!
+//! A majority of them is enough. Each election then includes a server with the export, whose epoch
+//! is the highest, and the other servers receive its data.
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures_util::future::join_all;
+use proto::Zxid;
+
+use super::stop::old_hosts;
+use super::{Answers, CommandTemplate, Coordinator};
+use crate::agent::{Installation, Order};
+use crate::record::Export;
+use crate::report::Request;
+
+/// The answers of the old servers to one installation.
+#[derive(Default)]
+struct Replies {
+    /// For each server that has answered, the export that it had before.
+    exports: BTreeMap<u64, Option<Export>>,
+    /// A line for each other host.
+    failures: Vec<String>,
+}
+
+impl Coordinator {
+    /// Installs the export of `member`. Only then do the members give up their data.
+    ///
+    /// An interrupted command may have installed the export of another member. That one is kept: it
+    /// has all commits too, and ZooKeeper may have served from it since.
+    pub(super) async fn hand_over(
+        &self,
+        answers: &Answers,
+        member: u64,
+        newest: &Export,
+        old_via: Option<&CommandTemplate>,
+    ) -> Result<()> {
+        let before = self.ask_old_servers(answers, old_via, Installation::Look, &[]).await?.exports;
+        let installed = before.values().flatten().filter(|export| export.cluster == newest.cluster);
+        let is_complete = |export: &&Export| {
+            let has_it = |id: &u64| {
+                before.get(id).and_then(Option::as_ref).is_some_and(|it| it.has_same_state(export))
+            };
+            lacking_majority(answers, has_it).is_none()
+        };
+        let export = if let Some(export) = installed.clone().find(is_complete) {
+            self.say("copied", &format!("ZooKeeper has received zxid {} already", Zxid::new(export.zxid)));
+            export
+        } else {
+            ensure!(
+                !answers.survey.zookeeper_serves(),
+                "ZooKeeper serves, but no majority of its servers is known to have Corral's data"
+            );
+            let mut own =
+                answers.survey.reports.values().filter_map(|it| Some((it.member, it.export.as_ref()?)));
+            let begun = own.find(|(_, own)| installed.clone().any(|export| export.has_same_state(own)));
+            let (member, export) = begun.unwrap_or((member, newest));
+            self.say(
+                "copying",
+                &format!("zxid {} from member {member} to ZooKeeper", Zxid::new(export.zxid)),
+            );
+            let source = answers.hosts.get(&member).context("the member is unknown")?;
+            let snapshot = self.via.send(source, &Order::SendExport, &[]).await?;
+            self.install(answers, old_via, Installation::Write(export.clone()), &snapshot).await?;
+            export
+        };
+        export.warnings.iter().for_each(|warning| self.say("warning", warning));
+        let holders = answers.survey.members(|report| report.has_data && report.runs());
+        self.ask_and_report(answers, &holders, Request::Discard(Some(export.clone()))).await;
+        Ok(())
+    }
+
+    /// Sends an installation to the old servers. It must succeed for a majority.
+    pub(super) async fn install(
+        &self,
+        answers: &Answers,
+        old_via: Option<&CommandTemplate>,
+        installation: Installation,
+        snapshot: &[u8],
+    ) -> Result<()> {
+        let replies = self.ask_old_servers(answers, old_via, installation, snapshot).await?;
+        replies.failures.iter().for_each(|line| self.say("warning", line));
+        match lacking_majority(answers, |id| replies.exports.contains_key(id)) {
+            Some(missing) => bail!("the data of ZooKeeper's servers {missing:?} cannot be replaced"),
+            None => Ok(()),
+        }
+    }
+
+    async fn ask_old_servers(
+        &self,
+        answers: &Answers,
+        old_via: Option<&CommandTemplate>,
+        installation: Installation,
+        snapshot: &[u8],
+    ) -> Result<Replies> {
+        let (via, hosts) = match old_via {
+            Some(old_via) => (old_via, old_hosts(answers, |_| true)?),
+            None => (&self.via, answers.hosts.values().cloned().collect()),
+        };
+        let order = Order::Install { installation, is_member: old_via.is_none() };
+        let results = join_all(hosts.iter().map(|host| via.ask(host, &order, snapshot))).await;
+        let mut replies = Replies::default();
+        for (host, result) in hosts.iter().zip(results) {
+            match result {
+                Ok((id, export)) => drop(replies.exports.insert(id, export)),
+                Err(error) => {
+                    replies.failures.push(format!("no data for ZooKeeper on host {host}: {error:#}"));
+                }
+            }
+        }
+        Ok(replies)
+    }
+}
+
+/// The old voters that do not fulfil a condition, unless a majority does.
+fn lacking_majority(answers: &Answers, condition: impl Fn(&u64) -> bool) -> Option<Vec<u64>> {
+    let voters = answers.survey.old_servers().into_iter().filter(|(_, server)| server.is_voter);
+    let (fulfilling, others): (Vec<u64>, Vec<u64>) = voters.map(|(id, _)| id).partition(condition);
+    (fulfilling.len() <= others.len()).then_some(others)
+}

@@ -1,0 +1,391 @@
+//! Checks, switches and returns a whole ensemble from one host.
+//!
+//! The coordinator asks all members for their reports (`survey`), takes the step that `plan`
+//! chooses, and asks again. It reaches members and old servers only through the operator's commands
+//! (`remote`). Each command ends with a `verdict`.
+
+mod check;
+mod hand_over;
+pub(super) mod plan;
+mod remote;
+mod stop;
+pub(super) mod survey;
+mod verdict;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use futures_util::future::join_all;
+use plan::Step;
+pub use remote::{CommandTemplate, Host};
+use stop::STOP_WAIT;
+use survey::Survey;
+use tokio::time::sleep;
+use verdict::{Serves, verdict};
+
+use super::Print;
+use super::agent::{Installation, Order};
+use super::report::{Phase, Report, Request};
+use super::review::FindingKind;
+
+/// Longest time in which no member may change its phase before the verdict is printed.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The same before the advice to start ZooKeeper, which may only be electing a leader.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Longest wait for a leader without a majority to step down. It does so within a tick.
+const STEP_DOWN_WAIT: Duration = Duration::from_secs(5);
+
+/// Pause between two surveys.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Time in which a member that starts anew shows its next report.
+const RESTART_TIME: Duration = Duration::from_millis(500);
+
+/// The operator's commands for one ensemble.
+pub struct Coordinator {
+    members: Vec<Host>,
+    via: CommandTemplate,
+    start: Option<CommandTemplate>,
+    print: Print,
+    /// Since when the members follow a leader that seems to have no majority.
+    leader_alone_since: Cell<Option<Instant>>,
+}
+
+/// What the operator accepts at a switch.
+#[derive(Clone, Copy, Debug)]
+pub struct SwitchOptions {
+    /// Whether clients will find members that have new addresses.
+    pub are_clients_prepared: bool,
+    /// Whether to switch although the check lists changes.
+    pub ignores_changes: bool,
+    /// Whether to switch although the tree differs from the leader's digest.
+    pub ignores_digest: bool,
+}
+
+/// The answers to one order.
+#[derive(Default)]
+struct Answers {
+    survey: Survey,
+    /// The host of each report.
+    hosts: BTreeMap<u64, Host>,
+    /// A line for each host without a report.
+    failures: Vec<String>,
+}
+
+/// Where a command leads.
+#[derive(Clone, Copy)]
+enum Goal<'a> {
+    Corral { stop: &'a CommandTemplate, options: SwitchOptions },
+    ZooKeeper { old_via: Option<&'a CommandTemplate> },
+}
+
+impl Coordinator {
+    /// `via` runs `corral migrate` on one of the `members`, and `start` starts an old server.
+    /// `print` shows progress and the verdict.
+    pub fn new(
+        members: Vec<Host>,
+        via: CommandTemplate,
+        start: Option<CommandTemplate>,
+        print: Print,
+    ) -> Self {
+        Self { members, via, start, print, leader_alone_since: Cell::new(None) }
+    }
+
+    /// Prints "go" or what to change, and returns whether it is "go".
+    ///
+    /// # Errors
+    /// Two hosts answer as the same member.
+    pub async fn check(&self, options: SwitchOptions) -> Result<bool> {
+        let mut answers = self.survey().await?;
+        if answers.survey.is_established() || !answers.survey.zookeeper_serves() {
+            self.conclude(&answers);
+            return Ok(false);
+        }
+        let following = answers.survey.members(|report| report.runs() && !report.has_data);
+        let request = Request::Check { ignores_digest: options.ignores_digest };
+        answers.failures.extend(self.ask(&answers, &following, request).await);
+        let failures = std::mem::take(&mut answers.failures);
+        answers = self.survey().await?;
+        let mut findings = check::findings(&answers.survey, options.are_clients_prepared);
+        findings.extend(failures.iter().map(|line| FindingKind::Change.with(line)));
+        for report in answers.survey.reports.values() {
+            self.say(&format!("member {}", report.member), &report.summary());
+        }
+        for finding in &findings {
+            let word = match finding.kind {
+                FindingKind::Fact => "zookeeper",
+                FindingKind::Note => "note",
+                FindingKind::NewAddress | FindingKind::Change => "change",
+            };
+            self.say(word, &finding.text);
+        }
+        let changes = findings.iter().filter(|finding| finding.kind == FindingKind::Change).count();
+        match changes {
+            0 => self.say("go", "nothing is to be changed before the switch"),
+            _ => self.say("no go", &format!("{changes} to change. ZooKeeper serves as before")),
+        }
+        Ok(changes == 0)
+    }
+
+    /// Prints the state of each member and the verdict. Returns whether exactly one ensemble
+    /// serves.
+    ///
+    /// # Errors
+    /// The same as those of [`Self::check`].
+    pub async fn status(&self) -> Result<bool> {
+        Ok(matches!(self.conclude(&self.survey().await?), Serves::Corral | Serves::ZooKeeper))
+    }
+
+    /// Withdraws a switch or a way back, and then does the same as [`Self::status`].
+    ///
+    /// # Errors
+    /// The same as those of [`Self::check`].
+    pub async fn cancel(&self) -> Result<bool> {
+        let mut answers = self.survey().await?;
+        let followers = answers.survey.members(|it| it.runs() && !it.has_data);
+        self.ask_and_report(&answers, &followers, Request::Cancel).await;
+        let retired = answers.survey.members(|it| it.runs() && it.has_data && it.record.is_retired);
+        if answers.survey.can_resume() {
+            self.ask_and_report(&answers, &retired, Request::Resume).await;
+        } else if !retired.is_empty() {
+            self.say("failed", "ZooKeeper may have received Corral's data, so the members stay retired");
+            self.conclude(&answers);
+            return Ok(false);
+        }
+        answers = self.survey().await?;
+        // Members that still followed the leader have promised nothing.
+        if let Step::Ask(Request::Cancel, members) = plan::switch(&answers.survey) {
+            self.ask_and_report(&answers, &members, Request::Cancel).await;
+        }
+        let start = Instant::now();
+        loop {
+            answers = self.survey().await?;
+            let is_starting = verdict(&answers.survey).0 == Serves::Nobody && answers.survey.is_established();
+            if !is_starting || start.elapsed() >= PATIENCE {
+                return Ok(matches!(self.conclude(&answers), Serves::Corral | Serves::ZooKeeper));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Makes one attempt to switch, or completes an earlier one. Returns whether Corral serves.
+    ///
+    /// # Errors
+    /// The same as those of [`Self::check`].
+    pub async fn switch(&self, stop: &CommandTemplate, options: SwitchOptions) -> Result<bool> {
+        let mut answers = self.pursue(Goal::Corral { stop, options }).await?;
+        let armed = answers.survey.members(|report| report.phase == Phase::Ready);
+        if !armed.is_empty() {
+            // An armed member would take over at the next ordinary stop of ZooKeeper.
+            self.ask_and_report(&answers, &armed, Request::Cancel).await;
+            answers = self.survey().await?;
+        }
+        Ok(self.conclude(&answers) == Serves::Corral)
+    }
+
+    /// Gives the data to ZooKeeper, and starts it. `old_via` reaches its servers if they are not on
+    /// the members' hosts. Returns whether ZooKeeper serves.
+    ///
+    /// # Errors
+    /// The same as those of [`Self::check`].
+    pub async fn go_back(&self, old_via: Option<&CommandTemplate>) -> Result<bool> {
+        let before = self.survey().await?;
+        let answers = self.pursue(Goal::ZooKeeper { old_via }).await?;
+        // An earlier command may not have reached all hosts.
+        if before.survey.zookeeper_serves() && verdict(&answers.survey).0 == Serves::ZooKeeper {
+            let down = answers.survey.old_voters_down();
+            self.start_old_servers(&answers, |id| down.contains(&id)).await?;
+        }
+        Ok(self.conclude(&answers) == Serves::ZooKeeper)
+    }
+
+    /// Takes steps until there is none left or one fails. Returns the last answers.
+    async fn pursue(&self, goal: Goal<'_>) -> Result<Answers> {
+        let (mut taken, mut phases, mut changed_at) = (Vec::new(), Vec::new(), Instant::now());
+        loop {
+            let answers = self.survey().await?;
+            let step = match goal {
+                Goal::Corral { .. } => plan::switch(&answers.survey),
+                Goal::ZooKeeper { .. } => plan::back(&answers.survey),
+            };
+            let current: Vec<Phase> = answers.survey.reports.values().map(|report| report.phase).collect();
+            if current != phases {
+                (phases, changed_at) = (current, Instant::now());
+            }
+            let patience = match step {
+                Step::Done => Duration::ZERO,
+                Step::Arm if taken.contains(&step) => Duration::ZERO,
+                Step::StartZooKeeper if self.start.is_none() => ELECTION_PATIENCE,
+                Step::Wait => PATIENCE,
+                // The command has reported a success, and the leader still runs.
+                Step::StopLeader(_) if taken.contains(&step) && self.start.is_some() => {
+                    if changed_at.elapsed() >= STOP_WAIT {
+                        self.abandon_switch(&mut taken).await?;
+                        changed_at = Instant::now();
+                    }
+                    PATIENCE
+                }
+                // A request may have to be repeated, but a command of the operator runs only once.
+                Step::Ask(..) if taken.iter().filter(|earlier| **earlier == step).count() >= 3 => PATIENCE,
+                Step::Ask(..) => Duration::MAX,
+                _ if taken.contains(&step) => PATIENCE,
+                _ => Duration::MAX,
+            };
+            if changed_at.elapsed() >= patience {
+                return Ok(answers);
+            }
+            if patience < Duration::MAX {
+                sleep(PAUSE).await;
+                continue;
+            }
+            if let Err(error) = self.take(step, goal, &answers, &mut taken).await {
+                self.say("failed", &format!("{error:#}"));
+                return self.survey().await;
+            }
+            changed_at = Instant::now();
+        }
+    }
+
+    /// Takes a step, and adds to `taken` what need not be done again.
+    async fn take(&self, step: Step, goal: Goal<'_>, answers: &Answers, taken: &mut Vec<Step>) -> Result<()> {
+        match (&step, goal) {
+            (Step::Ask(request, members), _) => {
+                if let (Request::Retire, Goal::ZooKeeper { old_via }) = (request, goal)
+                    && !answers.survey.is_going_back()
+                {
+                    // While Corral still serves.
+                    let epoch = answers.survey.reports.values().filter_map(|report| report.epoch).max();
+                    self.install(answers, old_via, Installation::Check { epoch }, &[]).await?;
+                }
+                self.ask_and_report(answers, members, request.clone()).await;
+            }
+            (Step::Arm, Goal::Corral { options, .. }) => self.arm(answers, options).await?,
+            (Step::StopFollowers(leader), Goal::Corral { stop, .. }) => {
+                let has_stopped_leader = self.stop_followers(answers, *leader, stop).await?;
+                taken.extend(has_stopped_leader.then_some(Step::StopLeader(*leader)));
+            }
+            (Step::StopLeader(leader), Goal::Corral { stop, .. }) => {
+                let is_stopped = self.stop_leader(answers, *leader, stop).await?;
+                if !is_stopped && self.start.is_some() {
+                    self.abandon_switch(taken).await?;
+                }
+            }
+            (Step::HandOver(member, export), Goal::ZooKeeper { old_via }) => {
+                self.hand_over(answers, *member, export, old_via).await?;
+            }
+            (Step::StartZooKeeper, _) => {
+                ensure!(
+                    self.start_old_servers(answers, |_| true).await?,
+                    "the command of --start has started nothing"
+                );
+            }
+            _ => {}
+        }
+        taken.push(step);
+        Ok(())
+    }
+
+    async fn arm(&self, answers: &Answers, options: SwitchOptions) -> Result<()> {
+        if !self.check(options).await? && !options.ignores_changes {
+            bail!("the check has found something to change. --force switches anyway");
+        }
+        let request = Request::Switch { ignores_digest: options.ignores_digest };
+        if !self.ask_and_report(answers, &answers.survey.members(|_| true), request).await {
+            bail!("not all members are ready");
+        }
+        Ok(())
+    }
+
+    /// Asks all members for their reports. If they follow a leader that seems to have no majority,
+    /// it waits whether that leader steps down: the client ports may only be out of their reach.
+    async fn survey(&self) -> Result<Answers> {
+        loop {
+            let answers = self.ask_for_reports().await?;
+            let is_alone = answers.survey.follows_a_lone_leader();
+            let since = is_alone.then(|| self.leader_alone_since.get().unwrap_or_else(Instant::now));
+            self.leader_alone_since.set(since);
+            if since.is_none_or(|since| since.elapsed() >= STEP_DOWN_WAIT) {
+                return Ok(answers);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn ask_for_reports(&self) -> Result<Answers> {
+        let ask = |host| async move {
+            let report: Report = self.via.ask(host, &Order::Report, &[]).await?;
+            if report.runs() {
+                return Ok(report);
+            }
+            sleep(RESTART_TIME).await;
+            self.via.ask(host, &Order::Report, &[]).await
+        };
+        let mut answers = Answers::default();
+        for (host, report) in self.members.iter().zip(join_all(self.members.iter().map(ask)).await) {
+            match report {
+                Ok(report) => {
+                    if let Some(other) = answers.hosts.insert(report.member, host.clone()) {
+                        bail!(
+                            "the hosts {other} and {host} both answer as member {}: check `myid`, and --via",
+                            report.member
+                        );
+                    }
+                    answers.survey.reports.insert(report.member, report);
+                }
+                Err(error) => answers.failures.push(format!("member {host} cannot be asked: {error:#}")),
+            }
+        }
+        Ok(answers)
+    }
+
+    /// Sends a request to these members. Returns a line for each failure.
+    async fn ask(&self, answers: &Answers, members: &[u64], request: Request) -> Vec<String> {
+        let order = &Order::Request(request);
+        let ask = |host| async move {
+            let error = self.via.ask::<Report>(host, order, &[]).await.err()?;
+            Some(format!("member {host}: {error:#}"))
+        };
+        join_all(members.iter().filter_map(|id| answers.hosts.get(id)).map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// The same, and prints request and failures. Returns whether there was no failure.
+    async fn ask_and_report(&self, answers: &Answers, members: &[u64], request: Request) -> bool {
+        let (word, text) = match request {
+            Request::Check { .. } | Request::Switch { .. } => ("arming", "take over when ZooKeeper stops"),
+            Request::Cancel => ("cancelling", "give up what was begun"),
+            Request::Join => ("joining", "join the takeover"),
+            Request::Retire => ("retiring", "stop serving, and export their state"),
+            Request::Release => ("releasing", "promise not to serve again"),
+            Request::Resume => ("resuming", "serve again"),
+            Request::Discard(_) => ("discarding", "move their log and state aside"),
+        };
+        if !members.is_empty() {
+            self.say(word, &format!("the members {members:?} {text}"));
+        }
+        let failures = self.ask(answers, members, request).await;
+        failures.iter().for_each(|line| self.say("failed", line));
+        failures.is_empty()
+    }
+
+    fn conclude(&self, answers: &Answers) -> Serves {
+        for report in answers.survey.reports.values() {
+            report.to_string().lines().for_each(|line| self.say(&format!("member {}", report.member), line));
+        }
+        answers.failures.iter().for_each(|line| self.say("unknown", line));
+        let (serves, text) = verdict(&answers.survey);
+        self.say("verdict", &text);
+        serves
+    }
+
+    fn say(&self, word: &str, text: &str) {
+        (self.print)(&format!("{word:<11} {text}"));
+    }
+}

@@ -1,0 +1,122 @@
+//! Stops and starts the servers of ZooKeeper, by the operator's commands.
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use futures_util::StreamExt as _;
+use futures_util::future::{join_all, maybe_done};
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{sleep, timeout};
+
+use super::plan::{self, Step};
+use super::{Answers, CommandTemplate, Coordinator, Host};
+use crate::agent::Order;
+use crate::report::{Phase, Report, Request};
+
+/// Longest wait for the other members after the first has the leader's last commit. One that comes
+/// too late joins the others.
+const STRAGGLER_WAIT: Duration = Duration::from_millis(100);
+
+/// Longest time between the end of the stop commands and the end of ZooKeeper's majority.
+pub(super) const STOP_WAIT: Duration = Duration::from_secs(10);
+
+impl Coordinator {
+    /// Stops all old servers, the leader last. Clients wait from the first stop on, so the members
+    /// are asked before it to tell when the leader may go. Returns whether the leader is stopped.
+    pub(super) async fn stop_followers(
+        &self,
+        answers: &Answers,
+        leader: u64,
+        stop: &CommandTemplate,
+    ) -> Result<bool> {
+        let followers = old_hosts(answers, |id| id != leader)?;
+        let await_drain = |host| self.via.ask::<Report>(host, &Order::AwaitDrain, &[]);
+        let mut reports: FuturesUnordered<_> = answers.hosts.values().map(await_drain).collect();
+        let drain = async {
+            while let Some(report) = reports.next().await {
+                if report.is_ok_and(|report| report.phase == Phase::Drained) {
+                    let _ = timeout(STRAGGLER_WAIT, reports.count()).await;
+                    return true;
+                }
+            }
+            false
+        };
+        let mut stopping = pin!(maybe_done(self.run_all("stopping", stop, &followers)));
+        let has_drained = tokio::select! {
+            has_drained = drain => Some(has_drained),
+            () = async { stopping.as_mut().await; sleep(STOP_WAIT).await } => None,
+        };
+        if has_drained == Some(true) {
+            return tokio::join!(self.stop_leader(answers, leader, stop), stopping).0;
+        }
+        stopping.await;
+        if has_drained.is_none() {
+            self.start_old_servers(answers, |_| true).await?;
+            bail!("ZooKeeper has kept its majority, so the command of --stop has not stopped its followers");
+        }
+        // The members have refused, or cannot be asked. The next survey shows what is left to do.
+        Ok(false)
+    }
+
+    pub(super) async fn stop_leader(
+        &self,
+        answers: &Answers,
+        leader: u64,
+        stop: &CommandTemplate,
+    ) -> Result<bool> {
+        // A failure shows in the verdict, unless the server has ended anyway.
+        Ok(self.run_all("stopping", stop, &old_hosts(answers, |id| id == leader)?).await)
+    }
+
+    /// Gives ZooKeeper its followers back, because its leader cannot be stopped. Does nothing if
+    /// that leader has ended after all.
+    pub(super) async fn abandon_switch(&self, taken: &mut Vec<Step>) -> Result<()> {
+        let answers = self.ask_for_reports().await?;
+        if !matches!(plan::switch(&answers.survey), Step::StopLeader(_)) {
+            return Ok(());
+        }
+        // One attempt only.
+        taken.push(Step::Arm);
+        let following = answers.survey.members(|report| report.runs() && !report.has_data);
+        self.ask_and_report(&answers, &following, Request::Cancel).await;
+        let answers = self.ask_for_reports().await?;
+        // Otherwise the plan first collects the promises of a majority.
+        if answers.survey.is_disarmed() {
+            self.start_old_servers(&answers, |_| true).await?;
+            taken.push(Step::StartZooKeeper);
+        }
+        Ok(())
+    }
+
+    /// Starts the selected servers, if there is a command for it. Returns `false` if it has failed
+    /// for all of them.
+    pub(super) async fn start_old_servers(
+        &self,
+        answers: &Answers,
+        selects: impl Fn(u64) -> bool,
+    ) -> Result<bool> {
+        let Some(start) = &self.start else { return Ok(true) };
+        Ok(self.run_all("starting", start, &old_hosts(answers, selects)?).await)
+    }
+
+    /// Runs a command for all these servers at the same time, and prints its failures. Returns
+    /// whether it has succeeded for any.
+    async fn run_all(&self, word: &str, command: &CommandTemplate, servers: &[Host]) -> bool {
+        let run = |server| async move {
+            self.say(word, &format!("ZooKeeper's server {server}"));
+            let result = command.run(server).await;
+            result.inspect_err(|error| self.say("failed", &format!("server {server}: {error:#}"))).is_ok()
+        };
+        join_all(servers.iter().map(run)).await.contains(&true)
+    }
+}
+
+/// The selected servers of ZooKeeper. All names are checked, so that no switch ends halfway.
+pub(super) fn old_hosts(answers: &Answers, selects: impl Fn(u64) -> bool) -> Result<Vec<Host>> {
+    let mut hosts = Vec::new();
+    for (id, server) in answers.survey.old_servers() {
+        let host = Host::new(id, &server.host).with_context(|| format!("ZooKeeper's server {id}"))?;
+        hosts.extend(selects(id).then_some(host));
+    }
+    Ok(hosts)
+}

@@ -1,0 +1,128 @@
+//! Draws conclusions about the whole ensemble from the reports of its members.
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::ClusterId;
+use proto::server_line::is_wildcard;
+use zookeeper_data::convert::epoch_of;
+
+use crate::old_servers::is_loopback;
+use crate::record::{Consent, Export, OldServer};
+use crate::report::{Phase, Report};
+
+/// The reports of the members that have answered.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) reports: BTreeMap<u64, Report>,
+}
+
+impl Survey {
+    /// The voters that any member names.
+    pub(super) fn voters(&self) -> BTreeSet<u64> {
+        self.reports.values().flat_map(|report| &report.voters).copied().collect()
+    }
+
+    /// The members whose report fulfils a condition.
+    pub(super) fn members(&self, condition: impl Fn(&Report) -> bool) -> Vec<u64> {
+        self.reports.values().filter(|report| condition(report)).map(|report| report.member).collect()
+    }
+
+    /// The other members, including voters that have not answered.
+    pub(super) fn members_except(&self, condition: impl Fn(&Report) -> bool) -> Vec<u64> {
+        let all: BTreeSet<u64> = self.voters().into_iter().chain(self.reports.keys().copied()).collect();
+        all.into_iter().filter(|id| !self.reports.get(id).is_some_and(&condition)).collect()
+    }
+
+    pub(super) fn is_majority(&self, condition: impl Fn(&Report) -> bool) -> bool {
+        let voters = self.voters();
+        2 * self.members(condition).iter().filter(|id| voters.contains(id)).count() > voters.len()
+    }
+
+    /// Whether a member follows ZooKeeper's leader, or has seen a server that accepts writes.
+    pub(super) fn zookeeper_serves(&self) -> bool {
+        self.reports.values().any(|report| report.follows() || report.zookeeper_serves_at.is_some())
+    }
+
+    /// The old voters that serve for none of the members that follow.
+    pub(super) fn old_voters_down(&self) -> BTreeSet<u64> {
+        let seen =
+            self.reports.values().filter(|report| report.follows()).map(|it| it.old_voters_down.clone());
+        seen.reduce(|one, other| &one & &other).unwrap_or_default()
+    }
+
+    /// Whether the members follow a leader that seems to have lost its majority, and none of them
+    /// has noticed that yet.
+    pub(super) fn follows_a_lone_leader(&self) -> bool {
+        let voters = self.old_servers().values().filter(|server| server.is_voter).count();
+        let has_noticed = |it: &Report| it.has_data || matches!(it.phase, Phase::Drained | Phase::Deciding);
+        2 * self.old_voters_down().len() >= voters.max(1) && !self.reports.values().any(has_noticed)
+    }
+
+    /// Whether a member has stopped serving for the way back, or has already given up its data.
+    pub(crate) fn is_going_back(&self) -> bool {
+        // A member that has been down may still name the export of an earlier way back.
+        let newest = self.reports.values().filter_map(Report::cluster).map(ClusterId::get).max();
+        let is_current = |export: &Export| export.cluster >= newest;
+        let mut records = self.reports.values().map(|report| &report.record);
+        records.any(|record| record.is_retired || record.returned.as_ref().is_some_and(is_current))
+    }
+
+    /// Whether a majority has its data and has not released it. Then ZooKeeper has no export.
+    pub(crate) fn can_resume(&self) -> bool {
+        self.is_majority(|report| report.has_data && !report.record.is_released)
+    }
+
+    /// Whether ZooKeeper serves in the epoch of an export or a later one. With its data from before
+    /// the switch it is at least 16 epochs behind.
+    pub(super) fn zookeeper_serves_an_export(&self) -> bool {
+        let mut pairs = self.reports.values().filter_map(|it| it.zookeeper_epoch.zip(it.export.as_ref()));
+        pairs.any(|(epoch, export)| epoch >= export.zxid >> 32) && !self.can_resume()
+    }
+
+    /// ZooKeeper's servers, as the member with the newest knowledge has them. A server often knows
+    /// itself as `0.0.0.0` or `localhost`, so its host may come from another member.
+    pub(super) fn old_servers(&self) -> BTreeMap<u64, OldServer> {
+        let newest = self.reports.values().max_by_key(|report| (report.zxid, report.record.epoch));
+        let mut servers = newest.map(|report| report.record.old_servers.clone()).unwrap_or_default();
+        for (id, server) in &mut servers {
+            let known = self.reports.values().filter_map(|report| report.record.old_servers.get(id));
+            let hosts = [&server.host].into_iter().chain(known.map(|other| &other.host));
+            let best = hosts.min_by_key(|host| (is_wildcard(host), is_loopback(host))).cloned();
+            server.host = best.unwrap_or_default();
+        }
+        servers
+    }
+
+    /// Whether a majority has the data of one takeover. Then Corral may have accepted writes.
+    pub(super) fn is_established(&self) -> bool {
+        let shares_data =
+            |one: &Report| self.is_majority(|other| other.has_data && other.cluster() == one.cluster());
+        self.reports.values().any(shares_data)
+    }
+
+    /// Whether a majority has promised to join no takeover. Then ZooKeeper may be started.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.is_majority(|report| !report.has_data && report.record.consent == Consent::Withdrawn)
+    }
+
+    /// Whether all members answer, and none has taken over or can still do so.
+    pub(super) fn is_disarmed(&self) -> bool {
+        let is_idle = |report: &Report| matches!(report.phase, Phase::Following | Phase::Searching);
+        self.members_except(|report| is_idle(report) && !report.has_data).is_empty()
+    }
+
+    /// Whether a member has the data of a takeover that a majority will never join.
+    pub(super) fn is_outdated(&self, holder: &Report) -> bool {
+        let Some(cluster) = holder.cluster().filter(|_| holder.has_data) else { return false };
+        self.is_majority(|other| match other.cluster() {
+            _ if !other.has_data => {
+                other.record.consent == Consent::Withdrawn || other.record.epoch > epoch_of(cluster)
+            }
+            own => own.is_some_and(|own| own != cluster && epoch_of(own) >= epoch_of(cluster)),
+        })
+    }
+
+    /// Whether a member has data that may still count.
+    pub(super) fn holds_data(&self, report: &Report) -> bool {
+        report.has_data && !self.is_outdated(report)
+    }
+}

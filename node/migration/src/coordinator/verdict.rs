@@ -1,0 +1,174 @@
+//! Says in one line who serves, at which zxid, and what to do.
+use proto::Zxid;
+
+use super::survey::Survey;
+use crate::report::{Phase, Report};
+
+/// Who accepts writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Serves {
+    Corral,
+    ZooKeeper,
+    Both,
+    Nobody,
+    /// The reports do not tell, or the way back must be completed first.
+    Undecided,
+}
+
+/// Who serves, and the line for the operator.
+pub(super) fn verdict(survey: &Survey) -> (Serves, String) {
+    let corral_serves = survey.reports.values().any(|report| report.phase == Phase::Serving);
+    match (corral_serves, survey.zookeeper_serves()) {
+        (true, false) => (Serves::Corral, with_corral(survey)),
+        (false, true) if !survey.is_established() => (Serves::ZooKeeper, with_zookeeper(survey)),
+        (false, true) if survey.zookeeper_serves_an_export() => (
+            Serves::Undecided,
+            "UNFINISHED. ZooKeeper serves with Corral's data, which the members still hold. Repeat --back".to_owned(),
+        ),
+        (_, true) => (
+            Serves::Both,
+            "ZOOKEEPER SERVES AGAIN, and lacks all writes since the switch. Stop all its servers now. What it \
+             has accepted since its start is only in its files: keep them"
+                .to_owned(),
+        ),
+        (false, false) => match why_unknown(survey) {
+            Some(reason) => (Serves::Undecided, format!("UNKNOWN. {reason}")),
+            None => (Serves::Nobody, format!("NOBODY SERVES. {}", without_service(survey))),
+        },
+    }
+}
+
+/// Why the reports say nothing about who serves.
+fn why_unknown(survey: &Survey) -> Option<String> {
+    let ordinary = survey.members(|report| report.is_ordinary);
+    if survey.reports.is_empty() {
+        Some("No member has answered: correct the command of --via, or --members".to_owned())
+    } else if !ordinary.is_empty() {
+        Some(format!(
+            "The members {ordinary:?} have finished their migration, or had none: use `corral health`"
+        ))
+    } else if survey.old_servers().is_empty() {
+        Some("No member has followed ZooKeeper yet: start them with `corral.migrateFrom`".to_owned())
+    } else {
+        None
+    }
+}
+
+fn with_corral(survey: &Survey) -> String {
+    let serving = survey.reports.values().filter(|report| report.phase == Phase::Serving);
+    let zxid = serving.filter_map(|report| report.record.origin.as_ref()?.zxid).max().map(Zxid::new);
+    let since = zxid.map(|zxid| format!(", with all that ZooKeeper had at zxid {zxid}")).unwrap_or_default();
+    let todo = match &survey.members_except(|it| it.phase == Phase::Serving || it.is_ordinary)[..] {
+        [] => "Nothing is left to do".to_owned(),
+        others => format!(
+            "The members {others:?} do not serve, or were not reached: start them, or read their logs"
+        ),
+    };
+    format!("Corral serves{since}. {todo}. Never start ZooKeeper with its old data")
+}
+
+fn with_zookeeper(survey: &Survey) -> String {
+    let zxid = survey.reports.values().filter_map(|report| report.zxid).max().map(Zxid::new);
+    let at = zxid.map(|zxid| format!(", at zxid {zxid}")).unwrap_or_default();
+    let holders = survey.members(|report| report.has_data);
+    let follows = |report: &Report| matches!(report.phase, Phase::Following | Phase::Ready);
+    let (others, armed) = (survey.members_except(follows), survey.members(|it| it.phase == Phase::Ready));
+    let todo = if !holders.is_empty() {
+        format!("The members {holders:?} have data of an earlier attempt, which --switch and --back discard")
+    } else if !armed.is_empty() {
+        format!("The members {armed:?} take over when it stops: go on with --switch, or --cancel")
+    } else if !others.is_empty() {
+        format!("The members {others:?} do not follow it yet")
+    } else {
+        "All members follow it".to_owned()
+    };
+    let down = match &Vec::from_iter(survey.old_voters_down())[..] {
+        [] => String::new(),
+        down => format!(". Its servers {down:?} do not serve yet: see that they run"),
+    };
+    format!("ZooKeeper serves{at}{down}. {todo}")
+}
+
+fn without_service(survey: &Survey) -> String {
+    let (holders, down) = (survey.members(|it| survey.holds_data(it)), survey.members_except(Report::runs));
+    let drained = survey.reports.values().find(|report| report.phase == Phase::Drained);
+    if let Some(leader) = drained.and_then(|report| report.leader) {
+        format!(
+            "Stop ZooKeeper's server {leader}, and the members take over. Or run --cancel, and start its followers"
+        )
+    } else if survey.is_abandoned() {
+        "Start ZooKeeper, which has lost nothing".to_owned()
+    } else if survey.is_going_back() {
+        let or_cancel = if survey.can_resume() { ", or serve again with --cancel" } else { "" };
+        format!("The way back is unfinished: repeat --back when a majority of the members runs{or_cancel}")
+    } else if holders.is_empty() && survey.is_majority(Report::runs) {
+        "No member that answers has taken over. Run --cancel, and then start ZooKeeper".to_owned()
+    } else if holders.is_empty() {
+        format!("Do not start ZooKeeper yet, because the members {down:?} may have taken over: start them")
+    } else if down.is_empty() {
+        format!("The members {holders:?} have ZooKeeper's data. Repeat --switch, or read the members' logs")
+    } else {
+        format!(
+            "The members {holders:?} have ZooKeeper's data: start the members {down:?}, and repeat --switch. If \
+             they cannot run, --cancel tells whether ZooKeeper may be started"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::{Export, MigrationRecord, OldServer};
+
+    /// The verdict about three members that have followed three servers, and are altered alike.
+    fn verdict_of(alter: impl Fn(&mut Report)) -> String {
+        let server = OldServer { host: String::new(), addresses: Vec::new(), is_voter: true };
+        let old_servers = [1, 2, 3].map(|id| (id, server.clone())).into();
+        let record = MigrationRecord { old_servers, ..MigrationRecord::default() };
+        let report = |member| {
+            let mut report =
+                Report { member, voters: [1, 2, 3].into(), record: record.clone(), ..Report::default() };
+            alter(&mut report);
+            (member, report)
+        };
+        verdict(&Survey { reports: [1, 2, 3].map(report).into() }).1
+    }
+
+    #[test]
+    fn nobody_is_said_to_serve_only_if_that_is_known() {
+        assert!(verdict_of(|_| {}).starts_with("NOBODY SERVES"));
+        assert!(
+            verdict_of(|it| it.zookeeper_serves_at = Some(String::new())).starts_with("ZooKeeper serves")
+        );
+        assert!(verdict_of(|it| it.is_ordinary = it.member == 1).starts_with("UNKNOWN"));
+        assert!(verdict_of(|it| it.record = MigrationRecord::default()).starts_with("UNKNOWN"));
+        assert!(verdict(&Survey::default()).1.starts_with("UNKNOWN"));
+    }
+
+    #[test]
+    fn zookeeper_beside_retired_members_is_judged_by_its_data() {
+        let export =
+            Export { cluster: None, position: (1, 1), zxid: 17 << 32, checksum: 0, warnings: Vec::new() };
+        for (epoch, is_released, expected) in [
+            (None, false, "serve again with --cancel"),
+            (None, true, "a majority of the members runs"),
+            (Some(2), true, "keep them"),
+            (Some(18), false, "keep them"),
+            (Some(18), true, "still hold. Repeat --back"),
+        ] {
+            let text = verdict_of(|it| {
+                (it.phase, it.has_data, it.export) = (Phase::Retired, true, Some(export.clone()));
+                (it.zookeeper_serves_at, it.zookeeper_epoch) = (epoch.map(|_| String::new()), epoch);
+                (it.record.is_retired, it.record.is_released) = (true, is_released);
+            });
+            assert!(text.ends_with(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn old_server_is_named_if_it_serves_for_no_member() {
+        let text =
+            verdict_of(|it| (it.phase, it.old_voters_down) = (Phase::Following, [it.member, 3].into()));
+        assert!(text.contains("Its servers [3] do not serve"), "{text}");
+    }
+}

@@ -1,0 +1,161 @@
+//! Ends the migration of one member, so that ZooKeeper can be removed.
+//!
+//! A member that Corral's package has installed beside ZooKeeper uses ZooKeeper's `zoo.cfg`, user
+//! and `dataDir`. A removal of that package would take them away. So `own_files` finds new places
+//! for all of them, and this module moves the member there while its `service` is stopped.
+//!
+//! Nothing of the old installation changes until the new one is complete and has passed a check.
+//! So the command can fail or be interrupted at any point, and be repeated.
+
+mod own_files;
+mod service;
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::Path;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use consensus::offline::{self, DataDirs};
+use node_config::{Config, LocalHost, RolloutStage, container, load, rewrite};
+
+use self::own_files::OwnFiles;
+use self::service::Service;
+use super::Print;
+use super::control::{Control, ignore_missing};
+
+/// Finishes the member with this configuration. `zoo_cfg` is its file, if the operator names it.
+///
+/// # Errors
+/// The member has not taken over, a restart would be unsafe, or a step has failed.
+pub fn run(config: &Config, zoo_cfg: Option<&Path>, print: Print) -> Result<()> {
+    let control = Control::of(config);
+    let report = control.report()?;
+    ensure!(
+        report.has_data || report.is_ordinary,
+        "member {} has not taken over: switch first",
+        config.member
+    );
+    ensure!(!report.record.is_retired, "the way back is unfinished: repeat --back, or use --cancel");
+    if let Some(alarm) = report.alarm() {
+        bail!("{alarm}: stop it first");
+    }
+    let installed = container::installed_file(&LocalHost).filter(|_| zoo_cfg.is_none());
+    let own_files = installed.map(OwnFiles::plan).transpose()?;
+    match (
+        own_files.filter(|files| files.moves_anything() || Service::runs_as_zookeeper()),
+        config.file.as_deref(),
+    ) {
+        (Some(files), _) => leave_package(config, &files, print)?,
+        (None, Some(file)) => edit_in_place(config, file, print)?,
+        (None, None) => ensure!(
+            config.migrate_from.is_none(),
+            "remove `corral.migrateFrom` from the variables of this container, and repeat the command in the new one"
+        ),
+    }
+    // After the key, with which a member without this folder would refuse its data.
+    ignore_missing(fs::remove_dir_all, &control.folder)
+        .with_context(|| format!("cannot delete {}", control.folder.display()))?;
+    if config.zookeeper_passwords != RolloutStage::Off {
+        print("note        when all members run with `corral.zookeeperPasswords=accept`, remove that key");
+    }
+    print(
+        "finished    this member needs nothing of ZooKeeper. Remove ZooKeeper when all members are finished",
+    );
+    Ok(())
+}
+
+/// The value of a key after the migration; `None` if the key ends with it.
+fn final_value(key: &str, value: &str) -> Option<String> {
+    match (key, value) {
+        ("corral.migrateFrom", _) => None,
+        ("corral.zookeeperPasswords", "send") => Some("accept".to_owned()),
+        _ => Some(value.to_owned()),
+    }
+}
+
+fn edit_in_place(config: &Config, file: &Path, print: Print) -> Result<()> {
+    let files = OwnFiles::plan(file)?;
+    ensure!(
+        !files.moves_anything(),
+        "{} uses folders that a removal of ZooKeeper's package deletes. Run the command without a file if Corral's \
+         package starts this member. Otherwise move the file and what it names",
+        file.display()
+    );
+    if config.migrate_from.is_some() || config.zookeeper_passwords == RolloutStage::Send {
+        rewrite::replace_file(file, &files.zoo_cfg)
+            .with_context(|| format!("cannot write {}", file.display()))?;
+        print(&format!("edited      {}, which counts from the next start", file.display()));
+    }
+    let edited = load(file, &LocalHost)?.config;
+    ensure!(
+        edited.migrate_from.is_none(),
+        "remove `corral.migrateFrom` from the Java flags, and repeat the command"
+    );
+    Ok(())
+}
+
+fn leave_package(config: &Config, files: &OwnFiles, print: Print) -> Result<()> {
+    ensure!(rustix::process::geteuid().is_root(), "this command changes /etc/corral: run it with sudo");
+    let service = Service::find()?;
+    if service.is_active {
+        service::check_in_sync(config).context("no member may be stopped now")?;
+        print("stopping    corral.service");
+        Service::systemctl(&["stop", "corral"])?;
+    }
+    let old = DataDirs::of(&config.consensus);
+    let new = files.data_dirs(&old);
+    let moved = move_member(&old, &new, files, &service, print);
+    if service.is_active {
+        print("starting    corral.service");
+        Service::systemctl(&["start", "corral"])?;
+    }
+    moved.context("the member keeps its old files")?;
+    if service.is_active {
+        service::wait_until_in_sync(config).context("the member was moved: see `journalctl -u corral`")?;
+    } else {
+        print(
+            "note        the member is stopped: start it as the user corral, or by `systemctl start corral`",
+        );
+    }
+    Ok(())
+}
+
+fn move_member(
+    old: &DataDirs,
+    new: &DataDirs,
+    files: &OwnFiles,
+    service: &Service,
+    print: Print,
+) -> Result<()> {
+    let before = fs::metadata(&old.state).with_context(|| format!("cannot read {}", old.state.display()))?;
+    let parents = || [&new.state, &new.log].into_iter().filter_map(|dir| dir.parent());
+    let give = |dirs: &DataDirs, owner: (u32, u32)| {
+        offline::relocate(old, dirs, owner)?;
+        anyhow::Ok(parents().try_for_each(|parent| chown(parent, Some(owner.0), Some(owner.1)))?)
+    };
+    // This also fails if a member runs that is not the service.
+    offline::relocate(old, old, (before.uid(), before.gid()))?;
+    let prepared = files.write(new, service.owner).and_then(|draft| {
+        give(new, service.owner)?;
+        service.check_configuration(&draft)
+    });
+    if let Err(error) = prepared {
+        give(old, (before.uid(), before.gid()))?;
+        return Err(error);
+    }
+
+    Service::run_as_corral()?;
+    OwnFiles::activate()?;
+    print(&format!("moved       the configuration is {}, and the user is corral", own_files::ZOO_CFG));
+    // A second copy of the data must not start by accident.
+    for (old, new) in [(&old.state, &new.state), (&old.log, &new.log)] {
+        if fs::canonicalize(old)? != fs::canonicalize(new)? {
+            fs::rename(old, old.with_added_extension(format!("aside-{}", consensus::wall() / 1_000)))?;
+            print(&format!("moved       {} is now {}", old.display(), new.display()));
+        }
+    }
+    if let Some(data_dir) = old.state.parent() {
+        ignore_missing(fs::remove_dir_all, &data_dir.join("migration"))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,96 @@
+//! Controls the unit `corral.service` of Corral's package, and asks its member.
+use std::fs;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use node_config::{Config, with_brackets};
+use node_remote::send_word;
+use proto::server_line::is_wildcard;
+
+use crate::control::ignore_missing;
+
+const UNITS: [&str; 2] = ["corral", "corral-backup"];
+
+/// Longest wait for one answer, and for a restarted member to be in sync.
+const ANSWER_WAIT: Duration = Duration::from_secs(4);
+const SYNC_WAIT: Duration = Duration::from_secs(120);
+const SYNC_PAUSE: Duration = Duration::from_millis(200);
+
+/// The service of this host.
+pub(super) struct Service {
+    /// The user `corral`, and its group.
+    pub(super) owner: (u32, u32),
+    pub(super) is_active: bool,
+}
+
+impl Service {
+    /// # Errors
+    /// There is no user `corral`.
+    pub(super) fn find() -> Result<Self> {
+        let id =
+            |option| anyhow::Ok(output(Command::new("id").args([option, "corral"]))?.trim().parse::<u32>()?);
+        let owner = id("-u").and_then(|user| Ok((user, id("-g")?)));
+        let owner = owner.context("the member needs its own user: run `useradd --system corral`")?;
+        Ok(Self { owner, is_active: Self::systemctl(&["is-active", "corral"]).is_ok() })
+    }
+
+    pub(super) fn systemctl(arguments: &[&str]) -> Result<()> {
+        output(Command::new("systemctl").args(arguments)).map(drop)
+    }
+
+    /// Whether the package has given the service ZooKeeper's user.
+    pub(super) fn runs_as_zookeeper() -> bool {
+        user_setting(UNITS[0]).exists()
+    }
+
+    /// Gives the units their own user again.
+    pub(super) fn run_as_corral() -> Result<()> {
+        UNITS.iter().try_for_each(|unit| ignore_missing(fs::remove_file, &user_setting(unit)))?;
+        if Path::new("/run/systemd/system").exists() { Self::systemctl(&["daemon-reload"]) } else { Ok(()) }
+    }
+
+    /// Checks that the user `corral` can start with a configuration, and read all that it names.
+    pub(super) fn check_configuration(&self, file: &Path) -> Result<()> {
+        let mut check = Command::new(std::env::current_exe()?);
+        check.arg("serve").arg("--check").arg(file).current_dir("/").uid(self.owner.0).gid(self.owner.1);
+        output(&mut check).map(drop).context("the user `corral` cannot use the configuration")
+    }
+}
+
+/// The file with `User=zookeeper`.
+fn user_setting(unit: &str) -> PathBuf {
+    format!("/etc/systemd/system/{unit}.service.d/zookeeper.conf").into()
+}
+
+fn output(command: &mut Command) -> Result<String> {
+    let program = command.get_program().display().to_string();
+    let output = command.output().with_context(|| format!("cannot run {program}"))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{program}: {}", errors.trim().lines().last().unwrap_or("failed"));
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Checks that all voters run and are in sync. A member with only a TLS port cannot be asked.
+pub(super) fn check_in_sync(config: &Config) -> Result<()> {
+    let Some(listen) = &config.client_listen else { return Ok(()) };
+    let host = if is_wildcard(&listen.host) { "localhost".to_owned() } else { with_brackets(&listen.host) };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let answer = runtime.block_on(send_word("iall", &format!("{host}:{}", listen.port), ANSWER_WAIT))?;
+    ensure!(answer.trim() == "in sync", "{}", answer.trim());
+    Ok(())
+}
+
+/// Waits until the next member may be stopped.
+pub(super) fn wait_until_in_sync(config: &Config) -> Result<()> {
+    let started_at = Instant::now();
+    loop {
+        match check_in_sync(config) {
+            Err(_) if started_at.elapsed() < SYNC_WAIT => sleep(SYNC_PAUSE),
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Collects the proof for one switch.
+use std::time::Instant;
+
+use anyhow::{Result, bail, ensure};
+use tokio::runtime::Runtime;
+use zookeeper_data::Mirror;
+
+use super::follower::Progress;
+use super::proof::{Decision, Event, Proof, Refusal};
+use super::quorum_watch::QuorumWatch;
+use crate::review::check_digest;
+
+/// Exists while the member is armed.
+pub(super) struct Attempt {
+    pub(super) leader: u64,
+    pub(super) watch: QuorumWatch,
+    proof: Proof,
+    ignores_digest: bool,
+}
+
+impl Attempt {
+    /// Begins to watch ZooKeeper. The follower's events since `progress` must be observed.
+    ///
+    /// # Errors
+    /// Why the member cannot switch now.
+    pub(super) fn begin(progress: &Progress, ignores_digest: bool, runtime: &Runtime) -> Result<Self> {
+        let Progress { mirror: Some(mirror), connection: Some(connection), servers, epoch, .. } = progress
+        else {
+            bail!("the tree is not copied yet");
+        };
+        check_digest(mirror, ignores_digest)?;
+        ensure!(connection.is_open(), "this member has no connection to ZooKeeper's leader");
+        let leader = connection.leader;
+        let watch = runtime.block_on(QuorumWatch::start(servers, leader, *epoch))?;
+        let voters = servers.values().filter(|server| server.is_voter).count();
+        let proof = Proof::new(leader, watch.followers.clone(), voters, Instant::now());
+        Ok(Self { leader, watch, proof, ignores_digest })
+    }
+
+    /// Adds the follower's new events, which have led to this mirror.
+    ///
+    /// # Errors
+    /// The reason why this attempt has ended.
+    pub(super) fn advance(&mut self, events: &[Event], mirror: &Mirror) -> Result<Decision> {
+        check_digest(mirror, self.ignores_digest)?;
+        for event in events.iter().copied().chain(self.watch.events.try_iter()) {
+            self.proof.observe(event);
+        }
+        match self.proof.decide(Instant::now()) {
+            Decision::Refuse(refusal @ Refusal::EnsembleChanged) => bail!("{refusal}. Repeat --switch"),
+            Decision::Refuse(refusal) => bail!(
+                "{refusal}. If another member has taken over, this one joins it. If none has, run --cancel, \
+                 start ZooKeeper again and repeat --switch"
+            ),
+            decision => Ok(decision),
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! Keeps the mirror up to date, with whichever server leads ZooKeeper.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use consensus::LogLimiter;
+use node_config::{Config, ConfigError, ServerLine};
+use parking_lot::Mutex;
+use proto::Zxid;
+use tokio::runtime::Handle;
+use zookeeper_data::learner::{self, LeaderMessage, Learner};
+use zookeeper_data::{InvalidPath, Mirror};
+
+use super::leader_link::{LeaderLink, PacketSender, is_closed_by_leader};
+use super::old_ensemble::{OldEnsemble, ServerLines};
+use super::proof::Event;
+use super::takeover_search::Sighting;
+use crate::Print;
+use crate::record::OldServer;
+use crate::review::review_state;
+use crate::start::Process;
+
+/// Pause between two searches for the leader. It doubles with each failed handshake.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+const RETRY_DOUBLINGS_MAX: u32 = 4;
+
+/// The state that the follower shares with the supervisor.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The last consistent state.
+    pub(super) mirror: Option<Mirror>,
+    /// Whether a snapshot has replaced the mirror since the supervisor last reset this.
+    pub(super) is_replaced: bool,
+    /// The highest epoch of a leader.
+    pub(super) epoch: u64,
+    /// Whether a leader sends its tree.
+    pub(super) is_receiving_snapshot: bool,
+    lines: ServerLines,
+    /// The servers of `lines`.
+    pub(super) servers: BTreeMap<u64, OldServer>,
+    /// Whether the leader's own server lines have client ports.
+    pub(super) publishes_client_ports: bool,
+    /// The last connection that has completed its handshake.
+    pub(super) connection: Option<LeaderConnection>,
+    /// What has happened since the supervisor last took this.
+    pub(super) events: Vec<Event>,
+    /// Who serves; `None` while the member follows.
+    pub(super) sighting: Option<Sighting>,
+    /// Whether the member has its data, so that the follower must end.
+    pub(super) has_ended: bool,
+}
+
+impl Progress {
+    pub(super) fn is_following(&self) -> bool {
+        self.connection.as_ref().is_some_and(LeaderConnection::is_open)
+    }
+}
+
+/// One connection to a leader.
+pub(super) struct LeaderConnection {
+    pub(super) leader: u64,
+    pub(super) epoch: u64,
+    /// The round trip of the last barrier.
+    pub(super) lag: Duration,
+    /// When the last answered barrier was sent.
+    complete_until: Instant,
+    /// `None` after the end.
+    sender: Option<PacketSender>,
+    barrier_sent_at: Option<Instant>,
+}
+
+impl LeaderConnection {
+    pub(super) fn is_open(&self) -> bool {
+        self.sender.is_some()
+    }
+
+    /// Sends a barrier, unless one is in flight or the last one is younger than `interval`.
+    pub(super) fn send_barrier(&mut self, interval: Duration) {
+        if let Some(sender) = &self.sender
+            && self.barrier_sent_at.is_none()
+            && self.complete_until.elapsed() >= interval
+        {
+            self.barrier_sent_at = Some(Instant::now());
+            // The follower notices the end of the connection.
+            let _ = sender.send(learner::barrier());
+        }
+    }
+}
+
+/// The thread that decodes and applies.
+pub(super) struct Follower {
+    old: Arc<OldEnsemble>,
+    new: Config,
+    progress: Arc<Mutex<Progress>>,
+    runtime: Handle,
+    print: Print,
+}
+
+impl Follower {
+    /// Starts the thread. It ends with the following, or with an error that another attempt cannot
+    /// fix.
+    pub(super) fn spawn(
+        old: Arc<OldEnsemble>,
+        process: &Process<'_>,
+        progress: Arc<Mutex<Progress>>,
+    ) -> Result<JoinHandle<anyhow::Error>> {
+        let Process { config, runtime, print, .. } = *process;
+        print(&format!("starting    as observer {}. ZooKeeper is not changed", old.observer_id));
+        let follower = Self { old, new: config.clone(), progress, runtime: runtime.handle().clone(), print };
+        follower.set_servers(&mut follower.progress.lock(), "")?;
+        Ok(thread::spawn(|| follower.run()))
+    }
+
+    fn run(self) -> anyhow::Error {
+        let (mut failures, mut mismatches, log_limiter) = (0, 0, LogLimiter::default());
+        loop {
+            let lines = self.progress.lock().lines.clone();
+            for (id, voter) in lines.iter().filter(|(_, line)| !line.observer) {
+                if self.progress.lock().has_ended {
+                    return anyhow!("the member no longer follows");
+                }
+                // One mismatch is mostly a race: a leader sends transactions before applying them.
+                let Err(error) = self.follow(*id, voter, mismatches > 1) else { continue };
+                if error.is::<ConfigError>() || error.is::<InvalidPath>() {
+                    return ConfigError::general(format!("{error:#}")).into();
+                }
+                let is_closed = is_closed_by_leader(&error);
+                let was_following = self.end_connection(is_closed);
+                (failures, mismatches) = if was_following {
+                    (0, 0)
+                } else {
+                    (failures + 1, mismatches + u32::from(error.is::<Mismatch>()))
+                };
+                let reason =
+                    if is_closed { "it closed the connection".to_owned() } else { format!("{error:#}") };
+                let is_new = was_following || log_limiter.allows(&(*id, reason.clone()));
+                if is_new && !self.progress.lock().has_ended {
+                    (self.print)(&format!("lost        server {id}: {reason}"));
+                }
+            }
+            thread::sleep(RETRY_DELAY * (1 << failures.min(RETRY_DOUBLINGS_MAX)));
+        }
+    }
+
+    /// Returns whether a connection had completed its handshake.
+    fn end_connection(&self, is_closed_by_leader: bool) -> bool {
+        let mut progress = self.progress.lock();
+        progress.is_receiving_snapshot = false;
+        let Some(connection) = progress.connection.as_mut().filter(|connection| connection.is_open()) else {
+            return false;
+        };
+        connection.sender = None;
+        let at = Instant::now();
+        progress.events.push(if is_closed_by_leader {
+            Event::LeaderClosed { at }
+        } else {
+            Event::LinkFailed
+        });
+        true
+    }
+
+    /// Follows a voter until the connection fails. Returns `Ok` if it does not lead.
+    fn follow(&self, leader: u64, voter: &ServerLine, needs_snapshot: bool) -> Result<()> {
+        let opened_at = Instant::now();
+        let Some(stream) = self.runtime.block_on(self.old.connect(voter))? else { return Ok(()) };
+        let (link, sender) =
+            self.runtime.block_on(async { LeaderLink::start(stream, self.old.config.silence_max()) });
+        let last_zxid = self
+            .progress
+            .lock()
+            .mirror
+            .as_ref()
+            .filter(|_| !needs_snapshot)
+            .map_or(Zxid::ZERO, Mirror::last_zxid);
+        let mut learner =
+            Learner::start(link, |packet| drop(sender.send(packet)), self.old.observer_id, last_zxid);
+        // It is discarded if the connection ends before the state is consistent.
+        let mut fuzzy = None;
+        loop {
+            let message = learner.receive()?;
+            let progress = &mut *self.progress.lock();
+            if progress.has_ended {
+                return Ok(());
+            }
+            if matches!(message, LeaderMessage::UpToDate) {
+                (progress.is_receiving_snapshot, progress.sighting) = (false, None);
+                progress.connection = Some(LeaderConnection {
+                    leader,
+                    epoch: progress.epoch,
+                    lag: Duration::ZERO,
+                    complete_until: opened_at,
+                    sender: Some(sender.clone()),
+                    barrier_sent_at: None,
+                });
+            }
+            self.handle(message, progress, &mut fuzzy)?;
+        }
+    }
+
+    fn handle(
+        &self,
+        message: LeaderMessage,
+        progress: &mut Progress,
+        fuzzy: &mut Option<Mirror>,
+    ) -> Result<()> {
+        match message {
+            LeaderMessage::Epoch(epoch) => {
+                ensure!(epoch >= progress.epoch, "it leads the old epoch {epoch}");
+                (progress.epoch, progress.is_receiving_snapshot) = (epoch, true);
+                progress.events.push(Event::LeaderFound);
+            }
+            LeaderMessage::Snapshot(mirror) => *fuzzy = Some(*mirror),
+            LeaderMessage::Ahead => bail!(Mismatch),
+            LeaderMessage::Committed(txn) => {
+                fuzzy
+                    .as_mut()
+                    .or(progress.mirror.as_mut())
+                    .context(Mismatch)?
+                    .apply(&txn)
+                    .context(Mismatch)?;
+                progress.events.push(Event::Committed { at: Instant::now() });
+                if let Some(lines) = txn.server_lines() {
+                    progress.events.push(Event::VotersChanged);
+                    self.set_servers(progress, lines)?;
+                }
+            }
+            LeaderMessage::ServerLines(lines) => self.set_servers(progress, &lines)?,
+            LeaderMessage::UpToDate => {
+                if let Some(mirror) = fuzzy.take() {
+                    review_state(&mirror, &self.old.config, &self.new)
+                        .map_err(|error| ConfigError::general(error.to_string()))?;
+                    (progress.mirror, progress.is_replaced) = (Some(mirror), true);
+                }
+            }
+            LeaderMessage::Barrier => {
+                if let Some(connection) = &mut progress.connection
+                    && let Some(sent_at) = connection.barrier_sent_at.take()
+                {
+                    (connection.complete_until, connection.lag) = (sent_at, sent_at.elapsed());
+                    progress.events.push(Event::BarrierAnswered { sent_at });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the servers from the leader's lines, or without any from the file.
+    fn set_servers(&self, progress: &mut Progress, lines: &str) -> Result<()> {
+        progress.lines = self.old.server_lines(lines)?;
+        progress.servers = progress.lines.iter().map(|(id, line)| (*id, self.old.server(line))).collect();
+        progress.publishes_client_ports = lines.contains(';');
+        Ok(())
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("its history does not continue this copy; if that lasts, the tree is copied again")]
+struct Mismatch;

@@ -1,0 +1,220 @@
+//! Decides from observed events whether a copy has the last write that ZooKeeper has acknowledged.
+//!
+//! The proof has four parts, in this order:
+//!
+//! 1. So many followers have ended that the leader has no majority. They stay down.
+//! 2. The leader has answered a later barrier, so all its commits are here.
+//! 3. It has closed the connection, and has answered barriers until shortly before.
+//! 4. Its process has ended. Until then, one restarted follower would make a majority.
+//!
+//! Silence proves nothing, because it may be a partition.
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// Time for the leader to count the last acknowledgements of its followers. A later commit still
+/// arrives, unless the connection ends while the commit waits in the leader's queue.
+pub(crate) const SETTLE_TIME: Duration = Duration::from_millis(20);
+
+/// Longest time in which the member may hear nothing of the leader before its end, or may not look
+/// at a follower. In a longer one, commits could pile up, or a server could return and end again.
+pub(crate) const BLIND_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Time after the leader's end in which the end of a follower may still be noticed.
+const NOTICE_TIME_MAX: Duration = Duration::from_millis(800);
+
+/// What a member observes about ZooKeeper.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    /// A voter has closed a client connection at `since`, and has accepted no new one `at`.
+    ServerDown { id: u64, since: Instant, at: Instant },
+    /// A voter runs again, or a follower has dropped its clients and may follow another leader.
+    ServerReturned { id: u64 },
+    /// A voter accepts no connections, and has not closed the old one.
+    ServerSilent { id: u64 },
+    /// A transaction has arrived.
+    Committed { at: Instant },
+    /// The copy has all that the leader had committed at `sent_at`.
+    BarrierAnswered { sent_at: Instant },
+    /// The leader has closed the connection, or its process has ended.
+    LeaderClosed { at: Instant },
+    /// The connection has ended for another reason.
+    LinkFailed,
+    /// A leader has begun a handshake.
+    LeaderFound,
+    /// The ensemble was reconfigured.
+    VotersChanged,
+}
+
+/// What follows from the events so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    /// The followers are to be stopped.
+    Ready,
+    /// The leader is to be stopped.
+    Drained,
+    /// Observations are outstanding.
+    Deciding,
+    TakeOver,
+    Refuse(Refusal),
+}
+
+/// Why an attempt has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("the leader or the voters have changed")]
+    EnsembleChanged,
+    #[error("server {0} has restarted or left its leader")]
+    ServerReturned(u64),
+    #[error("server {0} does not answer")]
+    ServerSilent(u64),
+    #[error("the connection to the leader has failed")]
+    LinkFailed,
+    #[error("the leader has not outlasted its followers, so its last writes may be missing here")]
+    NotDrained,
+    #[error("this host or its network has stalled, so ZooKeeper's last writes may be missing here")]
+    Stalled,
+}
+
+/// The evidence of one attempt. It holds for one connection and one set of voters.
+#[derive(Clone, Debug)]
+pub(crate) struct Proof {
+    leader: u64,
+    /// The followers whose end would be noticed.
+    watched: BTreeSet<u64>,
+    /// The number of ended followers that leaves no majority.
+    needed: usize,
+    /// For each ended follower: since when it is down, and when that was last seen.
+    down: BTreeMap<u64, (Instant, Instant)>,
+    last_commit: Instant,
+    complete_until: Instant,
+    closed_at: Option<Instant>,
+    leader_ended_at: Option<Instant>,
+    refusal: Option<Refusal>,
+}
+
+impl Proof {
+    /// Begins at `now` for an ensemble with this number of voters.
+    pub(crate) fn new(leader: u64, watched: BTreeSet<u64>, voters: usize, now: Instant) -> Self {
+        Self {
+            leader,
+            watched,
+            needed: voters.div_ceil(2),
+            down: BTreeMap::new(),
+            last_commit: now,
+            complete_until: now,
+            closed_at: None,
+            leader_ended_at: None,
+            refusal: None,
+        }
+    }
+
+    /// Adds an event. A refusal is final.
+    pub(crate) fn observe(&mut self, event: Event) {
+        let mut refuse = |refusal| self.refusal = self.refusal.or(Some(refusal));
+        match event {
+            Event::ServerDown { id, at, .. } if id == self.leader => {
+                self.leader_ended_at.get_or_insert(at);
+            }
+            Event::ServerDown { id, since, at } => {
+                let (_, last_seen) = self.down.entry(id).or_insert((since, since));
+                if at > std::mem::replace(last_seen, at) + BLIND_TIME_MAX {
+                    refuse(Refusal::Stalled);
+                }
+            }
+            Event::ServerReturned { id } => refuse(Refusal::ServerReturned(id)),
+            Event::ServerSilent { id } => {
+                self.watched.remove(&id);
+                if id == self.leader || self.watched.len() < self.needed {
+                    refuse(Refusal::ServerSilent(id));
+                }
+            }
+            Event::Committed { at } => self.last_commit = at,
+            Event::BarrierAnswered { sent_at } => self.complete_until = sent_at,
+            Event::LeaderClosed { at } => self.closed_at = self.closed_at.or(Some(at)),
+            Event::LinkFailed => refuse(Refusal::LinkFailed),
+            Event::LeaderFound | Event::VotersChanged => refuse(Refusal::EnsembleChanged),
+        }
+    }
+
+    /// The decision at `now`.
+    pub(crate) fn decide(&self, now: Instant) -> Decision {
+        if let Some(refusal) = self.refusal {
+            return Decision::Refuse(refusal);
+        }
+        let mut ends: Vec<Instant> = self.down.values().map(|(since, _)| *since).collect();
+        ends.sort_unstable();
+        let majority_lost_at = ends.get(self.needed - 1).copied();
+        let is_drained =
+            majority_lost_at.is_some_and(|at| self.complete_until >= at.max(self.last_commit) + SETTLE_TIME);
+        let Some(closed_at) = self.closed_at else {
+            return if is_drained { Decision::Drained } else { Decision::Ready };
+        };
+        let stay_down =
+            |ended_at| self.down.values().filter(|(_, seen)| *seen >= ended_at).count() >= self.needed;
+        match self.leader_ended_at {
+            _ if majority_lost_at.is_none() && now < closed_at + NOTICE_TIME_MAX => Decision::Deciding,
+            _ if !is_drained => Decision::Refuse(Refusal::NotDrained),
+            _ if closed_at > self.complete_until + BLIND_TIME_MAX => Decision::Refuse(Refusal::Stalled),
+            None => Decision::Drained,
+            Some(ended_at) if stay_down(ended_at) => Decision::TakeOver,
+            Some(_) => Decision::Deciding,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Decision::{Deciding, Drained, Ready, Refuse, TakeOver};
+    use super::*;
+
+    /// The decision after events of the form `what@milliseconds`. Server 3 leads.
+    fn decision(events: &str) -> Decision {
+        let start = Instant::now();
+        let (mut proof, mut now) = (Proof::new(3, [1, 2].into(), 3, start), start);
+        for (what, millis) in events.split(' ').filter_map(|event| event.split_once('@')) {
+            now = start + Duration::from_millis(millis.parse().unwrap());
+            let id = what.trim_start_matches(char::is_alphabetic).parse().unwrap_or(0);
+            proof.observe(match what.trim_end_matches(char::is_numeric) {
+                "down" => Event::ServerDown { id, since: now, at: now },
+                "back" => Event::ServerReturned { id },
+                "silent" => Event::ServerSilent { id },
+                "commit" => Event::Committed { at: now },
+                "barrier" => Event::BarrierAnswered { sent_at: now },
+                "close" => Event::LeaderClosed { at: now },
+                "fail" => Event::LinkFailed,
+                _ => Event::LeaderFound,
+            });
+        }
+        proof.decide(now)
+    }
+
+    #[test]
+    fn member_takes_over_only_with_all_parts_of_the_proof() {
+        for (events, expected) in [
+            ("down1@0 barrier@50", Ready),
+            ("down1@0 down2@40 barrier@50", Ready),
+            ("down1@0 down2@0 commit@40 barrier@50", Ready),
+            ("down1@0 barrier@50 close@60", Deciding),
+            ("down1@0 barrier@50 close@60 down1@900", Refuse(Refusal::NotDrained)),
+            ("close@0 down3@0 down1@10 down2@10", Refuse(Refusal::NotDrained)),
+            ("silent1@0", Refuse(Refusal::ServerSilent(1))),
+            ("silent3@0", Refuse(Refusal::ServerSilent(3))),
+        ] {
+            assert_eq!(decision(events), expected, "{events}");
+        }
+        for (events, expected) in [
+            ("", Drained),
+            ("close@60 down1@70 down2@70", Drained),
+            ("close@60 down3@60 down1@70", Deciding),
+            ("close@60 down3@60 down1@70 down2@70", TakeOver),
+            ("close@60 down3@60 down1@70 back2@70", Refuse(Refusal::ServerReturned(2))),
+            ("close@60 leader@65 down3@70 down1@70 down2@70", Refuse(Refusal::EnsembleChanged)),
+            ("commit@55 close@60 down3@60 down1@70 down2@70", Refuse(Refusal::NotDrained)),
+            ("fail@60 down3@60 down1@70 down2@70", Refuse(Refusal::LinkFailed)),
+            ("close@60 down3@1500 down1@1500 down2@1500", Refuse(Refusal::Stalled)),
+            ("down1@900 down2@900 close@1100 down3@1100 down1@1100 down2@1100", Refuse(Refusal::Stalled)),
+        ] {
+            assert_eq!(decision(&format!("down1@0 down2@0 barrier@50 {events}")), expected, "{events}");
+        }
+    }
+}

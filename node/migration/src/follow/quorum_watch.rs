@@ -1,0 +1,192 @@
+//! Observes when the voters of ZooKeeper end.
+//!
+//! It keeps a connection to the client port of each. A voter counts as down while that connection
+//! is closed and no new one opens.
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use futures_util::future::join_all;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::proof::Event;
+use crate::old_servers::ServerState;
+use crate::record::OldServer;
+
+/// Longest wait for a connection. The address of a stopped container refuses nothing.
+const CONNECT_WAIT: Duration = Duration::from_millis(400);
+
+/// ZooKeeper closes a connection without a session after ten seconds, so it is renewed earlier.
+const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Age at which a connection that could not be renewed is given up. Its end by ZooKeeper's limit
+/// must not count as the end of the server.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(6);
+
+/// Pause between two attempts to connect to a server that is down.
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A process that ends may accept one more connection. One that stays open for this time shows a
+/// running server.
+const RUNNING_AFTER: Duration = Duration::from_millis(250);
+
+/// Watches the voters until it is dropped.
+pub(super) struct QuorumWatch {
+    /// The followers that were reached.
+    pub(super) followers: BTreeSet<u64>,
+    pub(super) events: Receiver<Event>,
+    _tasks: JoinSet<()>,
+}
+
+impl QuorumWatch {
+    /// Connects to the voters among `servers`, whose leader has this epoch.
+    ///
+    /// # Errors
+    /// Too few can be reached to see the end of the majority, two have one address, or one does not
+    /// follow this leader.
+    pub(super) async fn start(servers: &BTreeMap<u64, OldServer>, leader: u64, epoch: u64) -> Result<Self> {
+        let voters: Vec<_> = servers.iter().filter(|(_, server)| server.is_voter).collect();
+        let connections = join_all(voters.iter().map(|(_, server)| connect_and_ask(&server.addresses))).await;
+        let (mut owners, mut tasks, mut unreachable) = (BTreeMap::new(), JoinSet::new(), Vec::new());
+        let (sender, events) = mpsc::channel();
+        let mut stray = None;
+        for ((&id, server), connection) in voters.iter().copied().zip(connections) {
+            let Some((address, stream, state)) = connection else {
+                unreachable.push(format!("server {id} at {}", server.addresses.join(" or ")));
+                continue;
+            };
+            // The end of one process would otherwise count as that of several.
+            if let Some(other) = owners.insert(stream.peer_addr()?, id) {
+                bail!(
+                    "the servers {other} and {id} both lead to {address}: add each client port to its \
+                     server line in the copy of zoo.cfg, as `;PORT`, and start the member again"
+                );
+            }
+            // From here on, a follower that leaves its leader closes the connection.
+            let follows = match state {
+                ServerState::Serving { is_leader, epoch: own, .. } => {
+                    is_leader == (id == leader) && own <= epoch
+                }
+                other => other == ServerState::Unknown,
+            };
+            stray = stray.or((!follows).then_some(id));
+            tasks.spawn(
+                ServerWatch { id, is_leader: id == leader, address, events: sender.clone() }.run(stream),
+            );
+        }
+        if let Some(id) = stray {
+            bail!("server {id} is not in the quorum of the leader {leader}: try again when it is");
+        }
+        let mut followers: BTreeSet<u64> = owners.into_values().collect();
+        ensure!(
+            followers.remove(&leader) && followers.len() >= voters.len().div_ceil(2),
+            "the end of {} cannot be seen, because there is no answer: start it, or open its client port",
+            unreachable.join(" and ")
+        );
+        Ok(Self { followers, events, _tasks: tasks })
+    }
+}
+
+/// The task for one voter.
+struct ServerWatch {
+    id: u64,
+    is_leader: bool,
+    address: String,
+    events: Sender<Event>,
+}
+
+impl ServerWatch {
+    async fn run(self, mut stream: TcpStream) {
+        let id = self.id;
+        let last = loop {
+            if !self.wait_for_close(stream).await {
+                break Event::ServerSilent { id };
+            }
+            let (was_down, next) = self.wait_for_return().await;
+            // A leader that steps down closes its connections, and runs on.
+            if was_down || !self.is_leader {
+                break Event::ServerReturned { id };
+            }
+            stream = next;
+        };
+        let _ = self.events.send(last);
+    }
+
+    /// Returns `false` if the server becomes silent instead.
+    async fn wait_for_close(&self, mut stream: TcpStream) -> bool {
+        let mut opened_at = Instant::now();
+        while timeout(RENEW_INTERVAL, stream.read_u8()).await.is_err() {
+            if let Some(next) = connect(&self.address).await {
+                opened_at = Instant::now();
+                // After a four-letter word, ZooKeeper logs no warning about the closed connection.
+                let _ = std::mem::replace(&mut stream, next).write_all(b"ruok").await;
+            } else if opened_at.elapsed() >= CONNECTION_AGE_MAX {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Reports the server as down until a connection stays open. Returns whether it was down.
+    async fn wait_for_return(&self) -> (bool, TcpStream) {
+        let (since, mut was_down) = (Instant::now(), false);
+        loop {
+            if let Some(mut stream) = connect(&self.address).await {
+                if timeout(RUNNING_AFTER, stream.read_u8()).await.is_err() {
+                    return (was_down, stream);
+                }
+            } else {
+                was_down = true;
+                let _ = self.events.send(Event::ServerDown { id: self.id, since, at: Instant::now() });
+            }
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+}
+
+/// Connects to the first open address, and then asks what the server does.
+async fn connect_and_ask(addresses: &[String]) -> Option<(String, TcpStream, ServerState)> {
+    for address in addresses {
+        if let Some(stream) = connect(address).await {
+            return Some((address.clone(), stream, ServerState::at(address).await));
+        }
+    }
+    None
+}
+
+async fn connect(address: &str) -> Option<TcpStream> {
+    timeout(CONNECT_WAIT, TcpStream::connect(address)).await.ok()?.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn voters_with_one_client_address_are_refused() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addresses = vec![listener.local_addr().unwrap().to_string()];
+        let server = OldServer { host: String::new(), addresses, is_voter: true };
+        let error =
+            QuorumWatch::start(&[1, 2, 3].map(|id| (id, server.clone())).into(), 3, 1).await.err().unwrap();
+        assert!(error.to_string().starts_with("the servers 1 and 2 both lead to"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn follower_that_accepts_no_connections_is_reported_and_not_taken_for_stopped() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let stream = TcpStream::connect(&address).await.unwrap();
+        let _open = listener.accept().await.unwrap();
+        drop(listener);
+        let (events, received) = mpsc::channel();
+        ServerWatch { id: 1, is_leader: false, address, events }.run(stream).await;
+        assert_eq!(received.iter().collect::<Vec<_>>(), [Event::ServerSilent { id: 1 }]);
+    }
+}

@@ -1,0 +1,294 @@
+//! Writes the mirror to disk while it changes, answers the operator, and takes over or joins.
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use consensus::offline::NewMember;
+use machine::{Machine, MachineDraft};
+use node_config::ListenAddress;
+use node_server::server::Server;
+use parking_lot::Mutex;
+use proto::ClusterId;
+
+use super::attempt::Attempt;
+use super::follower::{Follower, Progress};
+use super::old_ensemble::OldEnsemble;
+use super::proof::{Decision, Event};
+use super::status::{STATUS_INTERVAL, Status};
+use super::takeover_search::Sighting;
+use super::{inspection, takeover_search};
+use crate::record::{Consent, MigrationRecord, Origin};
+use crate::report::{Phase, Report, Request};
+use crate::review::{FindingKind, check_digest, describe, feature_level, review_state};
+use crate::start::Process;
+
+/// Pause between two steps, and between two barriers while the member is armed.
+const STEP: Duration = Duration::from_millis(5);
+
+/// Records that are converted while the follower waits for the lock.
+const RECORDS_PER_STEP: usize = 8_192;
+
+/// Time after a takeover until the mirror is freed. That takes CPU time from returning clients.
+const FREE_DELAY: Duration = Duration::from_secs(5);
+
+/// How the member gets its data.
+enum Outcome {
+    TakeOver,
+    Join(ClusterId),
+}
+
+struct Supervisor<'a> {
+    process: Process<'a>,
+    /// `None` for a member that only joins.
+    old: Option<Arc<OldEnsemble>>,
+    ignores_digest: bool,
+    attempt: Option<Attempt>,
+    status: Status,
+}
+
+/// Returns when the member has data and a free client port, or must stop. After a takeover it
+/// returns the state too, because clients would wait while a million znodes are read from disk.
+pub(crate) fn run(
+    process: Process<'_>,
+    old: Option<OldEnsemble>,
+    ignores_digest: bool,
+) -> Result<Option<Machine>> {
+    // After the switch, an unusable file would be an outage.
+    let probe = Server::prepare(process.config)?;
+    let (mut member, mut draft) = (NewMember::create(&process.config.consensus)?, MachineDraft::default());
+    let (old, shared) = (old.map(Arc::new), Arc::new(Mutex::new(Progress::default())));
+    shared.lock().servers.clone_from(&process.record.old_servers);
+    let follower = old.clone().map(|old| Follower::spawn(old, &process, shared.clone())).transpose()?;
+    let search = process.runtime.spawn(takeover_search::run(probe, shared.clone()));
+
+    let status = Status::new(&process);
+    let mut supervisor = Supervisor { process, old, ignores_digest, attempt: None, status };
+    while !(supervisor.process.is_stopped)() {
+        if follower.as_ref().is_some_and(thread::JoinHandle::is_finished) {
+            let error = follower.and_then(|follower| follower.join().ok());
+            return Err(error.unwrap_or_else(|| anyhow!("the follower has failed")));
+        }
+        let mut progress = shared.lock();
+        if std::mem::take(&mut progress.is_replaced) {
+            drop(member);
+            (member, draft) =
+                (NewMember::create(&supervisor.process.config.consensus)?, MachineDraft::default());
+        }
+        let changes = progress.mirror.as_mut().map(|mirror| mirror.take_changes(RECORDS_PER_STEP));
+        let changes = changes.unwrap_or_default();
+        let (is_copying, was_armed) = (changes.len() == RECORDS_PER_STEP, supervisor.attempt.is_some());
+        if let Some(outcome) = supervisor.step(&mut progress, is_copying, &member)? {
+            member.write(&changes)?;
+            draft.write(changes);
+            search.abort();
+            return supervisor.finish(&outcome, &mut progress, member, draft);
+        }
+        drop(progress);
+        member.write(&changes)?;
+        let pause = if was_armed || !changes.is_empty() { STEP } else { 4 * STEP };
+        draft.write(changes);
+        if !is_copying {
+            thread::sleep(pause);
+        }
+    }
+    Ok(None)
+}
+
+impl Supervisor<'_> {
+    fn step(
+        &mut self,
+        progress: &mut Progress,
+        is_copying: bool,
+        member: &NewMember,
+    ) -> Result<Option<Outcome>> {
+        let events = std::mem::take(&mut progress.events);
+        if events.contains(&Event::LeaderFound) || progress.servers != self.process.record.old_servers {
+            self.process.update(|record| {
+                record.old_servers.clone_from(&progress.servers);
+                if events.contains(&Event::LeaderFound) {
+                    record.record_handshake(progress.epoch);
+                }
+            })?;
+        }
+        let armed = self.attempt.as_mut().zip(progress.mirror.as_ref());
+        let decision = armed.map(|(attempt, mirror)| attempt.advance(&events, mirror));
+        let has_failed = matches!(decision, Some(Err(_)));
+        let decision = decision.and_then(|decision| decision.map_err(|reason| self.refuse(&reason)).ok());
+        if decision == Some(Decision::TakeOver) {
+            return Ok(Some(Outcome::TakeOver));
+        }
+        if let Some(outcome) = self.find_takeover(progress) {
+            return Ok(Some(outcome));
+        }
+        let request = self.process.control.open_request();
+        if let Some(request) = &request {
+            self.handle(request, progress, is_copying, member)?;
+        }
+        if let Some(connection) = &mut progress.connection {
+            connection.send_barrier(if self.attempt.is_some() { STEP } else { STATUS_INTERVAL });
+        }
+        let phase = match (&self.attempt, decision) {
+            (Some(_), Some(Decision::Drained)) => Phase::Drained,
+            (Some(_), Some(Decision::Deciding)) => Phase::Deciding,
+            (Some(_), _) => Phase::Ready,
+            _ if self.old.is_none() => Phase::Waiting,
+            _ if progress.is_receiving_snapshot || is_copying => Phase::Copying,
+            _ if progress.is_following() => Phase::Following,
+            _ => Phase::Searching,
+        };
+        self.status.update(
+            &self.process,
+            phase,
+            progress,
+            self.attempt.as_ref(),
+            has_failed || request.is_some(),
+        );
+        if request.is_some() {
+            self.process.control.answer(&self.status.report)?;
+        }
+        Ok(None)
+    }
+
+    fn handle(
+        &mut self,
+        request: &Request,
+        progress: &Progress,
+        is_copying: bool,
+        member: &NewMember,
+    ) -> Result<()> {
+        match *request {
+            // An armed member must not be kept from its barriers.
+            Request::Check { .. } | Request::Switch { .. } if self.attempt.is_some() => {}
+            Request::Check { ignores_digest } => {
+                if let Err(reason) = self.review(progress, is_copying, ignores_digest || self.ignores_digest)
+                {
+                    self.status.report.findings = vec![FindingKind::Change.with(reason.to_string())];
+                }
+            }
+            Request::Switch { ignores_digest } => {
+                let ignores_digest = ignores_digest || self.ignores_digest;
+                // Whatever is on disk by now does not lengthen the pause for clients.
+                member.flush()?;
+                let reviewed = self.review(progress, is_copying, ignores_digest);
+                match reviewed.and_then(|()| Attempt::begin(progress, ignores_digest, self.process.runtime)) {
+                    Ok(attempt) => {
+                        self.process.update(|record| record.consent = Consent::Given)?;
+                        (self.attempt, self.status.report.refusal) = (Some(attempt), None);
+                    }
+                    Err(reason) => self.refuse(&reason),
+                }
+            }
+            Request::Cancel => {
+                self.attempt = None;
+                self.process.update(|record| record.cancel(progress.is_following()))?;
+            }
+            Request::Join => self.process.update(MigrationRecord::give_consent)?,
+            Request::Retire | Request::Release | Request::Resume | Request::Discard(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Renews the findings. The tree may have changed for days since it was copied.
+    fn review(&mut self, progress: &Progress, is_copying: bool, ignores_digest: bool) -> Result<()> {
+        let old = self.old.as_ref().context("this member does not follow: set `corral.migrateFrom`")?;
+        let mirror =
+            progress.mirror.as_ref().filter(|_| !is_copying).context("the tree is not copied yet")?;
+        ensure!(progress.is_following(), "this member has no connection to ZooKeeper's leader");
+        let Process { config, runtime, .. } = self.process;
+        let of_servers =
+            inspection::inspect(&progress.servers, progress.publishes_client_ports, &old.config, config);
+        let mut findings =
+            [runtime.block_on(of_servers), review_state(mirror, &old.config, config)?].concat();
+        findings.extend(
+            check_digest(mirror, ignores_digest).err().map(|it| FindingKind::Change.with(it.to_string())),
+        );
+        self.status.report.findings = findings;
+        Ok(())
+    }
+
+    fn refuse(&mut self, reason: &anyhow::Error) {
+        (self.process.print)(&format!("no switch   {reason}"));
+        (self.attempt, self.status.report.refusal) = (None, Some(reason.to_string()));
+    }
+
+    /// Decides whether to follow the takeover of another member.
+    fn find_takeover(&self, progress: &Progress) -> Option<Outcome> {
+        let others = match progress.sighting.as_ref()? {
+            Sighting::Members(others) => others,
+            // That member is its own majority, and serves with or without this one.
+            Sighting::Forced(cluster) => return Some(Outcome::Join(*cluster)),
+            Sighting::ZooKeeper(_) => return None,
+        };
+        let Process { config, record, .. } = &self.process;
+        let mut record = record.clone();
+        // An operator who runs `corral serve` wants the member to join.
+        if self.old.is_none() {
+            record.give_consent();
+        }
+        let cluster = record.ensemble_to_join(others, config.consensus.members.len())?;
+        // A member with the same state needs no snapshot, and can vote at once. It has never been
+        // part of that ensemble, because its mirror is older.
+        let own = progress.mirror.as_ref().zip(progress.connection.as_ref());
+        let own =
+            own.and_then(|(mirror, connection)| mirror.cluster_id(connection.epoch, feature_level(config)));
+        Some(if own == Some(cluster) { Outcome::TakeOver } else { Outcome::Join(cluster) })
+    }
+
+    fn finish(
+        mut self,
+        outcome: &Outcome,
+        progress: &mut Progress,
+        member: NewMember,
+        mut draft: MachineDraft,
+    ) -> Result<Option<Machine>> {
+        let now = UNIX_EPOCH + Duration::from_millis(consensus::wall().try_into().unwrap_or_default());
+        let (at, process) = (humantime::format_rfc3339_seconds(now).to_string(), &mut self.process);
+        progress.has_ended = true;
+        let state = if let Outcome::Join(cluster) = *outcome {
+            process.update(|record| record.set_origin(Origin { cluster: cluster.get(), zxid: None, at }))?;
+            member.join(cluster)?;
+            (process.print)(&format!("joined      the ensemble {cluster}, whose leader sends the data"));
+            None
+        } else {
+            let (mut mirror, connection) =
+                progress.mirror.take().zip(progress.connection.take()).context("there is no copy")?;
+            let (changes, globals) = mirror.finish(connection.epoch, feature_level(process.config))?;
+            member.write(&changes)?;
+            draft.write(changes);
+            let (cluster, zxid) = (globals.cluster.map_or(0, ClusterId::get), Some(mirror.last_zxid().get()));
+            process.update(|record| record.set_origin(Origin { cluster, zxid, at }))?;
+            member.finish(globals.cluster)?;
+            (process.print)(&format!(
+                "taken over  {}. Never start ZooKeeper with its old data",
+                describe(&mirror)
+            ));
+            thread::spawn(move || {
+                thread::sleep(FREE_DELAY);
+                drop(mirror);
+            });
+            // Without a state, the start reads the one on disk, and names its fault.
+            draft.finish().ok()
+        };
+        process.control.publish(&Report::new(process.config, Phase::Starting));
+        wait_for_client_port(process);
+        Ok(state)
+    }
+}
+
+/// The member may take over the port of a ZooKeeper server that has not ended yet.
+fn wait_for_client_port(process: &Process<'_>) {
+    let listen =
+        process.config.client_listen.as_ref().or_else(|| process.config.tls.as_ref()?.listen.as_ref());
+    let Some(ListenAddress { host, port }) = listen else { return };
+    let is_used =
+        || TcpListener::bind((host.as_str(), *port)).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+    if is_used() {
+        (process.print)(&format!("waiting     port {port} is in use: stop ZooKeeper on this host"));
+    }
+    while !(process.is_stopped)() && is_used() {
+        thread::sleep(STEP);
+    }
+}

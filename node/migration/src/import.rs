@@ -1,0 +1,170 @@
+//! Creates the data of a member from the files of stopped ZooKeeper servers.
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use consensus::offline::NewMember;
+use indicatif::ProgressBar;
+use machine::Machine;
+use node_config::{Config, LocalHost, ZooKeeperConfig};
+use zookeeper_data::folder::{self, FOLDER, ServerData};
+
+use super::Print;
+use super::old_servers::running_at;
+use super::review::{
+    check_digest, describe, feature_level, review_settings, review_state, special_quorum_key,
+};
+
+/// Records that are written at a time.
+const RECORDS_PER_WRITE: usize = 10_000;
+
+/// One run of `corral import`.
+pub struct Import<'a> {
+    /// For each server its `zoo.cfg`, or a directory with all its files. One must be a `zoo.cfg`.
+    pub from: &'a [PathBuf],
+    /// Whether to write nothing. Then the files of one running server are enough.
+    pub is_rehearsal: bool,
+    /// Whether to accept the files of a minority or of a running server, or a missing log.
+    pub accepts_data_loss: bool,
+    /// Whether to accept a tree that differs from the digest in the logs.
+    pub ignores_digest: bool,
+    /// Shows findings and the result.
+    pub print: Print,
+    /// Shows the progress of a step with this name and length.
+    pub progress_bar: fn(&str, u64) -> ProgressBar,
+}
+
+impl Import<'_> {
+    /// Reads, checks and converts the data for the member with this configuration.
+    ///
+    /// # Errors
+    /// The files are damaged or may lack acknowledged writes, or the member has data.
+    pub fn run(&self, new: &Config) -> Result<()> {
+        let first_file = self.from.iter().find(|source| !source.is_dir());
+        let old = ZooKeeperConfig::load(first_file.context("one --from must be a zoo.cfg")?, &LocalHost)?;
+        let member = (!self.is_rehearsal).then(|| NewMember::create(&new.consensus)).transpose()?;
+        let ServerData { mut mirror, accepted_epoch, .. } = self.newest_server(&old)?;
+        check_digest(&mirror, self.ignores_digest)?;
+        for finding in
+            [review_state(&mirror, &old, new)?, review_settings(&old.entries().collect(), new)].concat()
+        {
+            self.warn(&finding.text);
+        }
+
+        let (changes, globals) = mirror.finish(accepted_epoch, feature_level(new))?;
+        let records = changes.iter().filter_map(|(_, record)| record.clone());
+        Machine::restore(records).context("the data is inconsistent")?;
+        let Some(member) = member else {
+            (self.print)(&format!("checked     {}; nothing was written", describe(&mirror)));
+            return Ok(());
+        };
+        let chunks = changes.chunks(RECORDS_PER_WRITE);
+        for some in (self.progress_bar)("writing", chunks.len() as u64).wrap_iter(chunks) {
+            member.write(some)?;
+        }
+        member.finish(globals.cluster)?;
+        (self.print)(&format!("imported    {}", describe(&mirror)));
+        let ensemble = globals.cluster.context("the state has no cluster id")?;
+        (self.print)(&format!("ensemble    {ensemble}, which must be the same on all members"));
+        Ok(())
+    }
+
+    /// The data that an election among these servers would choose, with the highest epoch of all.
+    fn newest_server(&self, old: &ZooKeeperConfig) -> Result<ServerData> {
+        let (mut newest, mut accepted_epoch, mut ids) = (None::<ServerData>, 0, BTreeSet::new());
+        for source in self.from {
+            let server = (!source.is_dir()).then(|| ZooKeeperConfig::load(source, &LocalHost)).transpose()?;
+            let (data_dir, log_dir) =
+                server.as_ref().map_or((source, source), |server| (&server.data_dir, &server.log_dir));
+            if !self.is_rehearsal {
+                self.check_stopped(server.as_ref(), log_dir)?;
+            }
+            let data = self.read_server(data_dir, log_dir)?;
+            if data.lacks_log {
+                self.accept_risk(&format!(
+                    "{} has no log; check `dataLogDir`",
+                    log_dir.join(FOLDER).display()
+                ))?;
+            }
+            ids.extend(fs::read_to_string(data_dir.join("myid")).unwrap_or_default().trim().parse::<u64>());
+            accepted_epoch = accepted_epoch.max(data.accepted_epoch);
+            let contradicts = |other: &ServerData| other.mirror.contradicts(&data.mirror);
+            ensure!(
+                self.ignores_digest || !newest.as_ref().is_some_and(contradicts),
+                "{} has another tree at {} than an earlier --from: one of them lacks a log. \
+                 --ignore-digest accepts this",
+                source.display(),
+                data.mirror.last_zxid()
+            );
+            let candidates = newest.into_iter().chain([data]);
+            newest = candidates.max_by_key(|data| (data.current_epoch, data.mirror.last_zxid()));
+        }
+        if !self.is_rehearsal {
+            self.check_quorum(old, &ids)?;
+        }
+        Ok(ServerData { accepted_epoch, ..newest.context("--from is missing")? })
+    }
+
+    /// ZooKeeper takes no lock. Its open files show neither a server of another user nor one that
+    /// has not written since its start, so its port is asked too.
+    fn check_stopped(&self, server: Option<&ZooKeeperConfig>, log_dir: &Path) -> Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        if is_in_use(&log_dir.join(FOLDER)) {
+            self.accept_risk(&format!("a process has a log in {} open; stop ZooKeeper", log_dir.display()))
+        } else if let Some(address) = server.and_then(|server| runtime.block_on(running_at(server))) {
+            self.accept_risk(&format!("a server answers at {address}; stop ZooKeeper"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks that one of the servers `ids` has each acknowledged write.
+    fn check_quorum(&self, old: &ZooKeeperConfig, ids: &BTreeSet<u64>) -> Result<()> {
+        let voters: BTreeSet<u64> =
+            old.servers.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
+        if let Some(key) = special_quorum_key(old.entries(), &voters).filter(|_| !voters.is_subset(ids)) {
+            self.accept_risk(&format!(
+                "with `{key}`, the files of all of {voters:?} are needed; repeat --from"
+            ))
+        } else if voters.len() > 1 && 2 * voters.intersection(ids).count() <= voters.len() {
+            self.accept_risk(&format!(
+                "by their `myid`, the servers {ids:?} are no majority of {voters:?}; repeat --from"
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn read_server(&self, data_dir: &Path, log_dir: &Path) -> Result<ServerData> {
+        let observe = |path: &Path, file: File| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            (self.progress_bar)(&name, file.metadata().map_or(0, |about| about.len())).wrap_read(file)
+        };
+        let data = folder::load(data_dir, log_dir, observe)?;
+        data.notes.iter().for_each(|note| self.warn(note));
+        (self.print)(&format!("read        {}: {}", data_dir.display(), describe(&data.mirror)));
+        Ok(data)
+    }
+
+    fn accept_risk(&self, risk: &str) -> Result<()> {
+        ensure!(
+            self.accepts_data_loss || self.is_rehearsal,
+            "acknowledged writes may be missing: {risk}, or add --accept-data-loss"
+        );
+        self.warn(&format!("acknowledged writes may be missing: {risk}"));
+        Ok(())
+    }
+
+    fn warn(&self, text: &str) {
+        (self.print)(&format!("warning     {text}"));
+    }
+}
+
+/// Whether a process that this user can see has a file in this folder open.
+fn is_in_use(folder: &Path) -> bool {
+    let Ok(folder) = folder.canonicalize() else { return false };
+    let list = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut open = list("/proc".into()).flat_map(|process| list(process.join("fd"))).flat_map(fs::read_link);
+    open.any(|file| file.parent() == Some(&folder))
+}

@@ -1,0 +1,238 @@
+//! Runs the decisions of a migration through generated orders of events.
+//!
+//! Proof, record and plan are the real ones. Around them stand models of ZooKeeper, of the members'
+//! processes and of an operator, who interrupts, repeats and omits commands. A state is the number
+//! of writes in it, so an ensemble that accepts a write must have all acknowledged ones.
+//!
+//! The operator starts ZooKeeper's servers only when the plan says so, after they have received an
+//! export, or while the old leader still runs. Nothing can protect against a start at another time,
+//! and an alarm reports it.
+
+mod member;
+mod zookeeper;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+use member::Member;
+use proto::MemberId;
+use zookeeper::ZooKeeper;
+
+use super::coordinator::plan::{self, Step};
+use super::coordinator::survey::Survey;
+use super::report::Request;
+
+const STEP: Duration = Duration::from_millis(10);
+
+struct World {
+    rng: Rng,
+    now: Instant,
+    zookeeper: ZooKeeper,
+    members: BTreeMap<u64, Member>,
+    /// The number of writes that either ensemble has acknowledged.
+    acknowledged: u64,
+    goes_back: bool,
+    /// The ensemble that serves, and its state.
+    corral: Option<(u64, u64)>,
+    /// The situations that have occurred.
+    seen: BTreeSet<&'static str>,
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let (mut rng, now) = (Rng::with_seed(seed), Instant::now());
+        let [servers, members] = [(); 2].map(|()| if rng.bool() { 3 } else { 5 });
+        Self {
+            zookeeper: ZooKeeper::new(servers, now),
+            members: (1..=members).map(|id| (id, Member::new(id, members))).collect(),
+            rng,
+            now,
+            acknowledged: 0,
+            goes_back: false,
+            corral: None,
+            seen: BTreeSet::new(),
+        }
+    }
+
+    /// Whether something happens in this step that happens once in so many.
+    fn once_in(&mut self, steps: u32) -> bool {
+        self.rng.u32(..steps) == 0
+    }
+
+    /// Lets time pass, and checks both rules.
+    fn advance(&mut self) -> Result<(), String> {
+        self.now += STEP;
+        self.zookeeper.advance(self.now, &mut self.rng);
+        let holders: BTreeMap<_, _> = self
+            .members
+            .iter()
+            .filter_map(|(id, member)| Some((MemberId::new(*id), member.answer(self.now)?)))
+            .collect();
+        for member in self.members.values_mut() {
+            self.seen.extend(member.advance(self.now, &self.zookeeper, &holders));
+        }
+        let majority =
+            |id: &&_| 2 * holders.values().filter(|other| other == id).count() > self.members.len();
+        let serving = holders.values().find(majority).map(|cluster| cluster.get());
+        let mut serving: Vec<_> = self
+            .members
+            .values_mut()
+            .filter(|member| member.answer(self.now).is_some_and(|own| Some(own.get()) == serving))
+            .filter_map(|member| member.data.as_mut())
+            .collect();
+        // A member that has joined is empty until one with the data leads.
+        self.corral = serving.iter().filter_map(|data| Some((data.cluster.get(), data.writes?))).max();
+        let zookeeper = self.zookeeper.serves().then_some(self.zookeeper.writes);
+        match (self.corral.map(|(_, writes)| writes), zookeeper) {
+            (Some(_), Some(_)) => return Err("both ensembles accept writes".to_owned()),
+            (Some(writes), None) | (None, Some(writes)) if writes != self.acknowledged => {
+                return Err(format!("{writes} of {} writes are left", self.acknowledged));
+            }
+            (Some(_), None) => {
+                self.acknowledged += 1;
+                serving.iter_mut().for_each(|data| data.writes = Some(self.acknowledged));
+                self.seen.insert("Corral serves");
+            }
+            (None, Some(_)) => {
+                self.acknowledged += 1;
+                self.zookeeper.writes += 1;
+            }
+            (None, None) => {}
+        }
+        Ok(())
+    }
+
+    fn cause_accident(&mut self) {
+        let (now, server) = (self.now, self.rng.u64(1..=self.zookeeper.voters()));
+        let (id, until) = (self.rng.u64(1..=self.members.len() as u64), now + STEP * self.rng.u32(1..300));
+        let member = self.members.get_mut(&id).unwrap();
+        match self.rng.u8(..13) {
+            0 => member.crash(),
+            1 => member.stalls_until = until,
+            2 => member.stall_link(until),
+            3 => member.cut_link(now),
+            4 => member.handle(&Request::Switch { ignores_digest: false }, now, &self.zookeeper),
+            5 => member.handle(&Request::Cancel, now, &self.zookeeper),
+            6 => self.zookeeper.stop(server, now),
+            7..=9 if self.zookeeper.last_leader_runs() => self.zookeeper.start(server, now),
+            10 => self.goes_back = self.corral.is_some(),
+            11 if self.goes_back => self.cancel_the_way_back(),
+            12 if self.zookeeper.awaits_start => {
+                self.seen.insert("ZooKeeper is started by hand");
+                (1..=self.zookeeper.voters()).for_each(|id| self.zookeeper.start(id, now));
+            }
+            _ => {}
+        }
+    }
+
+    fn survey(&self) -> Survey {
+        Survey { reports: self.members.iter().map(|(id, member)| (*id, member.report.clone())).collect() }
+    }
+
+    fn cancel_the_way_back(&mut self) {
+        let request = if self.survey().can_resume() { Request::Resume } else { Request::Cancel };
+        for member in self.members.values_mut().filter(|member| member.data.is_some()) {
+            member.handle(&request, self.now, &self.zookeeper);
+        }
+    }
+
+    /// Takes one step of the plan. With `is_flaky`, members may not answer, and the command may be
+    /// interrupted between two hosts.
+    fn operate(&mut self, is_flaky: bool) {
+        let now = self.now;
+        let mut reaches = |_: &u64| !is_flaky || self.rng.u8(..8) != 0;
+        let reachable = self.members.iter().filter(|(id, _)| reaches(id));
+        let survey = Survey { reports: reachable.map(|(id, member)| (*id, member.report.clone())).collect() };
+        let step = if self.goes_back { plan::back(&survey) } else { plan::switch(&survey) };
+        let servers: Vec<u64> = (1..=self.zookeeper.voters()).filter(&mut reaches).collect();
+        let (request, members) = match step {
+            Step::Ask(request, members) => (request, members),
+            Step::Arm => (Request::Switch { ignores_digest: false }, self.members.keys().copied().collect()),
+            Step::HandOver(_, export) => {
+                if self.zookeeper.installed != export.cluster && !self.zookeeper.serves() {
+                    self.zookeeper.install(&export);
+                    self.seen.insert("handed over");
+                }
+                if self.zookeeper.installed != export.cluster || !reaches(&0) {
+                    return;
+                }
+                let holders = survey.reports.values().filter(|report| report.has_data);
+                (Request::Discard(Some(export)), holders.map(|report| report.member).collect())
+            }
+            Step::StopFollowers(leader) => {
+                return servers
+                    .into_iter()
+                    .filter(|id| *id != leader)
+                    .for_each(|id| self.zookeeper.stop(id, now));
+            }
+            Step::StopLeader(leader) => return self.zookeeper.stop(leader, now),
+            Step::StartZooKeeper => {
+                self.seen.insert("ZooKeeper is started again");
+                return servers.into_iter().for_each(|id| self.zookeeper.start(id, now));
+            }
+            Step::Done if self.zookeeper.serves() => return self.goes_back = false,
+            Step::Wait | Step::Done => return,
+        };
+        if request == Request::Discard(None) {
+            self.seen.insert("an earlier attempt is discarded");
+        }
+        for id in members.into_iter().filter(reaches) {
+            self.members.get_mut(&id).unwrap().handle(&request, now, &self.zookeeper);
+        }
+    }
+
+    fn run(&mut self) -> Result<(), String> {
+        for _ in 0..3_000 {
+            self.advance()?;
+            if self.once_in(25) {
+                self.cause_accident();
+            }
+            if self.once_in(10) {
+                self.operate(true);
+            }
+            if self.once_in(100) {
+                // As after a reboot, which may start `corral serve` without the key.
+                let (id, follows) = (self.rng.u64(1..=self.members.len() as u64), !self.once_in(4));
+                self.members.get_mut(&id).unwrap().start(follows);
+            }
+        }
+        // When all members run and the accidents end, the command leads to an ensemble that serves.
+        for member in self.members.values_mut() {
+            member.crash();
+            member.start(true);
+        }
+        for step in 0..1_000 {
+            self.advance()?;
+            if step > 300 && (self.corral.is_some() || self.zookeeper.serves()) {
+                return Ok(());
+            }
+            self.goes_back = self.survey().is_going_back();
+            self.operate(false);
+        }
+        Err(format!("nobody serves: {:#?}", self.members.values().map(|it| &it.report).collect::<Vec<_>>()))
+    }
+}
+
+#[test]
+fn at_most_one_ensemble_accepts_writes_and_no_acknowledged_write_is_lost() {
+    let seeds = std::env::var("CORRAL_SEEDS").map_or(200, |seeds| seeds.parse::<u64>().unwrap().max(200));
+    let mut seen = BTreeSet::new();
+    for seed in 0..seeds {
+        let mut world = World::new(seed);
+        world.run().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        seen.append(&mut world.seen);
+    }
+    let expected = [
+        "Corral serves",
+        "ZooKeeper is started again",
+        "ZooKeeper is started by hand",
+        "adopted",
+        "an earlier attempt is discarded",
+        "handed over",
+        "joined",
+        "proved",
+        "refused",
+    ];
+    assert_eq!(Vec::from_iter(seen), expected);
+}

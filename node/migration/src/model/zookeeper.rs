@@ -1,0 +1,97 @@
+//! Models a ZooKeeper ensemble by its running servers, its leader and its state.
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+
+use crate::follow::proof::BLIND_TIME_MAX;
+use crate::record::Export;
+
+/// Longest time in which a leader without a majority steps down.
+const TICK_STEPS: u32 = 100;
+
+/// Shortest time from the start of a server to its first vote. The proof assumes that a server does
+/// not start, help to commit and end between two looks at it.
+const START_TIME: Duration = BLIND_TIME_MAX.saturating_add(Duration::from_millis(50));
+
+pub(super) struct ZooKeeper {
+    /// For each server: whether it runs, and since when that is so.
+    pub(super) servers: BTreeMap<u64, (bool, Instant)>,
+    pub(super) leader: Option<u64>,
+    pub(super) epoch: u64,
+    pub(super) writes: u64,
+    /// The ensemble whose export it has last received.
+    pub(super) installed: Option<u64>,
+    /// Whether it has not had a leader since then.
+    pub(super) awaits_start: bool,
+    /// The last leader, until its process ends.
+    last_leader: Option<u64>,
+    now: Instant,
+}
+
+impl ZooKeeper {
+    pub(super) fn new(voters: u64, now: Instant) -> Self {
+        let servers = (1..=voters).map(|id| (id, (true, now))).collect();
+        Self {
+            servers,
+            leader: None,
+            epoch: 0,
+            writes: 0,
+            installed: None,
+            awaits_start: false,
+            last_leader: None,
+            now,
+        }
+    }
+
+    pub(super) fn voters(&self) -> u64 {
+        self.servers.len() as u64
+    }
+
+    fn voting(&self) -> Vec<u64> {
+        let votes = |(runs, since): &(bool, Instant)| *runs && self.now >= *since + START_TIME;
+        self.servers.iter().filter(|(_, server)| votes(server)).map(|(id, _)| *id).collect()
+    }
+
+    fn has_majority(&self) -> bool {
+        2 * self.voting().len() > self.servers.len()
+    }
+
+    pub(super) fn serves(&self) -> bool {
+        self.leader.is_some() && self.has_majority()
+    }
+
+    pub(super) fn last_leader_runs(&self) -> bool {
+        self.last_leader.is_some()
+    }
+
+    pub(super) fn advance(&mut self, now: Instant, rng: &mut Rng) {
+        self.now = now;
+        if self.leader.is_none() && self.has_majority() {
+            (self.leader, self.epoch) = (rng.choice(self.voting()), self.epoch + 1);
+            (self.last_leader, self.awaits_start) = (self.leader, false);
+        } else if !self.has_majority() && rng.u32(..TICK_STEPS) == 0 {
+            self.leader = None;
+        }
+    }
+
+    pub(super) fn start(&mut self, id: u64, now: Instant) {
+        if !self.servers[&id].0 {
+            self.servers.insert(id, (true, now));
+        }
+    }
+
+    pub(super) fn stop(&mut self, id: u64, now: Instant) {
+        if self.servers[&id].0 {
+            self.servers.insert(id, (false, now));
+        }
+        self.leader.take_if(|leader| *leader == id);
+        self.last_leader.take_if(|leader| *leader == id);
+    }
+
+    /// Replaces the state, as the way back does.
+    pub(super) fn install(&mut self, export: &Export) {
+        (self.writes, self.epoch) = (export.zxid, self.epoch + 16);
+        (self.installed, self.awaits_start) = (export.cluster, true);
+    }
+}

@@ -1,0 +1,177 @@
+//! Defines what the operator can ask of a migrating member, and what the member answers.
+use std::collections::BTreeSet;
+use std::fmt;
+
+use node_config::{Config, version};
+use proto::{ClusterId, Zxid};
+use serde::{Deserialize, Serialize};
+
+use super::record::{Export, MigrationRecord, Origin};
+use super::review::{Finding, feature_level};
+
+/// A request to the process of a member. Each may be repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// Review the tree and the settings.
+    Check {
+        /// Whether to accept a tree that differs from the leader's digest.
+        ignores_digest: bool,
+    },
+    /// Review them, and take over when ZooKeeper stops.
+    Switch {
+        /// Whether to switch even if the tree differs from the leader's digest.
+        ignores_digest: bool,
+    },
+    /// Withdraw `Switch`, or serve again after `Retire`.
+    Cancel,
+    /// Join the takeover of another member.
+    Join,
+    /// Stop serving, and export the state.
+    Retire,
+    /// After `Retire`: promise to refuse `Cancel`.
+    Release,
+    /// Serve again in spite of `Release`, because no majority has promised that.
+    Resume,
+    /// Move log and state aside. Names the export that ZooKeeper has received, if any.
+    Discard(Option<Export>),
+}
+
+/// What the process of a member does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Phase {
+    /// There is no process.
+    #[default]
+    Stopped,
+    /// It has no data and does not follow: it only joins.
+    Waiting,
+    /// It looks for ZooKeeper's leader.
+    Searching,
+    Copying,
+    Following,
+    /// It is armed.
+    Ready,
+    /// ZooKeeper has lost its majority, and the member has the last commit.
+    Drained,
+    /// The leader has closed the connection, and the proof is still open.
+    Deciding,
+    /// It has data, and does not serve yet.
+    Starting,
+    Serving,
+    /// It has stopped serving, and writes its export.
+    Exporting,
+    Retired,
+}
+
+/// The state of a migrating member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    pub(super) member: u64,
+    /// The voters in the member's configuration.
+    pub(super) voters: BTreeSet<u64>,
+    /// Its version and the feature level with which it would begin.
+    pub(super) build: String,
+    pub(super) phase: Phase,
+    /// The facts of this phase, in words.
+    pub(super) details: String,
+    /// The last zxid of the member's copy.
+    pub(super) zxid: Option<u64>,
+    /// ZooKeeper's leader, while the member follows it or is armed.
+    pub(super) leader: Option<u64>,
+    /// The address of an old server that accepts writes. It is asked while the member follows none.
+    pub(super) zookeeper_serves_at: Option<String>,
+    /// The epoch of that server. Only a retired member reports it.
+    pub(super) zookeeper_epoch: Option<u64>,
+    /// The old voters that do not serve. Only the agent asks for them, while the member follows.
+    pub(super) old_voters_down: BTreeSet<u64>,
+    /// The upper 32 bits of the member's zxids, while it serves.
+    pub(super) epoch: Option<u64>,
+    /// Why the last attempt or the process has failed, until the next attempt.
+    pub(super) refusal: Option<String>,
+    /// The results of the last `Check` or `Switch`.
+    pub(super) findings: Vec<Finding>,
+    /// Exists in the phase `Retired`, unless the export has failed.
+    pub(super) export: Option<Export>,
+    /// Whether the member has log or state.
+    pub(super) has_data: bool,
+    /// Whether it has log or state but no migration, as after the end of one. Then nothing else is
+    /// known about it.
+    pub(super) is_ordinary: bool,
+    pub(super) record: MigrationRecord,
+}
+
+impl Report {
+    pub(super) fn new(config: &Config, phase: Phase) -> Self {
+        Self {
+            member: config.member.get(),
+            voters: config.consensus.members.keys().map(|id| id.get()).collect(),
+            build: format!("Corral {}, feature level {}", version::corral(), feature_level(config).number()),
+            phase,
+            ..Self::default()
+        }
+    }
+
+    /// Why the operator must act although the member may serve.
+    pub fn alarm(&self) -> Option<String> {
+        let address = self.zookeeper_serves_at.as_ref().filter(|_| self.has_data)?;
+        Some(format!("ZooKeeper serves again at {address}, beside the data of this member"))
+    }
+
+    /// Whether the member neither runs nor has data.
+    pub fn is_absent(&self) -> bool {
+        self.phase == Phase::Stopped && !self.has_data
+    }
+
+    pub(super) fn runs(&self) -> bool {
+        self.phase != Phase::Stopped
+    }
+
+    /// Whether the member is connected to ZooKeeper's leader, and has not seen it lose its
+    /// majority.
+    pub(super) fn follows(&self) -> bool {
+        matches!(self.phase, Phase::Copying | Phase::Following | Phase::Ready)
+    }
+
+    /// The ensemble of the member's data; `None` after an import.
+    pub(super) fn cluster(&self) -> Option<ClusterId> {
+        ClusterId::new(self.record.origin.as_ref()?.cluster)
+    }
+
+    /// The first line: one word for the phase, and its facts.
+    pub(super) fn summary(&self) -> String {
+        let (word, state) = match self.phase {
+            _ if self.is_ordinary => return "ordinary    it has data, and no migration".to_owned(),
+            Phase::Stopped => ("stopped", "it does not run"),
+            Phase::Waiting => ("waiting", ""),
+            Phase::Searching => ("searching", ""),
+            Phase::Copying => ("copying", ""),
+            Phase::Following => ("following", ""),
+            Phase::Ready => ("ready", ""),
+            Phase::Drained | Phase::Deciding => ("deciding", ""),
+            Phase::Starting => ("", "it does not serve yet"),
+            Phase::Serving => ("", "it serves"),
+            Phase::Exporting | Phase::Retired => ("retired", ""),
+        };
+        if !self.has_data || self.record.is_retired {
+            return format!("{word:<12}{}", self.details).trim_end().to_owned();
+        }
+        match &self.record.origin {
+            Some(Origin { zxid: Some(zxid), at, .. }) => {
+                format!("taken over  zxid {} at {at}, {state}", Zxid::new(*zxid))
+            }
+            Some(Origin { at, .. }) => format!("joined      at {at}, {state}"),
+            None => format!("taken over  earlier or by an import, {state}"),
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.summary())?;
+        if self.phase == Phase::Ready {
+            let mut warnings = self.findings.iter().filter(|finding| finding.is_warning());
+            warnings.try_for_each(|finding| write!(f, "\nwarning     {}", finding.text))?;
+        }
+        self.refusal.iter().try_for_each(|reason| write!(f, "\nno switch   {reason}"))
+    }
+}

@@ -1,0 +1,244 @@
+//! Finds what would differ for clients after a member has taken over ZooKeeper's state.
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use machine::FeatureLevel;
+use node_config::{Config, RolloutStage, ZooKeeperConfig};
+use node_core::auth::TicketChecker;
+use serde::{Deserialize, Serialize};
+use zookeeper_data::convert::Requirements;
+use zookeeper_data::{Mirror, Verification};
+
+use super::sasl_review::review_sasl;
+
+/// One result of a review.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Finding {
+    pub(super) kind: FindingKind,
+    pub(super) text: String,
+}
+
+/// What a finding means for the switch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum FindingKind {
+    /// Something that the operator may want to compare with what was expected.
+    Fact,
+    /// A difference that most applications do not notice.
+    Note,
+    /// The member takes over no address of ZooKeeper.
+    NewAddress,
+    /// Something to change before the switch.
+    Change,
+}
+
+impl FindingKind {
+    pub(super) fn with(self, text: impl Into<String>) -> Finding {
+        Finding { kind: self, text: text.into() }
+    }
+}
+
+impl Finding {
+    pub(super) fn is_warning(&self) -> bool {
+        self.kind != FindingKind::Fact
+    }
+}
+
+/// Reviews the tree and the sessions.
+///
+/// # Errors
+/// The state cannot be converted.
+pub(super) fn review_state(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config) -> Result<Vec<Finding>> {
+    let notes = mirror.review(requirements(old, new))?.into_iter().map(|text| FindingKind::Note.with(text));
+    let bytes = mirror.state_bytes_min();
+    let memory = new.consensus.state_bytes_max.filter(|max| bytes > *max).map(|max| {
+        FindingKind::Change.with(format!(
+            "the znodes need {} MiB, and writes that add data fail above {} MiB: add memory, or raise \
+             `corral.memoryMaxMiB`",
+            bytes.div_ceil(1 << 20),
+            max >> 20
+        ))
+    });
+    let logins = [
+        (
+            "sasl",
+            new.auth.sasl.is_some(),
+            "no client can log in by SASL: give Corral the JAAS file of ZooKeeper",
+        ),
+        (
+            "x509",
+            new.tls.is_some(),
+            "no client can show a certificate: set `secureClientPort` and its stores",
+        ),
+    ];
+    let missing =
+        logins.into_iter().filter(|(scheme, is_offered, _)| !is_offered && mirror.uses_scheme(scheme));
+    let logins = missing
+        .map(|(scheme, _, text)| FindingKind::Change.with(format!("ACLs name `{scheme}`, but {text}")));
+    let kerberos = new.auth.sasl.as_ref().and_then(|sasl| TicketChecker::find_service(sasl).err());
+    let kerberos = kerberos
+        .map(|error| FindingKind::Change.with(format!("no client can log in by Kerberos: {error:#}")));
+    Ok(notes.chain(memory).chain(logins).chain(kerberos).collect())
+}
+
+/// Compares the settings of a server of ZooKeeper with those of a member.
+pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> Vec<Finding> {
+    let old = |key: &str| settings.get(key).copied();
+    let number = |key| old(key)?.parse::<u128>().ok();
+    let is_on = |key| old(key).is_some_and(|value| value.eq_ignore_ascii_case("true") || value == "yes");
+    let set = |key: &str, value: &dyn std::fmt::Display, consequence: &str| {
+        FindingKind::Change.with(format!("set `{key}={value}` as in ZooKeeper: {consequence}"))
+    };
+    let mut findings = Vec::new();
+
+    let tick = number("tickTime").unwrap_or(3_000);
+    for (key, ticks, own) in [
+        ("minSessionTimeout", 2, new.session.timeout_min),
+        ("maxSessionTimeout", 20, new.session.timeout_max),
+    ] {
+        let bound = number(key).unwrap_or(ticks * tick);
+        let differs = bound != own.as_millis();
+        findings
+            .extend(differs.then(|| set(key, &bound, "returning clients may get other session timeouts")));
+    }
+    let (per_address, own) = (number("maxClientCnxns").unwrap_or(60), new.clients.per_address as u128);
+    if own != 0 && (per_address == 0 || per_address > own) {
+        findings.push(set("maxClientCnxns", &per_address, "some clients may be turned away"));
+    }
+    if let Some(bytes) =
+        number("jute.maxbuffer").filter(|bytes| *bytes.min(&(32 << 20)) > new.clients.frame_bytes as u128)
+    {
+        findings.push(set("jute.maxbuffer", &bytes, "large writes will fail"));
+    }
+    let super_digest = "DigestAuthenticationProvider.superDigest";
+    for (key, is_missing, consequence) in [
+        ("skipACL", is_on("skipACL") && !new.auth.skip_acl, "ACLs will be enforced"),
+        (
+            "secureClientPort",
+            number("secureClientPort").is_some() && new.tls.is_none(),
+            "TLS clients need it",
+        ),
+        (
+            "readonlymode.enabled",
+            is_on("readonlymode.enabled") && !new.read_only_mode,
+            "read-only clients need it",
+        ),
+        (
+            "sessionRequireClientSASLAuth",
+            is_on("sessionRequireClientSASLAuth") && new.auth.required_schemes.is_empty(),
+            "clients without a login will be served",
+        ),
+    ] {
+        findings.extend(old(key).filter(|_| is_missing).map(|value| set(key, &value, consequence)));
+    }
+    if old(super_digest).is_some() && new.auth.super_digest.is_none() {
+        findings.push(set(super_digest, &"…", "there will be no super user"));
+    }
+    findings.extend(review_sasl(settings, new));
+
+    let notes = [
+        (is_on("localSessionsEnabled"), "local sessions are in no log, and will end"),
+        (is_on("snapshot.trust.empty"), "`snapshot.trust.empty` is ignored: a missing snapshot is an error"),
+        (
+            new.zookeeper_passwords != RolloutStage::Send,
+            "without `corral.zookeeperPasswords=send`, new sessions cannot return to ZooKeeper",
+        ),
+    ];
+    findings.extend(
+        notes.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| FindingKind::Note.with(text)),
+    );
+    findings
+}
+
+/// The settings of both ensembles that decide whether a state can be taken over.
+fn requirements(old: &ZooKeeperConfig, new: &Config) -> Requirements {
+    Requirements { has_old_ttl_znodes: old.is_on("emulate353TTLNodes"), frame_bytes: new.clients.frame_bytes }
+}
+
+/// The key that lets other servers than a majority of the voters commit, if there is one.
+pub(super) fn special_quorum_key<'a>(
+    entries: impl Iterator<Item = (&'a str, &'a str)>,
+    voters: &BTreeSet<u64>,
+) -> Option<String> {
+    let entries: BTreeMap<_, _> = entries.collect();
+    let second_group = entries.keys().filter(|key| key.starts_with("group.")).nth(1);
+    if let Some(key) = second_group.or(entries.keys().find(|key| **key == "oraclePath")) {
+        return Some((*key).to_owned());
+    }
+    let weight = |key: &str| entries.get(key).map_or("1", |weight| weight.trim());
+    let keys: Vec<String> = voters.iter().map(|id| format!("weight.{id}")).collect();
+    let are_equal = keys.windows(2).all(|pair| weight(&pair[0]) == weight(&pair[1]));
+    keys.iter().find(|key| !are_equal && weight(key) != "1").cloned()
+}
+
+/// Fails if the tree is known to differ from ZooKeeper's.
+pub(super) fn check_digest(mirror: &Mirror, is_ignored: bool) -> Result<()> {
+    match mirror.verification() {
+        Verification::DiffersSince(zxid) if !is_ignored => bail!(
+            "the tree differs from ZooKeeper's digest since {zxid}: data is missing, or its servers \
+             differ from each other. --ignore-digest accepts this"
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// One line about the state.
+pub(super) fn describe(mirror: &Mirror) -> String {
+    let digest = match mirror.verification() {
+        Verification::Unknown => "no digest to compare".to_owned(),
+        Verification::EqualAt(zxid) => format!("digest equal at {zxid}"),
+        Verification::DiffersSince(zxid) => format!("digest DIFFERS since {zxid}"),
+    };
+    let (znodes, sessions) = mirror.counts();
+    format!("zxid {}, {znodes} znodes, {sessions} sessions, {digest}", mirror.last_zxid())
+}
+
+/// The level at which the new ensemble begins.
+pub(super) fn feature_level(new: &Config) -> FeatureLevel {
+    FeatureLevel::from_number(new.consensus.feature_levels.allowed).unwrap_or(FeatureLevel::NEWEST)
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::{LocalHost, load};
+
+    use super::*;
+
+    #[test]
+    fn only_settings_that_clients_would_notice_are_to_be_changed() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("zoo.cfg");
+        let lines = "clientPort=2181\ntickTime=2000\ncorral.zookeeperPasswords=send";
+        std::fs::write(&file, format!("dataDir={}\n{lines}", folder.path().display())).unwrap();
+        let new = load(&file, &LocalHost).unwrap().config;
+        for (lines, expected) in [
+            ("", ""),
+            ("minSessionTimeout=-1 maxSessionTimeout=40000 maxClientCnxns=10 jute.maxbuffer=1000", ""),
+            ("tickTime=1000 minSessionTimeout=4000 maxSessionTimeout=40000", ""),
+            ("tickTime=3000", "minSessionTimeout=6000 maxSessionTimeout=60000"),
+            ("maxClientCnxns=0 jute.maxbuffer=4000000", "maxClientCnxns=0 jute.maxbuffer=4000000"),
+            ("skipACL=yes secureClientPort=2281", "skipACL=yes secureClientPort=2281"),
+        ] {
+            let lines = ["tickTime=2000"].into_iter().chain(lines.split(' '));
+            let old: BTreeMap<_, _> = lines.filter_map(|line| line.split_once('=')).collect();
+            let findings = review_settings(&old, &new);
+            let settings: Vec<_> =
+                findings.iter().filter_map(|finding| finding.text.split('`').nth(1)).collect();
+            assert_eq!(settings.join(" "), expected, "{old:?}");
+        }
+    }
+
+    #[test]
+    fn only_one_group_of_equal_weights_is_a_majority() {
+        for (lines, expected) in [
+            ("tickTime=2000", None),
+            ("group.1=1:2:3 weight.1=1", None),
+            ("group.1=1:2:3 weight.1=2 weight.2=2 weight.3=2 weight.4=0", None),
+            ("group.1=1:2:3 weight.1=3", Some("weight.1")),
+            ("group.1=1:2 group.2=3", Some("group.2")),
+            ("oraclePath=/oracle", Some("oraclePath")),
+        ] {
+            let entries = lines.split(' ').filter_map(|line| line.split_once('='));
+            assert_eq!(special_quorum_key(entries, &[1, 2, 3].into()).as_deref(), expected, "{lines}");
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Finds what would keep SASL clients from logging in after a switch, or would change their names.
+use std::collections::BTreeMap;
+
+use node_config::{AuthToLocal, ClientLogin, Config, KerberosConfig, LocalHost, SaslConfig, ZooKeeperConfig};
+
+use super::review::Finding;
+use super::review::FindingKind::{Change, Note};
+
+type Settings<'a> = BTreeMap<&'a str, &'a str>;
+
+/// Compares the settings of a server of ZooKeeper with those of a member.
+pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
+    let section = old.get("sasl.serverconfig").unwrap_or(&"Server");
+    let file = old.get("java.security.auth.login.config");
+    let login = file.and_then(|file| ZooKeeperConfig::client_login(file, section, &LocalHost));
+    let has_provider =
+        old.iter().any(|(key, class)| key.starts_with("authProvider.") && class.contains("SASL"));
+    let mut findings = match &new.auth.sasl {
+        _ if login.is_none() && !has_provider => Vec::new(),
+        None => vec![Change.with("give Corral the JAAS file of ZooKeeper: clients cannot log in by SASL")],
+        Some(sasl) => login
+            .and_then(|login| review_login(&login, sasl))
+            .into_iter()
+            .chain(review_names(old, sasl))
+            .collect(),
+    };
+    let is_unprotected = new.peer_security.tls.is_none() && new.peer_security.secrets.is_empty();
+    if is_on(old, "quorum.auth.enableSasl") && is_unprotected {
+        findings.push(Note.with(
+            "SASL between the servers ends with the switch: protect the members by `sslQuorum` or \
+             `corral.peerSecretFile`",
+        ));
+    }
+    findings
+}
+
+fn is_on(settings: &Settings, key: &str) -> bool {
+    settings.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
+    match (old, &new.kerberos) {
+        (ClientLogin::Unreadable, _) => {
+            Some(Note.with(
+                "ZooKeeper's JAAS file cannot be read here: compare its users or its principal yourself",
+            ))
+        }
+        (ClientLogin::Passwords, _) => new.users.is_empty().then(|| {
+            Change
+                .with("add the `user_…` of ZooKeeper's JAAS file to Corral's: clients log in with passwords")
+        }),
+        (ClientLogin::Kerberos(_), None) => {
+            Some(Change.with(
+                "add a `Krb5LoginModule` with a keytab to Corral's JAAS file: clients log in by Kerberos",
+            ))
+        }
+        (ClientLogin::Kerberos(old), Some(KerberosConfig { principal, .. })) => {
+            let service = |principal: &str| principal.split(['/', '@']).next().unwrap_or_default().to_owned();
+            let name = |principal: &str| principal.split('@').next().unwrap_or_default().to_owned();
+            if service(old) != service(principal) && !service(old).contains("${") {
+                let text = format!(
+                    "give Corral a principal `{}/HOST`: clients ask for no ticket of {principal}",
+                    service(old)
+                );
+                return Some(Change.with(text));
+            }
+            (name(old) != name(principal) && !old.contains("${")).then(|| {
+                Note.with(format!(
+                    "the principal changes from {old} to {principal}: clients must reach this member by the host in \
+                     it, and must not have the old one in `zookeeper.server.principal`"
+                ))
+            })
+        }
+    }
+}
+
+/// Compares the keys that decide the name and the permissions of a user.
+fn review_names(old: &Settings, new: &SaslConfig) -> Vec<Finding> {
+    const RULES: &str = "security.auth_to_local";
+    const HOST: &str = "kerberos.removeHostFromPrincipal";
+    const REALM: &str = "kerberos.removeRealmFromPrincipal";
+    let rules = old.get(RULES).map_or(Ok(AuthToLocal::default()), |rules| rules.parse());
+    let lacks_realm =
+        new.kerberos.as_ref().is_some_and(|it| it.krb5_conf.is_none() && it.default_realm.is_none());
+    let lacks_realm = lacks_realm && std::env::var_os("KRB5_CONFIG").is_none();
+    let lacks = |key| lacks_realm && old.get(key).is_some_and(|value| *value != "/etc/krb5.conf");
+    let differences = [
+        (HOST, is_on(old, HOST) != new.strip_host),
+        (REALM, is_on(old, REALM) != new.strip_realm),
+        (RULES, rules.as_ref() != Ok(&new.auth_to_local)),
+        ("java.security.krb5.conf", lacks("java.security.krb5.conf")),
+        ("java.security.krb5.realm", lacks("java.security.krb5.realm")),
+    ];
+    let names = differences.into_iter().filter(|(_, differs)| *differs).map(|(key, _)| match old.get(key) {
+        Some(value) => {
+            Change.with(format!("set `{key}={value}` as in ZooKeeper: users may get other names in ACLs"))
+        }
+        None => Change.with(format!(
+            "remove `{key}`: users may get other names in ACLs. If ZooKeeper has it in a flag, add it to the file \
+             of `corral.migrateFrom`"
+        )),
+    });
+    let is_super_key = |key: &str| key == "superUser" || key.starts_with("superUser.");
+    let lost = old.iter().filter(|(key, user)| is_super_key(key) && !new.super_users.contains(**user));
+    let lost = lost.map(|(key, user)| {
+        Change.with(format!("set `{key}={user}` as in ZooKeeper: ACLs will bind this user"))
+    });
+    names.chain(lost).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::load;
+
+    use super::*;
+
+    const KERBEROS: &str = "Server { Krb5LoginModule required useKeyTab=true principal=\"zk/a@R\"; };";
+    const PASSWORDS: &str = "Server { Module required user_a=b; };";
+
+    /// Reviews two servers, each with a JAAS file, if that is not empty, and further lines.
+    fn review((old_jaas, old_lines): (&str, &str), (new_jaas, new_lines): (&str, &str)) -> String {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| {
+            std::fs::write(folder.path().join(name), text).unwrap();
+            folder.path().join(name)
+        };
+        let lines = |name, jaas: &str, lines: &str| match jaas {
+            "" => lines.to_owned(),
+            _ => format!("java.security.auth.login.config={}\n{lines}", write(name, jaas).display()),
+        };
+        let new = format!(
+            "dataDir={}\nclientPort=2181\n{}",
+            folder.path().display(),
+            lines("new", new_jaas, new_lines)
+        );
+        let new = load(&write("zoo.cfg", &new), &LocalHost).unwrap().config;
+        let old = lines("old", old_jaas, old_lines);
+        let findings = review_sasl(&old.lines().filter_map(|line| line.split_once('=')).collect(), &new);
+        findings.iter().map(|finding| format!("{:?}: {}", finding.kind, finding.text)).collect()
+    }
+
+    #[test]
+    fn differences_that_sasl_clients_would_notice_are_found() {
+        let names =
+            "kerberos.removeRealmFromPrincipal=true\nsecurity.auth_to_local=RULE:[1:$1] DEFAULT\nsuperUser=a";
+        let (other_service, other_host) = (KERBEROS.replace("zk/", "zoo/"), KERBEROS.replace("/a@", "/b@"));
+        for (old, new, expected) in [
+            (("", "authProvider.1=a.X509AuthenticationProvider"), ("", ""), ""),
+            (("QuorumLearner { Module required; };", ""), ("", ""), ""),
+            ((KERBEROS, names), (KERBEROS, names), ""),
+            ((PASSWORDS, "security.auth_to_local=DEFAULT"), (PASSWORDS, ""), ""),
+            ((KERBEROS, "java.security.krb5.conf=/etc/krb5.conf"), (KERBEROS, ""), ""),
+            (
+                ("", "authProvider.sasl=a.SASLAuthenticationProvider"),
+                ("", ""),
+                "Change: give Corral the JAAS file",
+            ),
+            ((PASSWORDS, ""), ("", ""), "Change: give Corral the JAAS file"),
+            ((PASSWORDS, ""), (KERBEROS, ""), "Change: add the `user_…`"),
+            ((KERBEROS, ""), (PASSWORDS, ""), "Change: add a `Krb5LoginModule`"),
+            ((KERBEROS, ""), (&other_service, ""), "Change: give Corral a principal `zk/HOST`"),
+            ((KERBEROS, ""), (&other_host, ""), "Note: the principal changes from zk/a@R to zk/b@R"),
+            (
+                (KERBEROS, "kerberos.removeHostFromPrincipal=true"),
+                (KERBEROS, ""),
+                "Change: set `kerberos.removeHost",
+            ),
+            (
+                (KERBEROS, ""),
+                (KERBEROS, "kerberos.removeHostFromPrincipal=true"),
+                "Change: remove `kerberos.removeHost",
+            ),
+            (
+                (KERBEROS, "security.auth_to_local=RULE:[1:$1]"),
+                (KERBEROS, ""),
+                "Change: set `security.auth_to_local",
+            ),
+            (
+                (KERBEROS, "java.security.krb5.conf=/a"),
+                (KERBEROS, ""),
+                "Change: set `java.security.krb5.conf=/a`",
+            ),
+            ((KERBEROS, "superUser.2=a"), (KERBEROS, ""), "Change: set `superUser.2=a`"),
+            (("", "quorum.auth.enableSasl=true"), ("", ""), "Note: SASL between the servers ends"),
+        ] {
+            let found = review(old, new);
+            assert!(
+                found.starts_with(expected) && found.is_empty() == expected.is_empty(),
+                "{old:?} {new:?}: {found}"
+            );
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Decides at each start of a member whether it serves, follows ZooKeeper, or waits.
+use std::path::{self, Path};
+
+use anyhow::{Result, ensure};
+use machine::Machine;
+use node_config::{Config, LocalHost, ZooKeeperConfig};
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::control::Control;
+use super::follow::{self, OldEnsemble};
+use super::record::MigrationRecord;
+use super::report::{Phase, Report};
+use super::{Print, Supervision, export, retirement};
+
+/// The ensemble that a member without data follows.
+#[derive(Clone, Copy, Debug)]
+pub struct Source<'a> {
+    /// The configuration of one of its servers.
+    pub zoo_cfg: &'a Path,
+    /// Whether to switch even if the tree differs from the leader's digest.
+    pub ignores_digest: bool,
+}
+
+/// What the process of a member does next.
+pub enum Prepared {
+    /// It starts the member.
+    Serve {
+        /// Exists after a migration.
+        supervision: Option<Box<Supervision>>,
+        /// The state, if the member has just taken over.
+        in_memory: Option<Box<Machine>>,
+    },
+    /// It starts anew with the same command line.
+    Restart,
+    /// It ends, because it has received SIGTERM.
+    Stop,
+}
+
+/// The parts of a member's process that all its phases use.
+pub(super) struct Process<'a> {
+    pub(super) config: &'a Config,
+    pub(super) control: &'a Control,
+    pub(super) record: MigrationRecord,
+    pub(super) runtime: &'a Runtime,
+    pub(super) print: Print,
+    pub(super) is_stopped: &'a dyn Fn() -> bool,
+}
+
+impl Process<'_> {
+    /// Changes the record. The change is durable on return.
+    pub(super) fn update(&mut self, change: impl FnOnce(&mut MigrationRecord)) -> Result<()> {
+        let before = self.record.clone();
+        change(&mut self.record);
+        if self.record == before { Ok(()) } else { self.control.save(&self.record) }
+    }
+}
+
+/// Returns at once for a member that can serve. One without data follows `source`. If it has
+/// followed before, it never founds an ensemble: ZooKeeper's clients would find an empty tree
+/// there.
+///
+/// # Errors
+/// A configuration that cannot be followed, data from before the migration, and faults of the disk.
+pub fn prepare(
+    config: &Config,
+    source: Option<Source<'_>>,
+    runtime: &Runtime,
+    print: Print,
+) -> Result<Prepared> {
+    let (from, ignores_digest) = (source.map(|it| it.zoo_cfg), source.is_some_and(|it| it.ignores_digest));
+    let control = Control::of(config);
+    let has_foreign_data = control.data.exist() && !control.has_begun();
+    if from.is_none() && (has_foreign_data || !control.folder.exists()) {
+        return Ok(Prepared::Serve { supervision: None, in_memory: None });
+    }
+    ensure!(
+        !has_foreign_data,
+        "member {} has data in {} and {} that is not from this migration. To follow ZooKeeper, move both \
+         folders away. To serve that data, remove `corral.migrateFrom` and run `corral serve`",
+        config.member,
+        control.data.log.display(),
+        control.data.state.display()
+    );
+    let mut record = control.record()?;
+    let will_follow = !control.data.exist() || record.discards_data;
+    let load = |from| OldEnsemble::new(ZooKeeperConfig::load(from, &LocalHost)?, config.member);
+    // Before the folder exists, so that a file that cannot be followed leaves no trace.
+    let old = from.filter(|_| will_follow).map(load).transpose()?;
+    let lock = control.lock()?;
+    let serve = |in_memory: Option<Machine>| {
+        let (control, report) = (Control::of(config), Report::new(config, Phase::Starting));
+        let supervision =
+            Supervision { record: control.record()?, control, report, _lock: lock.try_clone()? };
+        Ok(Prepared::Serve { supervision: Some(Box::new(supervision)), in_memory: in_memory.map(Box::new) })
+    };
+    if !will_follow && !record.is_retired {
+        return serve(None);
+    }
+    if record.discards_data {
+        for folder in control.data.vacate()? {
+            print(&format!("discarded   {} is no longer used", folder.display()));
+        }
+    }
+    if will_follow {
+        (record.discards_data, record.is_retired, record.origin) = (false, false, None);
+        record.from = from.map(path::absolute).transpose()?.unwrap_or(record.from);
+        control.save(&record)?;
+        export::delete_own(&control)?;
+    }
+
+    // The first process of a container ignores signals that it does not handle.
+    let mut terminate = runtime.block_on(async { signal(SignalKind::terminate()) })?;
+    let stopped = runtime.spawn(async move { terminate.recv().await });
+    let is_stopped = &|| stopped.is_finished();
+    let process = Process { config, control: &control, record, runtime, print, is_stopped };
+    let result = if will_follow {
+        follow::run(process, old, ignores_digest)
+    } else {
+        retirement::run(process).map(|()| None)
+    };
+    if let Err(error) = &result {
+        control.publish(&Report { refusal: Some(format!("{error:#}")), ..Report::default() });
+    }
+    match result? {
+        _ if is_stopped() => Ok(Prepared::Stop),
+        None => Ok(Prepared::Restart),
+        state => serve(state),
+    }
+}

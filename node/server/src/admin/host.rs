@@ -1,0 +1,157 @@
+//! Collects data about the process and its host.
+use std::path::Path;
+
+use node_config::Config;
+use rustix::process::{Resource, getrlimit, getuid};
+use rustix::system::{sysinfo, uname};
+
+/// Depth to which directory sizes are summed. The data directories are flat.
+const DIRECTORY_DEPTH_MAX: usize = 4;
+
+/// Data about the process and its host at the time of an operator's request. Unknown values are
+/// zero or empty, because a request of an operator must not fail for them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct HostStats {
+    /// Bytes of the state on disk.
+    pub(crate) data_bytes: u64,
+    /// Bytes of the log on disk.
+    pub(crate) log_bytes: u64,
+    /// Files and sockets that the process holds open.
+    pub(crate) open_files: u64,
+    /// Limit of open files and sockets.
+    pub(crate) max_files: u64,
+    /// Host name.
+    pub(crate) host_name: String,
+    /// Name of the operating system.
+    pub(crate) os_name: String,
+    /// Processor architecture, by its Java name.
+    pub(crate) os_arch: String,
+    /// Kernel release.
+    pub(crate) os_version: String,
+    /// User name of the process, or the user id if there is no name.
+    pub(crate) user: String,
+    /// Home directory of that user.
+    pub(crate) home: String,
+    /// Working directory of the process.
+    pub(crate) working_directory: String,
+    /// CPU time of the process in seconds.
+    pub(crate) cpu_seconds: f64,
+    /// Resident memory of the process in bytes.
+    pub(crate) memory_bytes: u64,
+    /// Free memory of the host in bytes.
+    pub(crate) memory_free_bytes: u64,
+    /// Total memory of the host in bytes.
+    pub(crate) memory_max_bytes: u64,
+}
+
+impl HostStats {
+    /// Collects the data. Reads a few small files and lists the data directories, which takes some
+    /// tens of microseconds.
+    pub(crate) fn collect(config: &Config) -> Self {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let system = uname();
+        let memory = sysinfo();
+        let unit = u64::from(memory.mem_unit);
+        Self {
+            data_bytes: directory_bytes(&config.consensus.data_dir, DIRECTORY_DEPTH_MAX),
+            log_bytes: directory_bytes(&config.consensus.log_dir, DIRECTORY_DEPTH_MAX),
+            open_files: std::fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64),
+            max_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
+            host_name: system.nodename().to_string_lossy().into_owned(),
+            os_name: system.sysname().to_string_lossy().into_owned(),
+            os_arch: java_arch(&system.machine().to_string_lossy()).to_owned(),
+            os_version: system.release().to_string_lossy().into_owned(),
+            user: variable("USER").unwrap_or_else(|| {
+                let (id, accounts) = (getuid().as_raw(), std::fs::read_to_string("/etc/passwd"));
+                user_name(id, &accounts.unwrap_or_default()).unwrap_or_else(|| id.to_string())
+            }),
+            home: variable("HOME").unwrap_or_default(),
+            working_directory: std::env::current_dir()
+                .map(|path| path.display().to_string())
+                .unwrap_or_default(),
+            cpu_seconds: cpu_seconds(&std::fs::read_to_string("/proc/self/stat").unwrap_or_default()),
+            memory_bytes: resident_bytes(&std::fs::read_to_string("/proc/self/status").unwrap_or_default()),
+            memory_free_bytes: memory.freeram.saturating_mul(unit),
+            memory_max_bytes: memory.totalram.saturating_mul(unit),
+        }
+    }
+}
+
+fn directory_bytes(folder: &Path, depth: usize) -> u64 {
+    let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
+    entries
+        .flatten()
+        .map(|entry| match entry.metadata() {
+            Ok(metadata) if metadata.is_file() => metadata.len(),
+            Ok(metadata) if metadata.is_dir() && depth > 0 => directory_bytes(&entry.path(), depth - 1),
+            _ => 0,
+        })
+        .sum()
+}
+
+/// The name for a user id in `/etc/passwd`, whose lines have the form `name:x:id:…`.
+fn user_name(id: u32, accounts: &str) -> Option<String> {
+    let mut names = accounts.lines().filter_map(|line| {
+        let mut fields = line.split(':');
+        let (name, number) = (fields.next()?, fields.nth(1)?);
+        (number.parse() == Ok(id)).then(|| name.to_owned())
+    });
+    names.next()
+}
+
+fn java_arch(machine: &str) -> &str {
+    if machine == "x86_64" { "amd64" } else { machine }
+}
+
+/// The value of the line `VmRSS:   1234 kB` in `/proc/self/status`.
+fn resident_bytes(status: &str) -> u64 {
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kilobytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok());
+    kilobytes.unwrap_or(0) * 1024
+}
+
+/// The sum of the fields `utime` and `stime` of `/proc/self/stat`, in seconds. The kernel reports
+/// 100 ticks per second.
+fn cpu_seconds(stat: &str) -> f64 {
+    // The process name is in parentheses before these fields, and may contain blanks and
+    // parentheses.
+    let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
+    let ticks = |field: usize| fields.split(' ').nth(field).and_then(|ticks| ticks.parse::<u32>().ok());
+    (f64::from(ticks(11).unwrap_or(0)) + f64::from(ticks(12).unwrap_or(0))) / 100.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_cpu_time() {
+        let stat = "42 (a (b) c) S 1 42 42 0 -1 4194560 100 0 0 0 150 50 0 0 20 0 9 0";
+        assert!((cpu_seconds(stat) - 2.0).abs() < 1e-9);
+        assert_eq!(cpu_seconds(""), 0.0);
+    }
+
+    #[test]
+    fn directory_size_is_the_sum_of_its_files() {
+        let folder = tempfile::tempdir().expect("a directory");
+        std::fs::write(folder.path().join("a"), [0; 100]).expect("a file");
+        std::fs::create_dir(folder.path().join("below")).expect("a directory");
+        std::fs::write(folder.path().join("below/b"), [0; 11]).expect("a file");
+        assert_eq!(directory_bytes(folder.path(), 4), 111);
+        assert_eq!(directory_bytes(folder.path(), 0), 100);
+        assert_eq!(directory_bytes(&folder.path().join("missing"), 4), 0);
+    }
+
+    #[test]
+    fn finds_user_name_by_id() {
+        let accounts = "root:x:0:0:root:/root:/bin/sh\nzookeeper:x:1000:1000::/:/bin/false\n";
+        assert_eq!(user_name(1000, accounts).as_deref(), Some("zookeeper"));
+        assert_eq!(user_name(7, accounts), None);
+    }
+
+    #[test]
+    fn parses_resident_memory() {
+        assert_eq!(resident_bytes("VmPeak:\t  900 kB\nVmRSS:\t    12 kB\n"), 12 * 1024);
+        assert_eq!(resident_bytes(""), 0);
+    }
+}

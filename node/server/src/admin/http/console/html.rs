@@ -1,0 +1,156 @@
+//! Writes an answer as a fragment of HTML. `maud` escapes all text, and nothing here bypasses that.
+use maud::{Markup, html};
+use node_explain::Rejection;
+use node_explain::answer::{Answer, Block, Cell, Conclusion, Form, Link, Panel, Tone};
+use node_explain::format::{label, time, visible, visible_lines};
+
+use super::plot::plots;
+use super::table::table;
+use super::tree::tree;
+
+/// The view of an answer. `certificate` is the subject of the caller's certificate.
+pub(super) fn answer(answer: &Answer, certificate: Option<&str>) -> Markup {
+    let source = &answer.source;
+    let command = shlex::try_join(answer.command.iter().map(String::as_str)).unwrap_or_default();
+    html! {
+        h1 { (visible(&answer.title)) }
+        // A part that comes and goes has a container that stays, so that a refresh keeps the focus.
+        div { @if let Some(old) = source.old_state { p.stale role="alert" { (old) } } }
+        div.controls { @for control in &answer.controls { (block(control)) } }
+        div { @if let Some(found) = &answer.conclusion { (conclusion(found)) } }
+        div { @for caveat in answer.caveats() { p.caveat { (visible(&caveat)) } } }
+        @for part in &answer.blocks { (block(part)) }
+        @if let Some(next) = answer.next.as_ref().filter(|next| next.route != "znode" && next.route != "children") {
+            p.links { (link("Next page", next)) }
+        }
+        footer data-costly[answer.is_costly] data-certificate=[certificate.map(visible)] {
+            @if !command.is_empty() { code { "corral " (visible(&command)) } }
+            span {
+                "Member " (source.member) " at zxid " (source.zxid) ". "
+                @match source.records_since {
+                    Some(since) => { "Records since " (time(since)) "." }
+                    None => { "Its recorder is off." }
+                }
+            }
+        }
+    }
+}
+
+/// The view of a rejection.
+pub(super) fn rejection(rejection: &Rejection) -> Markup {
+    let title = match rejection.status {
+        400 => "Invalid request",
+        401 | 403 => "No access",
+        404 => "Not found",
+        _ => "Request failed",
+    };
+    html! {
+        h1 { (title) }
+        section.conclusion.bad role="alert" { p.sentence { (prose(&rejection.text)) } }
+    }
+}
+
+fn conclusion(Conclusion { verdict, tone, text, evidence, advice }: &Conclusion) -> Markup {
+    // The label says it already.
+    let text = text.strip_prefix("Unknown: ").unwrap_or(text);
+    html! {
+        section class={ "conclusion " (class(*tone)) } {
+            p.sentence { span class={ "state " (class(*tone)) } { (label(verdict)) } " " (visible(text)) }
+            @if !evidence.is_empty() {
+                ol.evidence { @for fact in evidence {
+                    li {
+                        @if let Some(at) = fact.time { time { (Cell::Time(at)) } }
+                        span { (visible(&fact.text)) " " small { (fact.source()) }
+                            @if let Some(session) = fact.session.and_then(|id| Cell::Session(id).link()) { " " (link("session", &session)) }
+                        }
+                    }
+                } }
+            }
+            @if !advice.is_empty() {
+                h2 { "What to do" }
+                @for text in advice { p { (prose(text)) } }
+            }
+        }
+    }
+}
+
+/// Text that has commands and keys between backticks.
+fn prose(text: &str) -> Markup {
+    html! { @for (at, part) in visible(text).split('`').enumerate() {
+        @if at % 2 == 1 { code { (part) } } @else { (part) }
+    } }
+}
+
+fn block(block: &Block) -> Markup {
+    html! { @match block {
+        Block::Table(rows) => section { h2 { (label(rows.name)) } (table(rows)) },
+        Block::Fields { name, fields } => section { h2 { (label(name)) }
+            dl { @for (key, value) in fields { div { dt { (label(key)) } dd { (cell(value)) } } } }
+        },
+        Block::Code { name, text } => section { h2 { (label(name)) } (code(text)) },
+        Block::Panel(parts) => (panel(parts)),
+        Block::Tree(rows) => (tree(rows)),
+        Block::Plots(all) => (plots(all)),
+        Block::Links(links) => p.links { @for (text, to) in links { (link(text, to)) } },
+        Block::Choices(links, present) => p.choices { @for (text, to) in links {
+            a href={ "#" (to.url()) } aria-current=[(to == present).then_some("true")] { (text) }
+        } },
+        Block::Form(fields) => (form(fields)),
+    } }
+}
+
+fn panel(Panel { name, controls, blocks }: &Panel) -> Markup {
+    html! { section.panel {
+        div.heading { h2 { (label(name)) } @for control in controls { (block(control)) } }
+        @if blocks.is_empty() { p.caveat { "None." } }
+        @for part in blocks { @match part {
+            Block::Table(rows) => (table(rows)),
+            Block::Code { text, .. } => (code(text)),
+            Block::Fields { fields, .. } => { @for (_, note) in fields { p.caveat { (cell(note)) } } },
+            other => (block(other)),
+        } }
+    } }
+}
+
+fn code(text: &str) -> Markup {
+    // A parser drops the first line feed.
+    html! { pre tabindex="0" { "\n" (visible_lines(text)) } }
+}
+
+/// A value, with its link or its colour.
+pub(super) fn cell(cell: &Cell) -> Markup {
+    html! { @match (cell, cell.link()) {
+        (Cell::State(text, tone), _) => span class={ "state " (class(*tone)) } { (text) },
+        (Cell::Empty, _) => span.none { (cell) },
+        (_, Some(to)) => (link(&cell.to_string(), &to)),
+        (_, None) => (visible(&cell.to_string())),
+    } }
+}
+
+fn form(Form { method, target, fields, button }: &Form) -> Markup {
+    html! {
+        form data-method=(method) data-target=(target.url()) {
+            @for (name, text, value) in fields {
+                label.wide[*name == "data"] { (text)
+                    // A parser drops the first line feed of a text area.
+                    @if *name == "data" { textarea name=(name) rows="16" spellcheck="false" { "\n" (value) } }
+                    @else { input name=(name) value=(value) autocomplete="off" spellcheck="false"; }
+                }
+            }
+            button.danger[*method == "DELETE"] { (visible(button)) }
+        }
+    }
+}
+
+fn link(text: &str, to: &Link) -> Markup {
+    html! { a href={ "#" (to.url()) } { (visible(text)) } }
+}
+
+const fn class(tone: Tone) -> &'static str {
+    match tone {
+        Tone::Good => "good",
+        Tone::Neutral => "neutral",
+        Tone::Warning => "warning",
+        Tone::Bad => "bad",
+    }
+}

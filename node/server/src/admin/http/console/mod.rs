@@ -1,0 +1,255 @@
+//! Serves the console: its static files below `/console/`, and answers below `/api/v1/`.
+//!
+//! The page is one static file. Its script loads each view as a fragment of HTML from the route
+//! that also gives JSON and plain text, by the `Accept` header.
+//!
+//! The script sends an `Authorization` header, which pages of other sites cannot add, and there are
+//! no cookies. So every route with data requires that header. A client certificate does not replace
+//! it, because a browser presents the certificate for the requests of every site.
+
+mod axis;
+mod html;
+mod plot;
+mod table;
+mod tree;
+mod write;
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use node_config::ConsoleAccess;
+use node_core::auth;
+use node_explain::answer::Answer;
+use node_explain::{Inquiry, Parameters, Rejection, Viewer, format};
+use proto::limits::CONSOLE_REQUESTS_MAX;
+use tokio::sync::Semaphore;
+
+use super::browsers::{is_from_another_origin, names_this_member};
+use crate::admin::AdminState;
+use crate::admin::credentials::{Caller, CredentialCheck, authorize, claimed_user};
+
+/// Marks the responses of these routes. Its value is the verdict, if there is one.
+const VERDICT: HeaderName = HeaderName::from_static("corral-verdict");
+
+/// Marks an answer from a state that may be old. Its value is the last zxid of that state.
+const OLD_STATE: HeaderName = HeaderName::from_static("corral-old-state");
+
+/// The style sheets as one file, because each file costs a connection.
+const STYLE: &str = concat!(
+    include_str!("console.css"),
+    include_str!("plot.css"),
+    include_str!("table.css"),
+    include_str!("tree.css")
+);
+
+/// Path, type and content of each static file.
+const FILES: [(&str, &str, &str); 8] = [
+    ("/console/", "text/html; charset=utf-8", include_str!("index.html")),
+    ("/console/console.css", "text/css; charset=utf-8", STYLE),
+    ("/console/console.js", "text/javascript; charset=utf-8", include_str!("console.js")),
+    ("/console/cursor.js", "text/javascript; charset=utf-8", include_str!("cursor.js")),
+    ("/console/table.js", "text/javascript; charset=utf-8", include_str!("table.js")),
+    ("/console/tree.js", "text/javascript; charset=utf-8", include_str!("tree.js")),
+    ("/console/view.js", "text/javascript; charset=utf-8", include_str!("view.js")),
+    ("/console/icon.svg", "image/svg+xml", include_str!("icon.svg")),
+];
+
+/// The console of one member. Clones share it.
+#[derive(Clone)]
+pub(super) struct Console {
+    context: Arc<AdminState>,
+    permits: Arc<Semaphore>,
+}
+
+/// The form of a response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Json,
+    Text,
+    Html,
+}
+
+impl Console {
+    pub(super) fn new(context: Arc<AdminState>) -> Self {
+        Self { context, permits: Arc::new(Semaphore::new(CONSOLE_REQUESTS_MAX)) }
+    }
+
+    /// Answers a request that is neither a command nor one for the metrics.
+    pub(super) async fn serve(self, request: Request) -> Response {
+        let Some(caller) = request.extensions().get::<Caller>().cloned() else {
+            return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        };
+        let path = request.uri().path().to_owned();
+        let reachable = self.check_reachable(request.headers(), &caller);
+        let Some(route) = path.strip_prefix("/api/v1/") else { return self.file(&path, reachable) };
+        let format = match request.headers().get(header::ACCEPT).map(HeaderValue::as_bytes) {
+            Some(accepted) if accepted.starts_with(b"text/html") => Format::Html,
+            Some(accepted) if accepted.starts_with(b"text/plain") => Format::Text,
+            _ => Format::Json,
+        };
+        let answer = match reachable {
+            Ok(()) => self.answer(route, request, &caller, format).await,
+            Err(rejection) => Err(rejection),
+        };
+        respond(answer, format, caller.subject.as_deref())
+    }
+
+    fn file(&self, path: &str, reachable: Result<(), Rejection>) -> Response {
+        let file = FILES.iter().find(|(known, ..)| *known == path);
+        if file.is_none() && !matches!(path, "/" | "/console") {
+            return StatusCode::NOT_FOUND.into_response();
+        }
+        match (reachable.and_then(|()| self.check_on()), file) {
+            (Err(rejection), _) => respond(Err(rejection), Format::Text, None),
+            (Ok(()), Some((_, kind, content))) => ([(header::CONTENT_TYPE, *kind)], *content).into_response(),
+            (Ok(()), None) => Redirect::temporary("console/").into_response(),
+        }
+    }
+
+    async fn answer(
+        &self,
+        route: &str,
+        request: Request,
+        caller: &Caller,
+        format: Format,
+    ) -> Result<Answer, Rejection> {
+        let is_read = request.method() == Method::GET;
+        let viewer = self.viewer(request.headers(), caller, is_read && node_explain::is_overview(route))?;
+        let viewer = Viewer { wants_details: format != Format::Text, ..viewer };
+        let busy = |_| Rejection::new(429, "This member is answering too many questions. Try again.");
+        let permit = self.permits.clone().try_acquire_owned().map_err(busy)?;
+        let given = Parameters::parse(request.uri().query().unwrap_or_default());
+        if !is_read {
+            return write::perform(self, route, &given, request, caller, &viewer).await;
+        }
+        let (context, route) = (self.context.clone(), route.to_owned());
+        let answer = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let mut answer = node_explain::answer(Inquiry::new(&context, &viewer), &route, &given)?;
+            if answer.next.is_some() || given.get("after").is_some() || answer.source.is_partial {
+                answer.mark_excerpts();
+            }
+            Ok(answer)
+        });
+        answer.await.map_err(|_| Rejection::new(503, "This member is stopping."))?
+    }
+
+    /// The rules of the AdminServer's commands, but `Host` is checked for all callers.
+    fn check_reachable(&self, headers: &HeaderMap, caller: &Caller) -> Result<(), Rejection> {
+        let config = &self.context.config;
+        let security = &config.admin_security;
+        Err(if !caller.is_local && !config.admin.as_ref().is_some_and(|admin| admin.serves_other_hosts) {
+            Rejection::new(
+                403,
+                "This member answers only on localhost. Set `admin.serverAddress` to allow other hosts.",
+            )
+        } else if !caller.uses_tls && !names_this_member(headers, config) {
+            Rejection::new(
+                421,
+                "The request names another host. If this is a name of the member, add it to `corral.adminHosts`.",
+            )
+        } else if security.requires_tls && !caller.uses_tls {
+            Rejection::invalid("HTTPS is required.")
+        } else if security.requires_certificate && caller.subject.is_none() {
+            Rejection::new(403, "A client certificate is required.")
+        } else {
+            return Ok(());
+        })
+    }
+
+    fn access(&self) -> ConsoleAccess {
+        self.context.config.admin.as_ref().map_or(ConsoleAccess::Off, |admin| admin.console)
+    }
+
+    fn check_on(&self) -> Result<(), Rejection> {
+        let text = "The console is off. `corral.console=read` turns it on, also where backups are disabled.";
+        if self.access() == ConsoleAccess::Off { Err(Rejection::new(403, text)) } else { Ok(()) }
+    }
+
+    /// Decides what a caller may do. An operator needs what a backup needs.
+    fn viewer(&self, headers: &HeaderMap, caller: &Caller, is_overview: bool) -> Result<Viewer, Rejection> {
+        let context = &self.context;
+        if is_from_another_origin(headers) {
+            return Err(Rejection::new(403, "A page of another site has sent this request."));
+        }
+        let nobody = Viewer {
+            address: Default::default(),
+            identities: Vec::new(),
+            is_operator: false,
+            wants_details: false,
+            is_writer: false,
+        };
+        let is_open = is_overview && !context.config.admin_security.requires_login;
+        match authorize(context, headers, caller) {
+            Err(CredentialCheck::Missing) => Err(Rejection::new(
+                401,
+                "Send the header `Authorization: ip`, or `Authorization: digest USER:PASSWORD`.",
+            )),
+            Ok(_) if is_overview && self.access() == ConsoleAccess::Off => Ok(nobody),
+            Ok((address, mut identities)) => {
+                self.check_on()?;
+                identities.extend(auth::initial_identities(&context.config.auth));
+                Ok(Viewer {
+                    address,
+                    identities,
+                    is_operator: true,
+                    is_writer: self.access() == ConsoleAccess::Write,
+                    ..nobody
+                })
+            }
+            Err(_) if is_open => Ok(nobody),
+            Err(check) => {
+                if context.rejected_login_log.allows(&caller.address) {
+                    tracing::warn!(
+                        from = %caller.address, user = claimed_user(headers, caller),
+                        "AdminServer login rejected; further ones from this address are not logged for a minute"
+                    );
+                }
+                let needed = if context.config.admin_security.requires_login {
+                    "an administrator"
+                } else {
+                    "a user with all permissions on `/`"
+                };
+                // A browser may have chosen the certificate without asking.
+                let is_certificate = |user: &String| caller.subject.is_some() && user.starts_with("x509:");
+                let who = claimed_user(headers, caller).filter(is_certificate);
+                let who = who.map(|user| format!(" `{user}` is not one.")).unwrap_or_default();
+                Err(Rejection::new(
+                    if check == CredentialCheck::Invalid { 401 } else { 403 },
+                    format!("Log in as {needed}.{who}"),
+                ))
+            }
+        }
+    }
+}
+
+fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Option<&str>) -> Response {
+    let (status, verdict) = match &answer {
+        Ok(answer) => (StatusCode::OK, answer.conclusion.as_ref().map_or("none", |it| it.verdict)),
+        Err(rejection) => (StatusCode::from_u16(rejection.status).unwrap_or(StatusCode::BAD_REQUEST), "none"),
+    };
+    let source = answer.as_ref().ok().map(|it| &it.source).filter(|it| it.old_state.is_some());
+    let old_state = source.map(|it| [(OLD_STATE, it.zxid.get().to_string())]);
+    let json = |value: serde_json::Value| format::visible_json(&format!("{value:#}\n"));
+    let (kind, body) = match (format, answer) {
+        (Format::Json, Ok(answer)) => ("application/json", json(answer.json())),
+        (Format::Json, Err(rejection)) => {
+            ("application/json", json(serde_json::json!({"error": rejection.text})))
+        }
+        (Format::Text, Ok(answer)) => ("text/plain; charset=utf-8", answer.text()),
+        (Format::Text, Err(rejection)) => {
+            ("text/plain; charset=utf-8", format::visible(&rejection.text) + "\n")
+        }
+        (Format::Html, Ok(answer)) => {
+            ("text/html; charset=utf-8", html::answer(&answer, certificate).into_string())
+        }
+        (Format::Html, Err(rejection)) => {
+            ("text/html; charset=utf-8", html::rejection(&rejection).into_string())
+        }
+    };
+    // With the challenge `Basic`, a browser would ask for a password beside the page's own form.
+    let challenge = (status == StatusCode::UNAUTHORIZED).then_some([(header::WWW_AUTHENTICATE, "Corral")]);
+    (status, [(header::CONTENT_TYPE, kind), (VERDICT, verdict)], challenge, old_state, body).into_response()
+}

@@ -1,0 +1,77 @@
+//! Draws plots as SVG. The style sheet has their colours, so they follow the theme.
+use maud::{Markup, html};
+use node_explain::answer::{Cell, Plot, Plots};
+use node_explain::format::label;
+
+use super::axis::{self, Tick};
+
+/// The number of line colours in the style sheet.
+const COLOURS: usize = 5;
+
+/// All plots of an answer. The attributes `data-values` have the texts that the cursor shows.
+pub(super) fn plots(all: &Plots) -> Markup {
+    let times: Vec<String> = all.times.iter().copied().map(axis::clock).collect();
+    let (first, last) =
+        (all.times.first().copied().unwrap_or_default(), all.times.last().copied().unwrap_or_default());
+    let elections: Vec<f32> = all
+        .elections
+        .iter()
+        .map(|time| (time - first) as f32 / (last - first).max(1) as f32 * 100.0)
+        .collect();
+    let time_ticks = axis::times(first, last);
+    html! {
+        p.caveat {
+            "Values at " span data-values=(times.join("|")) { (times.last().map_or("", String::as_str)) }
+            " UTC. Move the pointer or press the arrow keys. A dashed line marks an election."
+        }
+        div.plots tabindex="0" role="group" aria-label="Plots" { @for one in &all.plots { (plot(one, &time_ticks, &elections)) } }
+    }
+}
+
+fn plot(Plot { name, cell, lines }: &Plot, times: &[Tick], elections: &[f32]) -> Markup {
+    let highest =
+        lines.iter().flat_map(|(_, values)| values.iter().flatten()).fold(0.0, |max, value| value.max(max));
+    let (levels, top) = axis::values(highest, *cell);
+    let percent = |position: f64| format!("{position:.1}%");
+    let texts =
+        |values: &[Option<f32>]| Vec::from_iter(values.iter().map(|it| Cell::from(it.map(cell)).to_string()));
+    html! { figure {
+        figcaption { (label(name)) small { "highest " (cell(highest)) } }
+        svg.plot role="img" aria-label=(label(name)) {
+            g.values { @for tick in &levels {
+                @let y = percent(100.0 - tick.position);
+                line x1="0" x2="100%" y1=(y) y2=(y) {}
+                text x="-8" y=(y) { (tick.label) }
+            } }
+            g.times { @for tick in times {
+                @let x = percent(tick.position);
+                line x1=(x) x2=(x) y1="0" y2="100%" {}
+                text x=(x) y="100%" dy="18" { (tick.label) }
+            } }
+            // Only this part is stretched to the size of the plot, because text would be distorted.
+            svg viewBox="0 0 100 100" preserveAspectRatio="none" {
+                g { @for x in elections.iter().map(|x| x.clamp(0.0, 100.0)) { line.election x1=(x) x2=(x) y1="0" y2="100" {} } }
+                @for (number, (_, values)) in lines.iter().enumerate() { path class={ "line" (number % COLOURS) } d=(path(values, top)) {} }
+                line.cursor x1="100" x2="100" y1="0" y2="100" {}
+            }
+        }
+        p.legend { @for (number, (line, values)) in lines.iter().enumerate() {
+            @let texts = texts(values);
+            span class={ "line" (number % COLOURS) } { (line) " " b data-values=(texts.join("|")) { (texts.last().map_or("", String::as_str)) } }
+        } }
+    } }
+}
+
+/// A line with gaps where values are missing. A single value between gaps is a dot.
+fn path(values: &[Option<f32>], top: f32) -> String {
+    let step = 100.0 / values.len().saturating_sub(1).max(1) as f32;
+    let point = |(at, value): (usize, &Option<f32>)| {
+        let (x, y) = (at as f32 * step, 100.0 - (*value)? / top * 100.0);
+        Some(if at > 0 && values[at - 1].is_some() {
+            format!("L{x:.1} {y:.1}")
+        } else {
+            format!("M{x:.1} {y:.1}h0")
+        })
+    };
+    values.iter().enumerate().filter_map(point).collect()
+}

@@ -1,0 +1,35 @@
+//! Writes the tree of znodes as a flat list of links, which `tree.js` lets the user open and close.
+use maud::{Markup, html};
+use node_explain::answer::{Cell, Link, TreeRow, TreeRowKind};
+use node_explain::format::visible;
+
+/// Deeper levels are indented no further, so that their names stay in view.
+const INDENT_MAX: usize = 10;
+
+/// All lines of the tree.
+pub(super) fn tree(rows: &[TreeRow]) -> Markup {
+    html! { div role="tree" aria-label="Znodes" { @for row in rows { (line(row)) } } }
+}
+
+fn line(TreeRow { path, level, kind }: &TreeRow) -> Markup {
+    let href = |route| format!("#{}", Link::to(route).with("path", path).url());
+    let indent = html! { @for _ in 1..(*level).min(INDENT_MAX) { span.indent {} } span.toggle {} };
+    let count = |count: usize| Cell::Count(count as i64);
+    html! { @match *kind {
+        TreeRowKind::Znode { children, is_open } => {
+            @let name = visible(if *level == 1 { "/" } else { path.name() });
+            @let parent_of = children.filter(|children| *children > 0);
+            a role="treeitem" href=(href("znode")) tabindex="-1" title=(name) aria-level=(level)
+                aria-expanded=[(is_open || parent_of.is_some()).then_some(is_open)] {
+                (indent) span.name { (name) }
+                @if let Some(children) = parent_of { small { (count(children)) } }
+                @if children.is_none() { small { "no access" } }
+            }
+        },
+        TreeRowKind::Omitted(omitted) => {
+            a.omitted role="treeitem" href=(href("children")) tabindex="-1" aria-level=(level) {
+                (indent) span.name { (count(omitted)) " more…" }
+            }
+        },
+    } }
+}

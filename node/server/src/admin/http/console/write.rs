@@ -1,0 +1,101 @@
+//! Changes znodes and ends sessions for an operator.
+//!
+//! A change goes through a real session, so ACLs, quotas and the audit log apply to it.
+use axum::extract::Request;
+use axum::http::Method;
+use node_core::client::connect_in_memory;
+use node_explain::answer::{Answer, Block, Conclusion, Link, Tone};
+use node_explain::{Inquiry, Parameters, Rejection, Viewer, session_id};
+use node_remote::{RemoteConnection, explain_error};
+use proto::op::flags::PERSISTENT;
+use proto::{Code, Op, SessionId};
+
+use super::Console;
+use crate::admin::credentials::Caller;
+use crate::admin::maintenance::describe_operator;
+use crate::maintenance::session::request_end;
+
+/// Performs a request that is no `GET`.
+pub(super) async fn perform(
+    console: &Console,
+    route: &str,
+    given: &Parameters,
+    request: Request,
+    caller: &Caller,
+    viewer: &Viewer,
+) -> Result<Answer, Rejection> {
+    if !viewer.is_writer {
+        return Err(Rejection::new(403, "The console is read-only. `corral.console=write` allows changes."));
+    }
+    let (method, operator) = (request.method().clone(), describe_operator(request.headers(), caller));
+    let (text, link) = match (route, route.strip_prefix("sessions/")) {
+        ("znode", _) => change_znode(console, given, request, caller, viewer).await?,
+        (_, Some(id)) if method == Method::DELETE => {
+            let id = session_id(id)?;
+            if let Some(audit) = &console.context.audit {
+                audit.operator_ends(id, &caller.address.to_string().into(), &viewer.identities);
+            }
+            end(console, id, operator).await?
+        }
+        _ => return Err(Rejection::new(405, "This route has no such method.")),
+    };
+    let (conclusion, blocks) = (
+        Some(Conclusion::new("done", Tone::Good, text)),
+        vec![Block::Links(vec![("Continue".to_owned(), link)])],
+    );
+    Ok(Inquiry::new(&console.context, viewer).finish(Answer {
+        conclusion,
+        blocks,
+        ..Answer::new("Done", &[])
+    }))
+}
+
+async fn change_znode(
+    console: &Console,
+    given: &Parameters,
+    request: Request,
+    caller: &Caller,
+    viewer: &Viewer,
+) -> Result<(String, Link), Rejection> {
+    let (path, method) = (given.path()?, request.method().clone());
+    let version = || {
+        let version = given.number("version", i32::MIN.into()..=i32::MAX.into())?;
+        version.map(|version| version as i32).ok_or_else(|| Rejection::invalid("`version` is missing."))
+    };
+    // The request has a path and an ACL besides the data.
+    let bytes_max = console.context.config.clients.frame_bytes.saturating_sub(path.len() + 64);
+    let data = axum::body::to_bytes(request.into_body(), bytes_max).await;
+    let data = data.map_err(|_| Rejection::new(413, "The data is larger than `jute.maxbuffer` allows."))?;
+    let (write, done, shown) = match method {
+        Method::POST => (Op::create(&path, &data, PERSISTENT), "created", path.as_str()),
+        Method::PUT => (Op::set_data(&path, &data, version()?), "saved", path.as_str()),
+        Method::DELETE => (Op::delete_version(&path, version()?), "deleted", path.parent().unwrap_or("/")),
+        _ => return Err(Rejection::new(405, "This route has no such method.")),
+    };
+    let stream = connect_in_memory(console.context.clone(), caller.address, viewer.identities.clone());
+    let session = RemoteConnection::open(stream, None).await.ok().flatten();
+    let mut session = session
+        .ok_or_else(|| Rejection::new(503, "This member does not serve clients, so nothing was changed."))?;
+    let result = session.call(&write).await;
+    // If this fails, the session expires.
+    let _ = session.call(&Op::close_session()).await;
+    match result {
+        Ok(Ok(_)) => Ok((format!("{path} was {done}."), Link::to("znode").with("path", shown))),
+        Ok(Err(code)) => Err(Rejection::new(
+            if code == Code::NoAuth.to_wire() { 403 } else { 409 },
+            format!("{path} was not {done}, because {}.", explain_error(code)),
+        )),
+        Err(error) => Err(Rejection::new(503, format!("It is unknown whether {path} was {done}: {error}."))),
+    }
+}
+
+async fn end(console: &Console, id: SessionId, operator: String) -> Result<(String, Link), Rejection> {
+    tracing::warn!(session = %id, operator, "an operator ends a session");
+    match request_end(&console.context, id, operator).await {
+        Ok(true) => Ok((format!("The leader is ending session {id}."), Link::to(format!("sessions/{id}")))),
+        Ok(false) => {
+            Err(Rejection::new(409, format!("Session {id} has ended already, or the leader has changed.")))
+        }
+        Err(error) => Err(Rejection::new(503, format!("The session may live on: {error:#}."))),
+    }
+}

@@ -1,0 +1,144 @@
+//! Accepts HTTP and HTTPS connections, and answers one request on each.
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::{Extension, Router, middleware};
+use consensus::LogLimiter;
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use node_config::ListenAddress;
+use node_core::tls::{ReloadingTls, starts_with_tls, subject};
+use proto::limits::{
+    ACCEPT_RETRY_DELAY, ADMIN_BUFFER_BYTES_MAX, ADMIN_HEAD_TIMEOUT, ADMIN_REQUEST_TIMEOUT, BACKUP_TIMEOUT,
+    LISTEN_BACKLOG,
+};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::slots::{Slot, Slots, Stage};
+use crate::admin::credentials::Caller;
+
+const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+
+/// A listening socket with its HTTP routes.
+pub(crate) struct HttpServer {
+    listener: consensus::ListeningSockets,
+    routes: Router,
+    tls: Option<Arc<ReloadingTls>>,
+}
+
+type HttpStream = Either<TcpStream, TlsStream<TcpStream>>;
+
+impl HttpServer {
+    /// Binds the address. Connections are not accepted yet.
+    ///
+    /// # Errors
+    /// Errors of name resolution and of the socket.
+    pub(crate) async fn bind(
+        listen: &ListenAddress,
+        routes: Router,
+        tls: Option<Arc<ReloadingTls>>,
+    ) -> io::Result<Self> {
+        let listener = consensus::listen((listen.host.as_str(), listen.port), LISTEN_BACKLOG).await?;
+        Ok(Self { listener, routes, tls })
+    }
+
+    /// The local address.
+    ///
+    /// # Errors
+    /// Errors of the socket.
+    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+
+    /// Accepts connections until `shutdown` is cancelled. Each runs in its own task in `tasks`.
+    pub(crate) async fn accept(mut self, tasks: TaskTracker, shutdown: CancellationToken) {
+        let (mut slots, accept_log, handshake_log) =
+            (Slots::new(), LogLimiter::default(), LogLimiter::default());
+        loop {
+            let accepted = async {
+                let (stream, peer) = self.listener.accept().await?;
+                io::Result::Ok((stream, peer.ip().to_canonical(), slots.take(&shutdown).await))
+            };
+            let (stream, from, (slot, permit)) = match shutdown.run_until_cancelled(accepted).await {
+                None => return,
+                Some(Ok(accepted)) => accepted,
+                Some(Err(error)) => {
+                    // Usually the process has no free file descriptor. Closed connections release
+                    // some.
+                    if accept_log.allows(&()) {
+                        tracing::warn!(%error, "cannot accept an AdminServer connection");
+                    }
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                    continue;
+                }
+            };
+            let (routes, tls, handshake_log) = (self.routes.clone(), self.tls.clone(), handshake_log.clone());
+            tasks.spawn(slot.closed.clone().run_until_cancelled_owned(async move {
+                let (_permit, _closes) = (permit, slot.closed.clone().drop_guard());
+                let started = Instant::now();
+                match timeout_at(started + ADMIN_HEAD_TIMEOUT, handshake(stream, from, tls)).await {
+                    Ok(Ok((stream, caller))) => serve(stream, caller, routes, slot, started).await,
+                    Ok(Err(error)) if handshake_log.allows(&from) => {
+                        tracing::warn!(%from, %error, "TLS handshake at the AdminServer failed");
+                    }
+                    _ => {}
+                }
+            }));
+        }
+    }
+}
+
+/// Performs the TLS handshake if the caller begins one.
+async fn handshake(
+    stream: TcpStream,
+    address: IpAddr,
+    tls: Option<Arc<ReloadingTls>>,
+) -> io::Result<(HttpStream, Caller)> {
+    let is_local = stream.local_addr().is_ok_and(|own| LOCALHOST.contains(&own.ip().to_canonical()));
+    let caller = Caller { address, is_local, uses_tls: false, subject: None };
+    match tls {
+        Some(tls) if starts_with_tls(&stream).await? => {
+            let stream = tls.acceptor().accept(stream).await?;
+            let subject = stream.get_ref().1.peer_certificates().and_then(|chain| subject(chain.first()?));
+            Ok((Either::Right(stream), Caller { uses_tls: true, subject, ..caller }))
+        }
+        _ => Ok((Either::Left(stream), caller)),
+    }
+}
+
+/// Answers one request. Each connection has only one, so the connection's time limit also bounds
+/// how long an answer stays in memory when the client reads slowly.
+async fn serve(stream: HttpStream, caller: Caller, routes: Router, slot: Slot, started: Instant) {
+    let begin_answer = async |Extension(slot): Extension<Slot>, request: Request| {
+        slot.enter(Stage::Answering);
+        request
+    };
+    let routes = routes.layer(middleware::map_request(begin_answer));
+    let service = TowerToHyperService::new(routes.layer(Extension(caller)).layer(Extension(slot.clone())));
+    let connection = http1::Builder::new()
+        .keep_alive(false)
+        .max_buf_size(ADMIN_BUFFER_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
+    let mut connection = std::pin::pin!(connection);
+    let limits = [
+        (Stage::Waiting, ADMIN_HEAD_TIMEOUT),
+        (Stage::Answering, ADMIN_REQUEST_TIMEOUT),
+        (Stage::Backup, BACKUP_TIMEOUT),
+    ];
+    for (stage, limit) in limits {
+        match timeout_at(started + limit, connection.as_mut()).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => return tracing::debug!(%error, "AdminServer connection failed"),
+            Err(_) if slot.stage() > stage => {}
+            Err(_) => return tracing::debug!("AdminServer connection timed out"),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Names a running member, so that a command can check which server is behind a mapped port.
+
+use std::fmt;
+
+use consensus::Status;
+use node_config::Config;
+use proto::ClusterId;
+
+/// What a member says about itself, on its client port and in each answer of its AdminServer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ServerIdentity {
+    /// The cluster id; 0 while it is unknown.
+    ensemble: u64,
+    member: u64,
+    /// Random for each run.
+    process: u64,
+}
+
+impl ServerIdentity {
+    /// The header of the AdminServer's answers.
+    pub const HEADER: &str = "corral-server";
+
+    pub(super) fn of(config: &Config, status: &Status) -> Self {
+        let ensemble = status.cluster_id.map_or(0, ClusterId::get);
+        Self { ensemble, member: config.member.get(), process: config.consensus.boot }
+    }
+
+    /// Reads the text of [`fmt::Display`]. Later builds may add words.
+    pub fn parse(text: &str) -> Option<Self> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let ["ensemble", ensemble, "member", member, "process", process, ..] = words[..] else { return None };
+        let hex = |number| u64::from_str_radix(number, 16).ok();
+        Some(Self { ensemble: hex(ensemble)?, member: member.parse().ok()?, process: hex(process)? })
+    }
+
+    /// Whether a command for this server may use `other`. One name may lead to several members,
+    /// but two processes with one id are the original and a copy.
+    pub fn is_served_by(self, other: Self) -> bool {
+        self.process == other.process
+            || (self.ensemble != 0 && self.ensemble == other.ensemble && self.member != other.member)
+    }
+}
+
+impl fmt::Display for ServerIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ensemble {:016x} member {} process {:016x}", self.ensemble, self.member, self.process)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_process_or_its_peer_serves_a_command() {
+        let identity = |ensemble, member, process| ServerIdentity { ensemble, member, process };
+        let named = identity(7, 1, 100);
+        assert_eq!(ServerIdentity::parse(&format!("{named} more\n")), Some(named));
+        assert!(named.is_served_by(named) && named.is_served_by(identity(7, 2, 200)));
+        assert!(!named.is_served_by(identity(8, 2, 200)) && !named.is_served_by(identity(7, 1, 200)));
+        assert!(!identity(0, 1, 100).is_served_by(identity(0, 2, 200)));
+    }
+}

@@ -1,0 +1,123 @@
+//! Checks and records an operator's order for maintenance, and has it carried out.
+use std::sync::Arc;
+
+use axum::http::HeaderMap;
+use node_core::audit::{AuditResult, Order};
+use node_explain::{Parameters, Rejection, session_id};
+use proto::MemberId;
+use serde_json::{Value, json};
+
+use super::credentials::{Caller, CredentialCheck, authorize_maintenance, claimed_user};
+use crate::admin::AdminState;
+use crate::maintenance::{DRAIN_RATE_DEFAULT, DRAIN_RATE_MAX, drain, leader, session};
+
+/// A command of the AdminServer for maintenance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Task {
+    MoveLeader,
+    Drain,
+    UndoDrain,
+    /// The only one that changes nothing.
+    DrainProgress,
+    EndSession,
+}
+
+/// Performs a task with the parameters in `query`, and returns the body of the answer.
+///
+/// # Errors
+/// Status 400 for a wrong parameter, 401 or 403 for another caller than an administrator, and 409
+/// if the task has failed.
+pub(super) async fn perform(
+    context: Arc<AdminState>,
+    task: Task,
+    query: &str,
+    headers: &HeaderMap,
+    caller: &Caller,
+) -> Result<Value, Rejection> {
+    let given = Parameters::parse(query);
+    let order = match task {
+        Task::MoveLeader => Order::MoveLeader(member(&given)?),
+        Task::Drain => Order::Drain(member(&given)?),
+        Task::UndoDrain => Order::UndoDrain(member(&given)?),
+        Task::EndSession => Order::EndSession(session_id(given.required("session")?)?),
+        Task::DrainProgress => {
+            let progress = drain::progress(&context, member(&given)?).await;
+            return progress.map(|it| json!(it)).map_err(|error| failed(&error));
+        }
+    };
+    let rate =
+        given.number("rate", 1..=DRAIN_RATE_MAX.into())?.map_or(DRAIN_RATE_DEFAULT, |rate| rate as u32);
+    let (_, identities) = authorize_maintenance(&context, headers, caller).map_err(not_allowed)?;
+    let (address, operator) = (caller.address.to_string().into(), describe_operator(headers, caller));
+    // In a task of its own, so that the result is recorded even if the caller disconnects.
+    let recorded = tokio::spawn(async move {
+        let record = |result: AuditResult| {
+            context
+                .audit
+                .iter()
+                .for_each(|audit| audit.operator_orders(order, result, &address, &identities));
+        };
+        record(AuditResult::Invoked);
+        let result = carry_out(&context, order, rate, &operator).await;
+        record(result.is_ok().into());
+        match &result {
+            Ok(_) => {
+                tracing::warn!(order = order.to_string(), operator, "an operator's order was carried out");
+            }
+            Err(error) => tracing::warn!(
+                order = order.to_string(),
+                operator,
+                reason = format!("{error:#}"),
+                "an operator's order has failed"
+            ),
+        }
+        result
+    });
+    recorded.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| failed(&error))
+}
+
+async fn carry_out(
+    context: &Arc<AdminState>,
+    order: Order,
+    rate: u32,
+    operator: &str,
+) -> anyhow::Result<Value> {
+    Ok(match order {
+        Order::MoveLeader(member) => {
+            let previous = leader::move_to(context, member, operator).await?;
+            json!({ "leader_id": member, "previous_leader_id": previous })
+        }
+        Order::Drain(member) => json!(drain::begin(context, member, rate, operator).await?),
+        Order::UndoDrain(member) => json!(drain::undo(context, member, operator).await?),
+        Order::EndSession(id) => {
+            session::end(context, id, operator).await?;
+            json!({ "session": id.to_string() })
+        }
+    })
+}
+
+fn member(given: &Parameters) -> Result<MemberId, Rejection> {
+    let number = given.required("member")?.parse();
+    number.map(MemberId::new).map_err(|_| Rejection::invalid("`member` must be the number of a member."))
+}
+
+/// The caller as the subject of a sentence, such as `The operator digest:alice at 10.0.0.7`.
+pub(super) fn describe_operator(headers: &HeaderMap, caller: &Caller) -> String {
+    let user = claimed_user(headers, caller).filter(|user| !user.starts_with("ip:"));
+    format!("The operator{} at {}", user.map(|user| format!(" {user}")).unwrap_or_default(), caller.address)
+}
+
+fn not_allowed(check: CredentialCheck) -> Rejection {
+    match check {
+        CredentialCheck::Unauthorized => Rejection::new(
+            403,
+            "Not authorized: log in as a super user or a user in `corral.adminUser.NAME`. At localhost, all \
+             permissions on `/` are enough",
+        ),
+        _ => Rejection::new(401, "Not authenticated"),
+    }
+}
+
+fn failed(error: &anyhow::Error) -> Rejection {
+    Rejection::new(409, format!("{error:#}"))
+}

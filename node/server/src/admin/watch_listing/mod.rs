@@ -1,0 +1,297 @@
+//! Lists the watches of all sessions, in the formats of ZooKeeper's words and commands.
+//!
+//! The data comes from the replicated watch table, so the answer is the same on all members. A
+//! one-shot watch that has fired stays in the table until its client has confirmed the
+//! notification. Such watches are left out.
+//!
+//! The member of a session appears only where parsers of ZooKeeper's formats do not fail: in
+//! additional lines of `wchs`, and in additional keys of the JSON.
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::iter::once;
+
+use hashbrown::HashSet;
+use machine::Machine;
+use node_core::context::ServerContext;
+use proto::{MemberId, SessionId, ZnodePath, limits};
+use serde_json::{Value, json};
+
+/// The watches of all sessions. The table shares its paths with this list, which takes 16 bytes for
+/// each.
+#[derive(Debug, Default)]
+pub(crate) struct WatchListing {
+    /// Sessions with watches, in order of ids.
+    sessions: Vec<SessionWatches>,
+}
+
+/// A session with its watches.
+#[derive(Debug)]
+struct SessionWatches {
+    session: SessionId,
+    /// The member that the client is connected to, or was last.
+    member: MemberId,
+    watches: usize,
+    /// Watched paths in order, without duplicates.
+    paths: Vec<ZnodePath>,
+}
+
+/// The format of the list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WatchFormat {
+    /// Counts only.
+    Summary,
+    /// Paths by session.
+    BySession,
+    /// Sessions by path.
+    ByPath,
+}
+
+/// An answer that is generated while it is sent, because all watches of an ensemble take many
+/// bytes.
+pub(crate) type Chunks = Box<dyn Iterator<Item = String> + Send>;
+
+impl WatchListing {
+    /// Collects the watches in several steps. `read_state` calls its argument with the state
+    /// machine while it holds the replica's lock, and releases the lock afterwards. The result is
+    /// therefore no snapshot, but contains every watch that exists during the whole time.
+    ///
+    /// Each step is bounded. The first copies the ids of all sessions, 8 bytes each. Every other
+    /// step visits [`limits::LISTING_WATCHES_PER_LOCK_MAX`] watches and copies references to their
+    /// paths.
+    pub(crate) fn collect(read_state: impl Fn(&mut dyn FnMut(&Machine))) -> Self {
+        let mut sessions: Vec<SessionId> = Vec::new();
+        read_state(&mut |machine| sessions.extend(machine.sessions().map(|session| session.id)));
+        sessions.sort_unstable();
+        let mut listing = Self::default();
+        let mut rest = sessions.into_iter();
+        // The current session, and the path after which to continue.
+        let mut unfinished: Option<(SessionWatches, ZnodePath)> = None;
+        while unfinished.is_some() || rest.len() > 0 {
+            read_state(&mut |machine| {
+                let mut budget = limits::LISTING_WATCHES_PER_LOCK_MAX;
+                while budget > 0 {
+                    let next = unfinished.take().map(|(watcher, after)| (watcher, Some(after)));
+                    let next =
+                        next.or_else(|| rest.next().map(|session| (SessionWatches::new(session), None)));
+                    let Some((mut watcher, after)) = next else { break };
+                    // Looking up a session without watches counts too.
+                    budget -= 1;
+                    match watcher.visit(machine, after.as_ref(), &mut budget) {
+                        Some(after) => unfinished = Some((watcher, after)),
+                        None => listing.sessions.extend((watcher.watches > 0).then_some(watcher)),
+                    }
+                }
+            });
+        }
+        listing
+    }
+
+    /// Collects the watches from this member's replica.
+    pub(crate) fn of_replica(context: &ServerContext) -> Self {
+        Self::collect(|read| context.consensus.read(read))
+    }
+
+    /// The text answers of `wchs`, `wchc` and `wchp`. `wchs` adds a line for each member after
+    /// ZooKeeper's lines. The other two have exactly ZooKeeper's format, because scripts take every
+    /// line for a session or a path.
+    pub(crate) fn text(self, format: WatchFormat) -> Chunks {
+        match format {
+            WatchFormat::Summary => Box::new(once(self.summary_text())),
+            WatchFormat::BySession => {
+                let watchers =
+                    self.sessions.into_iter().flat_map(|SessionWatches { session, paths, .. }| {
+                        once(format!("{session}\n"))
+                            .chain(paths.into_iter().map(|path| format!("\t{path}\n")))
+                    });
+                in_chunks(watchers.chain(once("\n".to_owned())))
+            }
+            WatchFormat::ByPath => {
+                let lines = self.by_path().map(|(path, session)| match path {
+                    Some(path) => format!("{path}\n\t{session}\n"),
+                    None => format!("\t{session}\n"),
+                });
+                in_chunks(lines.chain(once("\n".to_owned())))
+            }
+        }
+    }
+
+    /// The JSON answers of the AdminServer. As in ZooKeeper, session ids are decimal numbers. The
+    /// member of each session is added.
+    pub(crate) fn json(self, command: &str, format: WatchFormat) -> Chunks {
+        let head = format!("{{\n  \"command\": {},\n  \"error\": null,\n", Value::from(command));
+        match format {
+            WatchFormat::Summary => Box::new(once(self.summary_json(command))),
+            WatchFormat::BySession => {
+                let members = self.members_json();
+                let sessions = self.sessions.into_iter().enumerate().flat_map(|(n, watcher)| {
+                    let SessionWatches { session, paths, .. } = watcher;
+                    let before = if n == 0 { "\n" } else { "\n    ],\n" };
+                    let paths = paths.into_iter().enumerate().map(|(n, path)| {
+                        let before = if n == 0 { "" } else { "," };
+                        format!("{before}\n      {}", Value::from(path.as_str()))
+                    });
+                    once(format!("{before}    \"{}\": [", session.to_wire())).chain(paths)
+                });
+                let open = once(format!("{head}{members}  \"session_id_to_watched_paths\": {{"));
+                in_chunks(close_lists(open, sessions))
+            }
+            WatchFormat::ByPath => {
+                let members = self.members_json();
+                let paths = self.by_path().enumerate().map(|(n, (path, session))| {
+                    let session = session.to_wire();
+                    match path {
+                        Some(path) => {
+                            let before = if n == 0 { "\n" } else { "\n    ],\n" };
+                            format!("{before}    {}: [\n      {session}", Value::from(path.as_str()))
+                        }
+                        None => format!(",\n      {session}"),
+                    }
+                });
+                let open = once(format!("{head}{members}  \"path_to_session_ids\": {{"));
+                in_chunks(close_lists(open, paths))
+            }
+        }
+    }
+
+    /// The number of sessions, distinct paths and watches, and the sessions and watches of each
+    /// member.
+    fn summary(&self) -> (usize, usize, usize, BTreeMap<MemberId, [usize; 2]>) {
+        let paths: HashSet<&ZnodePath, foldhash::fast::RandomState> =
+            self.sessions.iter().flat_map(|watcher| &watcher.paths).collect();
+        let mut members: BTreeMap<MemberId, [usize; 2]> = BTreeMap::new();
+        for watcher in &self.sessions {
+            let [sessions, watches] = members.entry(watcher.member).or_default();
+            *sessions += 1;
+            *watches += watcher.watches;
+        }
+        (self.sessions.len(), paths.len(), members.values().map(|[_, watches]| watches).sum(), members)
+    }
+
+    fn summary_text(&self) -> String {
+        let (sessions, paths, watches, members) = self.summary();
+        let mut text = format!("{sessions} connections watching {paths} paths\nTotal watches:{watches}\n");
+        for (member, [sessions, watches]) in members {
+            // Writing to a String cannot fail.
+            let _ = writeln!(text, "Member {member}: {sessions} connections, {watches} watches");
+        }
+        text
+    }
+
+    fn summary_json(&self, command: &str) -> String {
+        let (sessions, paths, watches, members) = self.summary();
+        let members: serde_json::Map<String, Value> = members
+            .into_iter()
+            .map(|(member, [sessions, watches])| {
+                (member.to_string(), json!({ "num_connections": sessions, "num_total_watches": watches }))
+            })
+            .collect();
+        let answer = json!({
+            "command": command,
+            "error": null,
+            "num_connections": sessions,
+            "num_paths": paths,
+            "num_total_watches": watches,
+            "home_members": members,
+        });
+        format!("{answer:#}\n")
+    }
+
+    fn members_json(&self) -> String {
+        let members: Vec<String> = self
+            .sessions
+            .iter()
+            .map(|SessionWatches { session, member, .. }| {
+                format!("\n    \"{}\": {member}", session.to_wire())
+            })
+            .collect();
+        format!("  \"session_id_to_home_member\": {{{}\n  }},\n", members.join(","))
+    }
+
+    /// All pairs of path and session in order of paths. Only the first pair of a path contains the
+    /// path.
+    fn by_path(self) -> impl Iterator<Item = (Option<ZnodePath>, SessionId)> + Send {
+        let mut pairs: Vec<(ZnodePath, SessionId)> = Vec::new();
+        for SessionWatches { session, paths, .. } in self.sessions {
+            pairs.extend(paths.into_iter().map(|path| (path, session)));
+        }
+        pairs.sort_unstable();
+        let mut last: Option<ZnodePath> = None;
+        pairs.into_iter().map(move |(path, session)| {
+            if last.as_ref() == Some(&path) {
+                return (None, session);
+            }
+            last = Some(path.clone());
+            (Some(path), session)
+        })
+    }
+}
+
+impl SessionWatches {
+    const fn new(session: SessionId) -> Self {
+        Self { session, member: MemberId::new(0), watches: 0, paths: Vec::new() }
+    }
+
+    /// Adds the session's watches after `after`, or from the first one on. Stops when `budget` is
+    /// used up, but not before one path is complete. Returns the path after which to continue, if
+    /// watches are left.
+    fn visit(
+        &mut self,
+        machine: &Machine,
+        after: Option<&ZnodePath>,
+        budget: &mut usize,
+    ) -> Option<ZnodePath> {
+        let Some(session) = machine.session(self.session) else {
+            // The session has ended since its id was copied.
+            (self.watches, self.paths) = (0, Vec::new());
+            return None;
+        };
+        self.member = session.connection.member;
+        let mut last: Option<&ZnodePath> = None;
+        for (path, watch) in machine.watches_of(self.session, after) {
+            // Watches of one path are adjacent and stay in one step.
+            if last != Some(path) {
+                if *budget == 0 && last.is_some() {
+                    return last.cloned();
+                }
+                last = Some(path);
+            }
+            *budget = budget.saturating_sub(1);
+            if watch.fired.is_some() {
+                continue;
+            }
+            self.watches += 1;
+            if self.paths.last() != Some(path) {
+                self.paths.push(path.clone());
+            }
+        }
+        None
+    }
+}
+
+/// A JSON object of lists: its opening text, its entries, and its end. Each entry after the first
+/// closes the list before it.
+fn close_lists(
+    open: impl Iterator<Item = String> + Send + 'static,
+    entries: impl Iterator<Item = String> + Send + 'static,
+) -> impl Iterator<Item = String> + Send + 'static {
+    let mut entries = entries.peekable();
+    let end = if entries.peek().is_some() { "\n    ]\n  }\n}\n" } else { "}\n}\n" };
+    open.chain(entries).chain(once(end.to_owned()))
+}
+
+/// Joins lines to larger chunks, so that lines are not sent one by one.
+pub(super) fn in_chunks(lines: impl Iterator<Item = String> + Send + 'static) -> Chunks {
+    let mut lines = lines;
+    Box::new(std::iter::from_fn(move || {
+        let mut chunk = lines.next()?;
+        while chunk.len() < limits::LISTING_CHUNK_BYTES
+            && let Some(line) = lines.next()
+        {
+            chunk.push_str(&line);
+        }
+        Some(chunk)
+    }))
+}
+
+#[cfg(test)]
+mod tests;

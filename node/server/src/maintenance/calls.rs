@@ -1,0 +1,112 @@
+//! Carries the calls between members that maintenance needs.
+//!
+//! They travel as JSON, on the way of the questions for explanations. An older release answers that
+//! it does not know them. Add fields only with a default.
+use std::sync::{Arc, Weak};
+
+use anyhow::{Context as _, ensure};
+use bytes::Bytes;
+use consensus::{InspectError, Inspector};
+use futures_util::future::BoxFuture;
+use node_core::context::ServerContext;
+use proto::{MemberId, SessionId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+
+use super::{drain, leader, session};
+
+/// What one member asks of another. The names differ from those of the questions.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Call {
+    /// Whether it could lead now. The reply is the obstacle, if there is one.
+    CanLead,
+    /// Asks the leader to transfer its leadership. The reply is its refusal, if it refuses.
+    TransferLeadership { successor: MemberId, operator: String },
+    /// Whether it accepts the clients of a draining member.
+    AcceptsSessions,
+    /// Begins its drain at this rate, or ends it. The reply is the progress.
+    SetDrain { rate: Option<u32>, operator: String },
+    /// The progress of its drain.
+    DrainProgress,
+    /// Asks the leader to end a session. The reply is whether it has proposed that.
+    EndSession { id: SessionId, operator: String },
+}
+
+impl Call {
+    /// Sends the call to a member, which may be this one.
+    pub(super) async fn send<T: DeserializeOwned>(
+        self,
+        context: &ServerContext,
+        member: MemberId,
+    ) -> Result<T, InspectError> {
+        let reply = match member == context.config.member {
+            true => self.answer(context).await,
+            false => context.consensus.inspect(member, encode(&self)).await?,
+        };
+        serde_json::from_slice(&reply).or(Err(InspectError::OtherVersion))
+    }
+
+    async fn answer(self, context: &ServerContext) -> Bytes {
+        match self {
+            Self::CanLead => encode(&leader::own_obstacle(context).await),
+            Self::TransferLeadership { successor, operator } => {
+                encode(&leader::transfer(context, successor, &operator).await)
+            }
+            Self::AcceptsSessions => encode(&drain::accepts_sessions(context).await),
+            Self::SetDrain { rate, operator } => encode(&drain::set_own(context, rate, &operator)),
+            Self::DrainProgress => encode(&drain::own_progress(context)),
+            Self::EndSession { id, operator } => encode(&session::propose_end(context, id, operator).await),
+        }
+    }
+}
+
+/// Checks that an operator has named a member of the ensemble.
+pub(super) fn check_member(context: &ServerContext, member: MemberId) -> anyhow::Result<()> {
+    let members = Vec::from_iter(context.consensus.status().borrow().members.keys().copied());
+    let known = Vec::from_iter(members.iter().map(MemberId::to_string)).join(", ");
+    ensure!(members.contains(&member), "there is no member {member}; the members are {known}");
+    Ok(())
+}
+
+/// Waits until this member knows everything that is committed, and returns its leader.
+pub(super) async fn catch_up(context: &ServerContext) -> anyhow::Result<MemberId> {
+    let confirmed = context.consensus.wait_for_read_index().await;
+    let leader = context.consensus.status().borrow().leader.filter(|_| confirmed.is_ok());
+    leader.with_context(|| {
+        format!("member {}, which was asked, has no leader: see `corral status`", context.config.member)
+    })
+}
+
+/// Answers the calls of other members, on the runtime for clients, and passes on their questions.
+pub(crate) struct CallHandler<Q> {
+    /// Weak, because the context owns `consensus`, which owns this.
+    context: Weak<ServerContext>,
+    runtime: Handle,
+    questions: Q,
+}
+
+impl<Q> CallHandler<Q> {
+    /// Creates the handler on the present runtime.
+    pub(crate) fn new(context: &Arc<ServerContext>, questions: Q) -> Self {
+        Self { context: Arc::downgrade(context), runtime: Handle::current(), questions }
+    }
+}
+
+impl<Q: Inspector> Inspector for CallHandler<Q> {
+    fn inspect(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, InspectError>> {
+        let Ok(call) = serde_json::from_slice::<Call>(&request) else {
+            return self.questions.inspect(request);
+        };
+        Box::pin(async move {
+            let stopping = || InspectError::Failed("it is stopping".to_owned());
+            let context = self.context.upgrade().ok_or_else(stopping)?;
+            self.runtime.spawn(async move { call.answer(&context).await }).await.map_err(|_| stopping())
+        })
+    }
+}
+
+/// The types here have no maps, so this cannot fail.
+fn encode(value: &impl Serialize) -> Bytes {
+    serde_json::to_vec(value).unwrap_or_default().into()
+}

@@ -1,0 +1,286 @@
+//! Drains a member: moves its leadership and its clients to the other members.
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use consensus::{InspectError, Role, Status};
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use node_core::context::ServerContext;
+use node_core::serving::Serving;
+use node_core::session::drain::Whereabouts;
+use node_core::session::mailbox::CloseReason;
+use proto::MemberId;
+use proto::limits::{INSPECT_TIMEOUT, SHUTDOWN_TIMEOUT};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::calls::{Call, check_member};
+use super::leader;
+
+/// The connections that a drain closes in each second, unless the operator names a rate.
+pub const DRAIN_RATE_DEFAULT: u32 = 100;
+
+/// The highest rate that an operator may name.
+pub const DRAIN_RATE_MAX: u32 = 10_000;
+
+/// The most batches of connections that are closed in each second.
+const BATCHES_PER_SECOND: u32 = 20;
+
+/// How often a draining member checks that another one accepts sessions, and an empty one that it
+/// still has no connection to close.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Pause between two attempts to pass the leadership on.
+const TRANSFER_PAUSE: Duration = Duration::from_secs(2);
+
+/// How far the drain of a member is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrainProgress {
+    /// The draining member.
+    pub member: MemberId,
+    /// What the drain waits for.
+    pub state: DrainState,
+    /// The connections that are still to be closed.
+    pub connections: usize,
+    /// The sessions that have left, and have not arrived at another member yet.
+    pub moving: usize,
+    /// The connections of clients that have found no other member, and stay.
+    pub returned: usize,
+    /// Whether the member is drained, but too few other voters answer to go on without it.
+    #[serde(default)]
+    pub is_needed: bool,
+}
+
+/// What a drain waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DrainState {
+    /// The member is not draining.
+    Off,
+    /// Clients are leaving.
+    Draining,
+    /// The member accepts all clients, because no other member does.
+    Suspended,
+    /// The clients have left, but no other member has taken the leadership.
+    Leading,
+    /// Only the clients that have returned are left.
+    Drained,
+}
+
+/// Begins the drain of a member.
+///
+/// # Errors
+/// Its clients would have nowhere to go, or it does not answer.
+pub(crate) async fn begin(
+    context: &ServerContext,
+    member: MemberId,
+    rate: u32,
+    operator: &str,
+) -> Result<DrainProgress> {
+    check_member(context, member)?;
+    ensure!(
+        has_other_member(context, member).await,
+        "no other member accepts sessions, so the clients of member {member} would have nowhere to go"
+    );
+    ask(context, member, Call::SetDrain { rate: Some(rate), operator: operator.to_owned() }).await
+}
+
+/// Ends the drain of a member, if there is one.
+///
+/// # Errors
+/// The member does not answer.
+pub(crate) async fn undo(context: &ServerContext, member: MemberId, operator: &str) -> Result<DrainProgress> {
+    ask(context, member, Call::SetDrain { rate: None, operator: operator.to_owned() }).await
+}
+
+/// How far the drain of a member is.
+///
+/// # Errors
+/// The member does not answer.
+pub(crate) async fn progress(context: &ServerContext, member: MemberId) -> Result<DrainProgress> {
+    let progress = ask(context, member, Call::DrainProgress).await?;
+    let is_needed = progress.state == DrainState::Drained && !has_majority_without(context, member).await;
+    Ok(DrainProgress { is_needed, ..progress })
+}
+
+/// Whether a majority of the voters runs, apart from `draining`.
+async fn has_majority_without(context: &ServerContext, draining: MemberId) -> bool {
+    let members = context.consensus.status().borrow().members.clone();
+    let voters = Vec::from_iter(members.into_iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id));
+    let others = voters.iter().filter(|id| **id != draining);
+    let replies = join_all(others.map(|id| Call::DrainProgress.send::<DrainProgress>(context, *id))).await;
+    replies.iter().filter(|reply| matches!(reply, Ok(_) | Err(InspectError::OtherVersion))).count()
+        > voters.len() / 2
+}
+
+async fn ask(context: &ServerContext, member: MemberId, call: Call) -> Result<DrainProgress> {
+    check_member(context, member)?;
+    call.send(context, member).await.map_err(|error| match error {
+        InspectError::OtherVersion => anyhow!("member {member} runs an older version, which cannot drain"),
+        error => anyhow!("member {member} gives no answer: {error}"),
+    })
+}
+
+/// Whether any member except `draining` accepts sessions. An older release does not tell, and
+/// counts if it runs.
+async fn has_other_member(context: &ServerContext, draining: MemberId) -> bool {
+    let members = Vec::from_iter(context.consensus.status().borrow().members.keys().copied());
+    let mut replies = FuturesUnordered::new();
+    for member in members.into_iter().filter(|member| *member != draining) {
+        replies.push(Call::AcceptsSessions.send::<bool>(context, member));
+    }
+    while let Some(reply) = replies.next().await {
+        if matches!(reply, Ok(true) | Err(InspectError::OtherVersion)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether this member accepts the clients of another one. It waits out a change of the leader.
+pub(super) async fn accepts_sessions(context: &ServerContext) -> bool {
+    !context.drain.is_on()
+        && context.serves_within(INSPECT_TIMEOUT * 3 / 4).await
+        && *context.serving.borrow() == Serving::ReadWrite
+}
+
+/// Begins the drain of this member at this rate, or ends it.
+pub(super) fn set_own(context: &ServerContext, rate: Option<u32>, operator: &str) -> DrainProgress {
+    match rate {
+        Some(rate) => {
+            warn!(operator, rate, "draining: this member sends its clients to the other members");
+            context.drain.begin(rate.clamp(1, DRAIN_RATE_MAX));
+        }
+        None => {
+            info!(operator, "not draining: this member accepts all clients");
+            context.drain.end();
+        }
+    }
+    context.metrics.draining.set(rate.is_some().into());
+    own_progress(context)
+}
+
+/// How far the drain of this member is.
+pub(super) fn own_progress(context: &ServerContext) -> DrainProgress {
+    let ServerContext { consensus, drain, registry, .. } = context;
+    // Counted first, so that a connection which closes meanwhile counts twice rather than never.
+    let all_connections = registry.len();
+    let (mut moving, mut returned) = (0, 0);
+    for (session, whereabouts) in drain.follow_sessions() {
+        if !registry.is_attached(session) {
+            moving += 1;
+        } else if whereabouts == Whereabouts::Returned {
+            returned += 1;
+        }
+    }
+    let connections = all_connections.saturating_sub(returned);
+    // The last watches of the closed connections would be lost if the member were switched off.
+    let is_replicating = returned == 0 && consensus.pending_proposals() > 0;
+    let state = if !drain.is_on() || context.shutdown.is_cancelled() {
+        DrainState::Off
+    } else if drain.is_suspended() {
+        DrainState::Suspended
+    } else if connections + moving > 0 || is_replicating {
+        DrainState::Draining
+    } else if consensus.status().borrow().role == Role::Leader {
+        DrainState::Leading
+    } else {
+        DrainState::Drained
+    };
+    DrainProgress { member: context.config.member, state, connections, moving, returned, is_needed: false }
+}
+
+/// Does the work of each drain of this member. Runs until it is cancelled.
+pub(crate) async fn run(context: Arc<ServerContext>) {
+    let mut rates = context.drain.watch_rate();
+    loop {
+        let rate = *rates.borrow_and_update();
+        let work = async {
+            let Some(rate) = rate else { return std::future::pending().await };
+            tokio::join!(
+                suspend_while_alone(&context),
+                pass_leadership_on(&context),
+                close_connections(&context, rate)
+            );
+        };
+        tokio::select! {
+            biased;
+            changed = rates.changed() => if changed.is_err() { return },
+            () = work => return,
+        }
+    }
+}
+
+/// The other members may fail or be drained at any time, and clients then need this one.
+async fn suspend_while_alone(context: &ServerContext) {
+    loop {
+        let is_alone = !has_other_member(context, context.config.member).await;
+        match (context.drain.set_suspended(is_alone), is_alone) {
+            (true, true) => warn!("no other member accepts sessions; the drain is suspended"),
+            (true, false) => info!("another member accepts sessions; the drain continues"),
+            (false, _) => {}
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// A draining member still stands for election, because it may have the only complete log.
+async fn pass_leadership_on(context: &ServerContext) {
+    let mut status = context.consensus.status();
+    let leads = |now: &Status| now.role == Role::Leader && now.recovered;
+    for attempt in 0_usize.. {
+        let Ok(members) = status.wait_for(leads).await.map(|now| now.members.clone()) else { return };
+        let others = members.into_iter().filter(|(id, (_, votes))| *votes && *id != context.config.member);
+        let mut voters = Vec::from_iter(others.map(|(id, _)| id));
+        // In turn, so that a voter which fails after the tests is not chosen for ever.
+        let first = attempt.checked_rem(voters.len()).unwrap_or(0);
+        voters.rotate_left(first);
+        for voter in voters {
+            if leader::obstacle(context, voter).await.is_none()
+                && context.consensus.transfer_leadership_to(voter).await.is_ok()
+            {
+                break;
+            }
+        }
+        sleep(TRANSFER_PAUSE).await;
+    }
+}
+
+async fn close_connections(context: &ServerContext, rate: u32) {
+    let ServerContext { consensus, drain, registry, .. } = context;
+    let batch_size = rate.div_ceil(BATCHES_PER_SECOND);
+    let mut waiting = Vec::new();
+    loop {
+        if waiting.is_empty() {
+            drain.follow_sessions();
+            waiting = registry.attached();
+        }
+        let mut batch = Vec::new();
+        while batch.len() < batch_size as usize
+            && !drain.is_suspended()
+            && *context.serving.borrow() == Serving::ReadWrite
+            && let Some((session, attachment, mailbox)) = waiting.pop()
+        {
+            if let Some(mailbox) = mailbox.upgrade().filter(|_| drain.turn_away(session, attachment)) {
+                // The client then has its whole timeout to find another member.
+                consensus.touch(session);
+                mailbox.ask_to_leave();
+                batch.push(Arc::downgrade(&mailbox));
+            }
+        }
+        if batch.is_empty() {
+            sleep(CHECK_INTERVAL).await;
+            continue;
+        }
+        // In a task of its own, because these connections read no more requests even if the drain
+        // is undone. A client that does not read its replies would keep such a connection for ever.
+        tokio::spawn(async move {
+            sleep(SHUTDOWN_TIMEOUT).await;
+            batch.iter().filter_map(Weak::upgrade).for_each(|it| it.close(CloseReason::Drained));
+        });
+        sleep(Duration::from_secs(batch_size.into()) / rate).await;
+    }
+}

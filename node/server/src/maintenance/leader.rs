@@ -1,0 +1,96 @@
+//! Moves the leadership to a certain member.
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use consensus::{InspectError, Status, SyncScope};
+use node_core::context::ServerContext;
+use proto::MemberId;
+use tokio::time::timeout;
+
+use super::calls::{Call, catch_up, check_member};
+
+/// Longest wait for the next leader: a failed transfer, and the election after it.
+const NEXT_LEADER_WAIT: Duration = Duration::from_secs(5);
+
+/// Returns when `successor` leads, with the member that has led before.
+///
+/// # Errors
+/// The successor cannot lead, or another member has won the election.
+pub(crate) async fn move_to(
+    context: &ServerContext,
+    successor: MemberId,
+    operator: &str,
+) -> Result<MemberId> {
+    let leader = catch_up(context).await?;
+    check_member(context, successor)?;
+    if leader == successor {
+        return Ok(leader);
+    }
+    let mut status = context.consensus.status();
+    let term = status.borrow().term;
+    let refusal = match obstacle(context, successor).await {
+        Some(obstacle) => Some(obstacle),
+        None => match (Call::TransferLeadership { successor, operator: operator.to_owned() })
+            .send(context, leader)
+            .await
+        {
+            Ok(refusal) => refusal,
+            Err(InspectError::OtherVersion) => {
+                bail!(
+                    "the leader, member {leader}, runs an older version, which hands over only when it stops"
+                )
+            }
+            // The transfer may have begun, and take longer than a call may.
+            Err(_) => None,
+        },
+    };
+    if let Some(refusal) = refusal {
+        bail!("member {successor} cannot take over from member {leader}, because {refusal}");
+    }
+    let has_next_leader = |now: &Status| now.term > term && now.leader.is_some() && now.recovered;
+    // Whatever has ended the wait, the status tells the result.
+    drop(timeout(NEXT_LEADER_WAIT, status.wait_for(has_next_leader)).await);
+    let next = status.borrow().leader;
+    match next {
+        Some(next) if next == successor => Ok(leader),
+        Some(next) => bail!("member {successor} has not taken over, and member {next} leads: see their logs"),
+        None => {
+            bail!("member {successor} has not taken over, and there is no leader yet: see `corral status`")
+        }
+    }
+}
+
+/// Why a member should not lead, by its own account.
+pub(super) async fn obstacle(context: &ServerContext, member: MemberId) -> Option<String> {
+    match Call::CanLead.send(context, member).await {
+        Ok(obstacle) => obstacle,
+        // An older release takes over too, but tells only whether it is in sync.
+        Err(InspectError::OtherVersion) => {
+            let checked = context.consensus.check_in_sync(SyncScope::Running).await;
+            checked.err().map(|reason| format!("it runs an older version, and {reason}"))
+        }
+        Err(error) => Some(format!("it gives no answer: {error}")),
+    }
+}
+
+/// Why this member should not lead.
+pub(super) async fn own_obstacle(context: &ServerContext) -> Option<String> {
+    let consensus = &context.consensus;
+    if context.drain.is_on() {
+        return Some("it is draining".to_owned());
+    }
+    if consensus.disk_status().is_low {
+        return Some("its disk is low".to_owned());
+    }
+    if let Err(reason) = consensus.check_in_sync(SyncScope::Own).await {
+        return Some(format!("it is not in sync, and says: {reason}"));
+    }
+    (!consensus.may_stand_for_election())
+        .then(|| "it has just handed over, for a fault of its own".to_owned())
+}
+
+/// Transfers the leadership of this member. Returns the reason if it refuses.
+pub(super) async fn transfer(context: &ServerContext, successor: MemberId, operator: &str) -> Option<String> {
+    tracing::info!(%successor, operator, "asked to transfer the leadership");
+    context.consensus.transfer_leadership_to(successor).await.err().map(|refusal| refusal.to_string())
+}

@@ -1,0 +1,63 @@
+//! Ends the session of a client, as if it had expired.
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use node_core::context::ServerContext;
+use node_core::recorder::connections::NoticeKind;
+use proto::SessionId;
+use tokio::time::{Instant, sleep};
+
+use super::calls::{Call, catch_up};
+
+/// Longest wait until this member has applied the expiry.
+const END_WAIT: Duration = Duration::from_secs(5);
+
+/// How often the session is looked up meanwhile.
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Returns when the session has ended.
+///
+/// # Errors
+/// The session does not exist, or may live on.
+pub(crate) async fn end(context: &ServerContext, id: SessionId, operator: &str) -> Result<()> {
+    let attachment = || context.consensus.read(|machine| Some(machine.session(id)?.attachment));
+    catch_up(context).await?;
+    let before = attachment().with_context(|| {
+        format!("there is no session {id}: `corral explain session {id}` says whether it has ended")
+    })?;
+    let proposed = request_end(context, id, operator.to_owned()).await;
+    let is_proposed = proposed.with_context(|| format!("session {id} may live on"))?;
+    ensure!(is_proposed, "session {id} has just ended by itself, or the leader has changed: try again");
+    let deadline = Instant::now() + END_WAIT;
+    while attachment() == Some(before) && Instant::now() < deadline {
+        sleep(CHECK_INTERVAL).await;
+    }
+    // The leader may have known a newer attachment than this member.
+    catch_up(context).await.with_context(|| format!("session {id} may live on"))?;
+    if attachment().is_some() {
+        bail!(
+            "session {id} still lives, because its client has reconnected or the leader has changed: try again"
+        );
+    }
+    Ok(())
+}
+
+/// Asks the leader to end a session. Returns whether it has proposed that.
+///
+/// # Errors
+/// There is no leader, or it does not answer.
+pub(crate) async fn request_end(context: &ServerContext, id: SessionId, operator: String) -> Result<bool> {
+    let leader = context.consensus.status().borrow().leader.context("this member has no leader")?;
+    let reply = Call::EndSession { id, operator }.send(context, leader).await;
+    reply.with_context(|| format!("the leader, member {leader}"))
+}
+
+/// Answers that request on the leader.
+pub(super) async fn propose_end(context: &ServerContext, id: SessionId, operator: String) -> bool {
+    context.recorder.operator_ends(id, &operator, consensus::wall());
+    let is_proposed = context.consensus.expire_session(id).await;
+    if is_proposed {
+        context.recorder.notice(id, NoticeKind::EndedByOperator { operator });
+    }
+    is_proposed
+}

@@ -1,0 +1,50 @@
+//! Keeps the metrics about different histories and different data up to date.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::Status;
+use consensus::offline::DataDirs;
+use node_core::context::ServerContext;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+/// Pause between two looks whether the operator has deleted a history that was moved aside.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs until consensus stops.
+pub(super) async fn report(context: Arc<ServerContext>) {
+    tokio::join!(follow_status(&context), follow_histories_aside(&context));
+}
+
+async fn follow_status(context: &ServerContext) {
+    let (mut status, metrics) = (context.consensus.status(), &context.metrics);
+    while status.wait_for(Status::members_differ).await.is_ok() {
+        metrics.members_differ.set(1);
+        metrics.counts.digest_mismatches_count.inc();
+        if status.wait_for(|status| !status.members_differ()).await.is_ok() {
+            metrics.members_differ.set(0);
+        }
+    }
+}
+
+/// Such directories appear only between two runs of the member.
+async fn follow_histories_aside(context: &ServerContext) {
+    let mut is_logged = false;
+    loop {
+        let dirs = DataDirs::of(&context.config.consensus);
+        let found = spawn_blocking(move || dirs.histories_aside()).await.unwrap_or_default();
+        context.metrics.histories_aside.set(found.len().try_into().unwrap_or(i64::MAX));
+        if found.is_empty() {
+            return;
+        }
+        if !std::mem::replace(&mut is_logged, true) {
+            tracing::warn!(
+                directories = ?found,
+                "these directories may have acknowledged writes that the ensemble has lost: read them with \
+                 `corral inspect state`, and then delete them"
+            );
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}

@@ -1,0 +1,291 @@
+//! Starts and stops a member.
+//!
+//! This module joins the subsystems, and [`Server`] owns their tasks. [`ServerBuilder`] creates the
+//! state that all connections share.
+//!
+//! [`Server::start`] takes these steps:
+//!
+//! 1. It checks the audit file and the keytab, loads the certificates and binds the client ports.
+//!    So a wrong path or a port in use fails before the data on disk is opened.
+//! 2. It starts `consensus`, which loads the state. `consensus` receives the apply listener, and
+//!    from `peer_handshake` the protection of the connections between members.
+//! 3. It starts the background tasks, such as the one that decides whether the member serves
+//!    clients, and those that reload certificates.
+//! 4. It opens the ports for operators. The member also runs if that fails.
+//! 5. It accepts clients.
+//!
+//! [`Server::shutdown`] ends the connections first and `consensus` after them, because requests in
+//! flight need `consensus` for their replies.
+
+mod differences;
+mod peer_handshake;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::Context;
+use axum::Router;
+use consensus::{ClusterProbe, Consensus, watch_channel};
+use futures_util::future::OptionFuture;
+use machine::Machine;
+use node_config::{Config, ListenAddress, ServerLine, TlsConfig, version, with_brackets};
+use node_core::audit::AuditLog;
+use node_core::auth::TicketChecker;
+use node_core::builder::ServerBuilder;
+use node_core::client::ClientListener;
+use node_core::context::ServerContext;
+use node_core::serving::Serving;
+use node_core::session::mailbox::CloseReason;
+use node_core::stuck_work;
+use node_core::tls::{Audience, ClientTls, ReloadingTls};
+use node_explain::{archiver, inspect::Inspector, sampler};
+use proto::MemberId;
+use proto::limits::{CLOSE_TIMEOUT, SHUTDOWN_TIMEOUT};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::admin::{AdminState, FourLetterWords, HttpServer, admin_routes, metrics_routes};
+use crate::maintenance::{self, CallHandler};
+
+/// A running member.
+pub struct Server {
+    context: Arc<ServerContext>,
+    tasks: TaskTracker,
+    audit: Option<Arc<AuditLog>>,
+}
+
+impl Server {
+    /// Starts a member. It answers four-letter words at once. It accepts sessions as soon as it has
+    /// recovered its state and knows a leader. `in_memory` is the state after a takeover.
+    ///
+    /// # Errors
+    /// If an address cannot be bound, TLS cannot be configured, or the data on disk cannot be
+    /// opened.
+    pub async fn start(config: Config, in_memory: Option<Machine>) -> anyhow::Result<Self> {
+        log_start(&config);
+        let builder = ServerBuilder::new(config);
+        let Some(audit) = builder.audit.clone() else { return Self::start_parts(builder, in_memory).await };
+        audit.check_writable()?;
+        let started = Self::start_parts(builder, in_memory).await;
+        audit.server_started(started.is_ok()).await;
+        started
+    }
+
+    /// Checks the files that a start will need. Returns the means to ask the other members before
+    /// that start.
+    ///
+    /// # Errors
+    /// Names the file that cannot be used.
+    pub fn prepare(config: &Config) -> anyhow::Result<ClusterProbe> {
+        let [_, peer_tls, _] = load_certificates(config)?;
+        TicketChecker::check(&config.auth)?;
+        AuditLog::new(config, Default::default()).map_or(Ok(()), |audit| audit.check_writable())?;
+        Ok(ClusterProbe::new(config.consensus.clone(), peer_handshake::configure(config, peer_tls)))
+    }
+
+    async fn start_parts(builder: ServerBuilder, in_memory: Option<Machine>) -> anyhow::Result<Self> {
+        let config = &builder.config;
+        let [client_tls, peer_tls, admin_tls] = load_certificates(config)?;
+        TicketChecker::check(&config.auth)?;
+        let sockets = bind_client_ports(config, client_tls.clone()).await?;
+        let handshake = peer_handshake::configure(config, peer_tls.clone());
+        let consensus =
+            Consensus::start(config.consensus.clone(), handshake, builder.apply_listener(), in_memory)
+                .await
+                .context("cannot start consensus")?;
+        let audit = builder.audit.clone();
+        let (context, background_tasks) = builder.build(consensus);
+        let (tasks, shutdown) = (TaskTracker::new(), &context.shutdown);
+        tasks.spawn(background_tasks);
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(sampler::run(context.clone())));
+        tasks.spawn(archiver::run(context.clone()));
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(stuck_work::log_changes(context.clone())));
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(differences::report(context.clone())));
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(maintenance::drain::run(context.clone())));
+        context.consensus.set_inspector(Box::new(CallHandler::new(&context, Inspector::new(&context))));
+        for tls in [client_tls, peer_tls, admin_tls.clone()].into_iter().flatten() {
+            tasks.spawn(shutdown.clone().run_until_cancelled_owned(tls.run(context.metrics.clone())));
+        }
+        let probed = context.clone();
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(async move {
+            OptionFuture::from(probed.ticket_checker.as_ref().map(TicketChecker::probe)).await
+        }));
+        if let Some(audit) = audit.clone() {
+            tasks.spawn(shutdown.clone().run_until_cancelled_owned(audit.run()));
+        }
+        let admin_state = Arc::new(AdminState::new(context.clone()));
+        if let Some(admin) = &context.config.admin {
+            let routes = admin_routes(admin_state.clone(), admin);
+            open_port("AdminServer", &admin.listen, routes, admin_tls, &tasks, shutdown).await;
+        }
+        if let Some(listen) = &context.config.metrics {
+            open_port("metrics", listen, metrics_routes(admin_state.clone()), None, &tasks, shutdown).await;
+        }
+        for (listener, address) in sockets {
+            let clients = if listener.is_keeper() { "ClickHouse" } else { "clients" };
+            listener.spawn(context.clone(), Arc::new(FourLetterWords(admin_state.clone())), &tasks);
+            // Test containers wait for these words of ZooKeeper.
+            tracing::info!("binding to port {address}: listening for {clients}");
+        }
+        Ok(Self { context, tasks, audit })
+    }
+
+    /// Returns the consensus status of this member, as a channel that shows each change.
+    pub fn status(&self) -> watch_channel::Receiver<consensus::Status> {
+        self.context.consensus.status()
+    }
+
+    /// Whether this member serves reads and writes.
+    pub fn serves(&self) -> bool {
+        *self.context.serving.borrow() == Serving::ReadWrite
+    }
+
+    /// Requests the members of these server lines, as a restart with them would.
+    pub fn request_members(&self, members: &consensus::PublishedMembers) {
+        self.context.consensus.request_members(members);
+    }
+
+    /// The server lines that this member's file should have; `None` if the file decides.
+    pub fn server_lines(&self) -> Option<BTreeMap<MemberId, ServerLine>> {
+        self.context.consensus.server_lines()
+    }
+
+    /// Checks the files that a start would need, and starts nothing.
+    ///
+    /// # Errors
+    /// Names the file that cannot be used, or the certificate that peers or clients would refuse.
+    pub fn check(config: &Config) -> anyhow::Result<()> {
+        load_certificates(config)?.iter().flatten().try_for_each(|tls| tls.check())?;
+        TicketChecker::check(&config.auth)?;
+        AuditLog::new(config, Default::default()).map_or(Ok(()), |audit| audit.check_writable())
+    }
+
+    /// The upper 32 bits of this member's last zxid.
+    pub fn epoch(&self) -> u64 {
+        self.context.consensus.read(|machine| machine.last_zxid().get() >> 32)
+    }
+
+    /// Reports in the metrics whether the ZooKeeper ensemble that Corral has replaced serves again.
+    pub fn set_zookeeper_serves(&self, serves: bool) {
+        self.context.metrics.zookeeper_serves.set(serves.into());
+    }
+
+    /// Waits until a local fault stops this member's consensus, or a majority outvotes its history.
+    pub async fn wait_for_fault(&self) {
+        // An error means that the sender is gone, and with it consensus.
+        let _ = self.context.consensus.status().wait_for(|status| status.stopped || status.outvoted).await;
+    }
+
+    /// Stops the member. A leader first transfers its leadership. Then the member accepts no more
+    /// connections, completes requests in flight within [`SHUTDOWN_TIMEOUT`], closes connections
+    /// after their last reply, and stops consensus.
+    pub async fn shutdown(&self) {
+        // The transfer comes first, while all clients are still served: they see a pause of a few
+        // round trips.
+        self.context.consensus.transfer_leadership().await;
+        self.context.shutdown.cancel();
+        self.tasks.close();
+        if timeout(SHUTDOWN_TIMEOUT, self.tasks.wait()).await.is_err() {
+            self.context.registry.close_all(CloseReason::Shutdown);
+            if timeout(2 * CLOSE_TIMEOUT, self.tasks.wait()).await.is_err() {
+                tracing::warn!(connections = self.tasks.len(), "connections did not close in time");
+            }
+        }
+        self.context.consensus.shutdown().await;
+        if let Some(audit) = &self.audit {
+            audit.server_stopped().await;
+        }
+    }
+}
+
+/// Logs who this member is, and which members its configuration names.
+fn log_start(config: &Config) {
+    let list = |members: &BTreeMap<MemberId, String>| {
+        let members: Vec<String> = members.iter().map(|(id, address)| format!("{id}={address}")).collect();
+        (config.ensemble.is_some() && !members.is_empty()).then(|| members.join(","))
+    };
+    tracing::info!(
+        member = %config.member,
+        version = version::corral(),
+        voters = list(&config.consensus.members),
+        observers = list(&config.consensus.observers),
+        "Corral starts"
+    );
+}
+
+/// The certificates of the client port, the peer port and the AdminServer.
+fn load_certificates(config: &Config) -> anyhow::Result<[Option<Arc<ReloadingTls>>; 3]> {
+    let peer_tls = config.peer_security.tls.as_ref();
+    let load = |port, tls: &TlsConfig| {
+        // Ports that share their stores with the members accept and refuse a renewal together.
+        let is_shared =
+            peer_tls.is_some_and(|it| (&it.key_store, &it.trust_store) == (&tls.key_store, &tls.trust_store));
+        let audience = if is_shared { peer_handshake::audience(config) } else { Audience::Clients };
+        ReloadingTls::load(port, tls, audience)
+    };
+    Ok([
+        config.tls.as_ref().map(|clients| load("client", &clients.tls)).transpose()?,
+        peer_tls.map(|tls| load("peer", tls)).transpose()?,
+        config.admin_security.tls.as_ref().map(|tls| load("admin", tls)).transpose()?,
+    ])
+}
+
+/// Binds the TLS port, Keeper's port and the plain port, as far as they are configured.
+async fn bind_client_ports(
+    config: &Config,
+    certificates: Option<Arc<ReloadingTls>>,
+) -> anyhow::Result<Vec<(ClientListener, String)>> {
+    let tls = config.tls.as_ref().zip(certificates);
+    let tls = tls.map(|(config, certificates)| (Arc::new(ClientTls::new(config, certificates)), config));
+    let secure = tls.as_ref().and_then(|(_, config)| config.listen.as_ref());
+    let plain = config.client_listen.as_ref();
+    // Keeper's port accepts what the client ports accept at its address, and never more.
+    let keeper =
+        config.keeper_port.zip(secure.or(plain)).map(|(port, like)| ListenAddress { port, ..like.clone() });
+    let is_keeper_secure =
+        keeper.as_ref().is_some_and(|keeper| plain.is_none_or(|it| it.host != keeper.host));
+    let mut sockets = Vec::new();
+    for (listen, is_secure, is_keeper) in
+        [(secure, true, false), (keeper.as_ref(), is_keeper_secure, true), (plain, false, false)]
+    {
+        let Some(listen @ ListenAddress { host, port }) = listen else { continue };
+        let socket = ClientListener::bind(listen, config.clients.backlog).await;
+        let socket = socket.with_context(|| {
+            let clients = if is_keeper { "ClickHouse (`corral.keeperPort`)" } else { "clients" };
+            format!("cannot listen for {clients} on {host} port {port}")
+        })?;
+        let port = socket.address().context("cannot read the address of a client port")?.port();
+        let socket = match &tls {
+            Some((tls, _)) if is_secure => socket.with_tls(tls.clone()),
+            Some((tls, config)) if config.unified || is_keeper => socket.with_optional_tls(tls.clone()),
+            _ => socket,
+        };
+        // As Java prints an address.
+        sockets.push((socket.for_keeper(is_keeper), format!("{host}/{}:{port}", with_brackets(host))));
+    }
+    Ok(sockets)
+}
+
+/// Opens a port for operators. The member also starts without it: the ensemble needs the member
+/// more than operators need the port.
+async fn open_port(
+    name: &str,
+    listen: &ListenAddress,
+    routes: Router,
+    tls: Option<Arc<ReloadingTls>>,
+    tasks: &TaskTracker,
+    shutdown: &CancellationToken,
+) {
+    let ListenAddress { host, port } = listen;
+    match HttpServer::bind(listen, routes, tls).await {
+        Ok(server) => {
+            let address = server.address().map_or_else(|_| format!("{host}:{port}"), |at| at.to_string());
+            tracing::info!(%address, "listening for operators: {name}");
+            tasks.spawn(server.accept(tasks.clone(), shutdown.clone()));
+        }
+        Err(error) => {
+            tracing::error!(%host, port, %error, "cannot open the {name} port; the member runs without it");
+        }
+    }
+}
