@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what is missing for the named purposes: Debian packages, and Cargo tools in the cache. If
-# no package is missing, it needs no root access.
+# no package is missing, it needs no root access. At a terminal it asks before it installs a package.
 set -euo pipefail
 
 missing=()
@@ -11,11 +11,20 @@ need() { # need PACKAGE TEST...: the package, unless the test succeeds
 }
 
 # Tools are debug builds, because they run for seconds and an optimized build takes minutes longer.
-tool() { # tool COMMAND ARGUMENTS...: the arguments are those of `cargo install`
-    local root=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/tools
-    if PATH=$PATH:$root/bin command -v "$1" >/dev/null; then return; fi
-    echo "building $1; later runs reuse it" >&2
-    (cd / && env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --quiet --debug --root "$root" "${@:2}")
+tool() { # tool COMMAND CRATE@VERSION OPTIONS...: the options are those of `cargo install`
+    local root=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/tools found jobs
+    # The user's own installation counts in any version, and the cache only in the named one.
+    if found=$(PATH=$PATH:$root/bin command -v "$1"); then
+        if [ "$found" != "$root/bin/$1" ] || grep -qsF "${2/@/ } " "$root/.crates.toml"; then return; fi
+    fi
+    echo "building $2 in $root; later runs reuse it" >&2
+    jobs=$("$(dirname "$0")/jobs.sh" "${CARGO_BUILD_JOBS:-}")
+    (cd / && env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false CARGO_BUILD_JOBS="$jobs" \
+        cargo install --locked --quiet --debug --root "$root" "${@:2}")
+}
+
+has_llvm_profdata() {
+    compgen -G "$(rustc --print sysroot)/lib/rustlib/*/bin/llvm-profdata" || command -v llvm-profdata-{22,21,20,19}
 }
 
 for purpose in "$@"; do
@@ -97,8 +106,9 @@ for purpose in "$@"; do
             tool bindgen bindgen-cli@0.72.1
             ;;
         nextest) tool cargo-nextest cargo-nextest@0.9.143 --no-default-features ;;
-        deny) tool cargo-deny cargo-deny ;;
-        fuzz) tool cargo-fuzz cargo-fuzz ;;
+        deny) tool cargo-deny cargo-deny@0.22.3 ;;
+        fuzz) tool cargo-fuzz cargo-fuzz@0.13.2 ;;
+        profile) need llvm-19 has_llvm_profdata ;;
         installation)
             need debootstrap test -x /usr/sbin/debootstrap
             ;;
@@ -115,9 +125,27 @@ if ! command -v apt-get >/dev/null; then
     echo "missing packages: ${missing[*]}; apt-get was not found, install them by hand" >&2
     exit 1
 fi
-echo "installing ${missing[*]}" >&2
 root=()
 [ "$(id -u)" = 0 ] || root=(sudo)
-export DEBIAN_FRONTEND=noninteractive
+give_up() {
+    echo "nothing was installed. As root, run: apt-get install --no-install-recommends ${missing[*]}" >&2
+    exit 1
+}
+if [ -t 0 ] || [ -t 2 ]; then
+    # The callers redirect their streams, so the question goes to the terminal itself.
+    printf 'Install %s with `%s`? [y/N] ' "${missing[*]}" "${root[*]/%/ }apt-get" >/dev/tty
+    read -r answer </dev/tty && [[ $answer == [yY]* ]] || give_up
+    "${root[@]}" true || give_up
+elif [ "$(id -u)" != 0 ]; then
+    sudo --non-interactive true 2>/dev/null || give_up
+fi
+echo "installing ${missing[*]}" >&2
 "${root[@]}" apt-get update -qq
 "${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2
+
+# Debian starts these servers, but the tests run their own instances.
+for package in "${missing[@]}"; do
+    if [[ -d /run/systemd/system && $package =~ ^(haproxy|krb5-admin-server|krb5-kdc|nginx|postgresql|prometheus)$ ]]; then
+        "${root[@]}" systemctl disable --now --quiet "$package" >&2
+    fi
+done

@@ -1,10 +1,8 @@
 #!/usr/bin/env bash
-# Creates the PGO profile deploy/build/corral.profdata, with which `make build` optimizes the
-# code that members run most.
+# Trains a profile for PGO in target/profiling, and writes the options for Cargo into `use.toml` there.
 #
-# An instrumented build runs the loads of `corral bench` and counts what is executed. An outdated
-# profile still works, but not for code that has changed. Create a new one before a release or a
-# comparison, and after large changes. The next build compiles all packages again.
+# An instrumented build runs the loads of `corral bench` and counts what is executed. The profile fits
+# only these sources, dependencies and compiler, so it is trained again when that build has changed.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -16,13 +14,17 @@ for candidate in "$(rustc --print sysroot)"/lib/rustlib/*/bin/llvm-profdata llvm
 done
 [ -n "$merge" ] || { echo "llvm-profdata not found: run rustup component add llvm-tools, or apt-get install llvm-19" >&2; exit 1; }
 
-target=${CARGO_TARGET_DIR:-$PWD/target}/profiling
+target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/profiling")
+profile=$target/corral.profdata
 # Build scripts are instrumented too; their counts are discarded. The linker must be told to drop
 # unused code here, because that code refers to parts of RocksDB that are not compiled.
-LLVM_PROFILE_FILE=/dev/null CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUSTFLAGS=-Cprofile-generate \
-    cargo rustc --locked --release -p corral --bin corral --target-dir "$target" -- -Clink-arg=-Wl,--gc-sections
+LLVM_PROFILE_FILE=/dev/null cargo --config "target.'cfg(unix)'.rustflags=['-Cprofile-generate']" \
+    rustc --locked --release -p corral --bin corral --target-dir "$target" -- -Clink-arg=-Wl,--gc-sections
 
 corral=$target/release/corral
+printf '%s\n' "[target.'cfg(unix)']" "rustflags = ['-Cprofile-use=$profile']" >"$target/use.toml"
+[ ! "$profile" -nt "$corral" ] || exit 0
+
 source tests/bench/ensemble.sh
 export LLVM_PROFILE_FILE=$folder/counts/%p.profraw
 # A load that loses connections has not run the code that it stands for.
@@ -41,5 +43,5 @@ end_ensemble
 start_ensemble
 bench mixed 8 1
 end_ensemble
-"$merge" merge --sparse -o deploy/build/corral.profdata "$folder/counts"
-deploy/build/pgo_flags.sh --record
+"$merge" merge --sparse -o "$profile.part" "$folder/counts"
+mv "$profile.part" "$profile"

@@ -22,7 +22,7 @@ trap 'rm -rf "$stage"' EXIT
 export CORRAL_BIN=$target/static/corral
 
 run_tests() {
-    cargo nextest run --locked --workspace --test members --test containers -E "$1"
+    cargo nextest run --locked --test members --test containers -E "$1"
 }
 
 pack_folder() { # pack_folder NAME: a folder of the stage
@@ -45,7 +45,7 @@ write_fixtures() {
 }
 
 rm -rf "$draft"
-make --no-print-directory packages PACKAGES="$draft" >/dev/null
+make --no-print-directory packages PGO=1 PACKAGES="$draft" >/dev/null
 built=$("$CORRAL_BIN" version | cut -d' ' -f2)
 if [ "$built" != "$version" ] || [ "$(deploy/build/version.sh | cut -d, -f1)" != "$version" ]; then
     echo "the checkout has changed during the build of $version: run make release again" >&2

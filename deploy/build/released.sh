@@ -1,18 +1,18 @@
 #!/usr/bin/env bash
 # Builds the server of an earlier commit for the tests of upgrades, and prints the path of the binary.
-# It is built once, with the dependencies that the tests have compiled already, and kept in the cache.
+# It is built once and kept in the cache.
 # With --check it only tells whether this clone has the source.
-# Usage: released.sh [--check] first|second|previous
+# Usage: released.sh [--check] first|second|third|previous
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# Later releases open the data of these preview builds, and work with their members. The test is any
-# one of the server's package, which makes cargo build the server.
+# Later releases open the data of these preview builds, and work with their members.
 case ${!#} in
-    first) commit=dd4e82473d7b24c1166b24b62c966fa6f00a4a9e test=client ;;
-    second) commit=d418bb7210a15b49d7c81443a2ac6da711a555d6 test=invalid_configuration ;;
-    previous) commit=812f0ac7ad2f05f17bacfb37418b4c06ecda2b8f test=invalid_configuration ;;
-    *) echo "usage: released.sh [--check] first|second|previous" >&2 && exit 2 ;;
+    first) commit=dd4e82473d7b24c1166b24b62c966fa6f00a4a9e ;;
+    second) commit=d418bb7210a15b49d7c81443a2ac6da711a555d6 ;;
+    third) commit=812f0ac7ad2f05f17bacfb37418b4c06ecda2b8f ;;
+    previous) commit=4bcfed4dea35deac314638bf9ab7d4c27b9be2be ;;
+    *) echo "usage: released.sh [--check] first|second|third|previous" >&2 && exit 2 ;;
 esac
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
@@ -29,31 +29,18 @@ if [ ! -x "$binary" ]; then
     rm -rf "$target/released"
     mkdir -p "$sources" "$(dirname "$binary")"
     git archive "$commit" | tar -x -C "$sources"
-    # Cargo fits today's dependencies, profiles and build of RocksDB to the old manifests.
-    cp Cargo.lock "$sources"
+    # The server itself is optimized, because its tests put a load on it.
     sed -i '/^\[profile/,$d' "$sources/Cargo.toml"
-    sed -n '/^\[profile/,$p' Cargo.toml >>"$sources/Cargo.toml"
+    printf '%s\n' '[profile.dev]' 'opt-level = 1' 'debug = false' 'lto = "off"' 'incremental = false' \
+        'package."*" = { opt-level = 0, debug-assertions = false }' >>"$sources/Cargo.toml"
     rocksdb=()
     if [ ! -d "$sources/consensus/rocksdb_build" ]; then
         rocksdb=(--config "patch.crates-io.bindgen.path='$PWD/consensus/rocksdb_build'")
     fi
+    # A folder of its own, because cargo would replace the server under test.
     export CARGO_TARGET_DIR=$target/released/target
-    # A folder of its own, because cargo would replace the server under test. Links make the
-    # compiled dependencies available there. The packages of this project have the same names in
-    # both, so their links are removed.
-    mkdir -p "$CARGO_TARGET_DIR/debug"
-    if [ -d "$target/debug/deps" ]; then
-        cp -al "$target/debug/deps" "$CARGO_TARGET_DIR/debug"
-        # Cargo rewrites these files in place, so they are copied.
-        cp -a "$target"/debug/{build,.fingerprint} "$CARGO_TARGET_DIR/debug"
-    fi
-    for package in proto machine consensus node tests bench heap glibc zookeeper_data \
-        base2histogram source_version corral kerberos corral_kerberos; do
-        rm -rf "$CARGO_TARGET_DIR"/debug/{deps/lib,deps/,build/,.fingerprint/}"$package"-*
-    done
-    # The selected packages decide the features of the dependencies, so all are selected.
     # Cargo stays in this folder, so that it uses today's compiler flags.
-    cargo test --quiet "${rocksdb[@]}" --manifest-path "$sources/Cargo.toml" --workspace --test $test --no-run >&2
+    cargo build --quiet "${rocksdb[@]}" --manifest-path "$sources/Cargo.toml" --bin corral >&2
     mv "$CARGO_TARGET_DIR/debug/corral" "$binary.part"
     mv "$binary.part" "$binary"
     rm -rf "$target/released"

@@ -33,14 +33,15 @@ for library in $(pkg-config --static --libs-only-l libcrypto); do
 done
 if [ "${1:-}" = --debug ]; then
     # `cargo rustc` selects one package, and would compile its dependencies again with other
-    # features. So a wrapper adds the flags. The test makes cargo build the server.
+    # features. So a wrapper adds the flags.
     rm -f "$target"/debug/.fingerprint/corral-*/bin-corral
     STATIC_BINARY=$target/static/corral STATIC_FLAGS=$(printf '%s\n' "${flags[@]}") \
         RUSTC_WRAPPER=$PWD/deploy/build/rustc_static.sh \
-        cargo test --locked --quiet --workspace --test invalid_configuration --no-run
+        cargo build --locked --quiet --bin corral --bin corral-kerberos
     install "$target/debug/corral-kerberos" "$target/static"
 else
     cargo "$@" rustc --locked --release -p corral --bin corral-kerberos -- "$build_id"
     cargo "$@" rustc --locked --release -p corral --bin corral -- "${flags[@]}"
     install "$target"/release/{corral,corral-kerberos} "$target/static"
 fi
+deploy/build/stamp.sh "$target/static/corral"

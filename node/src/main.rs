@@ -5,7 +5,8 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     glibc::resolver::use_builtin_sources();
-    // `make` sets the variable, so that Cargo also compiles this file after a commit or a tag.
-    node_config::version::set(option_env!("CORRAL_VERSION").unwrap_or(source_version::describe!()));
+    // The text may be overwritten in the binary, so the compiler must not evaluate it.
+    let stamp = std::hint::black_box(source_version::describe!());
+    node_config::version::set(stamp.split_once('=').map_or(stamp, |(_, version)| version.trim_end()));
     corral::run()
 }

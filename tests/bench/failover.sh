@@ -2,7 +2,7 @@
 # Measures how long clients cannot write when the leader is killed, frozen, cut off or stopped.
 # Prints a table with a row for each combination of server (Corral or Apache ZooKeeper 3.9.5), fault
 # and tree size. The complete output of each run is in target/failover/. Build first, with
-# `make failover FAILOVER=--help`.
+# `make failover ARGS=--help`.
 #
 #     SERVERS="corral apache-3.9" FAULTS="kill freeze cut-off leave" TREES="10000 1000000" \
 #       TIMES=50 DELAYS=0 tests/bench/failover.sh

@@ -85,7 +85,7 @@ pub fn run_successfully(command: &mut Command) -> String {
 
 /// The top of the repository.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate has a parent directory")
+    crate::tests_directory().parent().expect("the crate has a parent directory")
 }
 
 fn text(bytes: &[u8]) -> String {

@@ -84,8 +84,10 @@ pub use proto::op;
 pub use proto::op::Op;
 pub use realm::Realm;
 pub use seed::test_seed;
+use server::tests_directory;
 pub use server::{
-    SHADED_PREFIX, ServerKind, corral_binary, is_apache, jars_of, java_class_path, scratch_directory,
+    SHADED_PREFIX, ServerKind, build_directory, corral_binary, is_apache, jars_of, java_class_path,
+    scratch_directory,
 };
 pub use session::{CallOutcome, Session};
 pub use signals::send_signal;

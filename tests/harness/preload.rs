@@ -9,7 +9,7 @@ use crate::{build_once, scratch_directory};
 
 /// Compiles a C source file of the harness into a shared library.
 pub(crate) fn compile_library(name: &str) -> Result<PathBuf> {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("harness").join(name);
+    let source = crate::tests_directory().join("harness").join(name);
     let library = scratch_directory().join(name).with_extension("so");
     let mut compile = Command::new("cc");
     compile.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source).arg("-ldl");

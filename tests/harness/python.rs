@@ -17,7 +17,7 @@ pub fn python_with_old_kazoo() -> PathBuf {
 }
 
 fn python_with(name: &str, requirements: &[&str]) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/kazoo");
+    let folder = crate::tests_directory().join("clients/kazoo");
     let requirements: Vec<PathBuf> = requirements.iter().map(|file| folder.join(file)).collect();
     let venv = scratch_directory().join(name);
     let python = venv.join("bin/python3");

@@ -145,7 +145,7 @@ pub fn java_class_path() -> Result<String> {
 /// # Errors
 /// If the jars cannot be downloaded.
 pub fn jars_of(version: &str) -> Result<String> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("packages/jars.sh");
+    let script = tests_directory().join("packages/jars.sh");
     let output = Command::new(script)
         .arg(version)
         .stderr(Stdio::inherit())
@@ -155,6 +155,11 @@ pub fn jars_of(version: &str) -> Result<String> {
     let folder =
         String::from_utf8(output.stdout).context("read the directory that packages/jars.sh prints")?;
     Ok(format!("{}/*", folder.trim_end()))
+}
+
+/// The folder `tests` of this checkout.
+pub(crate) fn tests_directory() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the harness is below `tests`")
 }
 
 /// Directory for compiled test programs and for files that failed tests keep. It is inside cargo's
@@ -191,19 +196,24 @@ fn find_or_build_corral() -> Result<PathBuf> {
     let (folder, profile) = build_directory()?;
     let binary = folder.join("corral");
     if let Some(cargo) = std::env::var_os("CARGO") {
-        let status = Command::new(cargo)
-            .args([
-                "build",
-                "--quiet",
-                "--package",
-                "corral",
-                "--bins",
-                "--profile",
-                &profile,
-                "--target-dir",
-            ])
+        let mut build = Command::new(cargo);
+        // Build scripts run again if they see the variables that Cargo has set for this test.
+        for (name, _) in std::env::vars_os() {
+            if name
+                .to_str()
+                .is_some_and(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_"))
+            {
+                build.env_remove(name);
+            }
+        }
+        // Only the development build is shared with the tests, and so has their features.
+        if profile != "dev" {
+            build.args(["--package", "corral"]);
+        }
+        let status = build
+            .args(["build", "--quiet", "--bins", "--profile", &profile, "--target-dir"])
             .arg(folder.parent().unwrap_or(&folder))
-            .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or(Path::new("/")))
+            .current_dir(tests_directory().parent().unwrap_or(Path::new("/")))
             .status()
             .context("run cargo to build the server under test")?;
         ensure!(
@@ -212,13 +222,16 @@ fn find_or_build_corral() -> Result<PathBuf> {
         );
     }
     if !binary.is_file() {
-        bail!("no server to test at {}: run `cargo build -p corral`, or set CORRAL_BIN", binary.display());
+        bail!("no server to test at {}: run `cargo build`, or set CORRAL_BIN", binary.display());
     }
     Ok(binary)
 }
 
 /// Build directory of this test's profile, and the profile's name.
-fn build_directory() -> Result<(PathBuf, String)> {
+///
+/// # Errors
+/// If this program is not in a target directory of cargo.
+pub fn build_directory() -> Result<(PathBuf, String)> {
     let test = std::env::current_exe().context("find this test's own executable")?;
     // The test is at target/<folder>/deps/<test>, or target/<folder>/<program>.
     let parent = test.parent().context("the test executable has no parent directory")?;

@@ -61,7 +61,9 @@ fn main() -> Result<()> {
         ensemble.set_binary(id, Some(group.write_launcher(&ensemble.directory(id))?));
     }
     let mut kazoo = Command::new(python);
-    kazoo.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/kazoo/soak.py")).arg(ensemble.connect_string());
+    kazoo
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/kazoo/soak.py"))
+        .arg(ensemble.connect_string());
     let mut calendar = Calendar::start(ensemble, real_clock);
     // The clients end with their input, also if this program fails.
     let mut kazoo = kazoo.stdin(Stdio::piped()).spawn()?;

@@ -41,7 +41,7 @@ fn replace_all(ensemble: &mut Ensemble, load: &Load, binary: Option<&PathBuf>) {
     }
 }
 
-/// The script that builds the server of an earlier commit, `first`, `second` or `previous`.
+/// The script that builds the server of an earlier commit, such as `first` or `previous`.
 fn released(arguments: &[&str]) -> Command {
     let mut script = Command::new(root().join("deploy/build/released.sh"));
     script.args(arguments);
@@ -62,14 +62,11 @@ fn main() -> ExitCode {
         })
         .with_ignored_flag(is_ignored || ServerKind::under_test().is_apache())
     };
-    // Only `make check-release` builds the first two preview builds.
+    // Only `make check-release` builds the first three preview builds.
     let trials = vec![
-        trial("previous_build_and_this_one_work_together", works_with_previous_build, !has_previous),
-        trial(
-            "different_data_of_the_previous_build_shows_until_it_is_cured",
-            reports_different_data,
-            !has_previous,
-        ),
+        trial("previous_build_and_this_one_work_together", || works_with("previous"), !has_previous),
+        trial("third_preview_and_this_build_work_together", || works_with("third"), true),
+        trial("different_data_of_the_third_preview_shows_until_it_is_cured", reports_different_data, true),
         trial("second_preview_and_this_build_work_together", works_with_second_preview, true),
         trial("rolling_upgrade_and_return_lose_no_write_before_the_level_is_raised", raises_level, true),
         trial("backup_of_a_newer_level_is_refused_by_the_first_preview", refuses_newer_backup, true),
@@ -100,8 +97,8 @@ fn upgrade_and_return(old: &PathBuf) -> (Ensemble, Load) {
     (ensemble, load)
 }
 
-fn works_with_previous_build() {
-    let old = earlier_build("previous");
+fn works_with(build: &str) {
+    let old = earlier_build(build);
     let (mut ensemble, load) = upgrade_and_return(&old);
     // Each build leads the other, and elects a leader together with it.
     ensemble.stop(3);
@@ -124,7 +121,7 @@ fn works_with_previous_build() {
     check_load(&ensemble.addresses(), &load.pause());
 }
 
-/// The previous build lets a member continue on top of another history. Only digests find that.
+/// The third preview lets a member continue on top of another history. Only digests find that.
 fn reports_different_data() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
     let set_binaries = |ensemble: &mut Ensemble, binary: Option<PathBuf>| {
@@ -138,7 +135,7 @@ fn reports_different_data() {
             run_successfully(Command::new("sh").args(["-ec", script]).current_dir(ensemble.directory(id)));
         }
     };
-    set_binaries(&mut ensemble, Some(earlier_build("previous")));
+    set_binaries(&mut ensemble, Some(earlier_build("third")));
     ensemble.start_all();
     ensemble.wait_until_recovered();
     ensemble.stop_all();

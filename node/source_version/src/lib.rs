@@ -1,9 +1,8 @@
 //! Tells the server at compile time from which commit it is built.
 //!
-//! This is a macro, because a build script would make Cargo compile the library `node` again after
-//! each commit. The macro runs whenever the binary is compiled, which any change of the server's
-//! sources causes. The commit stays out of `Cargo.toml`, because the PGO profile names functions by
-//! hashes that depend on the versions of their crates.
+//! This is a macro, because a build script would make Cargo compile the commands again after each
+//! commit. The macro runs whenever the binary is compiled, which any change of the server's sources
+//! causes. After a commit or a tag alone, `deploy/build/stamp.sh` overwrites the text in the binary.
 
 use std::env;
 use std::path::Path;
@@ -11,7 +10,8 @@ use std::process::Command;
 
 use proc_macro::{Literal, TokenStream, TokenTree};
 
-/// Expands to the output of `deploy/build/version.sh`, as a string literal.
+/// Expands to a string literal: `corral-version=` and the output of `deploy/build/version.sh`,
+/// padded with spaces to the width that `stamp.sh` writes.
 #[proc_macro]
 pub fn describe(_input: TokenStream) -> TokenStream {
     let package = env::var_os("CARGO_MANIFEST_DIR").expect("Cargo names the folder of the package");
@@ -19,5 +19,6 @@ pub fn describe(_input: TokenStream) -> TokenStream {
     let output = Command::new("bash").arg(&script).output().expect("the build needs bash");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{} failed: {errors}", script.display());
-    TokenTree::from(Literal::string(String::from_utf8_lossy(&output.stdout).trim())).into()
+    let stamp = format!("corral-version={:96}", String::from_utf8_lossy(&output.stdout).trim());
+    TokenTree::from(Literal::string(&stamp)).into()
 }

@@ -86,7 +86,7 @@ struct Arguments {
     #[arg(long)]
     small: bool,
     /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/bench"))]
+    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/../bench"))]
     out: PathBuf,
     /// Write the report from this results file, without measuring
     #[arg(long)]

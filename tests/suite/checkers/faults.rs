@@ -16,7 +16,7 @@ fn check(test: &str, members: usize, kinds: &[FaultKind], seconds: u64) {
         return; // ZooKeeper's zxids follow other rules, and its members cannot be partitioned here.
     }
     let seed = test_seed();
-    let command = format!("CORRAL_SEED={seed} cargo test --workspace --test checkers faults::{test}");
+    let command = format!("CORRAL_SEED={seed} cargo test --test checkers faults::{test}");
     let options = EnsembleOptions::members(members)
         .with_relays()
         .with_reference_observer()

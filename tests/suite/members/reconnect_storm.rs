@@ -1,6 +1,6 @@
 //! Tests mass reconnects and mass session expiries.
 //!
-//! `CORRAL_STORM_SESSIONS=10000 cargo test --workspace --test members reconnect_storm --
+//! `CORRAL_STORM_SESSIONS=10000 cargo test --test members reconnect_storm --
 //! --test-threads=1 --nocapture` runs them with the documented number of sessions. Run them one at
 //! a time, as each needs as many file descriptors. The default is lower.
 

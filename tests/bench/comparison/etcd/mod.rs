@@ -29,7 +29,7 @@ struct Cluster {
 
 /// Runs a load against new members.
 pub(crate) fn measure(mix: Mix, load: LoadOptions, environment: &mut Environment) -> Result<Measured> {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packages/etcd.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../packages/etcd.sh");
     let download = Command::new(script).output().context("download etcd")?;
     ensure!(download.status.success(), "download etcd: {}", String::from_utf8_lossy(&download.stderr));
     let binary = String::from_utf8(download.stdout)?.trim_end().to_owned();

@@ -53,6 +53,7 @@ fn events_of(server: ServerKind) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Java: run `make test-all`"]
 fn events_are_those_of_zookeeper() {
     let expected = events_of(ServerKind::Apache39);
     assert_eq!(events_of(ServerKind::Corral), expected);

@@ -137,6 +137,7 @@ fn connections_lists_clients_with_and_without_tls_apart() {
 }
 
 #[test]
+#[ignore = "needs Java: run `make test-all`"]
 fn issuer_of_a_key_in_a_trust_store_of_keytool_is_not_trusted() {
     let certificates = Certificates::new();
     let [alice, bob] = ["alice", "bob"].map(|name| certificates.issue(name, &format!("/CN={name}")));

@@ -236,6 +236,7 @@ fn member_without_the_secret_is_rejected_and_warns_of_its_open_port() {
 
 /// The guide has self-signed RSA certificates that name the host only as their common name.
 #[test]
+#[ignore = "needs Java: run `make test-all`"]
 fn jks_stores_from_the_guide_of_zookeeper_work() {
     let folder = Certificates::new();
     for command in [

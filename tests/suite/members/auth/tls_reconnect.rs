@@ -1,6 +1,6 @@
 //! Tests many TLS clients that return at the same moment, after a restart of their server.
 //!
-//! `CORRAL_STORM_SESSIONS=10000 cargo test --workspace --test members tls_reconnect -- --nocapture`
+//! `CORRAL_STORM_SESSIONS=10000 cargo test --test members tls_reconnect -- --nocapture`
 //! runs it with the documented number of clients, which give up a slow connection as ZooKeeper's
 //! clients do. By default there are fewer, and they wait. Then only the member can cause a second
 //! handshake, and the result does not depend on the speed of the machine.

@@ -57,6 +57,7 @@ fn start_installed(host: &Path) -> Output {
 }
 
 #[test]
+#[ignore = "needs a user namespace: run `make test-all`"]
 fn host_that_has_had_data_does_not_begin_with_an_empty_tree() {
     let [used, sample] = [(); 2].map(|()| Ensemble::prepare(&EnsembleOptions::members(1)));
     let host = tempfile::tempdir().unwrap();

@@ -47,7 +47,7 @@ fn check_transcript(page: &str) {
         .replace("127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183", &ensemble.connect_string())
         .replace("corral-data/1", ensemble.directory(1).to_str().unwrap());
     let folder = tempfile::tempdir().unwrap();
-    let (programs, terminal) = (folder.path().join("target/release"), folder.path().join("terminal"));
+    let (programs, terminal) = (folder.path().join("target/debug"), folder.path().join("terminal"));
     fs::create_dir_all(&programs).unwrap();
     std::os::unix::fs::symlink(corral_binary().unwrap(), programs.join("corral")).unwrap();
     let output = File::options().append(true).create(true).open(&terminal).unwrap();

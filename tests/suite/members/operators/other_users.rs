@@ -9,7 +9,7 @@ use harness::{Ensemble, EnsembleOptions, corral_binary, run_corral};
 
 const SERVICE_USER: u32 = 65_534;
 
-/// A command that runs as root. The set-up of the tests needs `sudo` too.
+/// A command that runs as root.
 fn as_root(program: &str) -> Command {
     let mut command = Command::new(if rustix::process::geteuid().is_root() { "env" } else { "sudo" });
     command.arg(program);
@@ -17,6 +17,7 @@ fn as_root(program: &str) -> Command {
 }
 
 #[test]
+#[ignore = "needs root or sudo: run `make test-all`"]
 fn offline_commands_of_root_leave_only_files_of_the_service_user() {
     let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
     let folder = ensemble.directory(1);

@@ -1,8 +1,5 @@
 //! Tests commands that take long, and their prediction.
 
-#[path = "../benches/client/mod.rs"]
-mod client;
-
 use std::collections::BTreeMap;
 
 use machine::{Action, Command, Machine, RecordKey};
@@ -10,7 +7,7 @@ use proto::limits::{APPLY_BULK_ITEMS, APPLY_TRANSACTIONS_PER_LOCK_MAX};
 use proto::request::{Create, Write};
 use proto::{Attachment, SessionId, Version};
 
-use client::{Client, apply, command, create};
+use crate::client::{Client, apply, command, create};
 
 /// The flag of a request that creates an ephemeral znode.
 const EPHEMERAL: i32 = 1;

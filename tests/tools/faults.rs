@@ -244,7 +244,7 @@ fn repeat_command(arguments: &Arguments, seed: u64, ensemble_number: u64) -> Str
     let kinds = if kinds.is_empty() { String::new() } else { format!(" --kinds {}", kinds.join(",")) };
     let members = arguments.members.map_or_else(String::new, |members| format!(" --members {members}"));
     format!(
-        "make faults FAULTS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} \
+        "make faults ARGS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} \
          --clients {clients} --rest {rest} --round {round} --rounds {rounds}{kinds}{members} --tell\""
     )
 }

@@ -1,15 +1,11 @@
 //! Tests the limits on the work of Keeper's operations.
 
-#[expect(dead_code, reason = "no watches are set here")]
-#[path = "../benches/client/mod.rs"]
-mod client;
-
 use machine::{Action, FeatureLevel, Identities, Machine, Outcome};
 use proto::limits::{KEEPER_REPLY_BYTES_MAX, LISTED_CHILD_BYTES, REMOVED_ZNODES_MAX};
 use proto::request::{Create, Details, KeeperWrite, List, Read, Write};
 use proto::{Code, Reply};
 
-use client::{Client, apply, command, create};
+use crate::client::{Client, apply, command, create};
 
 /// A machine at the newest level, with these znodes.
 fn machine_with(paths: impl IntoIterator<Item = String>) -> (Machine, Client) {
