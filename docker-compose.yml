@@ -1,6 +1,7 @@
 # Three members, with clients on the ports 2181 to 2183 (CORRAL_PORT_1 to CORRAL_PORT_3 change them).
 # These ports need no login, so only this host reaches them. CORRAL_ADDRESS=0.0.0.0 opens them.
 # The members' consoles are at 127.0.0.1:8080 to 8082 (CORRAL_CONSOLE_PORT_1 to CORRAL_CONSOLE_PORT_3).
+# With 0, Docker chooses a free port, and `docker compose ps` shows it.
 # `docker compose up` builds the image if there is none. `make up` builds it from the binary of this
 # checkout and pulls nothing. The environment variables are those of ZooKeeper's official image.
 x-member: &member
@@ -25,8 +26,8 @@ x-environment: &environment
   ZOO_4LW_COMMANDS_WHITELIST: srvr,ruok,stat,mntr,conf,isro,envi
 
 # A published port is not localhost to the member. `corral.adminHosts` makes it check the host name
-# of every request, so that no web page reaches it through a browser. Each AdminServer has one port
-# inside and outside, because commands ask a member for that port.
+# of every request, so that no web page reaches it through a browser. Commands ask a member for the port
+# of its AdminServer, so it must know the published one.
 services:
   corral1:
     <<: *member
@@ -34,39 +35,46 @@ services:
     build:
       context: .
       dockerfile: deploy/docker/Dockerfile
+      args: [CARGO_BUILD_JOBS]
     hostname: corral1
     ports:
       - "${CORRAL_ADDRESS:-127.0.0.1}:${CORRAL_PORT_1:-2181}:2181"
-      - "127.0.0.1:${CORRAL_CONSOLE_PORT_1:-8080}:${CORRAL_CONSOLE_PORT_1:-8080}"
+      - "127.0.0.1:${CORRAL_CONSOLE_PORT_1:-8080}:8080"
     volumes: ["data1:/data", "log1:/datalog"]
     environment:
       <<: *environment
       ZOO_MY_ID: "1"
-      ZOO_CFG_EXTRA: admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=${CORRAL_CONSOLE_PORT_1:-8080}
+      ZOO_CFG_EXTRA: >-
+        admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=8080
+        corral.adminPublishedPort=${CORRAL_CONSOLE_PORT_1:-8080}
 
   corral2:
     <<: *member
     hostname: corral2
     ports:
       - "${CORRAL_ADDRESS:-127.0.0.1}:${CORRAL_PORT_2:-2182}:2181"
-      - "127.0.0.1:${CORRAL_CONSOLE_PORT_2:-8081}:${CORRAL_CONSOLE_PORT_2:-8081}"
+      - "127.0.0.1:${CORRAL_CONSOLE_PORT_2:-8081}:8081"
     volumes: ["data2:/data", "log2:/datalog"]
     environment:
       <<: *environment
       ZOO_MY_ID: "2"
-      ZOO_CFG_EXTRA: admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=${CORRAL_CONSOLE_PORT_2:-8081}
+      ZOO_CFG_EXTRA: >-
+        admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=8081
+        corral.adminPublishedPort=${CORRAL_CONSOLE_PORT_2:-8081}
 
   corral3:
     <<: *member
     hostname: corral3
     ports:
       - "${CORRAL_ADDRESS:-127.0.0.1}:${CORRAL_PORT_3:-2183}:2181"
-      - "127.0.0.1:${CORRAL_CONSOLE_PORT_3:-8082}:${CORRAL_CONSOLE_PORT_3:-8082}"
+      - "127.0.0.1:${CORRAL_CONSOLE_PORT_3:-8082}:8082"
     volumes: ["data3:/data", "log3:/datalog"]
     environment:
       <<: *environment
       ZOO_MY_ID: "3"
-      ZOO_CFG_EXTRA: admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=${CORRAL_CONSOLE_PORT_3:-8082}
+      ZOO_CFG_EXTRA: >-
+        admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=8082
+        corral.adminPublishedPort=${CORRAL_CONSOLE_PORT_3:-8082}
 
 volumes:
   data1:

@@ -5,8 +5,15 @@
 # ZooKeeper's official image.
 FROM rust:1.95-bookworm AS build
 WORKDIR /corral
+# The most compilers at a time. Fewer run if the memory does not hold them.
+ARG CARGO_BUILD_JOBS
+# Downloads come first, so that a failed one does not repeat the compilation.
+COPY deploy/build/prerequisites.sh deploy/build/jobs.sh deploy/build/
+RUN deploy/build/prerequisites.sh build image notices
 COPY . .
-RUN make build && deploy/docker/context.sh
+RUN cargo fetch --locked
+RUN make build
+RUN deploy/docker/context.sh
 
 FROM scratch
 COPY --from=build /corral/deploy/docker/context/files/ /

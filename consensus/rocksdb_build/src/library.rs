@@ -10,6 +10,12 @@ use std::{env, fs, process, thread};
 /// common headers. More files would need more than 2 GB of memory for each core.
 const FILES_PER_UNIT: usize = 48;
 
+/// The memory that the compiler of one unit may take.
+const UNIT_MIB: usize = 2_048;
+
+/// The memory for each of Cargo's own jobs, which compile small crates meanwhile.
+const OTHER_JOB_MIB: usize = 384;
+
 /// Sources that are left out, by prefix. Code that calls into them fails to link.
 const UNUSED: [&str; 8] = [
     "db/experimental.cc",
@@ -97,8 +103,17 @@ fn compile(out_dir: &Path) -> Result<(), Box<dyn Error>> {
     files.push("build_version.cc".into());
     let mut build = compiler();
     build.include(env::var("DEP_LZ4_INCLUDE")?);
-    let objects = compile_in_parallel(&build, &files, env::var("NUM_JOBS")?.parse()?)?;
+    let objects = compile_in_parallel(&build, &files, jobs()?)?;
     Ok(build.objects(objects).try_compile("rocksdb")?)
+}
+
+/// The number of Cargo's jobs, or fewer if the memory does not hold so many compilers.
+fn jobs() -> Result<usize, Box<dyn Error>> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/build/jobs.sh");
+    let cargo_jobs: usize = env::var("NUM_JOBS")?.parse()?;
+    let arguments = [cargo_jobs, UNIT_MIB, cargo_jobs * OTHER_JOB_MIB].map(|number| number.to_string());
+    let output = process::Command::new("bash").arg(script).args(arguments).output()?;
+    Ok(String::from_utf8(output.stdout)?.trim().parse().unwrap_or(1))
 }
 
 /// Compiles up to `jobs` files at a time, and returns the sorted paths of their objects.

@@ -249,6 +249,8 @@ pub struct ClientLimits {
 pub struct AdminConfig {
     /// Address for HTTP connections.
     pub listen: ListenAddress,
+    /// The port to which a container engine maps that of `listen`, if it is another one.
+    pub published_port: Option<u16>,
     /// Whether other hosts may use more than `ruok`: only with a configured address.
     pub serves_other_hosts: bool,
     /// Further names under which it may be called: `corral.adminHosts`.

@@ -282,6 +282,7 @@ fn admin(settings: &Settings) -> Result<Option<AdminConfig>, ConfigError> {
     let configured_host = settings.host("admin.serverAddress");
     let host = configured_host.unwrap_or("0.0.0.0").to_owned();
     let port = settings.number("admin.serverPort", 0..=u16::MAX)?.unwrap_or(8080);
+    let published_port = settings.number("corral.adminPublishedPort", 0..=u16::MAX)?;
     let commands_url = settings.text("admin.commandURL").unwrap_or("/commands").to_owned();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~/".contains(c);
     let has_valid_segments =
@@ -309,6 +310,7 @@ fn admin(settings: &Settings) -> Result<Option<AdminConfig>, ConfigError> {
     let listen = ListenAddress { host, port };
     Ok(is_enabled.then_some(AdminConfig {
         listen,
+        published_port: published_port.filter(|published| ![0, port].contains(published)),
         serves_other_hosts: configured_host.is_some(),
         hosts,
         commands_url,

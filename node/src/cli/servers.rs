@@ -92,8 +92,10 @@ async fn own_admin_servers() -> Result<String> {
     let own = own_admin_address();
     if is_installed() {
         // A member also runs if another server has taken the port of its AdminServer.
-        if let OwnAddress::Plain(client_address) = own_address() {
-            check_identity(&client_address, &own).await?;
+        if let OwnAddress::Plain(client_address) = own_address()
+            && let Some(named) = identity_of(&client_address).await
+        {
+            check_identity(named, &client_address, &own).await?;
         }
     } else if own == LOCAL_ADMIN_SERVERS[0] {
         return Ok(LOCAL_ADMIN_SERVERS.map(|it| format!("http://{it}")).join(","));
@@ -101,15 +103,20 @@ async fn own_admin_servers() -> Result<String> {
     Ok(if own.starts_with(HTTPS) { own } else { format!("http://{own}") })
 }
 
+/// What the server on this client port says about itself. Older builds do not tell.
+async fn identity_of(client_address: &str) -> Option<ServerIdentity> {
+    ServerIdentity::parse(&discover("adid", client_address).await.ok()?)
+}
+
 /// Checks that the AdminServer belongs to the server on this client port. It may not if a port is
-/// mapped to another number. Older builds do not tell.
-async fn check_identity(client_address: &str, admin_address: &str) -> Result<()> {
-    let answer = discover("adid", client_address).await.unwrap_or_default();
-    let Some(named) = ServerIdentity::parse(&answer) else { return Ok(()) };
+/// mapped to another number.
+async fn check_identity(named: ServerIdentity, client_address: &str, admin_address: &str) -> Result<()> {
     let advice = "name its AdminServer as `http://HOST:PORT`, or map that port to the same number";
     let response = timeout(DISCOVERY_WAIT, get(admin_address, "/", "ip")).await;
     let response = response.context("no answer in time").flatten();
-    let response = response.with_context(|| format!("the AdminServer at {admin_address}"))?;
+    let response = response.with_context(|| {
+        format!("the AdminServer at {admin_address} (if its port is mapped, name it as `http://HOST:PORT`)")
+    })?;
     let header = response.headers().get(ServerIdentity::HEADER).and_then(|value| value.to_str().ok());
     ensure!(
         header.and_then(ServerIdentity::parse).is_some_and(|found| named.is_served_by(found)),
@@ -194,15 +201,23 @@ async fn admin_server_of(entry: &str) -> Result<String> {
         answer => answer.unwrap_or_default(),
     };
     let host = client_address.rsplit_once(':').map_or(entry, |(host, _)| host);
-    let admin_address = match answer.trim().split_once(' ') {
-        Some(("http", port)) => format!("{host}:{port}"),
-        Some(("https", port)) => format!("{HTTPS}{host}:{port}"),
+    let (prefix, port) = match answer.trim().split_once(' ') {
+        Some(("http", port)) => ("", port),
+        Some(("https", port)) => (HTTPS, port),
         _ if answer.trim() == "off" => {
             bail!("this command needs the AdminServer: set `admin.enableServer=true`")
         }
         _ => return Ok(with_admin_port(entry)),
     };
-    check_identity(&client_address, &admin_address).await.map(|()| admin_address)
+    let admin_address = format!("{prefix}{host}:{port}");
+    let Some(named) = identity_of(&client_address).await else { return Ok(admin_address) };
+    // The published port is right on the host, and the member's own port in other containers.
+    if let Some(published) = named.published_port.map(|port| format!("{prefix}{host}:{port}"))
+        && check_identity(named, &client_address, &published).await.is_ok()
+    {
+        return Ok(published);
+    }
+    check_identity(named, &client_address, &admin_address).await.map(|()| admin_address)
 }
 
 /// Sends a word to a client port, with TLS if the port accepts nothing else. The words carry no

@@ -14,6 +14,8 @@ pub struct ServerIdentity {
     member: u64,
     /// Random for each run.
     process: u64,
+    /// The port to which that of the AdminServer is mapped, if the member knows it.
+    pub published_port: Option<u16>,
 }
 
 impl ServerIdentity {
@@ -22,7 +24,8 @@ impl ServerIdentity {
 
     pub(super) fn of(config: &Config, status: &Status) -> Self {
         let ensemble = status.cluster_id.map_or(0, ClusterId::get);
-        Self { ensemble, member: config.member.get(), process: config.consensus.boot }
+        let published_port = config.admin.as_ref().and_then(|admin| admin.published_port);
+        Self { ensemble, member: config.member.get(), process: config.consensus.boot, published_port }
     }
 
     /// Reads the text of [`fmt::Display`]. Later builds may add words.
@@ -30,7 +33,16 @@ impl ServerIdentity {
         let words: Vec<&str> = text.split_whitespace().collect();
         let ["ensemble", ensemble, "member", member, "process", process, ..] = words[..] else { return None };
         let hex = |number| u64::from_str_radix(number, 16).ok();
-        Some(Self { ensemble: hex(ensemble)?, member: member.parse().ok()?, process: hex(process)? })
+        let published_port = match words[6..] {
+            ["published", port, ..] => port.parse().ok(),
+            _ => None,
+        };
+        Some(Self {
+            ensemble: hex(ensemble)?,
+            member: member.parse().ok()?,
+            process: hex(process)?,
+            published_port,
+        })
     }
 
     /// Whether a command for this server may use `other`. One name may lead to several members,
@@ -43,7 +55,8 @@ impl ServerIdentity {
 
 impl fmt::Display for ServerIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ensemble {:016x} member {} process {:016x}", self.ensemble, self.member, self.process)
+        write!(f, "ensemble {:016x} member {} process {:016x}", self.ensemble, self.member, self.process)?;
+        self.published_port.map_or(Ok(()), |port| write!(f, " published {port}"))
     }
 }
 
@@ -53,7 +66,8 @@ mod tests {
 
     #[test]
     fn only_the_same_process_or_its_peer_serves_a_command() {
-        let identity = |ensemble, member, process| ServerIdentity { ensemble, member, process };
+        let identity =
+            |ensemble, member, process| ServerIdentity { ensemble, member, process, published_port: None };
         let named = identity(7, 1, 100);
         assert_eq!(ServerIdentity::parse(&format!("{named} more\n")), Some(named));
         assert!(named.is_served_by(named) && named.is_served_by(identity(7, 2, 200)));

@@ -29,7 +29,9 @@ impl Cluster {
         let mut ports = PortRange::reserve().unwrap_or_else(|error| panic!("{error:#}"));
         let mut address = |_| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.take().expect("a free port")));
         let addresses = SERVICES.iter().map(&mut address).collect();
-        let consoles = SERVICES.iter().map(&mut address).collect();
+        let mut consoles: Vec<_> = SERVICES.iter().map(&mut address).collect();
+        // Docker chooses this port.
+        consoles[2].set_port(0);
         let project = format!("corral-test-{}", std::process::id());
         let image_file = scratch_directory().join(format!("{project}.yml"));
         let image = |name: &&str| format!("  {name}:\n    image: {}\n", prepared("CORRAL_IMAGE"));

@@ -25,3 +25,18 @@ fn command_by_a_mapped_port_does_not_reach_another_ensemble() {
     let mapped = Relay::to(other.address(1)).unwrap();
     assert!(run_corral(&["status", "--server", &mapped.address().to_string()]).status.success());
 }
+
+#[test]
+fn command_finds_the_admin_server_at_its_published_port_and_at_its_own() {
+    for own_address in ["127.0.0.2", "127.0.0.1"] {
+        let mut container = Ensemble::prepare(&EnsembleOptions::members(1).with_admin());
+        let port = container.admin_address(1).unwrap().port();
+        // The published port leads to the AdminServer only if the own one does not.
+        let published = Relay::to(([127, 0, 0, 2], port).into()).unwrap();
+        container.append_config_line(1, &format!("admin.serverAddress={own_address}"));
+        container.append_config_line(1, &format!("corral.adminPublishedPort={}", published.address().port()));
+        container.start_all();
+        let output = run_corral(&["level", "--server", &container.address(1).to_string()]);
+        assert!(output.status.success(), "{own_address}: {output:?}");
+    }
+}

@@ -41,6 +41,12 @@ pub(super) const ADMIN_SERVER: Topic = Topic {
         row(&["corral.adminUser.*"], "none", "`corral.adminUser.NAME` names one user who may log in"),
         row(&["corral.adminHosts"], "none", "further host names under which the AdminServer may be called"),
         row(
+            &["corral.adminPublishedPort"],
+            "0",
+            "the port to which a container engine maps `admin.serverPort`, so that commands on the host \
+             find the AdminServer. 0 means unknown",
+        ),
+        row(
             &["corral.console"],
             "`read`, or `off` if backups are disabled",
             "what the [console](console.md#access) allows: `off`, `read` or `write`",
