@@ -29,3 +29,22 @@ jobs:
         with:
           name: failing-inputs
           path: tests/fuzz/artifacts
+
+  # No other job pulls the Rust image and compiles in it, as a new user does.
+  compose:
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: docker compose up --wait
+      - run: docker compose exec -T corral1 corral create /survivor
+      - run: docker compose kill corral1
+      - run: docker compose exec -T corral2 corral set /survivor alive
+      - if: failure()
+        run: docker compose logs
