@@ -8,9 +8,11 @@ use tracing_subscriber::filter::LevelFilter;
 /// The level if `CORRAL_LOG` is not set.
 const DEFAULT_LEVEL: &str = "info";
 
-/// The crates of this program that write log lines.
+/// The crates of this program that write log lines. `node` stands for each `node_*`.
 const LOGGING_CRATES: [&str; 8] =
     ["corral", "node", "consensus", "openraft", "h2", "hyper_util", "tonic", "tower"];
+
+const NODE_CRATES: [&str; 6] = ["config", "core", "explain", "migration", "remote", "server"];
 
 /// Sends log lines to standard error. `CORRAL_LOG` selects them. `CORRAL_LOG_FORMAT` selects text,
 /// or with `json` one JSON object per line.
@@ -22,7 +24,7 @@ pub(crate) fn start() -> Result<(), String> {
     let requested = variable("CORRAL_LOG");
     let (filter, unknown_words) = without_unknown_words(requested.as_deref().unwrap_or(DEFAULT_LEVEL));
     // A misspelt filter must not hide the warnings about itself.
-    let filter = format!("{},{}=warn", without_openraft(&filter), module_path!());
+    let filter = format!("{},{}=warn", without_openraft(&with_crate_names(&filter)), module_path!());
     let filter = EnvFilter::try_new(filter).map_err(|error| format!("CORRAL_LOG: {error}"))?;
     log_output::start().map_err(|error| format!("cannot start the thread of the log output: {error}"))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogOutput);
@@ -63,9 +65,10 @@ fn without_unknown_words(filter: &str) -> (String, Vec<&str>) {
     let is_known = |directive: &&str| {
         let (module, level) = directive.split_once('=').unwrap_or((directive, DEFAULT_LEVEL));
         let crate_name = module.split("::").next().unwrap_or_default();
+        let is_of_node = crate_name.strip_prefix("node_").is_some_and(|part| NODE_CRATES.contains(&part));
         directive.contains('[')
             || is_level(directive)
-            || is_level(level) && LOGGING_CRATES.contains(&crate_name)
+            || is_level(level) && (is_of_node || LOGGING_CRATES.contains(&crate_name))
     };
     let directives = filter.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let (mut known, unknown): (Vec<_>, Vec<_>) = directives.partition(is_known);
@@ -73,6 +76,20 @@ fn without_unknown_words(filter: &str) -> (String, Vec<&str>) {
         known.push(if unknown.is_empty() { "warn" } else { DEFAULT_LEVEL });
     }
     (known.join(","), unknown)
+}
+
+/// Replaces `node::` by the crate that has the module, so that operators need not know the crates.
+fn with_crate_names(filter: &str) -> String {
+    let translate = |directive: &str| {
+        let Some(path) = directive.strip_prefix("node::") else { return directive.to_owned() };
+        match path.split([':', '=', '[']).next().unwrap_or_default() {
+            "" => format!("node{path}"),
+            "config" | "explain" | "migration" | "remote" => format!("node_{path}"),
+            "admin" | "maintenance" | "server" => format!("node_server::{path}"),
+            _ => format!("node_core::{path}"),
+        }
+    };
+    Vec::from_iter(filter.split(',').map(translate)).join(",")
 }
 
 /// Turns openraft's lines off unless the filter names it. Its levels do not have Corral's meaning:
@@ -87,6 +104,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn module_of_node_is_found_in_its_crate() {
+        for (requested, filter) in [
+            ("node=debug,consensus::log", "node=debug,consensus::log"),
+            ("warn,node::client::listener=debug", "warn,node_core::client::listener=debug"),
+            ("node::server=off,node::admin", "node_server::server=off,node_server::admin"),
+            ("node::migration::follow=trace", "node_migration::follow=trace"),
+        ] {
+            assert_eq!(with_crate_names(requested), filter);
+        }
+    }
+
+    #[test]
     fn misspelt_level_leaves_the_default_level_on() {
         for (requested, filter, unknown_words) in [
             ("inf", "info", vec!["inf"]),
@@ -95,6 +124,7 @@ mod tests {
             ("nod=debug", "info", vec!["nod=debug"]),
             ("warn,node::client=debug,raft=info", "warn,node::client=debug", vec!["raft=info"]),
             ("node:debug,node=degub", "info", vec!["node:debug", "node=degub"]),
+            ("node_core=debug,node_cor=debug", "node_core=debug,info", vec!["node_cor=debug"]),
             ("WARN", "WARN", vec![]),
             ("off", "off", vec![]),
             ("consensus,node::client", "consensus,node::client,warn", vec![]),
