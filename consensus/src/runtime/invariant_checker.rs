@@ -45,8 +45,10 @@ struct Observations {
     outcomes: BTreeMap<Zxid, Applied>,
     /// For each term: the leader.
     leaders: BTreeMap<u64, u64>,
-    /// Whether disks were copied, so that the checks of one history for all times no longer hold.
-    has_copies: bool,
+    /// Whether a disk has gone back in time, and the members have not agreed on one history since.
+    may_fork: bool,
+    /// How often they have agreed again.
+    baseline: u64,
     /// For each machine: the hashes of its state on disk in its current run, by log index.
     histories: BTreeMap<u64, BTreeMap<u64, u64>>,
 }
@@ -99,21 +101,36 @@ impl InvariantChecker {
         self.inner.lock().violation.get_or_insert_with(|| format!("at {now} ms: {violation}"));
     }
 
-    /// Reports a violation of Raft's guarantees, which assume that no disk is copied.
+    /// Reports a violation of Raft's guarantees, which assume that no disk goes back in time.
     fn report_fork(&self, violation: &str) {
-        if !self.has_copies() {
+        if self.baseline().is_some() {
             self.report_violation(violation);
         }
     }
 
-    /// Records that disks are copied from now on.
-    pub(crate) fn allow_copies(&self) {
-        self.inner.lock().has_copies = true;
+    /// Suspends the checks of one history, because a disk has gone back in time.
+    pub(crate) fn allow_forks(&self) {
+        self.inner.lock().may_fork = true;
     }
 
-    /// Whether disks may have been copied.
-    pub(crate) fn has_copies(&self) -> bool {
-        self.inner.lock().has_copies
+    /// Resumes those checks, and forgets what lost histories may have contributed to them.
+    pub(crate) fn reset_baseline(&self) {
+        self.record("baselines reset", &[]);
+        let mut inner = self.inner.lock();
+        inner.may_fork = false;
+        inner.baseline += 1;
+        inner.entries.clear();
+        inner.committed.clear();
+        inner.disk_hashes.clear();
+        inner.digests.clear();
+        inner.outcomes.clear();
+        inner.leaders.clear();
+    }
+
+    /// The number of the history that all members must have; `None` while there may be several.
+    pub(crate) fn baseline(&self) -> Option<u64> {
+        let inner = self.inner.lock();
+        (!inner.may_fork).then_some(inner.baseline)
     }
 
     /// Records that a machine starts, perhaps with another disk.
@@ -193,9 +210,7 @@ impl InvariantChecker {
         let mut inner = self.inner.lock();
         let known = *inner.committed.entry(index).or_insert(term);
         let seen = *inner.disk_hashes.entry(index).or_insert(state);
-        if inner.has_copies {
-            inner.histories.entry(member).or_default().insert(index, state);
-        }
+        inner.histories.entry(member).or_default().insert(index, state);
         drop(inner);
         if known != term {
             self.report_fork(&format!(

@@ -22,7 +22,6 @@ pub(super) struct DiskCopy {
 impl SimCluster {
     /// Copies the disks of a machine, which may run.
     pub(super) fn copy_disks(&self, machine: u64) -> DiskCopy {
-        self.checker.allow_copies();
         let id = self.sim_members.lock()[&machine].id;
         let copy = DiskCopy { id, log: SimLogDisk::new(false), state: SimStateDisk::new() };
         copy.log.copy_from(&self.log(machine));
@@ -33,6 +32,7 @@ impl SimCluster {
     /// Stops a machine, and gives it the disks and the id of a copy.
     pub(super) fn restore_disks(&self, machine: u64, copy: &DiskCopy) {
         self.checker.record_fault("disks restored", &[machine, copy.id]);
+        self.checker.allow_forks();
         self.crash(machine);
         self.sim_members.lock().get_mut(&machine).expect("the machine exists").id = copy.id;
         self.log(machine).copy_from(&copy.log);
@@ -50,11 +50,11 @@ impl SimCluster {
     }
 
     /// Restarts an outvoted member as its process would, and returns whether it was one. Without
-    /// copies, each report of a difference is a false alarm.
+    /// a restore, each report of a difference is a false alarm.
     pub(super) fn check_history(self: &Arc<Self>, machine: u64, running: &RunningMember) -> bool {
         let status = running.consensus.status().borrow().clone();
         if (status.members_differ() || status.majority_lost)
-            && !self.checker.has_copies()
+            && self.checker.baseline().is_some()
             && self.bug.is_none()
         {
             self.checker.report_violation(&format!("false alarm on member {machine}: {status:?}"));
@@ -67,7 +67,8 @@ impl SimCluster {
     }
 }
 
-/// Checks that the members that serve under one leader have one history.
+/// Checks that the members that serve under one leader have one history. When all machines with
+/// data serve under the same leader, Raft's guarantees hold again until the next restore.
 pub(super) async fn check_one_history(cluster: Arc<SimCluster>) {
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -88,6 +89,15 @@ pub(super) async fn check_one_history(cluster: Arc<SimCluster>) {
             for (other, _) in serving[..at].iter().filter(|(_, other)| other == leader) {
                 cluster.checker.check_same_history(*one, *other);
             }
+        }
+        let machines_with_data = (1..=cluster.size).filter(|it| cluster.log(*it).last_durable().is_some());
+        let have_agreed = !serving.is_empty()
+            && machines_with_data.eq(serving.iter().map(|(machine, _)| *machine))
+            && serving.iter().all(|(_, leader)| *leader == serving[0].1)
+            && running.values().all(|it| !it.consensus.status().borrow().members_differ());
+        if have_agreed && cluster.checker.baseline().is_none() {
+            cluster.checker.reset_baseline();
+            cluster.forget_acknowledged();
         }
     }
 }

@@ -17,6 +17,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) fn check_read_index(cluster: &Arc<SimCluster>, member: u64) {
     let Some(RunningMember { process, consensus, .. }) = cluster.running(member) else { return };
     let (acknowledged, checker) = (cluster.acknowledged(), cluster.checker.clone());
+    let baseline = checker.baseline();
     drop(process.spawn(async move {
         if consensus.wait_for_read_index().await.is_err() {
             return;
@@ -24,7 +25,7 @@ pub(super) fn check_read_index(cluster: &Arc<SimCluster>, member: u64) {
         checker.record("read indexes confirmed", &[member]);
         let applied = consensus.read(Machine::last_zxid).get();
         // Disks that return to old copies take acknowledged writes with them.
-        if applied < acknowledged && !checker.has_copies() {
+        if applied < acknowledged && baseline.is_some() && baseline == checker.baseline() {
             checker.report_violation(&format!(
                 "stale read index on member {member}: {acknowledged:x} was acknowledged before it, but \
                  only {applied:x} is applied after it"

@@ -280,9 +280,13 @@ impl RandomWorkload {
         // Only the last answer that the client has received counts for each path and mode.
         for (path, kind, set_at) in self.watches.iter().filter(|(.., set_at)| *set_at <= seen) {
             let first = self.first_after(path, *kind, *set_at);
-            let is_waiting = [&waiting.data, &waiting.exist, &waiting.child]
-                .into_iter()
-                .any(|list| list.iter().any(|it| it == path.as_str()));
+            let waiting_of_kind = match kind {
+                WatchKind::Data => &waiting.data,
+                WatchKind::Exist => &waiting.exist,
+                WatchKind::Child => &waiting.child,
+                other => unreachable!("the workload sets no {other:?} watch"),
+            };
+            let is_waiting = waiting_of_kind.iter().any(|it| it == path.as_str());
             match first {
                 Some(event) if event.zxid > Some(seen) => {
                     assert!(

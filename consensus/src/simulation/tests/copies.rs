@@ -21,6 +21,7 @@ use crate::simulation::copies::{DiskCopy, check_one_history};
 use crate::simulation::faults::{FaultSchedule, end_faults};
 use crate::simulation::run::{SimResult, record_run, runtime, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds, selected_bug};
+use crate::simulation::view_oracles::check_read_indexes;
 use crate::simulation::workload::NoWorkload;
 
 /// How long a test watches for a forbidden event.
@@ -110,7 +111,7 @@ fn two_histories_without_a_majority_elect_nobody_and_say_why() {
 async fn serves_without_two_disks(bug: Option<Bug>) -> bool {
     let (cluster, first) = start_three(bug).await;
     let (second, survivor) = others(first);
-    cluster.checker.allow_copies();
+    cluster.checker.allow_forks();
     cluster.crash(survivor);
     write(&cluster, first).await;
     for member in [first, second] {
@@ -150,8 +151,7 @@ fn clone_that_no_member_calls_wins_no_election() {
     assert!(runtime().block_on(clone_forms_a_quorum(Some(Bug::CloneAdmitted))));
 }
 
-/// Opens sessions on all members that serve. Their answers are not checked, because restored disks
-/// lose writes.
+/// Opens sessions on all members that serve.
 async fn keep_writing(cluster: Arc<SimCluster>) {
     for number in 1_000_000.. {
         sleep(cluster.rng.millis(1..150)).await;
@@ -163,7 +163,10 @@ async fn keep_writing(cluster: Arc<SimCluster>) {
         {
             let cluster = cluster.clone();
             tokio::spawn(async move {
-                SessionClient::new(number, 2_000).connect(&cluster, running).await.is_ok()
+                let mut client = SessionClient::new(number, 2_000);
+                if client.connect(&cluster, running).await.is_ok() {
+                    cluster.acknowledge(client.last_zxid);
+                }
             });
         }
     }
@@ -177,6 +180,7 @@ async fn simulate_copies(seed: u64, checker: Arc<InvariantChecker>, bug: Option<
     all_votes_recovered(&cluster).await;
     supervise(cluster.clone());
     tokio::spawn(check_one_history(cluster.clone()));
+    tokio::spawn(check_read_indexes(cluster.clone()));
     tokio::spawn(keep_writing(cluster.clone()));
     let faults = FaultSchedule::new(&rng, true).with_own_names();
     let mut copies: BTreeMap<u64, Vec<DiskCopy>> = BTreeMap::new();
@@ -271,6 +275,25 @@ fn rare_restores_leave_one_history() {
     for seed in [103, 142] {
         assert_eq!(run_copies(seed, None).err(), None);
     }
+}
+
+#[test]
+fn forks_are_checked_until_a_restore_and_after_the_members_agree_again() {
+    runtime().block_on(async {
+        let (cluster, leader) = start_three(None).await;
+        tokio::spawn(check_one_history(cluster.clone()));
+        let follower = others(leader).0;
+        let copy = cluster.copy_disks(follower);
+        assert_eq!(cluster.checker.baseline(), Some(0));
+        cluster.restore_disks(follower, &copy);
+        sleep(OBSERVATION_TIME).await;
+        assert_eq!(cluster.checker.baseline(), None);
+        start(&cluster, [follower]);
+        sleep(OBSERVATION_TIME).await;
+        assert_eq!(cluster.checker.violation(), None);
+        (1..=2).for_each(|member| cluster.checker.check_leader(member, 99));
+        assert!(cluster.checker.violation().unwrap().contains("two leaders"));
+    });
 }
 
 #[test]

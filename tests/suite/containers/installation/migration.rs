@@ -38,7 +38,10 @@ fn switch(hosts: &[Container]) {
     // ZooKeeper's leader may step down before the proof, and then serves again.
     wait::until("the switch succeeded", || {
         let output = run_corral(&[&["migrate", "--switch"], &options[..]].concat());
-        eprintln!("{}", output_text(&output));
+        let text = output_text(&output);
+        eprintln!("{text}");
+        let has_ended_safely = text.contains("ZooKeeper serves") && !text.contains("UNFINISHED");
+        assert!(output.status.success() || has_ended_safely, "the switch has failed for another reason");
         output.status.success().then_some(())
     });
 }
