@@ -1,6 +1,7 @@
 //! Checks rules of the whole repository: layers, names, file heads, comments, documents.
 #![allow(clippy::unwrap_used, reason = "a missing file or line is a failure of the test")]
 
+mod build;
 mod documents;
 mod layers;
 mod links;
@@ -24,13 +25,16 @@ const LONG_FILES: &[(&str, &str)] = &[];
 
 /// Crates that a crate must not use, neither in its sources nor in its manifest.
 const FORBIDDEN: [(&str, &[&str]); 6] = [
-    ("proto", &["tokio", "machine", "consensus", "node", "openraft", "rocksdb"]),
-    ("machine", &["tokio", "rocksdb", "tonic", "openraft", "tracing", "rand", "consensus", "node"]),
-    ("consensus", &["node"]),
-    ("bench", &["tokio", "machine", "consensus", "node"]),
+    ("proto", &["tokio", "machine", "consensus"]),
+    ("machine", &["tokio", "tonic", "tracing", "rand", "consensus"]),
+    ("bench", &["tokio", "machine", "consensus"]),
     ("zookeeper_data", &["tokio", "consensus"]),
-    ("node", &["openraft", "rocksdb"]),
+    ("node_remote", &["consensus"]),
+    ("node_core", &["axum", "bench", "clap", "maud", "node_remote"]),
 ];
+
+/// Crates that are a single subsystem, and so have no layers.
+const SUBSYSTEMS: [&str; 4] = ["node_config", "node_explain", "node_migration", "node_remote"];
 
 /// Modules of `std` that the state machine must not use, because members would get different
 /// results.
@@ -54,7 +58,9 @@ fn modules_import_only_from_lower_layers() {
     let mut violations = Vec::new();
     for (name, folder) in crates() {
         let Some(layers) = layers.get(name) else {
-            violations.push(format!("ARCHITECTURE.md has no layers for `{name}`"));
+            if !SUBSYSTEMS.contains(&name) {
+                violations.push(format!("ARCHITECTURE.md has no layers for `{name}`"));
+            }
             continue;
         };
         let src = root().join(folder).join("src");
@@ -78,6 +84,8 @@ fn crates_use_only_allowed_crates() {
     for (name, folder) in crates() {
         let forbidden =
             FORBIDDEN.iter().find(|(krate, _)| *krate == name).map_or(&[][..], |(_, names)| names);
+        let forbidden =
+            [forbidden, if name == "consensus" { &[] } else { &["openraft", "rocksdb"] }].concat();
         let manifest = read(&format!("{folder}/Cargo.toml"));
         for file in rust_files(&root().join(folder).join("src")) {
             let code = fs::read_to_string(&file).unwrap();
@@ -229,14 +237,20 @@ fn assert_none(violations: &[String]) {
     assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
 }
 
-/// The crates that have layers, with their folders.
-fn crates() -> [(&'static str, &'static str); 6] {
+/// The crates of the server, with their folders.
+fn crates() -> [(&'static str, &'static str); 12] {
     [
         ("proto", "proto"),
         ("machine", "consensus/machine"),
         ("consensus", "consensus"),
         ("bench", "node/bench"),
         ("zookeeper_data", "node/zookeeper_data"),
-        ("node", "node"),
+        ("node_config", "node/config"),
+        ("node_remote", "node/remote"),
+        ("node_core", "node/core"),
+        ("node_explain", "node/explain"),
+        ("node_server", "node/server"),
+        ("node_migration", "node/migration"),
+        ("corral", "node"),
     ]
 }
