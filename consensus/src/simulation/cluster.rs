@@ -59,11 +59,6 @@ pub(crate) struct SimCluster {
     pub(super) workload: Arc<dyn Workload>,
     pub(super) sim_members: Mutex<BTreeMap<u64, SimMember>>,
     pub(super) builds: BuildSchedule,
-    /// Forgets all answers, because restored disks may have lost their writes.
-    pub(super) fn forget_acknowledged(&self) {
-        *self.acknowledged.lock() = 0;
-    }
-
     /// The newest zxid that any client has received in an answer.
     acknowledged: Mutex<u64>,
     pub(crate) is_over: AtomicBool,
