@@ -53,8 +53,10 @@ fn containers_survive_kills_pauses_partitions_and_volume_loss() {
     let cluster = Cluster::up();
     cluster.wait_until_serving();
     log("three containers serve");
-    for address in &cluster.addresses {
-        let status = run_corral(&["status", "--server", &address.to_string()]);
+    let chosen_port = docker(&["port", &cluster.container(2), "8082"]);
+    let by_client_port = cluster.addresses[..2].iter().map(ToString::to_string);
+    for server in by_client_port.chain([format!("http://{chosen_port}")]) {
+        let status = run_corral(&["status", "--server", &server]);
         assert!(output_text(&status).contains("leads"), "{status:?}");
     }
     let load = Load::start(&cluster.addresses, 3);
