@@ -17,8 +17,11 @@ use regex_lite::Regex;
 /// A principal with one or two components: `service@realm` or `service/host@realm`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Principal<'a> {
+    /// The first component, which names a user or a service.
     pub service: &'a str,
+    /// The second component.
     pub host: Option<&'a str>,
+    /// The part after the `@`.
     pub realm: &'a str,
 }
 
