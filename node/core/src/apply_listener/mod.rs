@@ -25,7 +25,7 @@ use crate::throttle::recent_writers::RecentWriters;
 use crate::watch::WatchManager;
 
 /// Receives every applied transaction from `consensus`.
-pub struct ApplyListener {
+pub(crate) struct ApplyListener {
     /// Watches of the clients that are connected here.
     pub watches: Arc<WatchManager>,
     /// Connections of this member, and the sessions attached to them.
