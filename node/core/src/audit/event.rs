@@ -44,7 +44,9 @@ pub(super) struct AuditEvent<'a> {
 /// How an operation has ended.
 #[derive(Clone, Copy)]
 pub enum AuditResult {
+    /// The operation was carried out.
     Success,
+    /// The operation was refused, or has failed.
     Failure,
     /// The result is not known yet.
     Invoked,
