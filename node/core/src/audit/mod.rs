@@ -31,9 +31,13 @@ const CRASH_MARGIN: Millis = 5_000;
 /// What an operator orders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
+    /// `corral leader`, with the successor.
     MoveLeader(MemberId),
+    /// `corral drain`.
     Drain(MemberId),
+    /// `corral drain --undo`.
     UndoDrain(MemberId),
+    /// `corral end-session`.
     EndSession(SessionId),
 }
 
