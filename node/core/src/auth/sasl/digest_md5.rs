@@ -65,12 +65,7 @@ pub(super) fn verify(
 
 /// Answers a challenge as a client of `service`. Returns the response, and the token that the
 /// server must send next. `None` if the challenge is invalid.
-pub(crate) fn respond(
-    challenge: &[u8],
-    service: &str,
-    user: &str,
-    password: &Secret,
-) -> Option<(String, String)> {
+pub fn respond(challenge: &[u8], service: &str, user: &str, password: &Secret) -> Option<(String, String)> {
     let given: BTreeMap<_, _> = directives::parse(challenge)?.into_iter().collect();
     let text = |name| str::from_utf8(given.get(name)?).ok();
     let (realm, nonce, cnonce) = (text("realm")?, text("nonce")?, hex(&rand::random::<[u8; 16]>()));
