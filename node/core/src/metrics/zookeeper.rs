@@ -15,8 +15,8 @@ macro_rules! counters {
     ($(#[$about:meta])+ $set:ident as $value:expr; $($(#[doc = $help:literal])+ $name:ident,)+) => {
         $(#[$about])+
         #[derive(Debug, Default)]
-        pub(crate) struct $set {
-            $($(#[doc = $help])+ pub(crate) $name: Counter,)+
+        pub struct $set {
+            $($(#[doc = $help])+ pub $name: Counter,)+
         }
 
         impl $set {
@@ -119,11 +119,11 @@ counters! {
 /// A distribution that any thread may record into. Request latencies are in [`crate::stats`]
 /// instead, where locks are rarely contended.
 #[derive(Debug, Default)]
-pub(crate) struct Summary(Mutex<WindowedDistribution>);
+pub struct Summary(Mutex<WindowedDistribution>);
 
 impl Summary {
     /// Records a duration.
-    pub(crate) fn record_duration(&self, time: Duration) {
+    pub fn record_duration(&self, time: Duration) {
         self.record(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     }
 
@@ -143,8 +143,8 @@ macro_rules! summaries {
     ($($(#[doc = $help:literal])+ $name:ident: $unit:ident $detail:ident,)+) => {
         /// Distributions. Each has a lock of its own, held for some tens of nanoseconds.
         #[derive(Debug, Default)]
-        pub(crate) struct Summaries {
-            $($(#[doc = $help])+ pub(crate) $name: Summary,)+
+        pub struct Summaries {
+            $($(#[doc = $help])+ pub $name: Summary,)+
         }
 
         impl Summaries {
