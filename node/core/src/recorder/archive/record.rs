@@ -18,18 +18,26 @@ use crate::recorder::testimony::Testimony;
 /// Something that an operator may ask about days later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Record {
+    /// A deletion or a change of an ACL.
     Change(RareChange),
+    /// A session has expired.
     Expiry(Box<Expiry>),
+    /// A client has lost its watches with its session.
     StaleClient(Box<StaleClient>),
+    /// Something has happened to this member.
     Member(MemberEvent),
 }
 
 /// A deletion or a change of an ACL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RareChange {
+    /// The zxid and the time of the transaction.
     pub at: Moment,
+    /// The changed znode.
     pub path: ZnodePath,
+    /// Whether the znode was deleted. Otherwise its ACL was changed.
     pub is_deletion: bool,
+    /// Who has made the change.
     pub author: Author,
 }
 
@@ -44,7 +52,9 @@ pub struct Expiry {
 /// An expired session whose address has opened new sessions, which lacked its watches.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StaleClient {
+    /// The end of the session that had the watches.
     pub end: SessionEvent,
+    /// The later sessions that may belong to the same client.
     pub successors: Vec<SessionId>,
 }
 
