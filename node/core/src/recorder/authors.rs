@@ -21,9 +21,23 @@ const AUTHOR_MASK: u64 = (1 << AUTHOR_BITS) - 1;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Author {
     /// A request of a client.
-    Client { session: SessionId, address: String, users: String },
+    Client {
+        /// The session that has written.
+        session: SessionId,
+        /// The client's address.
+        address: String,
+        /// The names under which the client has logged in.
+        users: String,
+    },
     /// The end of a session, which deletes its ephemeral znodes.
-    SessionEnd { session: SessionId, address: String, is_expiry: bool },
+    SessionEnd {
+        /// The session that has ended.
+        session: SessionId,
+        /// The client's address.
+        address: String,
+        /// Whether the session has expired. Otherwise its client has closed it.
+        is_expiry: bool,
+    },
     /// The leader, which deletes expired container and TTL znodes.
     Cleanup,
     /// The leader, which publishes the member list.
@@ -33,6 +47,7 @@ pub enum Author {
 /// A transaction that has changed a znode or its ACL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
+    /// The zxid and the time of the transaction.
     pub at: Moment,
     /// `None` if the record of the author was dropped.
     pub author: Option<Author>,
