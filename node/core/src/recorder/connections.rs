@@ -15,15 +15,20 @@ use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
 /// A connection with a session, while it is open or after its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectionRecord {
+    /// The session of the connection.
     pub session: SessionId,
+    /// Which of the session's connections this is.
     pub attachment: Attachment,
+    /// The client's address and port.
     pub peer: SocketAddr,
+    /// The names under which the client has logged in.
     pub users: String,
     /// This member's last zxid when the session had been attached.
     pub attached_at: Zxid,
     /// When the session had been attached; `None` from older releases.
     #[serde(default)]
     pub began: Option<Millis>,
+    /// When the client was last heard.
     pub last_packet: Millis,
     /// Whether the events that the client missed before this connection are encoded.
     pub is_caught_up: bool,
@@ -33,17 +38,20 @@ pub struct ConnectionRecord {
     pub unsent_events: usize,
     /// The newest zxid among the events that no longer fit into `events`.
     pub dropped_until: Zxid,
+    /// How the connection has ended; `None` while it is open.
     pub end: Option<Disconnect>,
 }
 
 /// An event for a client. It has no path, so that its size is fixed; the history has the path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SentEvent {
+    /// When the event was sent.
     pub time: Millis,
     /// Zero for an event that was derived from stats.
     pub zxid: Zxid,
     /// The result of [`path_hash`].
     pub path_hash: u32,
+    /// The type of the event.
     pub kind: EventKind,
     /// Whether the client had missed it, and got it in a catch-up.
     pub is_missed: bool,
@@ -52,8 +60,11 @@ pub struct SentEvent {
 /// The end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disconnect {
+    /// When the connection ended.
     pub time: Millis,
+    /// The cause, for the rules of explanations.
     pub cause: DisconnectCause,
+    /// The cause, in words for the operator.
     pub reason: String,
 }
 
@@ -73,8 +84,11 @@ pub enum DisconnectCause {
 /// Something that this member did to a session, and that left no trace in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
+    /// When it happened.
     pub time: Millis,
+    /// The session that it concerns.
     pub session: SessionId,
+    /// What has happened.
     pub kind: NoticeKind,
 }
 
@@ -82,29 +96,49 @@ pub struct Notice {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NoticeKind {
     /// An event was not sent, because the client may not read the znode.
-    Withheld { zxid: Zxid, path_hash: u32 },
+    Withheld {
+        /// The transaction that has caused the event.
+        zxid: Zxid,
+        /// A hash of the event's path.
+        path_hash: u32,
+    },
     /// A catch-up after `since` lacked changes, because the history began later.
-    IncompleteCatchUp { since: Zxid, until: Zxid },
+    IncompleteCatchUp {
+        /// The start of the range of transactions.
+        since: Zxid,
+        /// The end of that range.
+        until: Zxid,
+    },
     /// The memory limit rejected a watch. Only the first of a connection is recorded.
     WatchRejected,
     /// An operator asked this member, as the leader, to end the session.
-    EndedByOperator { operator: String },
+    EndedByOperator {
+        /// Who has given the order.
+        operator: String,
+    },
 }
 
 /// A connection that got no session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedConnection {
+    /// When the connection was refused.
     pub time: Millis,
+    /// The client's address.
     pub address: IpAddr,
+    /// The cause, in words for the operator.
     pub reason: String,
 }
 
 /// Counts of requests other than pings, and of what they caused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
+    /// The number of reads.
     pub reads: u64,
+    /// The number of writes.
     pub writes: u64,
+    /// The number of requests that have failed.
     pub errors: u64,
+    /// The number of watch events.
     pub events: u64,
     /// In both directions.
     pub bytes: u64,
@@ -113,16 +147,22 @@ pub struct Load {
 /// The load of one session during at most a second that ends at `time`.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionLoad {
+    /// When the requests were counted.
     pub time: Millis,
+    /// The session that it concerns.
     pub session: SessionId,
+    /// The client's address.
     pub address: IpAddr,
+    /// The counts.
     pub load: Load,
 }
 
 /// The path of a read that stands for [`proto::limits::READS_PER_SAMPLE`] of them.
 #[derive(Debug)]
 pub struct SampledRead {
+    /// When the znode was read.
     pub time: Millis,
+    /// The path that was read.
     pub path: Box<str>,
 }
 
@@ -134,9 +174,13 @@ pub struct ConnectionRecords {
     /// The others. They explain an expiry that comes later, so short sessions must not displace
     /// them.
     pub(crate) broken: Ring<ConnectionRecord>,
+    /// Rare incidents of single sessions.
     pub notices: Ring<Notice>,
+    /// The connections that this member has refused.
     pub refused: Ring<RefusedConnection>,
+    /// The requests of each session over time.
     pub loads: Ring<SessionLoad>,
+    /// A sample of the reads.
     pub reads: Ring<SampledRead>,
 }
 
