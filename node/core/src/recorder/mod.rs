@@ -58,6 +58,7 @@ pub struct Recorder {
     series: Mutex<Series>,
     /// `None` while this member does not lead.
     leadership: Mutex<Option<Leadership>>,
+    /// The rare records, which outlive a restart.
     pub archive: Archive,
     /// Durations of the stages of writes in the present second.
     pub stages: StageTimes,
@@ -70,14 +71,18 @@ pub struct Recorder {
 pub struct AppliedRecords {
     /// Where this member began to see every command; `None` before the first one.
     start: Option<Moment>,
+    /// Who has written each transaction.
     pub authors: Authors,
+    /// What has happened to sessions and their watches.
     pub sessions: SessionRecords,
 }
 
 /// A position in the log: the last zxid, and the leader's time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Moment {
+    /// The position among the transactions.
     pub zxid: Zxid,
+    /// The wall time at that position.
     pub time: Millis,
 }
 
