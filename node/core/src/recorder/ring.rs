@@ -6,7 +6,7 @@ use std::collections::vec_deque::Iter;
 pub(super) const ALLOCATION_BYTES: usize = 32;
 
 /// The memory of a record outside its slot in the ring.
-pub(crate) trait HeapSize {
+pub trait HeapSize {
     /// Whether records have any. If so, the ring keeps half of its bytes for it.
     const HAS_HEAP: bool = true;
 
