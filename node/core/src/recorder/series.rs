@@ -15,18 +15,27 @@ use super::ring::{HeapSize, Ring};
 pub struct Second {
     /// The end of the second.
     pub time: Millis,
+    /// The number of reads.
     pub reads: f32,
+    /// The number of writes.
     pub writes: f32,
+    /// The number of watch events.
     pub events: f32,
     /// Writes of any member's clients that were rejected for lack of memory or disk space.
     pub rejected: f32,
+    /// The number of open connections.
     pub connections: f32,
     /// Bytes of the replicated state.
     pub memory: f32,
+    /// The median latency of reads.
     pub read_median: f32,
+    /// The p99 latency of reads.
     pub read_p99: f32,
+    /// The median latency of writes.
     pub write_median: f32,
+    /// The p99 latency of writes.
     pub write_p99: f32,
+    /// The mean latency of writes.
     pub write_mean: f32,
     /// The mean duration of each [`WriteStage`], or 0 if there was none.
     pub stages: [f32; WriteStage::COUNT],
@@ -76,43 +85,61 @@ impl StageTimes {
 /// A rare event of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberEvent {
+    /// When it happened.
     pub time: Millis,
+    /// What has happened.
     pub kind: MemberEventKind,
 }
 
 /// The kinds of [`MemberEvent`]. Durations end at the time of the event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberEventKind {
+    /// The process has started.
     Started,
+    /// The member has learned of a leader.
     Leader {
+        /// The member that leads.
         leader: MemberId,
+        /// Its term.
         term: u64,
     },
+    /// The member has lost its leader.
     LeaderLost,
+    /// A snapshot has replaced the state.
     SnapshotInstalled,
+    /// An fsync of the log was slow.
     SlowSync {
+        /// The duration in milliseconds.
         millis: i64,
     },
+    /// An apply was slow.
     SlowApply {
+        /// The duration in milliseconds.
         millis: i64,
     },
     /// The threads for clients did not run, because they were blocked or the process was paused.
     Stalled {
+        /// The duration in milliseconds.
         millis: i64,
     },
     /// Another member did not answer just after a session of its clients had expired. Only older
     /// releases record this.
     PeerSilent {
+        /// The member that it concerns.
         member: MemberId,
     },
+    /// The disk is low on space.
     DiskLow,
+    /// The leader has begun to reject writes that add data.
     RejectsWrites,
 }
 
 /// The last hour of this member.
 #[derive(Debug)]
 pub struct Series {
+    /// The figures of each second.
     pub seconds: Ring<Second>,
+    /// What has happened to this member.
     pub events: Ring<MemberEvent>,
 }
 
