@@ -11,8 +11,11 @@ use super::ring::{ALLOCATION_BYTES, HeapSize, Ring};
 /// One step in the life of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionEvent {
+    /// The zxid and the time of the transaction.
     pub at: Moment,
+    /// The session that it concerns.
     pub session: SessionId,
+    /// What has happened.
     pub kind: SessionEventKind,
 }
 
@@ -23,13 +26,17 @@ pub enum SessionEventKind {
     Attached(Attach),
     /// A client named it after its end, or with a wrong password.
     AttachRejected {
+        /// The member to which the client has connected.
         member: MemberId,
+        /// The client's address.
         address: String,
     },
     /// Some of its watches were not replicated, because a limit was reached.
     WatchesRejected {
+        /// How many there were.
         count: usize,
     },
+    /// The session was closed, or has expired.
     Ended(Box<SessionEnd>),
 }
 
@@ -38,9 +45,11 @@ pub enum SessionEventKind {
 pub struct Attach {
     /// 1 for a new session.
     pub attachment: Attachment,
+    /// The member to which the client has connected.
     pub member: MemberId,
     /// Tells the runs of that member apart.
     pub boot: u64,
+    /// The client's address.
     pub address: String,
     /// The last zxid that the client had seen.
     pub seen: Zxid,
@@ -49,16 +58,25 @@ pub struct Attach {
 /// A session as it was at its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionEnd {
+    /// Whether the session has expired. Otherwise its client has closed it.
     pub is_expiry: bool,
+    /// The session's last connection.
     pub attachment: Attachment,
+    /// The member of that connection.
     pub member: MemberId,
+    /// The client's address.
     pub address: String,
+    /// The session's timeout.
     pub timeout_ms: u32,
     /// The client had received all events up to this zxid.
     pub received: Zxid,
+    /// The number of its watches.
     pub watches: usize,
+    /// The first few of those watches.
     pub first_watches: Vec<KnownWatch>,
+    /// The number of its ephemeral znodes.
     pub ephemerals: usize,
+    /// The first few of their paths.
     pub first_ephemerals: Vec<ZnodePath>,
     /// The run of `member` that had the last connection; `None` from older releases.
     #[serde(default)]
@@ -71,8 +89,11 @@ pub struct SessionEnd {
 /// A watch in the replicated table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownWatch {
+    /// The watched path.
     pub path: ZnodePath,
+    /// The kind of the watch.
     pub kind: WatchKind,
+    /// The last zxid when the watch was set.
     pub set_at: Zxid,
     /// The transaction that has used up a one-shot watch.
     pub fired: Option<Zxid>,
@@ -83,20 +104,26 @@ pub struct KnownWatch {
 pub struct WatchRequest {
     /// When it was replicated.
     pub at: Moment,
+    /// The session that has asked.
     pub session: SessionId,
     /// Its place among the requests of the session: attachment, update, and place in the update.
     pub order: (u32, u32, u16),
     /// The last zxid that the reply showed.
     pub zxid: Zxid,
+    /// The watched path.
     pub path: ZnodePath,
+    /// The kind of the watch.
     pub kind: WatchKind,
+    /// Whether the watch was set. Otherwise it was removed.
     pub is_set: bool,
 }
 
 /// The latest events and watch requests of all sessions, in the order of the log.
 #[derive(Debug)]
 pub struct SessionRecords {
+    /// The beginnings, moves and ends of sessions.
     pub events: Ring<SessionEvent>,
+    /// The watches that were set and removed.
     pub watch_requests: Ring<WatchRequest>,
 }
 
