@@ -32,20 +32,24 @@ pub struct Testimony {
     /// Whether its recorder is off, so that it knows not even its open connections.
     pub is_off: bool,
 
+    /// The beginning, the moves and the end of the session.
     pub events: Vec<SessionEvent>,
     /// `events` has all from this moment up to `applied`.
     pub events_since: Option<Moment>,
     /// Whether `events` would have an attempt to resume the session after its end.
     pub knows_returns: bool,
 
+    /// The watches that it has set and removed.
     pub watch_requests: Vec<WatchRequest>,
     /// `watch_requests` has all after this moment, up to `applied`.
     pub watches_since: Option<Moment>,
 
+    /// Its connections to this member.
     pub connections: Vec<ConnectionRecord>,
     /// `connections` has all of this run that ended after this time. `None`: it has all.
     pub connections_since: Option<Millis>,
 
+    /// The incidents that this member has noted about it.
     pub notices: Vec<Notice>,
     /// `notices` has all of this run after this time.
     pub notices_since: Option<Millis>,
@@ -71,6 +75,7 @@ pub struct Testimony {
 /// When, and in which run, a member testifies.
 #[derive(Clone, Copy, Debug)]
 pub struct Occasion {
+    /// The run of the member's process.
     pub boot: u64,
     /// The last applied command.
     pub applied: Moment,
