@@ -22,14 +22,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A kind of work that can hang, in the order in which one causes the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum WorkKind {
+    /// An fsync of the log.
     LogSync,
+    /// A write to the state store.
     StateWrite,
+    /// A step on the threads of Raft.
     RaftThread,
     /// A call to a member whose own calls arrive.
     OneWayLink(MemberId),
+    /// A write to the audit log.
     AuditWrite,
+    /// A write of log lines.
     LogOutput,
+    /// The check of a Kerberos ticket.
     TicketCheck,
+    /// A client's write that is not applied yet.
     ClientWrite,
 }
 
