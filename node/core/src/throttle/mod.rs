@@ -1,6 +1,6 @@
 //! Limits the connections and requests that this member accepts.
 
-pub mod connections;
+pub(crate) mod connections;
 pub(crate) mod full_disks;
 pub(crate) mod limit_error;
 pub(crate) mod recent_writers;
