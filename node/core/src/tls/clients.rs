@@ -22,6 +22,7 @@ pub struct ClientTls {
 }
 
 impl ClientTls {
+    /// Prepares the handshakes of the client ports with these certificates.
     pub fn new(config: &ClientTlsConfig, certificates: Arc<ReloadingTls>) -> Self {
         Self {
             certificates,
