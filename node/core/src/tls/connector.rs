@@ -32,6 +32,7 @@ impl Connector {
     /// # Errors
     /// A store is unreadable.
     pub fn load(trust_store: &KeyStoreConfig, key_store: Option<&KeyStoreConfig>) -> anyhow::Result<Self> {
+        #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but builds quickly")]
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let trust = TrustStore::new(key_store::certificates(trust_store)?, RevocationLists::default())?;
         let own = key_store.map(key_store::identity).transpose()?.map(|own| own.certified_key);
