@@ -80,6 +80,7 @@ impl TlsContext {
 /// The enabled algorithms. For TLS 1.3, rustls prefixes the names of cipher suites with `TLS13_`,
 /// Java with `TLS_`.
 fn crypto_provider(config: &TlsConfig) -> anyhow::Result<CryptoProvider> {
+    #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but builds quickly")]
     let mut provider = ring::default_provider();
     if !config.cipher_suites.is_empty() {
         let java_name = |suite: &rustls::SupportedCipherSuite| {
