@@ -12,24 +12,30 @@ use proto::{MemberId, SessionId, ZnodePath, Zxid};
 /// The answer to one question.
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
+    /// The heading.
     pub title: String,
     /// The words after `corral` that give the same answer in a terminal.
     pub command: Vec<String>,
     /// Pages and forms that change the question. They stand before the conclusion.
     pub controls: Vec<Block>,
+    /// The verdict, if the question has one.
     pub conclusion: Option<Conclusion>,
+    /// What follows the verdict.
     pub blocks: Vec<Block>,
     /// The next page of a list. Its parameter `after` is the cursor.
     pub next: Option<Link>,
     /// Whether it takes a long search, so that a page must not repeat it every second.
     pub is_costly: bool,
+    /// The state on which the answer rests.
     pub source: Source,
 }
 
 /// What an answer rests on.
 #[derive(Clone, Debug, Default)]
 pub struct Source {
+    /// The member that has answered.
     pub member: MemberId,
+    /// Its last zxid.
     pub zxid: Zxid,
     /// `None` if the leader has confirmed that the member's state is current.
     pub old_state: Option<OldState>,
@@ -44,9 +50,11 @@ pub struct Source {
 /// The state of a member that is cut off, is behind or has no leader.
 #[derive(Clone, Copy, Debug)]
 pub struct OldState {
+    /// The member that has answered.
     pub member: MemberId,
     /// The time of the last command that it has applied; `None` if there is none.
     pub(crate) last_change: Option<Millis>,
+    /// The time of the answer.
     pub now: Millis,
 }
 
@@ -55,27 +63,37 @@ pub struct OldState {
 pub struct Conclusion {
     /// A word for scripts, which stays the same in later releases.
     pub verdict: &'static str,
+    /// How good the news is.
     pub tone: Tone,
+    /// The verdict in a sentence.
     pub text: String,
+    /// The facts on which it rests.
     pub evidence: Vec<Evidence>,
+    /// What the operator can do.
     pub advice: Vec<String>,
 }
 
 /// How good something is. Pages show it as a colour, beside the words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tone {
+    /// All is well.
     Good,
+    /// It is neither good nor bad.
     Neutral,
+    /// It needs attention.
     Warning,
+    /// Something is wrong.
     Bad,
 }
 
 /// One fact that supports a conclusion.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Evidence {
+    /// When it happened, if that is known.
     pub time: Option<Millis>,
     /// Whether it follows from other facts. Otherwise a member has recorded it.
     pub(crate) is_inferred: bool,
+    /// The fact in a sentence.
     pub text: String,
     /// A session that the text names.
     pub session: Option<SessionId>,
@@ -84,50 +102,66 @@ pub struct Evidence {
 /// A part of an answer. Names are the keys of the JSON.
 #[derive(Clone, Debug)]
 pub enum Block {
+    /// Rows with the same columns.
     Table(Table),
+    /// Named values.
     Fields {
+        /// The name of the block.
         name: &'static str,
+        /// Each value with its name.
         fields: Vec<(&'static str, Cell)>,
     },
     /// Text whose lines and blanks matter.
     Code {
+        /// The name of the block.
         name: &'static str,
+        /// The text to show.
         text: String,
     },
+    /// Figures over time.
     Plots(Plots),
+    /// A group of blocks.
     Panel(Panel),
     /// Only pages have trees, links and forms.
     Tree(Vec<TreeRow>),
+    /// Links to other answers, each with its text.
     Links(Vec<(String, Link)>),
     /// Links of which one is the present page: the one that equals the second field.
     Choices(Vec<(String, Link)>, Link),
+    /// Inputs with a button.
     Form(Form),
 }
 
 /// Blocks that a page shows under one heading. Fields in it are notes, shown without their keys.
 #[derive(Clone, Debug)]
 pub struct Panel {
+    /// The name of the block.
     pub name: &'static str,
     /// Links and forms beside the heading.
     pub controls: Vec<Block>,
+    /// The blocks inside.
     pub blocks: Vec<Block>,
 }
 
 /// One line of the tree of znodes.
 #[derive(Clone, Debug)]
 pub struct TreeRow {
+    /// The path that the row belongs to.
     pub path: ZnodePath,
     /// The root has level 1.
     pub level: usize,
+    /// What the row shows.
     pub kind: TreeRowKind,
 }
 
 /// What a line of the tree stands for.
 #[derive(Clone, Copy, Debug)]
 pub enum TreeRowKind {
+    /// One znode.
     Znode {
         /// `None` if the viewer may not read the znode.
         children: Option<usize>,
+        /// Whether its children are listed below it.
         is_open: bool,
     },
     /// This many children of the znode, which have no line of their own.
@@ -137,9 +171,11 @@ pub enum TreeRowKind {
 /// Rows with the same columns.
 #[derive(Clone, Debug)]
 pub struct Table {
+    /// The name of the block.
     pub name: &'static str,
     /// The keys of the JSON. Those of durations end in `_ms`.
     pub columns: Vec<String>,
+    /// The cells of each row, in the order of the columns.
     pub rows: Vec<Vec<Cell>>,
     /// Whether the list has further rows, which a page cannot include when it sorts.
     pub is_excerpt: bool,
@@ -148,25 +184,38 @@ pub struct Table {
 /// One value of a table.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Cell {
+    /// No value.
     Empty,
+    /// Plain text.
     Text(String),
+    /// A word that the console colours by its tone.
     State(&'static str, Tone),
+    /// A whole number.
     Count(i64),
     /// A count for each second.
     Rate(f32),
+    /// A size in bytes.
     Bytes(u64),
+    /// A duration in microseconds.
     Micros(f32),
+    /// A point in time.
     Time(Millis),
+    /// A transaction.
     Zxid(Zxid),
+    /// The id of a session.
     Session(SessionId),
+    /// The path of a znode.
     Path(String),
+    /// The address of a client.
     Address(String),
+    /// A text that leads to another answer.
     Link(String, Link),
 }
 
 /// A route with its parameters.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Link {
+    /// The route of the question.
     pub route: String,
     pub(crate) parameters: Vec<(&'static str, String)>,
 }
@@ -174,14 +223,18 @@ pub struct Link {
 /// Plots over the same times.
 #[derive(Clone, Debug)]
 pub struct Plots {
+    /// The time of each point.
     pub times: Vec<Millis>,
+    /// The times at which the leader changed.
     pub elections: Vec<Millis>,
+    /// The plots, which share these times.
     pub plots: Vec<Plot>,
 }
 
 /// Lines with a common scale.
 #[derive(Clone, Debug)]
 pub struct Plot {
+    /// The name of the plotted figure.
     pub name: &'static str,
     /// Gives a value its unit.
     pub cell: fn(f32) -> Cell,
@@ -192,11 +245,13 @@ pub struct Plot {
 /// A form. With the method `GET` it leads to another page.
 #[derive(Clone, Debug)]
 pub struct Form {
+    /// The HTTP method.
     pub method: &'static str,
     /// The route, and the parameters that the user cannot change.
     pub target: Link,
     /// Name, label and first value of each field. The field `data` is the body of the request.
     pub fields: Vec<(&'static str, &'static str, String)>,
+    /// The text of the button.
     pub button: String,
 }
 
