@@ -17,6 +17,7 @@ use super::inspect::{Question, respond};
 pub struct Viewer {
     /// The address for ACLs of the scheme `ip`; empty if the caller has named another scheme.
     pub address: Text,
+    /// The identities against which ACLs are checked.
     pub identities: Vec<Id>,
     /// Whether they may see paths, sessions and client addresses.
     pub is_operator: bool,
