@@ -9,6 +9,7 @@ use node_explain::{Inquiry, Parameters, Rejection, Viewer, session_id};
 use node_remote::{RemoteConnection, explain_error};
 use proto::op::flags::PERSISTENT;
 use proto::{Code, Op, SessionId};
+use std::sync::Arc;
 
 use super::Console;
 use crate::admin::credentials::Caller;
@@ -72,7 +73,7 @@ async fn change_znode(
         Method::DELETE => (Op::delete_version(&path, version()?), "deleted", path.parent().unwrap_or("/")),
         _ => return Err(Rejection::new(405, "This route has no such method.")),
     };
-    let stream = connect_in_memory(console.context.clone(), caller.address, viewer.identities.clone());
+    let stream = connect_in_memory(Arc::clone(&console.context), caller.address, viewer.identities.clone());
     let session = RemoteConnection::open(stream, None).await.ok().flatten();
     let mut session = session
         .ok_or_else(|| Rejection::new(503, "This member does not serve clients, so nothing was changed."))?;
