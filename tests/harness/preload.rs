@@ -1,6 +1,6 @@
 //! Compiles the C libraries that are preloaded into members to inject faults.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
