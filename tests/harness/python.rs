@@ -1,6 +1,6 @@
 //! Installs the packages of PyPI that tests need: kazoo and axe-core.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use crate::{build_once, scratch_directory};
