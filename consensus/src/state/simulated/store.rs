@@ -152,7 +152,7 @@ impl StateBackend for SimStateStore {
         Box::pin(async move {
             let is_over = |written: &WrittenPosition| written.is_none_or(|written| written >= applied);
             let over = written.wait_for(is_over).await.map(|written| written.is_some());
-            if over == Ok(true) { Ok(()) } else { Err(Fault::Other("the state was closed".to_owned())) }
+            if over.unwrap_or(false) { Ok(()) } else { Err(Fault::Other("the state was closed".to_owned())) }
         })
     }
 

@@ -50,6 +50,7 @@ impl Tunnel {
 pub(crate) fn config(authority: &Path, identity: Option<&Path>) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority).unwrap()).unwrap();
+    #[expect(deprecated, reason = "the server uses this provider")]
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
