@@ -335,14 +335,14 @@ impl Election {
     /// Proves that no other leader had been elected at the time of the call. Returns the read
     /// index: a log index at or after every entry that was committed by then.
     pub(crate) async fn confirm_leadership(&self, raft: &Raft) -> Result<u64, Unconfirmed> {
-        let asked_after = self.heartbeat_acks.last_sent();
-        // This sends the heartbeats. Its success alone proves nothing, see `heartbeat_acks`.
-        let linearizer = raft.get_read_linearizer(self.leader_lease.read_index()).await;
-        let read_log_id = *linearizer.map_err(|error| Unconfirmed(error.to_string()))?.read_log_id().log_id();
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::AcknowledgementsMisdated) {
-            return Ok(read_log_id.index());
+            return read_index_after_any_reply(raft).await.ok_or(Unconfirmed("no reply".to_owned()));
         }
+        let asked_after = self.heartbeat_acks.last_sent();
+        // This sends the heartbeats. openraft dates their replies by a clock, so the proof follows.
+        let linearizer = raft.get_read_linearizer(self.leader_lease.read_index()).await;
+        let read_log_id = *linearizer.map_err(|error| Unconfirmed(error.to_string()))?.read_log_id().log_id();
         // The read index is never before the leader's blank entry, so its term is the leader's.
         let term = term_of(Some(read_log_id));
         let members = raft.metrics().borrow_watched().membership_config.clone();
@@ -353,4 +353,15 @@ impl Election {
             Err(_) => Err(Unconfirmed("no quorum has answered a new heartbeat".to_owned())),
         }
     }
+}
+
+/// Implements [`Bug::AcknowledgementsMisdated`].
+#[cfg(any(test, feature = "simulation"))]
+async fn read_index_after_any_reply(raft: &Raft) -> Option<u64> {
+    let linearizer = raft.get_read_linearizer(openraft::LinearizerOption::new(None, false)).await.ok()?;
+    let mut metrics = raft.metrics();
+    let before = metrics.borrow_watched().last_quorum_acked;
+    let reply = metrics.wait_for(|now| now.last_quorum_acked > before);
+    timeout(LEADERSHIP_PROOF_TIMEOUT, reply).await.ok()?.ok()?;
+    Some(linearizer.read_log_id().log_id().index())
 }

@@ -89,8 +89,7 @@ pub enum Bug {
     ReadIndexWithoutQuorum,
     /// A read index is returned before it is applied.
     ReadIndexNotAwaited,
-    /// A read index rests on openraft's dating of acknowledgements, which takes an old reply on the
-    /// log stream for the answer to a newer request.
+    /// A read index takes the next reply of a quorum for its proof, however old the request was.
     AcknowledgementsMisdated,
     /// A member that has caught up once serves for as long as it receives heartbeats.
     LagIgnored,

@@ -338,7 +338,7 @@ impl Reconfigurer {
         self.remove_others(term, &members).await
     }
 
-    /// Changes Raft's membership. A change of several voters takes the two steps of joint consensus.
+    /// Changes Raft's membership. A change of several voters goes through joint consensus.
     async fn change_membership(
         &self,
         term: u64,

@@ -1,8 +1,8 @@
 //! Bounds the memory of the entries that wait for apply.
 //!
 //! openraft reads up to 1,024 entries while an earlier apply is still running, whatever their size.
-//! Behind a slow state store, that could take a gigabyte. So it receives large entries without their
-//! transactions, and apply reads each of them again when its turn has come.
+//! Behind a slow state store, that could take a gigabyte. So it receives large entries without
+//! their transactions, and apply reads each of them again when its turn has come.
 
 use std::io;
 use std::ops::Range;

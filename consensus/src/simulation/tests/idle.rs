@@ -10,9 +10,9 @@ use super::scenario::{all_serve, all_votes_recovered, start, three_members};
 /// How long the members are observed.
 const OBSERVATION_TIME: Duration = Duration::from_secs(60);
 
-/// How often tasks of all three members may wake between two heartbeats. With openraft's own ticks
-/// it would be 56 times.
-const WAKEUPS_MAX: u64 = 40;
+/// How often tasks of all three members may wake between two heartbeats. Four of these are
+/// the two tasks on each follower that watch openraft's server metrics.
+const WAKEUPS_MAX: u64 = 44;
 
 #[test]
 fn idle_members_sleep() {
