@@ -2,7 +2,7 @@
 //!
 //! This is a macro, because a build script would make Cargo compile the commands again after each
 //! commit. The macro runs whenever the binary is compiled, which any change of the server's sources
-//! causes. After a commit or a tag alone, `deploy/build/stamp.sh` overwrites the text in the binary.
+//! causes. After a commit or a tag alone, `deploy/build/stamp.sh` overwrites the version.
 
 use std::env;
 use std::path::Path;
