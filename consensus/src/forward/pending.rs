@@ -62,7 +62,7 @@ impl PendingProposals {
         drop(queue);
         if !is_new {
             // A bug of the caller. The state machine would ignore the second proposal too.
-            if cfg!(any(debug_assertions, test, feature = "simulation")) {
+            if cfg!(any(test, feature = "simulation")) {
                 panic!("{key:?} was proposed twice");
             }
             error!(?key, "proposal ignored: another one with the same key is not applied yet");

@@ -47,7 +47,7 @@ impl AsyncRuntime for Runtime {
         if let Some(process) = super::sim_process::current() {
             return process.spawn(future);
         }
-        TokioRuntime::spawn(future)
+        super::spawn_unowned(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -39,6 +39,7 @@ pub(crate) mod work_clock;
 
 use std::future::Future;
 
+use futures_util::FutureExt;
 use openraft::async_runtime::AsyncRuntime;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
@@ -61,6 +62,16 @@ where
     Runtime::spawn(task)
 }
 
+/// Spawns a task that belongs to no simulated process.
+///
+/// Tokio compiles about a hundred functions for each type of task or closure. So this module erases
+/// those types, which saves a third of this crate's build time.
+pub(crate) fn spawn_unowned<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    tokio::spawn(task.boxed())
+}
+
 /// Spawns a task on the runtime of `handle`.
 pub(crate) fn spawn_on<F>(handle: &Handle, task: F) -> JoinHandle<F::Output>
 where
@@ -80,6 +91,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
         // A simulated disk takes simulated time elsewhere.
         return work();
     }
+    let work: Box<dyn FnOnce() -> Result<T, Fault> + Send> = Box::new(work);
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| Fault::Other(format!("blocking work failed: {error}")))?
@@ -88,6 +100,12 @@ pub(crate) async fn blocking<T: Send + 'static>(
 /// Runs long work in the calling task. Another thread takes over the other tasks of this thread,
 /// which costs a wake-up. A runtime with a single thread, as in the simulation, waits for the work.
 pub(crate) fn beside_other_tasks<T>(work: impl FnOnce() -> T) -> T {
+    let mut result = None;
+    block_in_place(Box::new(|| result = Some(work())));
+    result.expect("the work has run")
+}
+
+fn block_in_place(work: Box<dyn FnOnce() + '_>) {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
         _ => work(),

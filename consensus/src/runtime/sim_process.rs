@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
@@ -106,17 +107,16 @@ impl SimProcess {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        self.spawn_in(TaskGroup::Raft, future)
+        self.spawn_in(TaskGroup::Raft, Box::pin(future))
     }
 
     /// The same for any group.
-    pub(crate) fn spawn_in<F>(self: &Arc<Self>, group: TaskGroup, future: F) -> JoinHandle<F::Output>
-    where
-        F: Future + Send + 'static,
-        F::Output: Send + 'static,
-    {
-        let task =
-            tokio::spawn(ProcessFuture { process: self.clone(), group, future: Some(Box::pin(future)) });
+    pub(crate) fn spawn_in<T: Send + 'static>(
+        self: &Arc<Self>,
+        group: TaskGroup,
+        future: BoxFuture<'static, T>,
+    ) -> JoinHandle<T> {
+        let task = super::spawn_unowned(ProcessFuture { process: self.clone(), group, future: Some(future) });
         let mut inner = self.inner.lock();
         if inner.killed {
             task.abort();
@@ -176,7 +176,7 @@ impl SimProcess {
         self.inner.lock().resumed_at = Some(Instant::now());
         for waker in waiting {
             let delay = self.rng.millis(0..4);
-            tokio::spawn(async move {
+            super::spawn_unowned(async move {
                 sleep_unless_zero(delay).await;
                 waker.wake();
             });
@@ -191,16 +191,16 @@ impl SimProcess {
 }
 
 /// A future that runs as part of a process.
-struct ProcessFuture<F> {
+struct ProcessFuture<T> {
     process: Arc<SimProcess>,
     group: TaskGroup,
-    future: Option<Pin<Box<F>>>,
+    future: Option<BoxFuture<'static, T>>,
 }
 
-impl<F: Future> Future for ProcessFuture<F> {
-    type Output = F::Output;
+impl<T> Future for ProcessFuture<T> {
+    type Output = T;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         if let ProcessState { paused: Some(paused), exempt, .. } = &mut *self.process.inner.lock()
             && *exempt != Some(self.group)
         {
@@ -213,7 +213,7 @@ impl<F: Future> Future for ProcessFuture<F> {
     }
 }
 
-impl<F> Drop for ProcessFuture<F> {
+impl<T> Drop for ProcessFuture<T> {
     fn drop(&mut self) {
         let _entered = CurrentProcessGuard::new(self.process.clone());
         self.future = None;

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 
+use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{Instrument, debug_span, error};
@@ -22,14 +23,7 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let stop = self.stop.clone();
-        self.spawn_uncancelled(name, async move {
-            tokio::select! {
-                biased;
-                () = stop.cancelled() => {}
-                () = task => {}
-            }
-        });
+        self.spawn_uncancelled(name, until_cancelled(self.stop.clone(), Box::pin(task)));
     }
 
     /// Runs `task` on the current runtime until it returns. It must return soon after
@@ -38,6 +32,10 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.track(name, Box::pin(task));
+    }
+
+    fn track(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let panic_logger = PanicLogger(name);
         let watched = async move {
             task.await;
@@ -56,6 +54,14 @@ impl Tasks {
         self.stop.cancel();
         self.running.close();
         self.running.wait().await;
+    }
+}
+
+async fn until_cancelled(stop: CancellationToken, task: BoxFuture<'static, ()>) {
+    tokio::select! {
+        biased;
+        () = stop.cancelled() => {}
+        () = task => {}
     }
 }
 

@@ -27,6 +27,7 @@ use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::SimRng;
 use crate::runtime::sim_process::SimProcess;
+use crate::runtime::spawn_unowned;
 use crate::{Config, Consensus, ContainerCleanup, ElectionTimeouts, Fault, LogRetention, Role, log, state};
 
 /// The election timeouts of most seeds.
@@ -270,7 +271,7 @@ impl SimCluster {
     /// Restarts a member after `time`.
     pub(crate) fn start_after(self: &Arc<Self>, member: u64, time: Duration) {
         let cluster = self.clone();
-        tokio::spawn(async move {
+        spawn_unowned(async move {
             tokio::time::sleep(time).await;
             cluster.start(member).await;
         });

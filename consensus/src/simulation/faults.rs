@@ -11,6 +11,7 @@ use super::link_faults;
 use crate::peer::simulated::NetworkFaults;
 use crate::runtime::rng::SimRng;
 use crate::runtime::sim_process::TaskGroup;
+use crate::runtime::spawn_unowned;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,7 +161,7 @@ async fn inject_fault(cluster: &Arc<SimCluster>, kind: FaultKind, member: u64) {
         FaultKind::TransferLeadership => transfer_leadership(cluster),
         FaultKind::ShutDown => {
             let cluster = cluster.clone();
-            tokio::spawn(async move {
+            spawn_unowned(async move {
                 cluster.shut_down(member).await;
                 cluster.start_later(member);
             });
@@ -320,7 +321,7 @@ fn pause(cluster: &SimCluster, member: u64, exempt: Option<TaskGroup>) {
     cluster.checker.record_fault(if exempt.is_some() { "threads blocked" } else { "pauses" }, &[member]);
     running.process.pause_except(exempt);
     let time = cluster.rng.millis(20..4_000);
-    tokio::spawn(async move {
+    spawn_unowned(async move {
         sleep(time).await;
         running.process.resume();
     });

@@ -12,6 +12,7 @@ use super::cluster::SimCluster;
 use super::view_oracles::check_read_index;
 use crate::Role;
 use crate::peer::simulated::Lookups;
+use crate::runtime::spawn_unowned;
 
 /// How long replies are held at most. After two seconds their connections would be closed.
 const HOLD_MAX: Duration = Duration::from_millis(1_700);
@@ -23,7 +24,7 @@ pub(super) async fn deliver_replies_late(cluster: &Arc<SimCluster>) {
     let Some(old) = cluster.leader() else { return };
     cluster.checker.record_fault("replies held", &[old]);
     cluster.network.partition(cluster.links().filter(|(_, to)| *to == old));
-    tokio::spawn(write(cluster.clone(), old));
+    spawn_unowned(write(cluster.clone(), old));
     sleep(Duration::from_millis(30)).await;
     cluster.partition(&BTreeSet::from([old]));
     let write_at_new_leader = async {
@@ -97,7 +98,7 @@ pub(super) fn fail_lookups(cluster: &SimCluster) {
     let names = cluster.network.names();
     names.set_lookups(cluster.rng.choose(&[Lookups::Fail, Lookups::Hang]));
     let time = cluster.rng.millis(200..3_000);
-    tokio::spawn(async move {
+    spawn_unowned(async move {
         sleep(time).await;
         names.set_lookups(Lookups::Succeed);
     });

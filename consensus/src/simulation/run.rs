@@ -21,6 +21,7 @@ use crate::ElectionTimeouts;
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::{EventCounts, InvariantChecker};
 use crate::runtime::rng::SimRng;
+use crate::runtime::spawn_unowned;
 use crate::runtime::tiny_stores::has_tiny_stores;
 
 /// How long the ensemble may take to recover after the last fault.
@@ -102,16 +103,16 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     cluster.builds.draw(&rng);
     supervise(cluster.clone());
     for member in 1..=cluster.size {
-        tokio::spawn(cluster.clone().start(member));
+        spawn_unowned(cluster.clone().start(member));
     }
-    tokio::spawn(view_oracles::check_read_indexes(cluster.clone()));
-    tokio::spawn(view_oracles::check_serving_members_are_current(cluster.clone()));
+    spawn_unowned(view_oracles::check_read_indexes(cluster.clone()));
+    spawn_unowned(view_oracles::check_serving_members_are_current(cluster.clone()));
     let clients = start_clients(&cluster);
     cluster.workload.start(SimContext::new(cluster.clone()));
     sleep(rng.millis(0..1_500)).await;
-    let edits = (with_reconfig && rng.chance(400)).then(|| tokio::spawn(edited_files::run(cluster.clone())));
+    let edits = (with_reconfig && rng.chance(400)).then(|| spawn_unowned(edited_files::run(cluster.clone())));
     let operator =
-        (with_reconfig && edits.is_none()).then(|| tokio::spawn(membership_changes::run(cluster.clone())));
+        (with_reconfig && edits.is_none()).then(|| spawn_unowned(membership_changes::run(cluster.clone())));
     faults.inject(&cluster, rng.millis(500..4_000)).await;
     faults::end_faults(&cluster);
     operator.inspect(tokio::task::JoinHandle::abort);
@@ -138,7 +139,7 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
 
 /// Checks the members for panics and faults from now on.
 pub(super) fn supervise(cluster: Arc<SimCluster>) {
-    tokio::spawn(async move {
+    spawn_unowned(async move {
         loop {
             sleep(Duration::from_millis(50)).await;
             cluster.check_members();
@@ -150,7 +151,7 @@ pub(super) fn supervise(cluster: Arc<SimCluster>) {
 pub(super) fn start_clients(cluster: &Arc<SimCluster>) -> Vec<Arc<ClientHistory>> {
     let start = |number| {
         let history = Arc::new(ClientHistory::default());
-        tokio::spawn(Client::new(number, cluster.clone(), history.clone()).run());
+        spawn_unowned(Client::new(number, cluster.clone(), history.clone()).run());
         history
     };
     (0..cluster.rng.in_range(2..6)).map(start).collect()

@@ -67,7 +67,7 @@ impl MemberHandle {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        self.process.spawn_in(TaskGroup::Clients, task)
+        self.process.spawn_in(TaskGroup::Clients, Box::pin(task))
     }
 }
 

@@ -33,6 +33,7 @@ use super::transport::Transport;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::{SimRng, sleep_unless_zero};
 use crate::runtime::sim_process::SimProcess;
+use crate::runtime::spawn_unowned;
 use crate::runtime::watch_channel;
 
 /// The largest message that passes a link with a wrong MTU: an append request without entries.
@@ -161,7 +162,7 @@ impl SimNetwork {
         }
         // A connection that has been silent for this long is closed.
         let network = self.clone();
-        tokio::spawn(async move {
+        spawn_unowned(async move {
             sleep(SILENCE_MAX).await;
             let still_cut: Vec<_> = {
                 let state = network.0.state.lock();

@@ -21,6 +21,7 @@ use crate::Fault;
 use crate::peer::resolver::Resolver;
 use crate::peer::transport::{PeerChannel, PeerConnection, Request, Response, Transport};
 use crate::runtime::rng::sleep_unless_zero;
+use crate::runtime::spawn_unowned;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::{invariant_checker, sim_process};
 
@@ -132,7 +133,7 @@ async fn call(connection: OneWayConnection, request: Request) -> Result<Response
             *duplicate.headers_mut() = head.headers.clone();
             *duplicate.method_mut() = head.method.clone();
             let (connection, delay) = (connection.clone(), rng.millis(0..300));
-            tokio::spawn(async move {
+            spawn_unowned(async move {
                 sleep_unless_zero(delay).await;
                 let _ = deliver(&connection, duplicate, CancellationToken::new()).await;
             });

@@ -15,6 +15,7 @@ use super::scenario::{
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::SimRng;
+use crate::runtime::spawn_unowned;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::copies::{DiskCopy, check_one_history};
@@ -162,7 +163,7 @@ async fn keep_writing(cluster: Arc<SimCluster>) {
             cluster.running(cluster.rng.in_range(1..cluster.size + 1)).filter(RunningMember::serves)
         {
             let cluster = cluster.clone();
-            tokio::spawn(async move {
+            spawn_unowned(async move {
                 let mut client = SessionClient::new(number, 2_000);
                 if client.connect(&cluster, running).await.is_ok() {
                     cluster.acknowledge(client.last_zxid);
@@ -179,9 +180,9 @@ async fn simulate_copies(seed: u64, checker: Arc<InvariantChecker>, bug: Option<
     let members = start_at_newest_level(&cluster).await;
     all_votes_recovered(&cluster).await;
     supervise(cluster.clone());
-    tokio::spawn(check_one_history(cluster.clone()));
-    tokio::spawn(check_read_indexes(cluster.clone()));
-    tokio::spawn(keep_writing(cluster.clone()));
+    spawn_unowned(check_one_history(cluster.clone()));
+    spawn_unowned(check_read_indexes(cluster.clone()));
+    spawn_unowned(keep_writing(cluster.clone()));
     let faults = FaultSchedule::new(&rng, true).with_own_names();
     let mut copies: BTreeMap<u64, Vec<DiskCopy>> = BTreeMap::new();
     for _ in 0..rng.in_range(1..4) {
@@ -281,7 +282,7 @@ fn rare_restores_leave_one_history() {
 fn forks_are_checked_until_a_restore_and_after_the_members_agree_again() {
     runtime().block_on(async {
         let (cluster, leader) = start_three(None).await;
-        tokio::spawn(check_one_history(cluster.clone()));
+        spawn_unowned(check_one_history(cluster.clone()));
         let follower = others(leader).0;
         let copy = cluster.copy_disks(follower);
         assert_eq!(cluster.checker.baseline(), Some(0));

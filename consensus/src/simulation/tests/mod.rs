@@ -40,6 +40,7 @@ use super::run::runtime;
 use super::workload::NoWorkload;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::SimRng;
+use crate::runtime::spawn_unowned;
 
 #[test]
 fn member_with_failed_disk_stops_and_answers_read_indexes() {
@@ -52,7 +53,7 @@ fn member_with_failed_disk_stops_and_answers_read_indexes() {
             Arc::new(NoWorkload),
         );
         for member in 1..=cluster.size {
-            tokio::spawn(cluster.clone().start(member));
+            spawn_unowned(cluster.clone().start(member));
         }
         let serves = |member: u64| cluster.running(member).filter(RunningMember::serves);
         let (leader, follower) = loop {
