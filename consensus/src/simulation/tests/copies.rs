@@ -269,8 +269,9 @@ fn old_copies_and_clones_leave_one_history() {
     run_seeds(30, &|seed| run_copies(seed, bug));
 }
 
-/// With seed 103 a restored member hears of a commit that the next leader lacks. With 142 a member
-/// that serves gets a leader with another history, and never misses one.
+/// These seeds have found defects: a restored member heard of a commit that the next leader lacked,
+/// and a serving member went on under a leader with another history. Their runs change with the
+/// timing of the code, so run thousands of seeds after a change to these rules.
 #[test]
 fn rare_restores_leave_one_history() {
     for seed in [103, 142] {
