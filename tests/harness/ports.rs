@@ -4,8 +4,9 @@
 //! assign the port of a stopped member to a client that dials it. The client would connect to
 //! itself, and the member could not start again.
 
-use std::fs::{File, OpenOptions};
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use anyhow::{Context, Result, bail};
 
@@ -13,12 +14,12 @@ const FIRST: u16 = 12_000;
 const PORTS_IN_RANGE: u16 = 32;
 const RANGES: u16 = 600;
 
-/// A reserved range of ports. A locked file for each range keeps other tests away, in this process
-/// and in others.
+/// A reserved range of ports. An abstract socket with its name keeps other tests away. Unlike a
+/// locked file, it leaves nothing behind that belongs to one user.
 #[derive(Debug)]
 pub struct PortRange {
     free: Vec<u16>,
-    _lock_file: File,
+    _lock: UnixDatagram,
 }
 
 impl PortRange {
@@ -27,20 +28,14 @@ impl PortRange {
     /// # Errors
     /// If every range is in use.
     pub fn reserve() -> Result<Self> {
-        let directory = std::env::temp_dir().join("corral-test-ports");
-        std::fs::create_dir_all(&directory).with_context(|| format!("create {}", directory.display()))?;
         let start = fastrand::u16(..RANGES);
         for range in (0..RANGES).map(|offset| (start + offset) % RANGES) {
-            // A file of another user cannot be opened. That user holds the range.
-            let path = directory.join(range.to_string());
-            let Ok(lock_file) = OpenOptions::new().create(true).append(true).open(path) else { continue };
-            if lock_file.try_lock().is_err() {
-                continue;
-            }
+            let name = SocketAddr::from_abstract_name(format!("corral-test-ports-{range}"))?;
+            let Ok(lock) = UnixDatagram::bind_addr(&name) else { continue };
             let first = FIRST + range * PORTS_IN_RANGE;
             let free: Vec<u16> = (first..first + PORTS_IN_RANGE).filter(|port| is_free(*port)).collect();
             if free.len() > usize::from(PORTS_IN_RANGE) / 2 {
-                return Ok(Self { free, _lock_file: lock_file });
+                return Ok(Self { free, _lock: lock });
             }
         }
         bail!("no free range of ports between {FIRST} and {}", FIRST + RANGES * PORTS_IN_RANGE);
