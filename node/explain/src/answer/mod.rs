@@ -2,12 +2,15 @@
 //!
 //! Texts hold what users wrote unchanged. Each of the three forms escapes them in its own way.
 
+mod conclusion;
 pub mod format;
 mod json;
 mod text;
 
 use machine::{Millis, WatchKind};
 use proto::{MemberId, SessionId, ZnodePath, Zxid};
+
+pub use conclusion::{Conclusion, Evidence, Tone};
 
 /// The answer to one question.
 #[derive(Clone, Debug, Default)]
@@ -56,47 +59,6 @@ pub struct OldState {
     pub(crate) last_change: Option<Millis>,
     /// The time of the answer.
     pub now: Millis,
-}
-
-/// One sentence, its evidence, and what to do.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Conclusion {
-    /// A word for scripts, which stays the same in later releases.
-    pub verdict: &'static str,
-    /// How good the news is.
-    pub tone: Tone,
-    /// The verdict in a sentence.
-    pub text: String,
-    /// The facts on which it rests.
-    pub evidence: Vec<Evidence>,
-    /// What the operator can do.
-    pub advice: Vec<String>,
-}
-
-/// How good something is. Pages show it as a colour, beside the words.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Tone {
-    /// All is well.
-    Good,
-    /// It is neither good nor bad.
-    Neutral,
-    /// It needs attention.
-    Warning,
-    /// Something is wrong.
-    Bad,
-}
-
-/// One fact that supports a conclusion.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Evidence {
-    /// When it happened, if that is known.
-    pub time: Option<Millis>,
-    /// Whether it follows from other facts. Otherwise a member has recorded it.
-    pub(crate) is_inferred: bool,
-    /// The fact in a sentence.
-    pub text: String,
-    /// A session that the text names.
-    pub session: Option<SessionId>,
 }
 
 /// A part of an answer. Names are the keys of the JSON.
@@ -299,63 +261,6 @@ impl std::fmt::Display for OldState {
             f,
             "The state of member {member} may be {age} old: its last change is from {time}, and no leader confirms it."
         )
-    }
-}
-
-impl Conclusion {
-    /// A conclusion without evidence and advice.
-    pub fn new(verdict: &'static str, tone: Tone, text: impl Into<String>) -> Self {
-        Self { verdict, tone, text: text.into(), evidence: Vec::new(), advice: Vec::new() }
-    }
-
-    /// The records cannot decide, for this reason.
-    pub(super) fn unknown(reason: impl std::fmt::Display) -> Self {
-        Self::new("unknown", Tone::Neutral, format!("Unknown: {reason}."))
-    }
-
-    /// The question is about the present, and this member's state may be old.
-    pub(super) fn old_state() -> Self {
-        Self::unknown("the member that was asked cannot tell what has happened since").advise(
-            "Name all members with `--server`, so that one that serves answers. `corral status` shows them.",
-        )
-    }
-
-    /// Adds a piece of advice.
-    #[must_use]
-    pub(super) fn advise(mut self, advice: impl Into<String>) -> Self {
-        self.advice.push(advice.into());
-        self
-    }
-
-    /// Adds evidence, and orders all of it by time. Evidence without a time comes last.
-    #[must_use]
-    pub(super) fn because(mut self, evidence: impl IntoIterator<Item = Evidence>) -> Self {
-        self.evidence.extend(evidence);
-        self.evidence.sort_by_key(|evidence| evidence.time.unwrap_or(Millis::MAX));
-        self
-    }
-}
-
-impl Evidence {
-    /// A fact that a member has recorded, or that is part of the state.
-    pub(super) fn recorded(time: impl Into<Option<Millis>>, text: impl Into<String>) -> Self {
-        Self { time: time.into(), is_inferred: false, text: text.into(), session: None }
-    }
-
-    /// A fact that follows from others.
-    pub(super) fn inferred(time: impl Into<Option<Millis>>, text: impl Into<String>) -> Self {
-        Self { is_inferred: true, ..Self::recorded(time, text) }
-    }
-
-    /// Lets the evidence lead to a session.
-    #[must_use]
-    pub(super) fn about(self, session: impl Into<Option<SessionId>>) -> Self {
-        Self { session: session.into(), ..self }
-    }
-
-    /// `recorded` or `inferred`.
-    pub const fn source(&self) -> &'static str {
-        if self.is_inferred { "inferred" } else { "recorded" }
     }
 }
 
