@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::MemberId;
 use tokio::time::sleep;
 
 use super::cluster::{RunningMember, SimCluster};
@@ -67,8 +68,8 @@ impl SimCluster {
     }
 }
 
-/// Checks that the members that serve under one leader have one history. When all machines with
-/// data serve under the same leader, Raft's guarantees hold again until the next restore.
+/// Checks that the members that serve under one leader have one history. When all members and
+/// clones serve under the same leader, Raft's guarantees hold again until the next restore.
 pub(super) async fn check_one_history(cluster: Arc<SimCluster>) {
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -90,9 +91,13 @@ pub(super) async fn check_one_history(cluster: Arc<SimCluster>) {
                 cluster.checker.check_same_history(*one, *other);
             }
         }
-        let machines_with_data = (1..=cluster.size).filter(|it| cluster.log(*it).last_durable().is_some());
+        // A member with an empty log counts too, because the leader reports it until it follows.
+        let is_member = |id: u64| {
+            running.values().any(|it| it.consensus.status().borrow().members.contains_key(&MemberId::new(id)))
+        };
+        let machines = (1..=cluster.size).filter(|it| is_member(cluster.sim_members.lock()[it].id));
         let have_agreed = !serving.is_empty()
-            && machines_with_data.eq(serving.iter().map(|(machine, _)| *machine))
+            && machines.eq(serving.iter().map(|(machine, _)| *machine))
             && serving.iter().all(|(_, leader)| *leader == serving[0].1)
             && running.values().all(|it| !it.consensus.status().borrow().members_differ());
         if have_agreed && cluster.checker.baseline().is_none() {
