@@ -212,12 +212,19 @@ async fn admin_server_of(entry: &str) -> Result<String> {
     let admin_address = format!("{prefix}{host}:{port}");
     let Some(named) = identity_of(&client_address).await else { return Ok(admin_address) };
     // The published port is right on the host, and the member's own port in other containers.
-    if let Some(published) = named.published_port.map(|port| format!("{prefix}{host}:{port}"))
-        && check_identity(named, &client_address, &published).await.is_ok()
-    {
-        return Ok(published);
+    let mut published_error = None;
+    if let Some(published) = named.published_port.map(|port| format!("{prefix}{host}:{port}")) {
+        match check_identity(named, &client_address, &published).await {
+            Ok(()) => return Ok(published),
+            Err(error) => published_error = Some(error),
+        }
     }
-    check_identity(named, &client_address, &admin_address).await.map(|()| admin_address)
+    match (check_identity(named, &client_address, &admin_address).await, published_error) {
+        (Err(own), Some(published)) => {
+            bail!("{own:#}. `corral.adminPublishedPort` does not help: {published:#}")
+        }
+        (own, _) => own.map(|()| admin_address),
+    }
 }
 
 /// Sends a word to a client port, with TLS if the port accepts nothing else. The words carry no

@@ -40,3 +40,15 @@ fn command_finds_the_admin_server_at_its_published_port_and_at_its_own() {
         assert!(output.status.success(), "{own_address}: {output:?}");
     }
 }
+
+#[test]
+fn error_names_a_published_port_that_leads_nowhere() {
+    let mut container = Ensemble::prepare(&EnsembleOptions::members(1).with_admin());
+    let mut ports = harness::ports::PortRange::reserve().unwrap();
+    let unused = ports.take().unwrap();
+    container.append_config_line(1, "admin.serverAddress=127.0.0.2");
+    container.append_config_line(1, &format!("corral.adminPublishedPort={unused}"));
+    container.start_all();
+    let text = output_text(&run_corral(&["level", "--server", &container.address(1).to_string()]));
+    assert!(text.contains("corral.adminPublishedPort") && text.contains(&format!(":{unused}")), "{text}");
+}
