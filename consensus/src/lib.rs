@@ -189,7 +189,7 @@ impl Consensus {
 
     /// Records a heartbeat of the session's client.
     pub fn touch(&self, session: SessionId) {
-        self.member.session_touches.touch(session);
+        self.member.session_touches.touch(session, Instant::now());
     }
 
     /// The time up to which a leader with a quorum has confirmed the heartbeats of this member's

@@ -223,7 +223,7 @@ pub struct Proposals {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardEnded {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Touches {
     #[prost(sfixed64, repeated, tag = "1")]
     pub sessions: ::prost::alloc::vec::Vec<i64>,
@@ -236,12 +236,45 @@ pub struct Touches {
     /// The interval between two calls. Older builds do not report it, and call at least once a tick.
     #[prost(uint32, tag = "4")]
     pub interval_ms: u32,
+    /// The leader's term. Older builds report neither this field nor the following ones.
+    #[prost(uint64, optional, tag = "5")]
+    pub term: ::core::option::Option<u64>,
+    /// Identifies the sender's process, as in the ids of its connections.
+    #[prost(fixed64, optional, tag = "6")]
+    pub boot: ::core::option::Option<u64>,
+    /// The attachment of each session, in the same order; 0 if it is attached to another process.
+    #[prost(uint64, repeated, tag = "7")]
+    pub attachments: ::prost::alloc::vec::Vec<u64>,
+    /// The absences in the last answer that the sender has received from any leader.
+    #[prost(message, repeated, tag = "8")]
+    pub absences: ::prost::alloc::vec::Vec<Absence>,
 }
+/// A process whose sessions no leader has confirmed for some time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Absence {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    #[prost(fixed64, tag = "2")]
+    pub boot: u64,
+    #[prost(uint32, tag = "3")]
+    pub ago_ms: u32,
+    /// The number of its newest connection that had a session by then.
+    #[prost(uint64, tag = "4")]
+    pub connection: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TouchesNoted {
     /// The age of the newest heartbeat that a quorum has answered. Older builds do not report it.
+    /// The greatest value confirms nothing.
     #[prost(uint32, tag = "1")]
     pub quorum_age_ms: u32,
+    /// The processes that have stopped reporting.
+    #[prost(message, repeated, tag = "2")]
+    pub absences: ::prost::alloc::vec::Vec<Absence>,
+    /// The ages of the start and the end of each recent gap in the service, oldest first. The last age
+    /// is that of the last known service. Older builds report none.
+    #[prost(uint32, repeated, tag = "3")]
+    pub gaps_ago_ms: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRequest {}

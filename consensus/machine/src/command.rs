@@ -46,7 +46,7 @@ pub struct ConnectionId {
     pub member: MemberId,
     /// Identifies one run of that member's process: drawn at random at start.
     pub boot: u64,
-    /// The number of the connection within that run.
+    /// The number of the connection within that run, in the order of the connect requests.
     pub number: u64,
 }
 

@@ -62,16 +62,9 @@ impl HeartbeatAcks {
         self.acks.send_modify(|acks| {
             let newest = acks.entry(member).or_insert(ack);
             if (ack.term, ack.number) > (newest.term, newest.number) {
-                let Answer { stream_broke_at, called_at, .. } = newest.answer;
-                *newest = Ack { answer: Answer { stream_broke_at, called_at, ..answer }, ..ack };
+                let stream_broke_at = newest.answer.stream_broke_at;
+                *newest = Ack { answer: Answer { stream_broke_at, ..answer }, ..ack };
             }
-        });
-    }
-
-    /// Records a report of `member` to this leader.
-    pub(crate) fn record_call(&self, member: u64) {
-        self.acks.send_modify(|acks| {
-            acks.entry(member).and_modify(|ack| ack.answer.called_at = Some(Instant::now()));
         });
     }
 

@@ -74,8 +74,8 @@ impl LeaderContact {
     /// Records a heartbeat. Returns the one before it in the same term.
     ///
     /// Calls that failed during a silence of more than `silence_max` show no one-way link. A
-    /// partition ends in one direction a moment before the other, and this member would disconnect
-    /// its clients just then.
+    /// partition ends in one direction a moment before the other, and the leader would hand over
+    /// just then.
     pub(super) fn record_heartbeat(
         &self,
         heartbeat: ReceivedHeartbeat,

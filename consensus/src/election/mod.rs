@@ -201,14 +201,9 @@ impl Election {
         }
         let is_spare = match self.led_term() {
             Some(term) => self.quorum(term).is_spare(self.own),
-            None => self.is_spare_follower(),
+            None => self.active_leader().is_some_and(|heartbeat| heartbeat.is_spare),
         };
         self.stall_detector.stall(is_spare)
-    }
-
-    /// Whether this member's leader says that a quorum does better without it.
-    pub(crate) fn is_spare_follower(&self) -> bool {
-        self.active_leader().is_some_and(|heartbeat| heartbeat.is_spare)
     }
 
     /// Records a heartbeat of a leader that may be the newest. Returns what to tell that leader.
@@ -230,7 +225,7 @@ impl Election {
     }
 
     /// Whether that has lasted as long while the leader's heartbeats arrived. Only this is reported
-    /// to the leader, whose answer may make this member disconnect its clients.
+    /// to the leader, which hands over if no quorum can call it.
     fn has_one_way_link(&self, leader: MemberId, term: u64) -> bool {
         let unanswered = self.leader_contact.unanswered_for(term).while_heard;
         unanswered >= STALL_TIMEOUT.max(self.timeouts.silence_max(leader))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::limits::{FASTER_DISK_FACTOR, STALL_TIMEOUT};
+use proto::limits::FASTER_DISK_FACTOR;
 use tokio::time::Instant;
 
 use crate::raft::quorum::VoterSets;
@@ -25,14 +25,12 @@ pub(super) struct Answer {
     pub(super) health: MemberHealth,
     /// When the stream of entries to this member last broke, although it answered heartbeats.
     pub(super) stream_broke_at: Option<Instant>,
-    /// When this member last reported its sessions, which shows that it can call the leader.
-    pub(super) called_at: Option<Instant>,
 }
 
 impl Answer {
     /// The answer that arrives now to a heartbeat of this time.
     pub(super) fn new(sent_at: Instant, health: MemberHealth) -> Self {
-        Self { sent_at, received_at: Instant::now(), health, stream_broke_at: None, called_at: None }
+        Self { sent_at, received_at: Instant::now(), health, stream_broke_at: None }
     }
 }
 
@@ -70,16 +68,11 @@ impl QuorumView {
         self.is_quorum(|voter, _| voter != self.leader)
     }
 
-    /// Whether a quorum does better without this member: it has much faster disks, or it calls the
-    /// leader and this member cannot.
+    /// Whether a quorum does better without this member, because it has much faster disks.
     pub(crate) fn is_spare(&self, member: u64) -> bool {
         let Some(Answer { health: own, .. }) = self.answers.get(&member) else { return false };
         let is_faster = |other: MemberHealth| FASTER_DISK_FACTOR * other.disk_wait < own.disk_wait;
-        // If nobody can call the leader, the others may notice that a moment later.
-        let is_recent = |at: Instant| at.elapsed() < STALL_TIMEOUT / 2;
-        let calls = |voter| voter == self.leader || self.answers[&voter].called_at.is_some_and(is_recent);
         self.is_quorum(|voter, health| voter != member && is_faster(health))
-            || (own.cannot_call && self.is_quorum(|voter, _| voter != member && calls(voter)))
     }
 
     /// Whether a quorum answers the leader, but no quorum can call it.

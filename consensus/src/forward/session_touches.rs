@@ -1,4 +1,4 @@
-//! Reports the active sessions to the leader, whose answer renews the right to serve them.
+//! Reports to the leader when each client was last heard. The answer renews the right to serve.
 //!
 //! The report also says whether this member's disk is low.
 
@@ -7,55 +7,51 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use machine::{Applied, Command, Machine, Session};
 use parking_lot::Mutex;
-use proto::limits::STALL_TIMEOUT;
-use proto::{MemberId, SessionId, peer};
+use proto::peer::{Touches, TouchesNoted};
+use proto::{Attachment, MemberId, SessionId};
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tonic::{Code, Status};
 use tracing::debug;
 
 use crate::disk_space::DiskSpace;
 use crate::election::leadership::Leadership;
-use crate::leader::SessionTracker;
+use crate::leader::{SessionTracker, changed_session};
 use crate::peer::Peers;
 use crate::raft::convert::encode_millis;
+use crate::replica::ApplyHook;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
-use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 
 /// Every packet of every client is recorded here, from many threads. With this many shards they
 /// rarely contend for a lock.
 const SHARDS: usize = 64;
 
-/// The sessions with a client request since the last report to the leader.
+/// The last sign of life of each session that is attached to this process, or is about to be.
 #[derive(Debug)]
 pub(crate) struct SessionTouches {
-    shards: Box<[Mutex<HashMap<SessionId, Instant>>]>,
+    process: (MemberId, u64),
+    shards: [Mutex<HashMap<SessionId, Touch>>; SHARDS],
     created_at: Instant,
     /// Microseconds from `created_at` to [`Self::confirmed_at`]. Each request reads it.
     confirmed_after: AtomicU64,
 }
 
-impl SessionTouches {
-    /// Starts the task that reports to the leader, as often as the leader expects it.
-    pub(crate) fn start(
-        tasks: &Tasks,
-        leadership: watch_channel::Receiver<Leadership>,
-        peers: Peers,
-        expiry: Arc<SessionTracker>,
-        disk_space: Arc<DiskSpace>,
-    ) -> (Arc<Self>, TouchSender) {
-        let touches = Arc::new(Self::new());
-        let period = expiry.touch_interval();
-        let sender = TouchSender { touches: touches.clone(), leadership, peers, expiry, disk_space, period };
-        tasks.spawn("send session heartbeats", sender.clone().run());
-        (touches, sender)
-    }
+#[derive(Clone, Copy, Debug)]
+struct Touch {
+    at: Instant,
+    /// The term in which it was last reported.
+    reported_in: Option<u64>,
+    /// The session's attachment and timeout, if it is attached here.
+    attached: Option<(Attachment, Duration)>,
+}
 
-    fn new() -> Self {
-        let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
-        Self { shards, created_at: Instant::now(), confirmed_after: AtomicU64::new(0) }
+impl SessionTouches {
+    pub(crate) fn new(member: MemberId, boot: u64) -> Self {
+        let shards = std::array::from_fn(|_| Mutex::default());
+        Self { process: (member, boot), shards, created_at: Instant::now(), confirmed_after: 0.into() }
     }
 
     /// The time up to which a leader with a quorum knows all requests of this member's clients. It
@@ -71,59 +67,78 @@ impl SessionTouches {
         self.confirmed_after.fetch_max(u64::try_from(micros).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// Records a heartbeat of the session's client.
-    pub(crate) fn touch(&self, session: SessionId) {
-        self.shard(session).lock().insert(session, Instant::now());
+    /// Records that the session's client was alive `at` this time, for the next report.
+    pub(crate) fn touch(&self, session: SessionId, at: Instant) {
+        let mut shard = self.shard(session).lock();
+        let touch = shard.entry(session).or_insert(Touch { at, reported_in: None, attached: None });
+        (touch.at, touch.reported_in) = (touch.at.max(at), None);
     }
 
-    /// Restores what could not be sent, unless a newer heartbeat was recorded meanwhile.
-    fn restore(&self, unsent: TouchedSessions) {
-        for (session, at) in unsent {
-            self.shard(session).lock().entry(session).or_insert(at);
-        }
-    }
-
-    fn take(&self) -> TouchedSessions {
+    /// Returns what the leader of `term` must learn. It needs an old touch only when the client has
+    /// missed a ping, which keeps the first report of a term small.
+    fn take(&self, term: u64, now: Instant) -> Vec<(SessionId, Touch)> {
         let mut taken = Vec::new();
         for shard in &self.shards {
-            let mut shard = shard.lock();
-            // Most shards are empty, and replacing the map costs more than this check.
-            if !shard.is_empty() {
-                taken.extend(std::mem::take(&mut *shard));
-            }
+            shard.lock().retain(|session, touch| {
+                let is_silent = || touch.attached.is_some_and(|(_, timeout)| now - touch.at >= timeout / 2);
+                if touch.reported_in.is_none_or(|reported_in| reported_in != term && is_silent()) {
+                    touch.reported_in = Some(term);
+                    taken.push((*session, *touch));
+                }
+                touch.attached.is_some()
+            });
         }
         taken
     }
 
-    /// The low bits of a session id are those of the zxid at which it was opened, so they spread
-    /// well.
-    fn shard(&self, session: SessionId) -> &Mutex<HashMap<SessionId, Instant>> {
-        let shard = session.to_wire().unsigned_abs() % SHARDS as u64;
-        &self.shards[usize::try_from(shard).unwrap_or(0)]
+    /// Begins to follow a session, if it is attached here.
+    fn adopt(&self, session: &Session) {
+        if (session.connection.member, session.connection.boot) == self.process {
+            let attached = Some((session.attachment, Duration::from_millis(session.timeout_ms.into())));
+            let touch = Touch { at: Instant::now(), reported_in: None, attached };
+            self.shard(session.id).lock().entry(session.id).or_insert(touch);
+        }
+    }
+
+    /// The low bits of a session id are those of a zxid, so they spread well.
+    fn shard(&self, session: SessionId) -> &Mutex<HashMap<SessionId, Touch>> {
+        &self.shards[usize::from(session.to_wire().to_le_bytes()[0]) % SHARDS]
     }
 }
 
-/// Sessions, each with the time of its client's last request.
-type TouchedSessions = Vec<(SessionId, Instant)>;
+impl ApplyHook for SessionTouches {
+    fn applied(&self, machine: &Machine, _command: &Command, applied: &Applied) {
+        let Some(id) = changed_session(applied) else { return };
+        self.shard(id).lock().remove(&id);
+        machine.session(id).inspect(|session| self.adopt(session));
+    }
+
+    fn replaced(&self, machine: &Machine) {
+        for shard in &self.shards {
+            let attachment = |id| machine.session(id).map(|session| session.attachment);
+            shard.lock().retain(|id, touch| touch.attached.map(|(it, _)| it) == attachment(*id));
+        }
+        machine.sessions().for_each(|session| self.adopt(session));
+    }
+}
 
 /// Sends [`SessionTouches`] to the leader.
 #[derive(Clone, Debug)]
 pub(crate) struct TouchSender {
-    touches: Arc<SessionTouches>,
-    leadership: watch_channel::Receiver<Leadership>,
-    peers: Peers,
-    expiry: Arc<SessionTracker>,
-    disk_space: Arc<DiskSpace>,
-    period: Duration,
+    pub(crate) touches: Arc<SessionTouches>,
+    pub(crate) leadership: watch_channel::Receiver<Leadership>,
+    pub(crate) status: watch_channel::Receiver<crate::Status>,
+    pub(crate) peers: Peers,
+    pub(crate) tracker: Arc<SessionTracker>,
+    pub(crate) disk_space: Arc<DiskSpace>,
 }
 
 impl TouchSender {
-    async fn run(self) {
-        let mut ticks = tokio::time::interval(self.period);
+    /// Reports as often as the leader expects it.
+    pub(crate) async fn run(mut self) {
+        let mut ticks = tokio::time::interval(self.tracker.touch_interval());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut own_disk = self.disk_space.watch_low();
-        let mut leadership = self.leadership.clone();
-        let mut led_term = None;
         loop {
             // Also without sessions, because the answer renews the right to serve. The leader must
             // learn of a low disk at once, before the reserve is used up.
@@ -131,90 +146,77 @@ impl TouchSender {
                 biased;
                 _ = ticks.tick() => {}
                 Ok(()) = own_disk.changed() => {}
-                Ok(()) = leadership.changed() => {}
-            }
-            let now = *leadership.borrow();
-            if now.is_self {
-                led_term = Some(now.term);
-            } else if let Some(lost_term) = led_term.take_if(|_| now.leader.is_some()) {
-                self.count_lost_heartbeats(lost_term, now.term);
+                Ok(()) = self.leadership.changed() => {}
+                Ok(()) = self.status.changed() => {}
             }
             self.report().await;
         }
     }
 
-    /// A leader that was deposed has just failed to reach the others. So one more call without an
-    /// answer shows a one-way link.
-    fn count_lost_heartbeats(&self, lost_term: u64, term: u64) {
-        let contact = &self.peers.election().leader_contact;
-        if !contact.is_transferred(lost_term) {
-            contact.record_wait(term, STALL_TIMEOUT.saturating_sub(self.period));
-        }
-    }
-
-    /// Sends everything recorded so far. What no leader confirms is kept for the next report.
+    /// Sends everything recorded so far. What no leader answers is kept for the next report.
     pub(crate) async fn report(&self) {
-        let taken_at = Instant::now();
-        let touches = self.touches.take();
-        match self.send(&touches).await {
-            Ok(quorum_age) => {
-                // A later leader gives each session its full timeout from its election on. A report
-                // is worth less: the client's last request may be a third of the timeout older.
-                let discount = quorum_age.saturating_sub(self.expiry.timeout_min() / 3);
-                taken_at.checked_sub(discount).inspect(|at| self.touches.confirm(*at));
-            }
-            Err(reason) => {
-                debug!(reason, sessions = touches.len(), "session heartbeats not sent; trying again");
-                self.touches.restore(touches);
-            }
+        let (leadership, taken_at) = (*self.leadership.borrow(), Instant::now());
+        let Some(leader) = leadership.leader else { return };
+        let touches = self.touches.take(leadership.term, taken_at);
+        let report = Touches {
+            sessions: touches.iter().map(|(session, _)| session.to_wire()).collect(),
+            ago_ms: touches.iter().map(|(_, touch)| encode_millis(taken_at - touch.at)).collect(),
+            attachments: touches.iter().map(|(_, it)| it.attached.map_or(0, |(it, _)| it.get())).collect(),
+            low_disk: self.disk_space.is_low(),
+            interval_ms: encode_millis(self.tracker.touch_interval()),
+            term: Some(leadership.term),
+            boot: Some(self.touches.process.1),
+            absences: self.tracker.known_absences(),
+        };
+        let answer = match leadership.is_self {
+            true => self.tracker.report(leader.get(), &report),
+            false => self.send(leadership, leader, report).await,
+        };
+        let Some(answer) = answer else {
+            return touches.into_iter().for_each(|(session, touch)| self.touches.touch(session, touch.at));
+        };
+        // The clients of a member that does not serve must move, each by its own timeout.
+        if self.status.borrow().obstacle().is_none() {
+            // Until this member reports to a later leader, that leader counts from its election. A
+            // report is worth less: the client's last request may be a third of the timeout older.
+            let quorum_age = Duration::from_millis(answer.quorum_age_ms.into());
+            let discount = quorum_age.saturating_sub(self.tracker.timeout_min / 3);
+            taken_at.checked_sub(discount).inspect(|at| self.touches.confirm(*at));
         }
     }
 
-    /// Returns the age of the leader's evidence that it leads.
-    async fn send(&self, touches: &[(SessionId, Instant)]) -> Result<Duration, String> {
-        let leadership = *self.leadership.borrow();
-        let leader = leadership.leader.ok_or("no leader is known")?;
-        if leadership.is_self {
-            let sessions = touches.iter().map(|(session, at)| (*session, at.elapsed()));
-            let quorum_age = self.expiry.report(leader.get(), Some(self.period), sessions);
-            return quorum_age.ok_or_else(|| "no quorum has confirmed this leader".to_owned());
-        }
-        let contact = &self.peers.election().leader_contact;
+    async fn send(&self, leadership: Leadership, leader: MemberId, report: Touches) -> Option<TouchesNoted> {
+        let (contact, period) = (&self.peers.election().leader_contact, self.tracker.touch_interval());
+        let call = async {
+            let peer = self.peers.ensemble_client(leader);
+            let mut peer = peer.ok_or_else(|| Status::unavailable("the leader has no usable address"))?;
+            let answer = timeout(self.peers.timeouts().patience(), peer.touch(report)).await;
+            answer.map_err(|_| Status::deadline_exceeded("no answer within syncLimit"))?
+        };
         let count_wait = async {
             loop {
-                sleep(self.period).await;
-                contact.record_wait(leadership.term, self.period);
+                sleep(period).await;
+                contact.record_wait(leadership.term, period);
             }
         };
         let mut leadership_change = self.leadership.clone();
         let answer = tokio::select! {
             biased;
-            answer = self.call(leader, touches) => answer,
-            _ = leadership_change.wait_for(|now| *now != leadership) => return Err("the leader changed".to_owned()),
+            _ = leadership_change.wait_for(|now| *now != leadership) => return None,
+            answer = call => answer,
             never = count_wait => never,
         };
         match &answer {
             // With this code the member can be reached, but it does not lead yet or any more.
             Err(status) if status.code() != Code::FailedPrecondition => {
-                contact.record_wait(leadership.term, self.period);
+                contact.record_wait(leadership.term, period);
             }
             _ => contact.record_answer(leadership.term),
         }
-        answer.map_err(|status| status.to_string())
-    }
-
-    async fn call(&self, leader: MemberId, touches: &[(SessionId, Instant)]) -> Result<Duration, Status> {
-        let peer = self.peers.ensemble_client(leader);
-        let mut peer = peer.ok_or_else(|| Status::unavailable("the leader has no usable address"))?;
-        let message = peer::Touches {
-            sessions: touches.iter().map(|(session, _)| session.to_wire()).collect(),
-            ago_ms: touches.iter().map(|(_, at)| encode_millis(at.elapsed())).collect(),
-            low_disk: self.disk_space.is_low(),
-            interval_ms: encode_millis(self.period),
-        };
-        let answer = timeout(self.peers.timeouts().patience(), peer.touch(message)).await;
-        let noted = answer.map_err(|_| Status::deadline_exceeded("no answer within syncLimit"))??;
-        Ok(Duration::from_millis(noted.get_ref().quorum_age_ms.into()))
+        let answer = answer.inspect_err(|status| debug!(%status, "sessions not reported; trying again"));
+        let answer = answer.ok()?.into_inner();
+        *self.tracker.last_answer.lock() = (Instant::now(), answer.clone());
+        Some(answer)
     }
 }
 
@@ -222,29 +224,25 @@ impl TouchSender {
 mod tests {
     use super::*;
 
+    const SESSION: SessionId = SessionId::from_wire(5);
+    const SECOND: Duration = Duration::from_secs(1);
+
     #[test]
-    fn session_is_reported_once_per_period() {
-        let touches = SessionTouches::new();
-        for id in [5, 5, 5, 69, 0x0300_0000_0000_0005] {
-            touches.touch(SessionId::from_wire(id));
-        }
-        let mut sent: Vec<_> = touches.take().into_iter().map(|(session, _)| session.to_wire()).collect();
-        sent.sort_unstable();
-        assert_eq!(sent, [5, 69, 0x0300_0000_0000_0005]);
-        assert!(touches.take().is_empty());
+    fn newest_touch_is_reported_once() {
+        let (touches, now) = (SessionTouches::new(MemberId::new(1), 1), Instant::now());
+        touches.touch(SESSION, now + SECOND);
+        touches.touch(SESSION, now);
+        assert!(matches!(touches.take(1, now)[..], [(SESSION, touch)] if touch.at == now + SECOND));
+        assert!(touches.shard(SESSION).lock().is_empty(), "the session is attached elsewhere");
     }
 
-    /// Heartbeats that are reported late do not keep a dead session alive.
-    #[tokio::test(start_paused = true)]
-    async fn unsent_touches_keep_their_time() {
-        let (touches, session) = (SessionTouches::new(), SessionId::from_wire(5));
-        touches.touch(session);
-        let (unsent, at) = (touches.take(), Instant::now());
-        tokio::time::advance(Duration::from_secs(1)).await;
-        touches.restore(unsent.clone());
-        assert_eq!(touches.take(), [(session, at)]);
-        touches.touch(session);
-        touches.restore(unsent);
-        assert_eq!(touches.take(), [(session, at + Duration::from_secs(1))]);
+    #[test]
+    fn each_leader_learns_of_a_client_that_has_missed_a_ping() {
+        let (touches, at) = (SessionTouches::new(MemberId::new(1), 1), Instant::now());
+        let attached = Some((Attachment::new(1), 10 * SECOND));
+        touches.shard(SESSION).lock().insert(SESSION, Touch { at, reported_in: None, attached });
+        for (term, second, reported) in [(1, 0, 1), (1, 1, 0), (2, 4, 0), (2, 5, 1), (2, 6, 0), (3, 7, 1)] {
+            assert_eq!(touches.take(term, at + second * SECOND).len(), reported, "at {second} s");
+        }
     }
 }

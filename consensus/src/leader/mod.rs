@@ -4,13 +4,13 @@
 //! disks is decided by one member, the leader, and reaches the others as part of the log. Every
 //! member runs the tasks of this module. They wait until
 //! [`Leadership`](crate::election::leadership::Leadership) names this member, and wait again when
-//! its term ends. No leader passes any state on: the next one starts from the replicated state.
+//! its term ends. The next leader starts from the replicated state and the members' reports.
 //!
 //! | duty | files |
 //! |---|---|
 //! | pack proposals into entries, with timestamp and flags | [`sequencer`], [`log_clock`] |
 //! | reject writes that add data | [`memory_limit`], [`disk_limit`] |
-//! | expire silent sessions | [`session_expiry`], [`expiry_queue`], [`outages`] |
+//! | end sessions | [`session_tracker`], [`absences`], [`session_clock`], [`session_expiry`] |
 //! | delete empty containers and expired TTL znodes | [`reaper`] |
 //! | assign the cluster id, change the membership | [`reconfigure`], [`reconfig_requested`] |
 //! | raise the feature level | [`feature_level`] |
@@ -20,12 +20,12 @@
 //!
 //! # One session expires
 //!
-//! 1. This member is elected. The [`SessionTracker`] gives each session its full timeout, because
-//!    it cannot know when the last leader heard from the client.
-//! 2. Members report the heartbeats of their clients, and each report moves a deadline. Time in
-//!    which clients cannot be served does not count, and after an outage all timeouts begin anew.
-//! 3. A deadline passes. The tracker pushes an expiry into the [`Sequencer`], where it waits in one
-//!    queue with the writes of all clients.
+//! 1. This member is elected. The [`SessionTracker`] assumes that each client was heard just now,
+//!    until the client's member says when it really was.
+//! 2. Members report the requests of their clients, and each report moves a deadline. Time in which
+//!    clients cannot be served does not count.
+//! 3. A deadline passes. [`SessionExpiry`] pushes an expiry into the [`Sequencer`], where it waits
+//!    in one queue with the writes of all clients.
 //! 4. The sequencer packs the waiting transactions into an entry. It adds the time and the leader's
 //!    flags, and appends the entry in its own term or not at all.
 //! 5. Each member applies the entry. The expiry names the attachment of the session, so it has no
@@ -34,21 +34,22 @@
 //! A queued transaction is not yet safe. If Raft rejects an entry or the term ends, the sequencer's
 //! *generation* ends, and it drops its queue. Each sender is responsible for proposing again.
 
+mod absences;
 mod backlog;
 mod digest_marker;
 pub(crate) mod disk_limit;
-mod expiry_queue;
 mod feature_level;
 mod handover;
 pub(crate) mod log_clock;
 pub(crate) mod memory_limit;
 mod named_successor;
-mod outages;
 mod reaper;
 mod reconfig_requested;
 mod reconfigure;
 mod sequencer;
+mod session_clock;
 mod session_expiry;
+mod session_tracker;
 mod transfer;
 
 pub(crate) use digest_marker::{append_comparison, append_digest_marker};
@@ -61,5 +62,6 @@ pub(crate) use reaper::Reaper;
 pub(crate) use reconfig_requested::ReconfigRequested;
 pub(crate) use reconfigure::Reconfigurer;
 pub(crate) use sequencer::{GenerationEnded, MeteredRaft, Sequencer};
-pub(crate) use session_expiry::SessionTracker;
+pub(crate) use session_expiry::SessionExpiry;
+pub(crate) use session_tracker::{SessionTracker, changed_session};
 pub(crate) use transfer::transfer_leadership;

@@ -5,48 +5,37 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 use crate::forward::read_index::ReadIndex;
-use crate::forward::session_touches::{SessionTouches, TouchSender};
+use crate::forward::session_touches::TouchSender;
 use crate::forward::{self, PendingProposals};
-use crate::leader::{Sequencer, SessionTracker};
+use crate::leader::Sequencer;
 use crate::lifecycle::raft_node::RaftNode;
 use crate::runtime::tasks::Tasks;
 
-/// The parts that clients use.
-pub(super) struct FollowerDuties {
-    pub(super) read_index: ReadIndex,
-    pub(super) session_touches: Arc<SessionTouches>,
-    pub(super) touch_sender: TouchSender,
-}
-
-impl FollowerDuties {
-    /// Starts to forward proposals, to request read indexes and to report session heartbeats. Also
-    /// starts the recovery of a lost vote, which needs a read index.
-    pub(super) fn start(
-        tasks: &Tasks,
-        node: &RaftNode,
-        pending: Arc<PendingProposals>,
-        sequencer: Sequencer,
-        expiry: Arc<SessionTracker>,
-        client_runtime: &Handle,
-    ) -> Self {
-        let RaftNode { raft, leadership, peers, .. } = node;
-        {
-            // On the clients' runtime: the thread that reads a request then also forwards it.
-            // Waking another thread would cost as much as the work itself.
-            let _guard = client_runtime.enter();
-            forward::start(tasks, pending, leadership.clone(), sequencer, peers.clone());
-        }
-        let read_index = ReadIndex::start(tasks, raft.clone(), leadership.clone(), peers.clone());
-        let confirm_read_index = read_index.clone();
-        let confirm_caught_up = move || {
-            let read_index = confirm_read_index.clone();
-            async move { read_index.wait().await.is_ok() }
-        };
-        let voter_recovery = node.election.voter_recovery.clone();
-        tasks
-            .spawn("recover the vote", voter_recovery.run(raft.clone(), node.log.clone(), confirm_caught_up));
-        let (session_touches, touch_sender) =
-            SessionTouches::start(tasks, leadership.clone(), peers.clone(), expiry, node.disk_space.clone());
-        Self { read_index, session_touches, touch_sender }
+/// Starts to forward proposals, to request read indexes and to report session heartbeats. Also
+/// starts the recovery of a lost vote, which needs a read index.
+pub(super) fn start(
+    tasks: &Tasks,
+    node: &RaftNode,
+    pending: Arc<PendingProposals>,
+    sequencer: Sequencer,
+    touch_sender: TouchSender,
+    client_runtime: &Handle,
+) -> ReadIndex {
+    let RaftNode { raft, leadership, peers, .. } = node;
+    {
+        // On the clients' runtime: the thread that reads a request then also forwards it.
+        // Waking another thread would cost as much as the work itself.
+        let _guard = client_runtime.enter();
+        forward::start(tasks, pending, leadership.clone(), sequencer, peers.clone());
     }
+    let read_index = ReadIndex::start(tasks, raft.clone(), leadership.clone(), peers.clone());
+    let confirm_read_index = read_index.clone();
+    let confirm_caught_up = move || {
+        let read_index = confirm_read_index.clone();
+        async move { read_index.wait().await.is_ok() }
+    };
+    let voter_recovery = node.election.voter_recovery.clone();
+    tasks.spawn("recover the vote", voter_recovery.run(raft.clone(), node.log.clone(), confirm_caught_up));
+    tasks.spawn("send session heartbeats", touch_sender.run());
+    read_index
 }

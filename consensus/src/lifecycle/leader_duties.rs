@@ -11,7 +11,8 @@ use crate::leader::disk_limit::{DiskLimit, DiskLimitTask};
 use crate::leader::log_clock::LogClock;
 use crate::leader::memory_limit::MemoryLimit;
 use crate::leader::{
-    FeatureLevelRaise, MeteredRaft, Reaper, ReconfigRequested, Reconfigurer, Sequencer, SessionTracker,
+    FeatureLevelRaise, MeteredRaft, Reaper, ReconfigRequested, Reconfigurer, Sequencer, SessionExpiry,
+    SessionTracker,
 };
 use crate::lifecycle::raft_node::RaftNode;
 use crate::replica::ApplyHook;
@@ -83,7 +84,13 @@ impl LeaderDuties {
             election: node.election.clone(),
         };
         tasks.spawn("judge the disk space", judge_disks.run());
-        expiry.start(tasks, leadership.clone(), replica.clone(), sequencer.clone(), raft.clone());
+        let expire = SessionExpiry {
+            tracker: expiry.clone(),
+            replica: replica.clone(),
+            sequencer: sequencer.clone(),
+            raft: raft.clone(),
+        };
+        tasks.spawn("expire sessions", expire.run(leadership.clone()));
         let probe = node.membership_probe();
         let feature_level = FeatureLevelRaise {
             own_id: config.member,

@@ -63,12 +63,11 @@ use crate::election::Election;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::forward::PendingProposals;
 use crate::forward::read_index::ReadIndex;
-use crate::forward::session_touches::SessionTouches;
+use crate::forward::session_touches::{SessionTouches, TouchSender};
 use crate::leader::disk_limit::DiskLimit;
 use crate::leader::{self, FeatureLevelRaise, Handover, NamedSuccessor, Sequencer, SessionTracker};
 use crate::lifecycle::announce::Announcer;
 use crate::lifecycle::bootstrap::Bootstrap;
-use crate::lifecycle::follower_duties::FollowerDuties;
 use crate::lifecycle::incarnation_claim::IncarnationClaim;
 use crate::lifecycle::leader_duties::LeaderDuties;
 use crate::lifecycle::missing_leader::MissingLeaderReport;
@@ -229,7 +228,9 @@ async fn build(
     let leader_duties = LeaderDuties::new(&config, election.clone(), &resources.machine, disk_space.clone());
     let disk_limit = leader_duties.disk_limit.clone();
     let feature_levels = FeatureLevels::new(config.feature_levels, &resources.machine);
+    let session_touches = Arc::new(SessionTouches::new(config.member, config.boot));
     let mut hooks: Vec<Arc<dyn ApplyHook>> = vec![
+        session_touches.clone(),
         pending.clone(),
         Arc::new(resources.log.known_cluster_id().clone()),
         Arc::new(feature_levels.clone()),
@@ -240,15 +241,23 @@ async fn build(
         .await?;
     let (sequencer, expiry, feature_level_raise) =
         leader_duties.start(&config, &tasks, &node, listener.clone());
-    let FollowerDuties { read_index, session_touches, touch_sender } = FollowerDuties::start(
+    let (status_sender, status) = start_status(&config, &tasks, &node, last_at_open);
+    let touch_sender = TouchSender {
+        touches: session_touches.clone(),
+        leadership: node.leadership.clone(),
+        status: status.clone(),
+        peers: node.peers.clone(),
+        tracker: expiry.clone(),
+        disk_space: disk_space.clone(),
+    };
+    let read_index = follower_duties::start(
         &tasks,
         &node,
         pending.clone(),
         sequencer.clone(),
-        expiry.clone(),
+        touch_sender.clone(),
         runtime.surrounding(),
     );
-    let (status_sender, status) = start_status(&config, &tasks, &node, last_at_open);
 
     let service = peer_service(
         &node,

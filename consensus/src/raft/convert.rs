@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::BasicNode;
 use proto::state;
+use tokio::time::Instant;
 
 use crate::Fault;
 use crate::raft::types::{LogId, Membership, StoredMembership, Vote};
@@ -75,4 +76,9 @@ pub(crate) fn decode_stored_membership(stored: state::StoredMembership) -> Resul
 /// A duration in whole milliseconds, at most 49 days.
 pub(crate) fn encode_millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// The moment that a message of the time `received_at` names by its age.
+pub(crate) fn decode_age(received_at: Instant, ago_ms: u32) -> Instant {
+    received_at.checked_sub(Duration::from_millis(ago_ms.into())).unwrap_or(received_at)
 }

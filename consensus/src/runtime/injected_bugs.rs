@@ -77,8 +77,10 @@ pub enum Bug {
     HeartbeatWaitsForDisk,
     /// A leader that cannot do its work stays in office.
     NoHandover,
-    /// Sessions age whenever a quorum answers heartbeats, and keep their age through an outage.
+    /// Too early: sessions age while no client can be served.
     SessionsAgeInOutage,
+    /// Too late: as in ZooKeeper, each new leader gives all sessions their full timeout.
+    ElectionRenewsSessions,
     /// Elections and leases ignore the round trips between the members.
     RoundTripsIgnored,
     /// Two members that pre-vote at the same time both grant each other's request.

@@ -1,5 +1,6 @@
 //! Connects a simulated client to a member, and writes over the connection.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +24,6 @@ pub(super) struct SessionClient {
     pub(super) session: Option<SessionId>,
     /// When the client sent its last successful connect request, in simulated milliseconds.
     connected_at: u64,
-    connections: u64,
     /// The newest zxid that the client has received.
     pub(super) last_zxid: Zxid,
     /// How long it waits for a connect response.
@@ -47,7 +47,6 @@ impl SessionClient {
             timeout_ms,
             session: None,
             connected_at: 0,
-            connections: 0,
             last_zxid: Zxid::ZERO,
             patience: REPLY_TIMEOUT,
         }
@@ -65,8 +64,7 @@ impl SessionClient {
         cluster: &SimCluster,
         running: RunningMember,
     ) -> Result<Option<ClientConnection>, String> {
-        self.connections += 1;
-        let connection = (self.number + 1) << 32 | self.connections;
+        let connection = cluster.connections.fetch_add(1, Ordering::Relaxed);
         let member = running.process.member;
         let connection_id =
             ConnectionId { member: MemberId::new(member), boot: running.boot, number: connection };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -62,6 +62,8 @@ pub(crate) struct SimCluster {
     pub(super) builds: BuildSchedule,
     /// The newest zxid that any client has received in an answer.
     acknowledged: Mutex<u64>,
+    /// The number of the next connection of this crate's clients. A workload has lower numbers.
+    pub(super) connections: AtomicU64,
     pub(crate) is_over: AtomicBool,
 }
 
@@ -118,6 +120,7 @@ impl SimCluster {
             sim_members: Mutex::new(sim_members),
             builds: BuildSchedule::default(),
             acknowledged: Mutex::new(0),
+            connections: AtomicU64::new(1 << 32),
             is_over: AtomicBool::new(false),
         })
     }

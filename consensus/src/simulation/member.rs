@@ -43,14 +43,7 @@ pub(crate) struct RunningMember {
 impl RunningMember {
     /// Whether it accepts clients.
     pub(crate) fn serves(&self) -> bool {
-        let status = self.consensus.status();
-        let status = status.borrow();
-        status.recovered
-            && status.leader.is_some()
-            && status.stall.is_none()
-            && !status.stopped
-            && !status.excluded
-            && !status.outvoted
+        self.consensus.status().borrow().obstacle().is_none()
     }
 
     /// Whether it is paused, or has had no time to notice what happened during a pause.

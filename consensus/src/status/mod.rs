@@ -59,8 +59,6 @@ pub struct Status {
     pub lagging: bool,
     /// The work that keeps this member from serving, because it does not end.
     pub stall: Option<Work>,
-    /// Whether this member cannot call its leader, while a quorum can.
-    pub cut_off: bool,
     /// Whether this member has recovered its vote. Until then it votes only under the restrictions
     /// for a member with a new log.
     pub vote_recovered: bool,
@@ -97,6 +95,24 @@ pub struct Status {
 }
 
 impl Status {
+    /// Why this member does not serve reads and writes; `None` if it does.
+    pub fn obstacle(&self) -> Option<&'static str> {
+        match self {
+            Self { stopped: true, .. } => Some("this member has stopped"),
+            Self { excluded: true, .. } => Some("this member is not part of the ensemble"),
+            Self { outvoted: true, .. } => Some("a majority has another history"),
+            Self { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked"),
+            Self { stall: Some(Work::LogSync), .. } => Some("the disk of the log hangs"),
+            Self { stall: Some(Work::StateWrite), .. } => Some("the disk of the state hangs"),
+            Self { leader: None, .. } => Some("no leader"),
+            Self { lagging: true, .. } => {
+                Some("committed entries have not arrived or not been applied within syncLimit")
+            }
+            Self { recovered: false, .. } => Some("catching up with the leader"),
+            _ => None,
+        }
+    }
+
     /// Whether this member still catches up or recovers its vote.
     pub(crate) fn is_recovering(&self) -> bool {
         !self.recovered || !self.vote_recovered

@@ -163,7 +163,6 @@ impl StatusReporter {
             recovered: observations.own_lag.pace() == Pace::InSync,
             lagging: observations.own_lag.pace() == Pace::Lagging,
             stall: self.election.stall(),
-            cut_off: view == Err(NoLeader::Unreachable) && self.election.is_spare_follower(),
             vote_recovered: !self.log.is_recovering(),
             excluded: self.excluded.load(Ordering::Acquire),
             majority_lost: self.election.voter_recovery.is_majority_lost(),

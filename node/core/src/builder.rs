@@ -102,7 +102,6 @@ impl ServerBuilder {
         let (serving_sender, serving) = watch_channel::channel(Serving::No);
         let monitor = ServingMonitor {
             registry: registry.clone(),
-            timeout_min: config.session.timeout_min,
             read_only_mode: config.read_only_mode,
             serving: serving_sender,
         };

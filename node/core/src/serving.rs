@@ -1,8 +1,8 @@
 //! Decides whether this member serves clients.
 //!
 //! It serves while it knows a leader, keeps up with the leader's commit index and is not stalled. A
-//! leader change is only a pause for connected clients: they are disconnected after a long time
-//! without service.
+//! leader change is only a pause for connected clients: each connection closes by its own
+//! timeout, when its session lease ends.
 //!
 //! If the operator allows read-only mode, a member without a leader serves reads of its own state
 //! to clients that accept it.
@@ -28,28 +28,9 @@ pub enum Serving {
     ReadWrite,
 }
 
-/// Returns why a member with this status does not serve reads and writes.
-fn obstacle(status: &Status) -> Option<&'static str> {
-    match status {
-        Status { stopped: true, .. } => Some("this member has stopped"),
-        Status { excluded: true, .. } => Some("this member is not part of the ensemble"),
-        Status { outvoted: true, .. } => Some("a majority has another history"),
-        Status { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked"),
-        Status { stall: Some(Work::LogSync), .. } => Some("the disk of the log hangs"),
-        Status { stall: Some(Work::StateWrite), .. } => Some("the disk of the state hangs"),
-        Status { cut_off: true, .. } => Some("calls to the leader fail on a one-way link"),
-        Status { leader: None, .. } => Some("no leader"),
-        Status { lagging: true, .. } => {
-            Some("committed entries have not arrived or not been applied within syncLimit")
-        }
-        Status { recovered: false, .. } => Some("catching up with the leader"),
-        _ => None,
-    }
-}
-
 /// Returns whether a member with this status serves reads and writes.
 fn serves(status: &Status) -> bool {
-    obstacle(status).is_none()
+    status.obstacle().is_none()
 }
 
 /// Returns whether a member with this status may enter read-only mode if the status lasts. With a
@@ -63,18 +44,10 @@ fn may_serve_reads(status: &Status) -> bool {
         && !status.excluded
 }
 
-/// Returns how long clients stay connected without a leader. Each must be able to reach another
-/// member before its session expires, so the shortest session timeout decides.
-fn disconnect_after(shortest_in_use: Option<Duration>, timeout_min: Duration) -> Duration {
-    shortest_in_use.unwrap_or(timeout_min).max(timeout_min) / 3
-}
-
 /// Updates the serving state, and disconnects clients that another member can serve better.
 pub(crate) struct ServingMonitor {
     /// The client connections.
     pub(crate) registry: Arc<Registry>,
-    /// The shortest session timeout that the configuration allows.
-    pub(crate) timeout_min: Duration,
     /// Whether read-only mode is enabled.
     pub(crate) read_only_mode: bool,
     /// Publishes the serving state.
@@ -103,22 +76,19 @@ impl ServingMonitor {
             self.serving.send_replace(Serving::No);
             since = Instant::now();
             if ended.lagging || ended.stall.is_some() {
-                tracing::warn!(cause = obstacle(&ended), "not serving clients");
+                tracing::warn!(cause = ended.obstacle(), "not serving clients");
             } else {
-                tracing::info!(cause = obstacle(&ended), "not serving clients");
+                tracing::info!(cause = ended.obstacle(), "not serving clients");
             }
         }
         self.serving.send_replace(Serving::No);
     }
 
-    /// Waits until the member serves. Disconnects clients, or enters read-only mode, if that takes
-    /// too long.
+    /// Waits until the member serves. Enters read-only mode if that takes too long.
     async fn wait_until_serving(
         &self,
         status: &mut watch_channel::Receiver<Status>,
     ) -> Result<(), RecvError> {
-        let wait_max = disconnect_after(self.registry.shortest_timeout(), self.timeout_min);
-        let mut disconnect_at = Some(Instant::now() + wait_max);
         let mut is_read_only = false;
         loop {
             let current = status.borrow_and_update().clone();
@@ -131,11 +101,11 @@ impl ServingMonitor {
             }
             // The ensemble has removed this member, or goes on without it, so waiting is useless. A
             // blocked thread may be a short pause of the whole machine.
-            if current.excluded
-                || current.cut_off
-                || matches!(current.stall, Some(Work::LogSync | Work::StateWrite))
-            {
-                disconnect_at = disconnect_at.map(|_| Instant::now());
+            if current.excluded || matches!(current.stall, Some(Work::LogSync | Work::StateWrite)) {
+                let connections = self.registry.close_all_replicated(CloseReason::NoLeader);
+                if connections > 0 {
+                    tracing::warn!(connections, cause = current.obstacle(), "clients disconnected");
+                }
             }
             let since = current
                 .leaderless_since
@@ -147,15 +117,6 @@ impl ServingMonitor {
                 () = sleep_until_some(read_only_at), if read_only_at.is_some() => {
                     is_read_only = true;
                     self.enter_read_only_mode();
-                }
-                () = sleep_until_some(disconnect_at), if disconnect_at.is_some() => {
-                    disconnect_at = None;
-                    // Once is enough: no session can be opened before the member serves again.
-                    let connections = self.registry.close_all_replicated(CloseReason::NoLeader);
-                    if connections > 0 {
-                        let cause = obstacle(&current);
-                        tracing::warn!(connections, ?wait_max, cause, "no service for too long: clients disconnected");
-                    }
                 }
             }
         }
@@ -224,7 +185,6 @@ mod tests {
     use crate::session::ReadOnlyConnect;
     use crate::session::mailbox::Mailbox;
 
-    const MIN: Duration = Duration::from_secs(9);
     const MARGIN: Duration = Duration::from_millis(2);
 
     fn status(has_leader: bool) -> Status {
@@ -254,12 +214,8 @@ mod tests {
             let registry = Arc::new(Registry::new(MemberId::new(1), 1));
             let (status_sender, status) = watch_channel::channel(status(true));
             let (serving_sender, serving) = watch_channel::channel(Serving::No);
-            let monitor = ServingMonitor {
-                registry: registry.clone(),
-                timeout_min: MIN,
-                read_only_mode,
-                serving: serving_sender,
-            };
+            let monitor =
+                ServingMonitor { registry: registry.clone(), read_only_mode, serving: serving_sender };
             let raft_blocked_for = Arc::<Mutex<Duration>>::default();
             let blocked_for = raft_blocked_for.clone();
             tokio::spawn(monitor.run(status, move || *blocked_for.lock()));
@@ -294,29 +250,6 @@ mod tests {
         assert!(!may_serve_reads(&Status { vote_recovered: false, ..status(false) }));
     }
 
-    #[test]
-    fn clients_are_held_for_a_third_of_the_shortest_timeout() {
-        assert_eq!(disconnect_after(None, MIN), MIN / 3);
-        assert_eq!(disconnect_after(Some(2 * MIN), MIN), 2 * MIN / 3);
-        assert_eq!(disconnect_after(Some(MIN / 2), MIN), MIN / 3);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn clients_are_disconnected_only_after_a_long_election() {
-        let fixture = Fixture::new(false).await;
-        let mailbox = Arc::new(Mailbox::default());
-        let _slot = fixture.registry.add_connection(mailbox.clone(), true);
-        fixture.status.send_replace(status(false));
-        fixture.expect_after(MIN / 3 - MARGIN, Serving::No).await;
-        fixture.status.send_replace(status(true));
-        fixture.expect_after(MIN, Serving::ReadWrite).await;
-        assert_eq!(close_reason(&mailbox), None);
-
-        fixture.status.send_replace(status(false));
-        fixture.expect_after(MIN / 3 + MARGIN, Serving::No).await;
-        assert_eq!(close_reason(&mailbox), Some(CloseReason::NoLeader));
-    }
-
     #[tokio::test(start_paused = true)]
     async fn read_only_mode_lasts_until_a_leader_is_found() {
         let fixture = Fixture::new(true).await;
@@ -335,11 +268,8 @@ mod tests {
         let entered = fixture.registry.open_read_only(slot.id(), SessionId::NONE, &[], 4_000);
         assert!(matches!(entered, ReadOnlyConnect::Opened(_)), "{entered:?}");
 
-        fixture.expect_after(MIN, Serving::ReadOnly).await;
-        assert_eq!(
-            (close_reason(&read_write_client), close_reason(&reader)),
-            (Some(CloseReason::NoLeader), None)
-        );
+        fixture.expect_after(READ_ONLY_MODE_DELAY, Serving::ReadOnly).await;
+        assert_eq!((close_reason(&read_write_client), close_reason(&reader)), (None, None));
         // A leader is known, but entries acknowledged before the restart are not applied yet.
         fixture.status.send_replace(Status { recovered: false, ..status(true) });
         fixture.expect_after(MARGIN, Serving::No).await;
@@ -384,6 +314,6 @@ mod tests {
         fixture.status.send_replace(status(false));
         fixture.expect_after(READ_ONLY_MODE_DELAY + MARGIN, Serving::ReadOnly).await;
         fixture.status.send_replace(Status { stopped: true, ..status(false) });
-        fixture.expect_after(MIN, Serving::No).await;
+        fixture.expect_after(READ_ONLY_MODE_DELAY, Serving::No).await;
     }
 }

@@ -1,11 +1,10 @@
 //! Serves the calls around Raft: forwarded writes, sessions, membership and digests.
 
 use std::num::NonZeroU64;
-use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use proto::peer;
 use proto::peer::ensemble_server::Ensemble;
-use proto::{SessionId, peer};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::debug;
@@ -49,17 +48,11 @@ impl Ensemble for PeerService {
 
     async fn touch(&self, request: Request<peer::Touches>) -> Result<Response<peer::TouchesNoted>, Status> {
         let from = self.record_call(&request)?;
-        let peer::Touches { sessions, ago_ms, low_disk, interval_ms } = request.into_inner();
-        debug!(sessions = sessions.len(), "session heartbeats received from a peer");
-        self.parts.disk_limit.record(from, low_disk);
-        let millis = |millis: u32| Duration::from_millis(millis.into());
-        let ago = ago_ms.into_iter().chain(std::iter::repeat(0)).map(millis);
-        let sessions = sessions.into_iter().map(SessionId::from_wire).zip(ago);
-        let interval = (interval_ms > 0).then(|| millis(interval_ms));
-        match self.parts.expiry.report(from, interval, sessions) {
-            Some(age) => Ok(Response::new(peer::TouchesNoted { quorum_age_ms: convert::encode_millis(age) })),
-            None => Err(Status::failed_precondition("not the leader")),
-        }
+        let report = request.into_inner();
+        debug!(sessions = report.sessions.len(), "session heartbeats received from a peer");
+        self.parts.disk_limit.record(from, report.low_disk);
+        let answer = self.parts.expiry.report(from, &report);
+        answer.map(Response::new).ok_or_else(|| Status::failed_precondition("not the leader"))
     }
 
     async fn read_index(

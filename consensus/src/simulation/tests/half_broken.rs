@@ -42,24 +42,16 @@ fn new_leader_on_a_slow_link_does_not_send_its_log_again() {
     });
 }
 
+/// It can still call the leader, which answers its reports.
 #[test]
-fn member_learns_soon_that_the_others_go_on_without_it_but_only_then() {
+fn follower_that_does_not_serve_lets_its_confirmation_age() {
     runtime().block_on(async {
         let cluster = with_defaults(None, 3);
-        let first = start_voters(&cluster).await;
-        LastingFault::ClosedOutbound.inject(&cluster, first);
-        sleep(Duration::from_secs(1)).await;
-        assert!(status(&cluster, first).cut_off);
-
-        cluster.network.close_ports([]);
-        all_serve(&cluster, &[1, 2, 3]).await;
-        let second = cluster.leader().unwrap();
-        LastingFault::ClosedInbound.inject(&cluster, second);
-        // Their clients would find no better member before the handover.
-        for _ in 0..300 {
-            sleep(Duration::from_millis(10)).await;
-            assert!(<[u64; 2]>::from(others(second)).iter().all(|member| !status(&cluster, *member).cut_off));
-        }
+        let (victim, healthy) = others(start_voters(&cluster).await);
+        LastingFault::ClosedInbound.inject(&cluster, victim);
+        sleep(PAUSE_MAX).await;
+        let age = |member| cluster.running(member).unwrap().consensus.sessions_confirmed_at().elapsed();
+        assert!(age(victim) > PAUSE_MAX / 2 && age(healthy) < PAUSE_MAX / 10);
     });
 }
 

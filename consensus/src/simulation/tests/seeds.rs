@@ -39,7 +39,7 @@ fn same_seed_repeats_the_run() {
 ///
 /// The search begins with the known seed, which saves minutes. A change of the timing makes that
 /// seed useless, and then the test is slower and prints the next one.
-const BUGS: [(Bug, u64, u64); 24] = [
+const BUGS: [(Bug, u64, u64); 23] = [
     (Bug::EmptyDiskVotes, 200, 4),
     (Bug::AcknowledgedBeforeSync, 60, 2),
     (Bug::FailedWriteAcknowledged, 300, 109),
@@ -63,7 +63,6 @@ const BUGS: [(Bug, u64, u64); 24] = [
     (Bug::ConfirmationNeverAges, SEEDS, 7),
     (Bug::HeartbeatWaitsForDisk, SEEDS, 8),
     (Bug::NoHandover, SEEDS, 3),
-    (Bug::SessionsAgeInOutage, 400, 152),
 ];
 
 pub(super) fn findable_bugs() -> Vec<Bug> {

@@ -109,6 +109,9 @@ async fn connect(
             // First, because the handshake may wait for the leader before it proposes.
             end = wait_for_disconnect(stream, inbox) => Err(end),
             response = timeout(CONNECT_TIMEOUT, response) => Ok(response.map_err(|_| ConnectionEnd::ConnectTimeout)??),
+            () = handshake::service_lost(context, &request) => {
+                Err(ConnectionEnd::ClosedByServer(CloseReason::NoLeader))
+            }
         }
     };
     // The client may already be connecting to another member. A proposal that is sent later would

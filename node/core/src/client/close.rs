@@ -1,7 +1,6 @@
 //! Names the reasons why a connection ends, and closes its socket.
 use std::io;
 
-use consensus::Unavailable;
 use proto::jute::Malformed;
 use proto::jute::frame::InvalidLength;
 use proto::limits::{CLOSE_CONFIRMATION_TIMEOUT, CLOSE_TIMEOUT};
@@ -42,8 +41,6 @@ pub(super) enum ConnectionEnd {
     SessionTimeout,
     #[error("{0}")]
     ClosedByServer(CloseReason),
-    #[error("sync failed: no leader")]
-    NoLeader(#[from] Unavailable),
     #[error("internal error: replies to writes are out of order")]
     ReplyOutOfOrder,
     #[error("TLS handshake failed: {0}")]

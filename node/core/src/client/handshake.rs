@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use consensus::random::secret;
 use consensus::{Proposal, Unavailable};
-use machine::{ConnectionId, PASSWORD_BYTES};
+use machine::{ConnectionId, Machine, PASSWORD_BYTES};
 use node_config::{RolloutStage, SessionConfig};
 use proto::jute::connect;
 use proto::request::ConnectRequest;
 use proto::{SessionId, Text, Zxid};
+use subtle::ConstantTimeEq;
 use zookeeper_data::session_password;
 
 use crate::context::ServerContext;
@@ -71,6 +72,13 @@ pub(super) async fn open_or_attach(
             open_read_only(context, connection, request, timeout_ms)
         };
     }
+    // The attach may wait long for the log, or be lost with its leader. Its client is alive anyway.
+    let owns_session = |machine: &Machine| {
+        machine.session(request.session).is_some_and(|it| it.password[..].ct_eq(&request.password).into())
+    };
+    if context.consensus.read(owns_session) || stored_password(context, request).is_some() {
+        context.consensus.touch(request.session);
+    }
     if is_ahead() {
         tokio::select! {
             biased;
@@ -116,6 +124,21 @@ pub(super) async fn open_or_attach(
         return Err(ConnectError::ClientAhead);
     }
     Ok(response)
+}
+
+/// Returns when this member has not served for a third of the requested timeout. The client has no
+/// lease yet, and needs the rest of its time for another member.
+pub(super) async fn service_lost(context: &ServerContext, request: &ConnectRequest) {
+    let timeout =
+        Duration::from_millis(negotiate_timeout(request.timeout_ms, &context.config.session).into());
+    let mut serving = context.serving.clone();
+    while serving.wait_for(|now| *now == Serving::No).await.is_ok() {
+        if !context.serves_within(timeout / 3).await {
+            return;
+        }
+    }
+    // A member that shuts down waits for the outcome.
+    std::future::pending().await
 }
 
 /// Proposes an open or attach, and waits until it is applied here. Returns `None` if it is

@@ -2,15 +2,28 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::time::Duration;
 
 use bytes::Buf;
-use consensus::Unavailable;
+use consensus::Consensus;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// A read index request in flight: it completes when this member has applied everything that was
 /// committed when it began.
-pub(super) type ReadIndexFuture = Pin<Box<dyn Future<Output = Result<(), Unavailable>> + Send>>;
+pub(super) type ReadIndexFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Pause after a failed read index. It fails at once if Raft has stopped.
+const READ_INDEX_PAUSE: Duration = Duration::from_millis(10);
+
+/// Requests a read index. Like a write, it waits for a leader for as long as the connection lasts.
+pub(super) fn read_index(consensus: Consensus) -> ReadIndexFuture {
+    Box::pin(async move {
+        while consensus.wait_for_read_index().await.is_err() {
+            sleep(READ_INDEX_PAUSE).await;
+        }
+    })
+}
 
 /// Writes as much of the outbox as the stream accepts at once. Flushes if the outbox is empty.
 pub(super) async fn write_or_flush(

@@ -1,6 +1,5 @@
 //! Tracks the client connections of this member, and the sessions attached to them.
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use consensus::random::{Hashing, secret};
 use hashbrown::{HashMap, HashSet};
@@ -59,7 +58,6 @@ pub(crate) enum ReadOnlyConnect {
 struct AttachedSession {
     attachment: Attachment,
     connection: u64,
-    timeout_ms: u32,
     mailbox: Arc<Mailbox>,
 }
 
@@ -126,9 +124,8 @@ impl Registry {
             connection.session = Some(response.session);
             let mailbox = connection.mailbox.clone();
             mailbox.push(Delivery::Connected(response));
-            let ConnectResponse { session, attachment, timeout_ms, .. } = response;
-            let attached =
-                AttachedSession { attachment, connection: connection_id.number, timeout_ms, mailbox };
+            let ConnectResponse { session, attachment, .. } = response;
+            let attached = AttachedSession { attachment, connection: connection_id.number, mailbox };
             state.sessions.insert(session, attached);
         }
     }
@@ -330,12 +327,6 @@ impl Registry {
         self.state.lock().sessions.contains_key(&session)
     }
 
-    /// Returns the shortest timeout of the sessions attached here.
-    pub(crate) fn shortest_timeout(&self) -> Option<Duration> {
-        let smallest = self.state.lock().sessions.values().map(|attached| attached.timeout_ms).min()?;
-        Some(Duration::from_millis(smallest.into()))
-    }
-
     /// Returns the number of connections.
     pub fn len(&self) -> usize {
         self.state.lock().connections.len()
@@ -406,9 +397,9 @@ mod tests {
         registry.write_applied(SESSION, Attachment::new(1), Seq::new(1), Zxid::new(5), &Ok(Reply::Empty));
         let written = Delivery::WriteReply { seq: Seq::new(1), zxid: Zxid::new(5), result: Ok(Reply::Empty) };
         assert_eq!(take(&mailbox), (vec![Delivery::Connected(response(1)), written], None));
-        assert_eq!(registry.shortest_timeout(), Some(Duration::from_secs(4)));
+        assert_eq!(registry.attached().len(), 1);
         drop(slot);
-        assert_eq!((registry.len(), registry.shortest_timeout()), (0, None));
+        assert_eq!((registry.len(), registry.attached().len()), (0, 0));
     }
 
     #[test]
@@ -434,7 +425,7 @@ mod tests {
         assert_eq!(take(&second), (vec![Delivery::Connected(response(2))], None));
         registry.session_attached(ConnectionId { member: MemberId::new(2), boot: 1, number: 1 }, response(3));
         assert_eq!(take(&second).1, Some(CloseReason::SessionMoved));
-        assert_eq!(registry.shortest_timeout(), None);
+        assert!(registry.attached().is_empty());
     }
 
     #[test]

@@ -69,7 +69,6 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
         serving: Serving::ReadWrite,
         status: Status {
             stall: None,
-            cut_off: false,
             role,
             leader: Some(MemberId::new(2)),
             leaderless_since: None,

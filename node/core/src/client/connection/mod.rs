@@ -249,10 +249,7 @@ impl<'a> Connection<'a> {
                     self.on_written::<W>(unsent_bytes, pass);
                 }
                 () = self.mailbox.wait() => {}
-                confirmed = completed(&mut self.read_index) => {
-                    confirmed?;
-                    self.pipeline.read_index_confirmed();
-                }
+                () = completed(&mut self.read_index) => self.pipeline.read_index_confirmed(),
                 (exchange, outcome) = completed(&mut self.token_check) => {
                     self.client.sasl = exchange;
                     self.pipeline.token_checked(outcome);
@@ -282,7 +279,11 @@ impl<'a> Connection<'a> {
         let accepts_requests = outbox_has_space && self.close_deadline.is_none() && !waited_for_watches;
 
         // 1. Decode the received frames into the pipeline.
+        let unanswered = self.pipeline.len();
         let intake = if accepts_requests { self.queue_requests(inbox)? } else { Intake::Paused };
+        if self.pipeline.len() > unanswered {
+            self.on_request_taken_up(now);
+        }
 
         // 2. Propose writes and answer reads, but only while the session is known to live.
         let may_answer = self.check_lease(now);

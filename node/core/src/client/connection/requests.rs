@@ -16,6 +16,7 @@ use crate::client::catch_up::{Due, catch_up};
 use crate::client::close::ConnectionEnd;
 use crate::client::pipeline::Step;
 use crate::client::read::answer;
+use crate::client::wait::read_index;
 use crate::context::ServerContext;
 use crate::recorder::series::WriteStage;
 use crate::session::mailbox::{Delivery, WaitingReads};
@@ -117,8 +118,7 @@ impl Connection<'_> {
                 }
                 Some(Step::ReadIndex) => {
                     self.permits.acquire();
-                    let consensus = self.context.consensus.clone();
-                    self.read_index = Some(Box::pin(async move { consensus.wait_for_read_index().await }));
+                    self.read_index = Some(read_index(self.context.consensus.clone()));
                 }
                 Some(Step::ReplicateRemovals(removals)) => {
                     self.permits.acquire();

@@ -30,6 +30,13 @@ impl Connection<'_> {
         Ok(())
     }
 
+    /// A request has entered the pipeline. It may have waited in the inbox for any time.
+    pub(super) fn on_request_taken_up(&mut self, now: Instant) {
+        if now - self.touched_at >= self.timeout / TOUCHES_PER_TIMEOUT {
+            self.touch();
+        }
+    }
+
     /// The stream has taken from an outbox of `unsent_bytes`, or was flushed if that was empty.
     pub(super) fn on_written<W: ClientStream>(&mut self, unsent_bytes: usize, pass: Pass) {
         // A stream may buffer what was written last, until a flush succeeds.

@@ -1,0 +1,217 @@
+//! Collects when each client was last heard, while this member leads.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use machine::{Applied, Command, Machine, Outcome, Session};
+use parking_lot::Mutex;
+use proto::peer::{Absence, Touches, TouchesNoted};
+use proto::{Attachment, MemberId, SessionId};
+use tokio::time::Instant;
+
+use super::absences::{Absences, Process, Seen};
+use super::session_clock::{ServiceRecord, expires_at};
+use crate::Config;
+use crate::election::Election;
+use crate::raft::convert::{decode_age, encode_millis};
+use crate::replica::ApplyHook;
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
+/// The longest interval between two reports of a member. A leader learns by them who can call it.
+const TOUCH_INTERVAL_MAX: Duration = Duration::from_millis(250);
+
+/// Tracks when each session expires.
+#[derive(Debug)]
+pub(crate) struct SessionTracker {
+    own: u64,
+    pub(super) tick: Duration,
+    /// The shortest timeout of a session on this member.
+    pub(crate) timeout_min: Duration,
+    pub(super) election: Election,
+    /// `None` while this member does not lead.
+    pub(super) clocks: Mutex<Option<SessionClocks>>,
+    /// The last answer to a report that this member has received or given, and when.
+    pub(crate) last_answer: Mutex<(Instant, TouchesNoted)>,
+}
+
+/// What the leader of one term knows about the sessions.
+#[derive(Debug)]
+pub(super) struct SessionClocks {
+    term: u64,
+    sessions: HashMap<SessionId, SessionClock>,
+    pub(super) service: ServiceRecord,
+    absences: Absences,
+    /// By when the next report of each member must arrive.
+    pub(super) reports_due: BTreeMap<u64, Instant>,
+    /// The greatest age of a request that a member has not reported when it crashes.
+    report_delay: Duration,
+}
+
+#[derive(Debug)]
+struct SessionClock {
+    attachment: Attachment,
+    timeout: Duration,
+    /// The last sign of life that this leader was told of.
+    heard_at: Option<Instant>,
+    /// The session's process, until it has said when it last heard the client.
+    awaited: Option<Process>,
+    /// When the end of the session was last proposed.
+    proposed_at: Option<Instant>,
+}
+
+impl SessionTracker {
+    pub(crate) fn new(config: &Config, election: Election) -> Self {
+        let (own, tick, timeout_min) = (config.member.get(), config.tick, config.session_timeout_min);
+        let last_answer = Mutex::new((Instant::now(), TouchesNoted::default()));
+        Self { own, tick, timeout_min, election, clocks: Mutex::default(), last_answer }
+    }
+
+    /// Records and answers a member's report. `None` if this member does not lead a quorum.
+    pub(crate) fn report(&self, member: u64, report: &Touches) -> Option<TouchesNoted> {
+        let mut clocks = self.clocks.lock();
+        let clocks = clocks.as_mut().filter(|it| report.term.is_none_or(|term| term == it.term))?;
+        let (now, voters) = (Instant::now(), self.election.voters());
+        for (index, id) in report.sessions.iter().enumerate() {
+            let Some(session) = clocks.sessions.get_mut(&SessionId::from_wire(*id)) else { continue };
+            let heard_at = decode_age(now, report.ago_ms.get(index).copied().unwrap_or(0));
+            session.heard_at = session.heard_at.max(Some(heard_at));
+            session.awaited.take_if(|_| report.attachments.get(index) == Some(&session.attachment.get()));
+        }
+        let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
+        let silence_max = 2 * interval + self.election.timeouts.silence_max(MemberId::new(member));
+        clocks.reports_due.insert(member, now + silence_max);
+
+        let absences = &mut clocks.absences;
+        absences.record_claims(member, &report.absences, &voters, now);
+        let is_confirmed = absences.record_report(member, report.boot, &voters, now);
+        // The answer replaces what the member knows, so this leader must have heard a quorum first.
+        let is_informed = voters.is_quorum(|voter| absences.claims.contains_key(&voter));
+        let led_at = self.election.quorum(clocks.term).confirmed_at().filter(|_| is_informed)?;
+        let answer = TouchesNoted {
+            quorum_age_ms: if is_confirmed { encode_millis(now - led_at) } else { u32::MAX },
+            absences: absences.announce(member, now - silence_max, now),
+            gaps_ago_ms: clocks.service.encode(now),
+        };
+        *self.last_answer.lock() = (now, answer.clone());
+        Some(answer)
+    }
+
+    /// The absences of the last answer, with their present ages.
+    pub(crate) fn known_absences(&self) -> Vec<Absence> {
+        let (received_at, answer) = &*self.last_answer.lock();
+        let age = encode_millis(received_at.elapsed());
+        answer.absences.iter().map(|it| Absence { ago_ms: it.ago_ms.saturating_add(age), ..*it }).collect()
+    }
+
+    /// Returns the time until each session expires, or `None` if this member does not lead.
+    pub(crate) fn deadlines(&self) -> Option<Vec<(Duration, SessionId)>> {
+        let (clocks, now) = (self.clocks.lock(), Instant::now());
+        let clocks = clocks.as_ref()?;
+        Some(clocks.sessions.iter().map(|(id, session)| (clocks.deadline(session) - now, *id)).collect())
+    }
+
+    /// How often members report to the leader, and the leader checks the deadlines.
+    pub(crate) fn touch_interval(&self) -> Duration {
+        (self.tick.min(self.timeout_min) / 8).clamp(Duration::from_millis(1), TOUCH_INTERVAL_MAX)
+    }
+
+    /// Begins a term. The caller holds the replica's lock, so no session opens or ends meanwhile.
+    pub(super) fn start_term(&self, term: u64, machine: &Machine) {
+        let (now, (received_at, answer)) = (Instant::now(), self.last_answer.lock().clone());
+        let mut clocks = SessionClocks {
+            term,
+            sessions: HashMap::new(),
+            service: ServiceRecord::decode(received_at, &answer.gaps_ago_ms),
+            absences: Absences { own: self.own, elected_at: now, last_seen: [].into(), claims: [].into() },
+            reports_due: BTreeMap::new(),
+            // A member with longer session timeouts than this one may report less often.
+            report_delay: 2 * (self.tick / 8).min(TOUCH_INTERVAL_MAX),
+        };
+        machine.sessions().for_each(|session| clocks.insert(session, None));
+        clocks.absences.record_claims(
+            self.own,
+            &self.known_absences(),
+            &self.election.voters(),
+            Instant::now(),
+        );
+        *self.clocks.lock() = Some(clocks);
+    }
+}
+
+impl SessionClocks {
+    /// Returns the sessions that have expired. A proposal can be lost, so each of them is returned
+    /// again after `retry`.
+    pub(super) fn take_expired(&mut self, now: Instant, retry: Duration) -> Vec<(SessionId, Attachment)> {
+        let (mut expired, mut longest) = (Vec::new(), Duration::ZERO);
+        for (id, session) in &self.sessions {
+            longest = longest.max(session.timeout);
+            if self.deadline(session) <= now && session.proposed_at.is_none_or(|at| at + retry <= now) {
+                expired.push((*id, session.attachment));
+            }
+        }
+        for (id, _) in &expired {
+            self.sessions.entry(*id).and_modify(|session| session.proposed_at = Some(now));
+        }
+        // No silence outlasts two timeouts of service, so older facts decide nothing any more.
+        let gaps = &mut self.service.gaps;
+        let is_recent = |at| expires_at(at, 2 * longest + retry, gaps) > now;
+        self.absences.last_seen.retain(|_, seen| is_recent(seen.at));
+        let outdated = gaps.iter().take_while(|gap| !is_recent(gap.end)).count();
+        gaps.drain(..outdated);
+        // The order must not depend on the hash table.
+        expired.sort_unstable();
+        expired
+    }
+
+    fn deadline(&self, session: &SessionClock) -> Instant {
+        let assumed = session.awaited.map(|process| self.absences.heard_until(process));
+        #[cfg(any(test, feature = "simulation"))]
+        let assumed =
+            assumed.max(is_injected(Bug::ElectionRenewsSessions).then_some(self.absences.elected_at));
+        let heard_at = session.heard_at.max(assumed).unwrap_or(self.absences.elected_at);
+        expires_at(heard_at + self.report_delay, session.timeout, &self.service.gaps)
+    }
+
+    fn insert(&mut self, session: &Session, heard_at: Option<Instant>) {
+        let process = (session.connection.member.get(), session.connection.boot);
+        let newest = self.absences.last_seen.get(&process).map_or(0, |seen| seen.connection);
+        let (at, connection) =
+            (heard_at.unwrap_or(self.absences.elected_at), session.connection.number.max(newest));
+        self.absences.last_seen.insert(process, Seen { at, connection });
+        let (attachment, timeout) = (session.attachment, millis(session.timeout_ms));
+        let awaited = heard_at.is_none().then_some(process);
+        self.sessions
+            .insert(session.id, SessionClock { attachment, timeout, heard_at, awaited, proposed_at: None });
+    }
+}
+
+impl ApplyHook for SessionTracker {
+    fn applied(&self, machine: &Machine, _command: &Command, applied: &Applied) {
+        let Some(id) = changed_session(applied) else { return };
+        let Some(clocks) = &mut *self.clocks.lock() else { return };
+        match machine.session(id) {
+            Some(session) => clocks.insert(session, Some(Instant::now())),
+            None => _ = clocks.sessions.remove(&id),
+        }
+    }
+
+    fn replaced(&self, machine: &Machine) {
+        // This member may have become the leader after it received the snapshot.
+        let term = self.clocks.lock().as_ref().map(|clocks| clocks.term);
+        term.inspect(|term| self.start_term(*term, machine));
+    }
+}
+
+/// The session that a command has opened, attached or ended.
+pub(crate) fn changed_session(applied: &Applied) -> Option<SessionId> {
+    use Outcome::{Attached, Closed, Opened};
+    match applied.outcome {
+        Opened { session, .. } | Attached { session, .. } | Closed { session, .. } => Some(session),
+        _ => None,
+    }
+}
+
+fn millis(millis: u32) -> Duration {
+    Duration::from_millis(millis.into())
+}
