@@ -53,7 +53,9 @@ fn main() -> ExitCode {
     };
     let trials = vec![
         trial("full_disks_stop_no_member_and_clients_can_delete", full_disks_stop_no_member),
-        trial("leader_with_a_low_disk_transfers_its_leadership", leader_with_a_low_disk),
+        trial("leader_with_a_low_disk_transfers_its_leadership", || leader_with_a_low_disk(3)),
+        trial("leader_whose_disk_stays_just_below_its_reserve_transfers_too", || leader_with_a_low_disk(9)),
+        trial("disk_that_is_low_for_a_moment_moves_no_leader", disk_is_low_for_a_moment),
         trial("deletes_free_disks_that_clients_have_filled", || filled_under_load(false)),
         trial("deletes_free_disks_that_another_file_has_filled", || filled_under_load(true)),
         trial("rejected_writes_take_no_disk_space", rejected_writes_take_no_disk_space),
@@ -171,12 +173,25 @@ fn full_disks_stop_no_member() {
     assert_eq!(ensemble.compare_digests(), Ok(()));
 }
 
-fn leader_with_a_low_disk() {
+fn disk_is_low_for_a_moment() {
+    let (ensemble, disks) = start(&["corral.electionTimeoutMinMs=2000", "corral.electionTimeoutMaxMs=4000"]);
+    let leader = ensemble.wait_for_leader();
+    for _ in 0..4 {
+        disks[leader - 1].fill(RESERVE_BYTES as i64 * 9 / 10);
+        ensemble.wait_for_metric(leader, "corral_disk_low", 1);
+        disks[leader - 1].delete_filler();
+        ensemble.wait_for_metric(leader, "corral_disk_low", 0);
+        assert_eq!(ensemble.wait_for_leader(), leader);
+    }
+}
+
+/// The leader's disk has these tenths of its reserve left.
+fn leader_with_a_low_disk(tenths: i64) {
     let (ensemble, disks) = start(&[]);
     let leader = ensemble.wait_for_leader();
     assert!(ensemble.log(leader).contains("the log is limited to a quarter of its disk"));
     let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
-    disks[leader - 1].fill(RESERVE_BYTES as i64 / 3);
+    disks[leader - 1].fill(RESERVE_BYTES as i64 * tenths / 10);
     let mut created = 0;
     wait::until("another member led", || {
         let path = format!("/{created}");

@@ -62,6 +62,8 @@ struct Disk {
     /// Bytes that may be used before the disk is low.
     headroom: AtomicU64,
     is_low: AtomicBool,
+    /// Whether half of its reserve is used up.
+    is_running_out: AtomicBool,
 }
 
 /// The free space of a member's disks.
@@ -102,6 +104,7 @@ impl DiskSpace {
             free: AtomicU64::new(u64::MAX),
             headroom: AtomicU64::new(u64::MAX),
             is_low: AtomicBool::default(),
+            is_running_out: AtomicBool::default(),
         };
         let disks = if device(log_dir) == device(state_dir) {
             vec![disk(state_dir, true, true)]
@@ -167,6 +170,11 @@ impl DiskSpace {
         *self.is_low.borrow()
     }
 
+    /// Whether a disk has used up half of its reserve.
+    pub(crate) fn is_running_out(&self) -> bool {
+        self.disks.iter().any(|disk| disk.is_running_out.load(Ordering::Relaxed))
+    }
+
     /// Bytes that the state may grow by before its disk is low.
     pub(crate) fn state_headroom(&self) -> u64 {
         let disk = self.disks.iter().find(|disk| disk.has_state);
@@ -228,6 +236,7 @@ impl Disk {
         let was_low = self.is_low.load(Ordering::Relaxed);
         let is_low = is_low(was_low, spare, reserve);
         self.is_low.store(is_low, Ordering::Relaxed);
+        self.is_running_out.store(spare < reserve / 2, Ordering::Relaxed);
         self.headroom.store(if is_low { 0 } else { spare - reserve }, Ordering::Relaxed);
         let directory = self.dir.display();
         match (was_low, is_low) {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use proto::limits::{DISK_CHECK_INTERVAL, DISK_REPORT_TICKS_MAX};
+use proto::limits::{DISK_CHECK_INTERVAL, DISK_REPORT_TICKS_MAX, LOW_DISK_LEADER_TIMEOUT};
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{info, warn};
@@ -163,6 +163,7 @@ impl DiskLimitTask {
         let mut ticks = tokio::time::interval(DISK_CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last = Verdict::Sufficient;
+        let mut low_since = None;
         let mut own_disk = self.limit.own.watch_low();
         loop {
             tokio::select! {
@@ -181,7 +182,11 @@ impl DiskLimitTask {
             if verdict != last {
                 log(&verdict);
             }
-            if verdict == Verdict::LeaderLow {
+            // A member cuts its log when its disk becomes low, which usually cures that.
+            low_since = (verdict == Verdict::LeaderLow).then(|| low_since.unwrap_or_else(Instant::now));
+            if low_since
+                .is_some_and(|it| it.elapsed() >= LOW_DISK_LEADER_TIMEOUT || self.limit.own.is_running_out())
+            {
                 let has_space = |id| self.limit.has_reported_space(id);
                 transfer_leadership_to(&self.raft, &self.election, has_space).await;
             }
@@ -197,7 +202,7 @@ fn log(verdict: &Verdict) {
             "too few voters have disk space: writes that add data are rejected until there is more. \
              These members have low disks or are silent"
         ),
-        Verdict::LeaderLow => info!("disk space low on the leader: transferring leadership"),
+        Verdict::LeaderLow => info!("disk space low on the leader: transferring leadership if it stays low"),
         Verdict::Sufficient => info!("enough voters have disk space again: all writes are accepted"),
     }
 }

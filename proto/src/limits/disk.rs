@@ -91,6 +91,10 @@ pub const FULL_DISK_BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// Interval at which the free space is measured, and judged by the leader.
 pub const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Time for which a leader's disk may be low, unless half of its reserve is used up.
+/// On timeout: it transfers its leadership to a voter that has space.
+pub const LOW_DISK_LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Time without a report from a voter, in units of `tickTime`. Members report in each of them.
 /// On timeout: if the disk of another voter is low, this one counts as low too.
 pub const DISK_REPORT_TICKS_MAX: u32 = 10;
