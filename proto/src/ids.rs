@@ -47,7 +47,7 @@ impl fmt::Display for Zxid {
     }
 }
 
-/// Session id: never reused, and positive unless it was imported from ZooKeeper.
+/// Session id: positive unless it was imported from ZooKeeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(i64);
 
@@ -57,12 +57,18 @@ impl SessionId {
 
     /// Creates the id of a session that a client of `member` opened in the transaction `zxid`.
     ///
-    /// The zxid makes it unique. The top byte is the member, in the range 1 to 127, which keeps the
-    /// id positive and shows an operator where the session began.
+    /// The zxid makes it unique within one history. The top byte is the member, from 1 to 127,
+    /// which keeps the id positive and shows an operator where the session began.
     pub fn opened(member: MemberId, zxid: Zxid) -> Self {
+        Self::opened_at(member, zxid, 0)
+    }
+
+    /// Like [`Self::opened`], with the log's time in milliseconds, which an empty or restored disk
+    /// does not take back. Both grow, so their sum does. The time fits until the year 2109.
+    pub fn opened_at(member: MemberId, zxid: Zxid, time: i64) -> Self {
         let top = (member.get().max(1) - 1) % 127 + 1;
-        let id = (top << 56) | (zxid.get() & 0x00ff_ffff_ffff_ffff);
-        Self(i64::try_from(id).unwrap_or(i64::MAX))
+        let number = (time.cast_unsigned() << 14).wrapping_add(zxid.get());
+        Self(((top << 56) | (number & 0x00ff_ffff_ffff_ffff)).cast_signed())
     }
 
     /// Creates the id of a read-only session, which only one member knows.

@@ -193,6 +193,9 @@ pub struct Session {
     pub id: i64,
     /// Negotiated timeout in microseconds.
     pub timeout: Micros,
+    /// Zxid of the transaction that opened the session, or 0 if the log is missing.
+    #[serde(default)]
+    pub open_zxid: i64,
     /// For each accepted connection: when the connect request was sent and when the answer came.
     pub connections: Vec<(Micros, Micros)>,
     /// Operations in the order in which they were sent.
@@ -210,11 +213,6 @@ impl Session {
         let connected = self.connections.iter().map(|(sent_at, _)| *sent_at);
         let requested = self.ops.iter().filter(|op| op.reply.is_some()).map(|op| op.invoked);
         connected.chain(requested).max().unwrap_or_default()
-    }
-
-    /// Zxid of the transaction that opened the session. It is part of the session id.
-    pub fn open_zxid(&self) -> i64 {
-        self.id & 0x00ff_ffff_ffff_ffff
     }
 }
 

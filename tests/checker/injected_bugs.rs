@@ -215,7 +215,7 @@ fn sync_behind(history: &mut History, states: &RecordedStates, id: OperationId) 
     let op = history.op(id);
     let session = &history.sessions[id.session];
     let before = session.ops[..id.op].iter().filter_map(super::history::Operation::zxid).max();
-    let floor = before.unwrap_or_else(|| session.open_zxid());
+    let floor = before.unwrap_or(session.open_zxid);
     let is_sync = matches!(op.request, Request::Sync(_));
     is_sync && states.bounds.shown_before(op.invoked) > floor && replace_zxid(history, id, floor)
 }

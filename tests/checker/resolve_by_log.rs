@@ -226,7 +226,7 @@ impl SessionMatcher<'_> {
         let (earlier, later) = self.session.ops.split_at(index);
         // A later reply is a bound, because a request cannot take effect after a later one.
         let is_late = is_overtaken || later.iter().filter_map(Operation::zxid).any(|shown| shown < zxid);
-        let previous = earlier.iter().rev().find_map(Operation::zxid).unwrap_or(self.session.open_zxid());
+        let previous = earlier.iter().rev().find_map(Operation::zxid).unwrap_or(self.session.open_zxid);
         let known = previous.max(self.bounds.shown_before(self.history.op(id).invoked));
         let (kind, reason) = if is_late {
             (ViolationKind::ExecutedLate, "after a later request of its session".to_owned())

@@ -1,6 +1,7 @@
 //! Runs one round: clients send requests while faults are injected, all members are read at the
 //! end, and the history is checked.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use fastrand::Rng;
 
 use super::client::{RecordingClient, RoundContext};
 use super::history::{Answer, History, Request, Session, SessionEnd};
+use super::log_transaction::Action;
 use super::sync_reader::{LastWrite, SyncReader};
 use super::violations::Verdict;
 use super::workload::{Workload, create_permanent_znodes};
@@ -124,7 +126,13 @@ pub fn run(
     let last_zxid = history.ops().filter_map(|(_, op)| op.zxid()).max().unwrap_or_default();
     match reference_log::transactions(ensemble, observer, last_zxid) {
         Ok(mut log) => {
-            let first = history.sessions.iter().map(Session::open_zxid).min().unwrap_or_default();
+            let opens = log.iter().filter(|transaction| transaction.action == Action::Open);
+            let opens: HashMap<i64, i64> = opens.map(|open| (open.session, open.zxid)).collect();
+            for session in &mut history.sessions {
+                session.open_zxid = opens.get(&session.id).copied().unwrap_or_default();
+            }
+            let first =
+                history.sessions.iter().filter_map(|it| opens.get(&it.id).copied()).min().unwrap_or_default();
             log.retain(|transaction| transaction.zxid >= first);
             history.log = Some(log);
         }
@@ -138,8 +146,8 @@ pub fn run(
     RoundResult { history, verdict, differences, missing_log_reason }
 }
 
-/// Waits until abandoned sessions must have expired. A new leader gives each session its full
-/// timeout again, so this takes a period without an election.
+/// Waits until abandoned sessions must have expired. Time without a leader does not count,
+/// so this takes a period without an election.
 fn wait_for_expiry(ensemble: &Ensemble) {
     // A member that looks for a leader does not report the metric.
     let elections = || -> Option<i64> {

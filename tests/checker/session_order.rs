@@ -22,7 +22,7 @@ fn sessions(history: &History, verdict: &mut Verdict) {
         for text in &session.unexpected_messages {
             verdict.report(ViolationKind::ReplyOrder, None, format!("session {:#x}: {text}", session.id));
         }
-        let mut highest = (session.open_zxid(), None);
+        let mut highest = (session.open_zxid, None);
         let mut last_reply = (0, 0);
         let mut unanswered = None;
         for (op, operation) in session.ops.iter().enumerate() {
@@ -65,9 +65,9 @@ fn sessions(history: &History, verdict: &mut Verdict) {
 
 fn same_zxid(history: &History, verdict: &mut Verdict) {
     let mut by_zxid = HashMap::new();
-    for session in &history.sessions {
+    for session in history.sessions.iter().filter(|session| session.open_zxid > 0) {
         let text = format!("session {:#x} was opened", session.id);
-        if let Some(other) = by_zxid.insert(session.open_zxid(), text.clone()) {
+        if let Some(other) = by_zxid.insert(session.open_zxid, text.clone()) {
             verdict.report(ViolationKind::DuplicateZxid, None, format!("same zxid: {text}; {other}"));
         }
     }

@@ -142,8 +142,13 @@ impl Machine {
         if self.sessions.has_connection(connection) {
             return Outcome::Duplicate;
         }
-        // The zxid makes the id unique without any agreement between members.
-        let id = SessionId::opened(connection.member, self.globals.next_zxid());
+        let zxid = self.globals.next_zxid();
+        let mut time = if self.features().has_time_in_session_ids { self.globals.now } else { 0 };
+        // A session may have this id if it is from ZooKeeper, or if the clock was set back.
+        while self.sessions.get(SessionId::opened_at(connection.member, zxid, time)).is_some() {
+            time = time.wrapping_add(1);
+        }
+        let id = SessionId::opened_at(connection.member, zxid, time);
         let opened = self.sessions.insert(Session {
             id,
             password,
@@ -156,7 +161,7 @@ impl Machine {
             received: Zxid::ZERO,
             last_watch_update: 0,
         });
-        assert!(opened, "session ids contain a new zxid and are unique");
+        assert!(opened, "the id and the connection are new");
         Outcome::Opened { session: id, connection, password, timeout_ms }
     }
 

@@ -44,6 +44,11 @@ impl FeatureLevel {
         self.features().has_keeper_writes
     }
 
+    /// Whether session ids differ from those of an earlier ensemble with the same zxids.
+    pub fn has_time_in_session_ids(self) -> bool {
+        self.features().has_time_in_session_ids
+    }
+
     /// The rules of this level.
     pub(crate) fn features(self) -> &'static Features {
         &LEVELS[self.0 as usize]
@@ -64,12 +69,15 @@ pub(crate) struct Features {
     pub(crate) member_id_min: u64,
     /// Whether the writes of ClickHouse Keeper are performed.
     pub(crate) has_keeper_writes: bool,
+    /// Whether the id of a new session contains the time.
+    pub(crate) has_time_in_session_ids: bool,
 }
 
-static LEVELS: [Features; 3] = [
-    Features { member_id_min: 1, has_keeper_writes: false },
-    Features { member_id_min: 0, has_keeper_writes: false },
-    Features { member_id_min: 0, has_keeper_writes: true },
+static LEVELS: [Features; 4] = [
+    Features { member_id_min: 1, has_keeper_writes: false, has_time_in_session_ids: false },
+    Features { member_id_min: 0, has_keeper_writes: false, has_time_in_session_ids: false },
+    Features { member_id_min: 0, has_keeper_writes: true, has_time_in_session_ids: false },
+    Features { member_id_min: 0, has_keeper_writes: true, has_time_in_session_ids: true },
 ];
 
 #[cfg(test)]
@@ -80,8 +88,10 @@ mod tests {
 
     #[test]
     fn released_levels_keep_their_rules() {
-        assert_eq!(LEVELS[0], Features { member_id_min: 1, has_keeper_writes: false });
-        assert_eq!(LEVELS[1], Features { member_id_min: 0, has_keeper_writes: false });
+        let first = Features { member_id_min: 1, has_keeper_writes: false, has_time_in_session_ids: false };
+        assert_eq!(LEVELS[0], first);
+        assert_eq!(LEVELS[1], Features { member_id_min: 0, ..first });
+        assert_eq!(LEVELS[2], Features { member_id_min: 0, has_keeper_writes: true, ..first });
     }
 
     /// These limits are equal at all levels. To change one, make it a field of [`Features`].

@@ -72,13 +72,11 @@ impl FeatureLevelRaise {
     /// leader has just founded need not wait, because it has no data that an older build could use.
     pub(super) async fn wait_until_due(&self, founded_at: Option<Instant>) -> FeatureLevel {
         let mut supported_since = None;
-        // A new ensemble takes its further levels at once, because only this leader would.
-        let mut is_prompt =
-            founded_at.is_some() && self.replica.read(Machine::feature_level) > FeatureLevel::FIRST;
+        // The first clients of a new ensemble wait for its level, so the first checks come soon.
+        let mut pause = if founded_at.is_some() { Duration::ZERO } else { CHECK_INTERVAL };
         loop {
-            if !std::mem::take(&mut is_prompt) {
-                sleep(CHECK_INTERVAL).await;
-            }
+            sleep(pause).await;
+            pause = (2 * pause).clamp(REQUEST_CHECK_INTERVAL, CHECK_INTERVAL);
             let is_requested = self.requests.load(Ordering::Relaxed) > 0;
             let Some(next) = self.next() else { continue };
             if !self.obstacles(next, !is_requested).is_empty() {

@@ -135,7 +135,7 @@ impl ServerBuilder {
             failed_sasl_log: LogLimiter::default(),
             lost_lease_log: LogLimiter::default(),
             client_limit_log: LogLimiter::default(),
-            first_keeper_client: std::sync::OnceLock::new(),
+            first_level_wait: std::sync::OnceLock::new(),
             shutdown: shutdown.clone(),
         });
         let background_tasks = async move {

@@ -3,9 +3,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use consensus::{Consensus, watch_channel};
+use machine::{FeatureLevel, Machine};
 use node_config::Config;
+use proto::limits::FIRST_LEVEL_TIMEOUT;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::audit::AuditLog;
@@ -22,6 +24,9 @@ use crate::throttle::full_disks::FullDisks;
 use crate::throttle::recent_writers::RecentWriters;
 use crate::throttle::requests::RequestThrottle;
 use crate::watch::WatchManager;
+
+/// How often a waiting connection looks at the feature level.
+const LEVEL_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The state that all connections of this member share.
 pub struct ServerContext {
@@ -68,20 +73,31 @@ pub struct ServerContext {
     /// Which requests this member serves.
     pub serving: watch_channel::Receiver<Serving>,
     /// When the member started, by the clock that simulations control.
-    pub started: tokio::time::Instant,
-    /// When the first client came to Keeper's port.
-    pub(crate) first_keeper_client: OnceLock<tokio::time::Instant>,
+    pub started: Instant,
+    /// When the first client began to wait for a feature level.
+    pub(crate) first_level_wait: OnceLock<Instant>,
     /// Cancelled when the member shuts down. No more connections are accepted then.
     pub shutdown: CancellationToken,
 }
 
 impl ServerContext {
+    /// Gives a new ensemble a moment to reach a level with this feature. Returns whether it has.
+    pub(crate) async fn wait_for_feature(&self, feature: fn(FeatureLevel) -> bool) -> bool {
+        let is_reached = || feature(self.consensus.read(Machine::feature_level));
+        let allowed = FeatureLevel::from_number(self.config.consensus.feature_levels.allowed);
+        let deadline = *self.first_level_wait.get_or_init(Instant::now) + FIRST_LEVEL_TIMEOUT;
+        while !is_reached() && allowed.is_none_or(feature) && Instant::now() < deadline {
+            sleep(LEVEL_CHECK_INTERVAL).await;
+        }
+        is_reached()
+    }
+
     /// Waits until the member accepts sessions. Returns false if the ensemble has had no leader for
     /// `wait_max`.
     pub async fn serves_within(&self, wait_max: Duration) -> bool {
         let mut serving = self.serving.clone();
         // By tokio's clock, which simulations control.
-        let since = self.consensus.status().borrow().leaderless_since.map(tokio::time::Instant::from_std);
+        let since = self.consensus.status().borrow().leaderless_since.map(Instant::from_std);
         let wait_max = wait_max.saturating_sub(since.map_or(Duration::ZERO, |since| since.elapsed()));
         let serves = serving.wait_for(|serving| *serving != Serving::No);
         matches!(timeout(wait_max, serves).await, Ok(Ok(_)))

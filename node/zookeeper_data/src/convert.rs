@@ -146,8 +146,8 @@ impl Mirror {
         self.znodes.iter().map(|(path, znode)| ZNODE_BYTES + (path.len() + data_bytes(znode)) as u64).sum()
     }
 
-    /// Corral puts the zxid into the id of a new session. So it keeps away from epochs that the ids
-    /// of imported sessions have in the same bits.
+    /// Below feature level 3, the id of a new session is its zxid. So Corral keeps away from epochs
+    /// that the ids of imported sessions have in the same bits.
     fn first_epoch(&self, known: u64) -> Result<u64> {
         const EPOCH_BITS: u64 = (1 << 24) - 1;
         let taken: BTreeSet<u64> =

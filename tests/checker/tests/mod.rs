@@ -12,14 +12,14 @@ mod log;
 
 const ID: i64 = 0x0100_0000_0000_0000;
 
-/// Builds a history and its log. The low bits of the session ids are 1, 2 and so on, the zxids that
-/// opened the sessions.
+/// Builds a history and its log. The zxids 1, 2 and so on have opened the sessions.
 struct HistoryBuilder(History);
 
 impl HistoryBuilder {
     fn new(sessions: usize) -> Self {
         let session = |number| Session {
             id: ID + i64::try_from(number).unwrap(),
+            open_zxid: i64::try_from(number).unwrap(),
             timeout: 1_000,
             connections: vec![(0, 1), (5_000, 5_001), (10_000, 10_001)],
             ..Session::default()
@@ -304,7 +304,7 @@ fn missing_reply_is_reported() {
 fn two_sessions_cannot_open_at_the_same_zxid() {
     let mut builder = HistoryBuilder::new(3);
     builder.check(&[]);
-    builder.0.sessions[2].id = builder.0.sessions[1].id ^ (3 << 56);
+    builder.0.sessions[2].open_zxid = builder.0.sessions[1].open_zxid;
     builder.check(&[ViolationKind::DuplicateZxid]);
 }
 

@@ -81,7 +81,7 @@ use proto::{
 };
 
 /// The first level whose scripts `UPDATE_GOLDENFILES=1` may change.
-const FIRST_UNRELEASED_LEVEL: u32 = 2;
+const FIRST_UNRELEASED_LEVEL: u32 = 3;
 
 #[test]
 fn golden_traces_match() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use consensus::random::secret;
 use consensus::{Proposal, Unavailable};
-use machine::{ConnectionId, Machine, PASSWORD_BYTES};
+use machine::{ConnectionId, FeatureLevel, Machine, PASSWORD_BYTES};
 use node_config::{RolloutStage, SessionConfig};
 use proto::jute::connect;
 use proto::request::ConnectRequest;
@@ -108,6 +108,10 @@ pub(super) async fn open_or_attach(
         return Ok(None);
     }
     if is_new {
+        // The first clients of a new ensemble may still know their ids from the one before it.
+        if context.consensus.read(Machine::last_zxid) == Zxid::ZERO {
+            context.wait_for_feature(FeatureLevel::has_time_in_session_ids).await;
+        }
         let open = Proposal::Open { connection, password: secret(), timeout_ms, address };
         return propose(context, open, mailbox, taken).await;
     }
@@ -138,7 +142,7 @@ pub(super) async fn service_lost(context: &ServerContext, request: &ConnectReque
         }
     }
     // A member that shuts down waits for the outcome.
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// Proposes an open or attach, and waits until it is applied here. Returns `None` if it is
