@@ -1,7 +1,8 @@
 //! Predicts and spreads the work of a read, so that no read holds the lock for long.
 
+use proto::limits::{INTERLEAVED_REPLY_BYTES_MAX, LISTED_CHILD_BYTES, MULTI_READ_BYTES_MAX};
 use proto::request::Read;
-use proto::{Permissions, Text};
+use proto::{Permissions, SessionId, Text};
 
 use crate::acl::PermissionCheck;
 use crate::apply::Machine;
@@ -21,20 +22,33 @@ impl Machine {
         self.tree.prepare_names(znode).then(|| znode.children_count())
     }
 
-    /// Estimates the bytes that the reply to a read would have beyond a stat, in constant time.
-    /// `None` for reads that allow no such estimate.
-    pub fn estimate_reply(&self, read: &Read) -> Option<usize> {
+    /// Estimates the bytes that the reply to a read would have beyond a stat. It is quicker than
+    /// the read, and stops counting when the reply is certain to be very large.
+    pub fn estimate_reply(&self, read: &Read, session: SessionId) -> usize {
         let size = |path: &Text, size: fn(&Znode) -> usize| lookup(&self.tree, path).map_or(0, size);
-        Some(match read {
+        match read {
             Read::Exists { .. } | Read::GetAllChildrenNumber { .. } => 0,
             Read::GetData { path, .. } => size(path, Znode::data_len),
             Read::GetAcl { path } => size(path, |znode| znode.acl.len()) * ITEM_BYTES,
             Read::GetChildren { path, .. } | Read::GetChildren2 { path, .. } => {
                 size(path, Znode::children_count) * ITEM_BYTES
             }
-            Read::GetEphemerals { .. } | Read::MultiRead(_) | Read::List(_) | Read::KeeperMultiRead(_) => {
-                return None;
+            Read::GetEphemerals { .. } => self.tree.ephemerals_count_of(session) * LISTED_CHILD_BYTES,
+            Read::List(list) => {
+                let listed = size(&list.path, Znode::children_count) * LISTED_CHILD_BYTES;
+                if listed > INTERLEAVED_REPLY_BYTES_MAX || !list.details.is_some_and(|it| it.data) {
+                    return listed;
+                }
+                let children = lookup(&self.tree, &list.path).into_iter().flat_map(Znode::children);
+                listed + children.filter_map(|it| self.tree.get(it)).map(Znode::data_len).sum::<usize>()
             }
-        })
+            Read::MultiRead(reads) | Read::KeeperMultiRead(reads) => {
+                let add = |sum, read| match sum {
+                    ..=MULTI_READ_BYTES_MAX => sum + LISTED_CHILD_BYTES + self.estimate_reply(read, session),
+                    _ => sum,
+                };
+                reads.iter().fold(0, add)
+            }
+        }
     }
 }

@@ -14,7 +14,7 @@ use super::catch_up::{catch_up_before_reply, restore_watches};
 use super::client_state::ClientState;
 use super::pipeline::{LocalRequest, RequestInfo};
 use crate::auth::{self, AuthError};
-use crate::session::mailbox::{CloseReason, Delivery};
+use crate::session::mailbox::{CloseReason, Delivery, Interleaved};
 use crate::stats::{self, ConnectionTraffic};
 use crate::watch::watch_of;
 
@@ -61,10 +61,7 @@ pub(super) fn answer(
             }
             (result, _) => result,
         },
-        LocalRequest::Fact(data) => {
-            let stat = Stat { data_length: i32::try_from(data.len()).unwrap_or_default(), ..Stat::default() };
-            Ok(Reply::Data(Some((*data).into()), stat))
-        }
+        LocalRequest::Fact(data) => Ok(fact(&data)),
         LocalRequest::Synced(path) => Ok(Reply::SyncPath(path)),
         // The reply to a ping carries a zxid, and the client may later ask for the events that it
         // missed after this zxid. So the reply must not overtake the event of an older transaction,
@@ -96,8 +93,7 @@ pub(super) fn answer(
             Ok(Reply::Empty)
         }
         LocalRequest::AddWatch { path, recursive } => {
-            let kind = if recursive { WatchKind::Recursive } else { WatchKind::Persistent };
-            client.add_watch(&path, kind).map(|()| Reply::NoError)
+            client.add_watch(&path, persistent_kind(recursive)).map(|()| Reply::NoError)
         }
         LocalRequest::FindWatches { path, kind, remove } => {
             // Watches of the requests before this one must be in the table for the lookup.
@@ -133,6 +129,38 @@ pub(super) fn answer(
     }
     out.push(Delivery::Reply { xid, zxid, result });
     outcome
+}
+
+/// Returns what apply needs to answer a request between two writes.
+pub(super) fn interleaved(
+    client: &ClientState,
+    config: &AuthConfig,
+    request: &LocalRequest,
+) -> Option<Interleaved> {
+    use Interleaved::Known;
+    Some(match request.clone() {
+        LocalRequest::Read(read) => Interleaved::Read(read),
+        LocalRequest::AddWatch { path, recursive } => Interleaved::AddWatch(path, persistent_kind(recursive)),
+        LocalRequest::FindWatches { path, kind, remove } => Interleaved::FindWatches { path, kind, remove },
+        LocalRequest::Fact(data) => Known(Ok(fact(&data))),
+        LocalRequest::Synced(path) => Known(Ok(Reply::SyncPath(path))),
+        LocalRequest::Ping => Known(Ok(Reply::Empty)),
+        LocalRequest::WhoAmI => {
+            Known(Ok(Reply::Identities(auth::who_am_i(&client.address, config, &client.identities))))
+        }
+        LocalRequest::Rejected(code) => Known(Err(code)),
+        LocalRequest::BeyondLimit(reply) => Known(reply),
+        _ => return None,
+    })
+}
+
+fn fact(data: &[u8]) -> Reply {
+    let stat = Stat { data_length: i32::try_from(data.len()).unwrap_or_default(), ..Stat::default() };
+    Reply::Data(Some(data.into()), stat)
+}
+
+const fn persistent_kind(recursive: bool) -> WatchKind {
+    if recursive { WatchKind::Recursive } else { WatchKind::Persistent }
 }
 
 fn query(

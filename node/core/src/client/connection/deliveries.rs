@@ -1,5 +1,6 @@
 //! Encodes the deliveries of the mailbox, and applies the notices among them.
 use bytes::Buf;
+use proto::Xid;
 use proto::jute::reply::read_zxid;
 use proto::limits::CLOSE_TIMEOUT;
 use proto::request::Dialect;
@@ -9,6 +10,7 @@ use super::{Connection, EndTurn};
 use crate::client::catch_up::Due;
 use crate::client::close::ConnectionEnd;
 use crate::client::encode;
+use crate::client::pipeline::LocalRequest;
 use crate::client::read::count_read;
 use crate::session::event_block::Events;
 use crate::session::mailbox::{CloseReason, Delivery};
@@ -51,11 +53,15 @@ impl Connection<'_> {
                     self.delivery_ack.reply_encoded(zxid);
                 }
                 Delivery::InterleavedReply { zxid, result } => {
-                    let (info, read) = self.pipeline.complete_read().ok_or(ConnectionEnd::ReplyOutOfOrder)?;
+                    let (info, request) =
+                        self.pipeline.complete_read().ok_or(ConnectionEnd::ReplyOutOfOrder)?;
                     let result = result.unwrap_or_else(|| Err(self.client.reject_watch()));
-                    count_read(&read, &result, &mut self.traffic);
+                    if let LocalRequest::Read(read) = &request {
+                        count_read(read, &result, &mut self.traffic);
+                    }
+                    let xid = if request == LocalRequest::Ping { Xid::PING } else { info.xid };
                     self.traffic.request_answered(info.xid, info.arrived, zxid, now);
-                    self.taken.push_front(Delivery::Reply { xid: info.xid, zxid, result });
+                    self.taken.push_front(Delivery::Reply { xid, zxid, result });
                     continue;
                 }
                 Delivery::ReconfigStarted => {
@@ -146,7 +152,15 @@ impl Connection<'_> {
             // A client whose write is answered may rely on its earlier watches.
             Some(Delivery::WriteReply { zxid, .. }) => self.client.watch_replicator.lacks_watch_before(*zxid),
             // Apply may have answered this read long after the connection last checked its lease.
-            Some(Delivery::InterleavedReply { .. }) => !may_answer,
+            Some(Delivery::InterleavedReply { .. }) if !may_answer => true,
+            // A watch that apply has removed would return, unless the removal is replicated first.
+            Some(Delivery::LateWatches(_)) if self.pipeline.has_interleaved_removal() => {
+                !self.client.watch_replicator.is_all_replicated()
+            }
+            // The client relies on the removal on every member.
+            Some(Delivery::InterleavedReply { zxid, .. }) if self.pipeline.completes_removal_next() => {
+                self.client.watch_replicator.lacks_watch_before(zxid.next())
+            }
             _ => false,
         }
     }

@@ -28,9 +28,8 @@ pub(super) fn may_answer(
         Some(LocalRequest::SetWatches(_)) => return may_catch_up(account),
         _ => return true,
     };
-    let bytes = match machine.estimate_reply(read) {
-        Some(bytes) if bytes > SMALL_SEND_BYTES => bytes,
-        estimate if account.is_waiting() => estimate.unwrap_or(REQUEST_BYTES_MAX),
+    let bytes = match machine.estimate_reply(read, client.session) {
+        bytes if bytes > SMALL_SEND_BYTES || account.is_waiting() => bytes,
         // The estimate assumes short names, so only the reply itself shows that it is small.
         _ => {
             match machine.read(read, client.session, client.as_identities()).map(|it| it.estimated_bytes()) {

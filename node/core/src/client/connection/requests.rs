@@ -14,8 +14,8 @@ use super::{Connection, Inbox, Next, reply_turn};
 use crate::client::authenticate::check_sasl_token;
 use crate::client::catch_up::{Due, catch_up};
 use crate::client::close::ConnectionEnd;
-use crate::client::pipeline::Step;
-use crate::client::read::answer;
+use crate::client::pipeline::{LocalRequest, Step};
+use crate::client::read::{answer, interleaved};
 use crate::client::wait::read_index;
 use crate::context::ServerContext;
 use crate::recorder::series::WriteStage;
@@ -139,16 +139,18 @@ impl Connection<'_> {
     fn interleave_reads(&mut self) -> bool {
         let Self { context, client, pipeline, mailbox, outbox, .. } = self;
         let Some(count) = pipeline.reads_before_write() else { return false };
-        let watcher = client.watcher.id();
+        let (watcher, has_reconnected) = (client.watcher.id(), client.catch_up.has_reconnected());
         let expected_bytes = pipeline.interleaved_reply_bytes();
         outbox.update_account(expected_bytes);
-        let hand_over = |after, reads, bytes| {
+        let hand_over = |after, requests: &[LocalRequest], bytes| {
+            let reads = requests.iter().map(|it| interleaved(client, &context.config.auth, it));
+            let Some(reads) = reads.collect() else { return false };
             (expected_bytes + bytes <= SMALL_SEND_BYTES || outbox.account.may_grow(bytes))
-                && mailbox.leave_to_apply(WaitingReads { after, reads, watcher })
+                && mailbox.leave_to_apply(WaitingReads { after, reads, watcher, has_reconnected })
         };
-        context
-            .consensus
-            .read(|machine| pipeline.interleave(count, |read| machine.estimate_reply(read), hand_over))
+        context.consensus.read(|machine| {
+            pipeline.interleave(count, |read| machine.estimate_reply(read, client.session), hand_over)
+        })
     }
 
     /// Rejects the next request without the log, if it is a write that adds data.

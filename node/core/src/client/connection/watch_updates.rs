@@ -27,18 +27,23 @@ impl Connection<'_> {
 
     /// Applies the notices of the mailbox. Returns whether a removal has waited for them.
     pub(super) fn on_watch_notices(&mut self, notices: Vec<WatchNotice>) -> bool {
-        let (replicator, mut has_new_watch) = (&mut self.client.watch_replicator, false);
+        let (replicator, mut has_changes) = (&mut self.client.watch_replicator, false);
         for notice in notices {
             match notice {
                 WatchNotice::Set(path, kind, zxid) => {
                     replicator.record(&path, kind, zxid, true);
-                    has_new_watch = true;
+                    self.client.catch_up.watch_added();
+                    has_changes = true;
                 }
+                WatchNotice::Removed(path, kind, zxid) => {
+                    replicator.record(&path, kind, zxid, false);
+                    has_changes = true;
+                }
+                WatchNotice::PersistentEnded => self.client.catch_up.persistent_watch_removed(),
                 WatchNotice::UpdateApplied(number) => replicator.applied(number),
             }
         }
-        if has_new_watch {
-            self.client.catch_up.watch_added();
+        if has_changes {
             // The next write is in the log already, and its reply waits for these watches.
             self.replicate_all_watches();
         }

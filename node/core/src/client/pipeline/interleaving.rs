@@ -4,25 +4,33 @@
 //! write waited for the read before it, and that read for its write, every write would take an
 //! fsync of its own. But the protocol orders only the effects. An *interleaved* read is answered
 //! right after the write before it, under the same lock, so it cannot see the writes after it.
+//! Here a *read* is any request that changes no znode and no identity, such as a ping or a `sync`.
 use proto::Seq;
 use proto::limits::{INTERLEAVED_READS_MAX, INTERLEAVED_REPLY_BYTES_MAX};
 use proto::request::Read;
 
-use super::{LocalRequest, Pipeline, QueuedRequest, RequestInfo, RequestKind};
+use super::{LocalRequest, Pipeline, Progress, QueuedRequest, RequestInfo, RequestKind};
 
 /// A read that apply answers.
 #[derive(Debug)]
 pub(super) struct InterleavedRead<N> {
     info: RequestInfo<N>,
-    read: Read,
+    request: LocalRequest,
     bytes: usize,
     reply_bytes: usize,
+}
+
+impl<N> InterleavedRead<N> {
+    const fn is_removal(&self) -> bool {
+        matches!(self.request, LocalRequest::FindWatches { remove: true, .. })
+    }
 }
 
 impl<N: Copy> Pipeline<N> {
     /// Returns the read that is first in the queue.
     pub(crate) fn first_read(&self) -> Option<&Read> {
-        self.queued.front()?.read()
+        let LocalRequest::Read(read) = self.first_local()? else { return None };
+        Some(read)
     }
 
     /// Returns the number of reads that alone keep the next write waiting, if they may be passed.
@@ -31,8 +39,12 @@ impl<N: Copy> Pipeline<N> {
             return None;
         }
         let room = INTERLEAVED_READS_MAX - self.interleaved.len();
-        let count = self.queued.iter().take(room).map_while(QueuedRequest::read).count();
-        (count > 0 && matches!(self.queued.get(count)?.kind, RequestKind::Write(..))).then_some(count)
+        let count = self.queued.iter().take(room).take_while(|it| it.kind.may_be_passed()).count();
+        let is_next_waiting = matches!(
+            self.queued.get(count)?.kind,
+            RequestKind::Write(..) | RequestKind::Sync(_, Progress::Needed)
+        );
+        (count > 0 && is_next_waiting).then_some(count)
     }
 
     /// Takes the [`Self::reads_before_write`] out of the queue, if their replies are small enough
@@ -41,22 +53,32 @@ impl<N: Copy> Pipeline<N> {
     pub(crate) fn interleave(
         &mut self,
         count: usize,
-        estimate: impl Fn(&Read) -> Option<usize>,
-        hand_over: impl FnOnce(Seq, Vec<Read>, usize) -> bool,
+        estimate: impl Fn(&Read) -> usize,
+        hand_over: impl FnOnce(Seq, &[LocalRequest], usize) -> bool,
     ) -> bool {
-        let reads = self.queued.iter().take(count).filter_map(QueuedRequest::read);
-        let Some(sizes) = reads.clone().map(estimate).collect::<Option<Vec<_>>>() else { return false };
-        let bytes: usize = sizes.iter().sum();
-        let total = self.interleaved_reply_bytes + bytes;
         let Some((_, last_write, _)) = self.in_flight.back() else { return false };
-        if total > INTERLEAVED_REPLY_BYTES_MAX || !hand_over(*last_write, reads.cloned().collect(), bytes) {
+        let (mut sizes, mut total) = (Vec::with_capacity(count), self.interleaved_reply_bytes);
+        for queued in self.queued.iter().take(count) {
+            let size = if let RequestKind::Local(LocalRequest::Read(read)) = &queued.kind {
+                estimate(read)
+            } else {
+                0
+            };
+            sizes.push(size);
+            total += size;
+            if total > INTERLEAVED_REPLY_BYTES_MAX {
+                return false;
+            }
+        }
+        let requests: Vec<_> =
+            self.queued.iter().take(count).filter_map(|it| it.kind.clone().into_local()).collect();
+        if !hand_over(*last_write, &requests, total - self.interleaved_reply_bytes) {
             return false;
         }
         self.interleaved_reply_bytes = total;
-        for (QueuedRequest { info, bytes, kind }, reply_bytes) in self.queued.drain(..count).zip(sizes) {
-            if let RequestKind::Local(LocalRequest::Read(read)) = kind {
-                self.interleaved.push_back(InterleavedRead { info, read, bytes, reply_bytes });
-            }
+        for ((queued, request), reply_bytes) in self.queued.drain(..count).zip(requests).zip(sizes) {
+            let QueuedRequest { info, bytes, .. } = queued;
+            self.interleaved.push_back(InterleavedRead { info, request, bytes, reply_bytes });
         }
         true
     }
@@ -66,20 +88,21 @@ impl<N: Copy> Pipeline<N> {
         self.interleaved_reply_bytes
     }
 
+    /// Returns whether the oldest interleaved read removes a watch.
+    pub(crate) fn completes_removal_next(&self) -> bool {
+        self.interleaved.front().is_some_and(InterleavedRead::is_removal)
+    }
+
+    /// Returns whether any of them does.
+    pub(crate) fn has_interleaved_removal(&self) -> bool {
+        self.interleaved.iter().any(InterleavedRead::is_removal)
+    }
+
     /// Completes the oldest interleaved read.
-    pub(crate) fn complete_read(&mut self) -> Option<(RequestInfo<N>, Read)> {
-        let InterleavedRead { info, read, bytes, reply_bytes } = self.interleaved.pop_front()?;
+    pub(crate) fn complete_read(&mut self) -> Option<(RequestInfo<N>, LocalRequest)> {
+        let InterleavedRead { info, request, bytes, reply_bytes } = self.interleaved.pop_front()?;
         self.interleaved_reply_bytes -= reply_bytes;
         self.release_bytes(bytes);
-        Some((info, read))
-    }
-}
-
-impl<N> QueuedRequest<N> {
-    const fn read(&self) -> Option<&Read> {
-        match &self.kind {
-            RequestKind::Local(LocalRequest::Read(read)) => Some(read),
-            _ => None,
-        }
+        Some((info, request))
     }
 }

@@ -4,7 +4,7 @@
 //! * A write may be proposed while earlier writes are in flight, because the log keeps their order.
 //! * Every other request reads this member's state. It waits until all requests before it are
 //!   answered, and later writes wait for it.
-//! * Writes need not wait for plain reads, because apply can answer these: see [`interleaving`].
+//! * Writes need not wait for most of them, because apply can answer them: see [`interleaving`].
 //! * Requests after a `reconfig` wait for its reply, which comes later than its log entry. Only
 //!   pings are answered meanwhile, once the change has passed its checks.
 //! * Requests after a write to quotas or a recursive removal wait for its reply too. Such a write
@@ -266,13 +266,13 @@ impl<N: Copy> Pipeline<N> {
                 self.read_index_in_flight = true;
                 Some(Step::ReadIndex)
             }
-            // An interleaved read may still set the watch that is to be removed.
-            RequestKind::Removal(_, _, Progress::Needed)
-                if self.blocking_write.is_some() || !self.interleaved.is_empty() =>
-            {
-                None
+            RequestKind::Removal(_, _, Progress::Needed) => {
+                // An interleaved read may still set the watch. Before a write, apply removes it.
+                let waits = self.blocking_write.is_some()
+                    || !self.interleaved.is_empty()
+                    || self.reads_before_write().is_some();
+                (!waits).then(|| self.start_removals())
             }
-            RequestKind::Removal(_, _, Progress::Needed) => Some(self.start_removals()),
             RequestKind::Sync(_, Progress::Needed | Progress::InFlight)
             | RequestKind::Removal(_, _, Progress::InFlight) => None,
             // Nothing else can be answered during a membership change, and a client that receives
@@ -333,14 +333,7 @@ impl<N: Copy> Pipeline<N> {
         }
         let QueuedRequest { info, bytes, kind } = self.queued.pop_front()?;
         self.release_bytes(bytes);
-        match kind {
-            RequestKind::Local(request) => Some((info, request)),
-            RequestKind::Sync(path, _) => Some((info, LocalRequest::Synced(path))),
-            RequestKind::Removal(path, kind, _) => {
-                Some((info, LocalRequest::FindWatches { path, kind, remove: true }))
-            }
-            RequestKind::Write(..) | RequestKind::Token(_) => None,
-        }
+        Some((info, kind.into_local()?))
     }
 
     /// Completes a write. Returns `None` if it is not the oldest one in flight, which the order

@@ -22,7 +22,7 @@ impl<N> QueuedRequest<N> {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum RequestKind {
     Write(OpCode, Bytes),
     Sync(Option<Text>, Progress),
@@ -35,6 +35,28 @@ pub(super) enum RequestKind {
 }
 
 impl RequestKind {
+    /// Whether later writes may start before this request is answered. They must wait for what
+    /// changes the identities, restores watches, or ends the connection.
+    pub(super) const fn may_be_passed(&self) -> bool {
+        use LocalRequest::{Auth, Close, Forbidden, Sasl, SetWatches};
+        match self {
+            Self::Local(request) => {
+                !matches!(request, Auth(_) | Sasl(_) | SetWatches(_) | Close | Forbidden(_))
+            }
+            _ => matches!(self, Self::Sync(_, Progress::Done) | Self::Removal(_, _, Progress::Needed)),
+        }
+    }
+
+    /// What is left to answer from this member's state.
+    pub(super) fn into_local(self) -> Option<LocalRequest> {
+        match self {
+            Self::Local(request) => Some(request),
+            Self::Sync(path, _) => Some(LocalRequest::Synced(path)),
+            Self::Removal(path, kind, _) => Some(LocalRequest::FindWatches { path, kind, remove: true }),
+            Self::Write(..) | Self::Token(_) => None,
+        }
+    }
+
     pub(super) const fn is_login(&self) -> bool {
         matches!(self, Self::Token(_) | Self::Local(LocalRequest::Auth(_) | LocalRequest::Sasl(_)))
     }

@@ -8,7 +8,7 @@ use super::*;
 /// Runs a script of words. These words are requests, numbered from 1:
 /// * `w` a write, `q` a write to quotas, `m` a `reconfig`, `x` a `closeSession`;
 /// * `R` a read that apply can answer, with a reply of a third of the limit for such reads;
-/// * `r` another read, `s` a sync, `p` a ping, `a` credentials, `u` the removal of a watch;
+/// * `r` a larger read, `s` a sync, `p` a ping, `a` credentials, `u` the removal of a watch;
 /// * `?` an unsupported operation, `!` a body that does not parse, `i` an operation reserved for
 ///   servers.
 ///
@@ -96,8 +96,9 @@ fn run_on(mut pipeline: Pipeline<()>, script: &str) -> String {
 /// Interleaves the next reads if possible, and returns the step that this allows.
 fn interleave(pipeline: &mut Pipeline<()>, steps: &mut Vec<String>) -> Option<Step> {
     let count = pipeline.reads_before_write()?;
-    let estimate =
-        |read: &Read| matches!(read, Read::GetData { .. }).then_some(INTERLEAVED_REPLY_BYTES_MAX / 3);
+    let estimate = |read: &Read| {
+        INTERLEAVED_REPLY_BYTES_MAX / 3 * if matches!(read, Read::GetData { .. }) { 1 } else { 4 }
+    };
     pipeline.interleave(count, estimate, |after, reads, _| {
         steps.push(format!("{} after {after}", reads.len()));
         true
@@ -153,8 +154,15 @@ fn writes_pass_reads_that_apply_answers() {
 }
 
 #[test]
+fn writes_pass_pings_removals_rejections_and_confirmed_syncs() {
+    for script in ["w p w", "w ! w", "w R u w", "w s w |", "w R s w |"] {
+        assert!(run(script).contains("propose 2"), "{script}");
+    }
+}
+
+#[test]
 fn writes_pass_no_other_request() {
-    for barrier in ["r", "a", "p", "s", "u", "!", "R a", "R R R R"] {
+    for barrier in ["r", "a", "s", "R a", "R R R R"] {
         assert!(!run(&format!("w {barrier} w")).contains("propose 2"), "{barrier}");
     }
     for blocking in ["q", "m"] {

@@ -3,7 +3,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use machine::WatchKind;
-use proto::request::{Read, SetWatches};
+use proto::request::{Read, SetWatches, WatcherType};
 use proto::{Attachment, Code, Event, Reply, Seq, SessionId, Text, Xid, Zxid};
 
 use crate::session::event_block::Events;
@@ -84,6 +84,10 @@ impl Delivery {
 pub(crate) enum WatchNotice {
     /// An interleaved read has set a new watch, in the state at this zxid.
     Set(Text, WatchKind, Zxid),
+    /// An interleaved request has removed a watch, in the state at this zxid.
+    Removed(Text, WatchKind, Zxid),
+    /// It has removed a persistent watch that was delivering events on this connection.
+    PersistentEnded,
     /// The watch update with this number was applied.
     UpdateApplied(u64),
 }
@@ -91,14 +95,30 @@ pub(crate) enum WatchNotice {
 /// Identifies a connection in the watch table. An id is reused when its connection is gone.
 pub(crate) type WatcherId = u32;
 
+/// A request that changes no znode and no identity, so that later writes need not wait for it.
+#[derive(Clone, Debug)]
+pub(crate) enum Interleaved {
+    Read(Read),
+    AddWatch(Text, WatchKind),
+    FindWatches {
+        path: Text,
+        kind: WatcherType,
+        remove: bool,
+    },
+    /// Its result is known, and it needs only its place among the replies.
+    Known(Result<Reply, Code>),
+}
+
 /// Interleaved reads, which apply answers right after a write of their connection.
 #[derive(Debug)]
 pub(crate) struct WaitingReads {
     /// The write that they follow.
     pub(crate) after: Seq,
-    pub(crate) reads: Vec<Read>,
+    pub(crate) reads: Vec<Interleaved>,
     /// The connection's place in the watch table.
     pub(crate) watcher: WatcherId,
+    /// Whether an earlier connection may have set watches that are not in that table.
+    pub(crate) has_reconnected: bool,
 }
 
 /// The session that a connect request opened or attached.

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use close_reason::CloseReason;
-pub(crate) use delivery::{ConnectResponse, Delivery, WaitingReads, WatchNotice, WatcherId};
+pub(crate) use delivery::{ConnectResponse, Delivery, Interleaved, WaitingReads, WatchNotice, WatcherId};
 use parking_lot::{Mutex, MutexGuard};
 use proto::limits::MAILBOX_EVENTS_MAX;
 use proto::{Code, Reply, Seq, Zxid};
@@ -113,9 +113,15 @@ impl Mailbox {
     /// Leaves reads to the apply of the write before them. Returns `false` if that is over.
     pub(crate) fn leave_to_apply(&self, reads: WaitingReads) -> bool {
         let mut state = self.state.lock();
-        let is_in_time = state.last_write < Some(reads.after);
-        state.waiting_reads.extend(is_in_time.then_some(reads));
-        is_in_time
+        if state.last_write >= Some(reads.after) {
+            return false;
+        }
+        // The reads behind a `sync` come later than those before it.
+        match state.waiting_reads.back_mut().filter(|last| last.after == reads.after) {
+            Some(last) => last.reads.extend(reads.reads),
+            None => state.waiting_reads.push_back(reads),
+        }
+        true
     }
 
     /// Adds a notice and wakes the connection.

@@ -1,4 +1,5 @@
 //! Registers watches, and sends events to the connections that watch a changed path.
+mod in_apply;
 mod memory_limit;
 
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::metrics::{CatchUpCause, Metrics};
 use crate::recorder::Recorder;
 use crate::recorder::connections::{NoticeKind, path_hash};
 use crate::session::event_block::EventBlocks;
-use crate::session::mailbox::{Delivery, Mailbox, WatchNotice, WatcherId};
+use crate::session::mailbox::{Delivery, Mailbox, WatcherId};
 
 /// Watches that are removed under one lock when a connection closes. A client with a million
 /// watches must not delay the apply of writes.
@@ -140,31 +141,6 @@ impl WatchManager {
             self.count_fired(change.kind, own, children);
         }
         self.metrics.watches.events_fired.inc_by(all);
-    }
-
-    /// Sets the watch of an interleaved read at `zxid`, and tells its connection. Returns `false`
-    /// if the memory limit rejects it. The caller holds the write lock on the replica.
-    pub(crate) fn set_in_apply(
-        &self,
-        id: WatcherId,
-        mailbox: &Mailbox,
-        path: &Text,
-        kind: WatchKind,
-        zxid: Zxid,
-    ) -> bool {
-        let mut state = self.state.lock();
-        // The connection may have ended, and another one may have its id.
-        let watcher = state.watchers[id as usize].as_ref();
-        if !watcher.is_some_and(|watcher| std::ptr::eq(&raw const *watcher.mailbox, mailbox))
-            || !self.admit(&mut state, id, path, kind)
-        {
-            return false;
-        }
-        self.metrics.watches.armed_of(kind).inc();
-        if state.table.add(id, path, kind.into()) {
-            mailbox.notify(WatchNotice::Set(path.clone(), kind, zxid));
-        }
-        true
     }
 
     /// Records the number of events of one change. As in ZooKeeper, a change without events is not
@@ -313,7 +289,7 @@ fn watches_of(table: &Table, id: WatcherId, machine: &Machine) -> SetWatches {
 }
 
 impl Watcher {
-    /// Returns the id for [`WatchManager::set_in_apply`].
+    /// Returns the id for [`WatchManager::in_apply`].
     pub(crate) const fn id(&self) -> WatcherId {
         self.id
     }

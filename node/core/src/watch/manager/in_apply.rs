@@ -1,0 +1,68 @@
+//! Sets and removes the watches of interleaved requests, and tells their connection.
+use machine::WatchKind;
+use parking_lot::MutexGuard;
+use proto::request::WatcherType;
+use proto::{Text, Zxid};
+
+use super::{State, WatchManager};
+use crate::session::mailbox::{Mailbox, WaitingReads, WatchNotice};
+use crate::watch::kinds_of;
+
+/// A connection's watches, for a caller that holds the write lock on the replica.
+pub(crate) struct WatcherInApply<'a> {
+    manager: &'a WatchManager,
+    waiting: &'a WaitingReads,
+    mailbox: &'a Mailbox,
+    zxid: Zxid,
+}
+
+impl WatchManager {
+    /// Returns the watches of the connection whose requests are answered at `zxid`.
+    pub(crate) const fn in_apply<'a>(
+        &'a self,
+        waiting: &'a WaitingReads,
+        mailbox: &'a Mailbox,
+        zxid: Zxid,
+    ) -> WatcherInApply<'a> {
+        WatcherInApply { manager: self, waiting, mailbox, zxid }
+    }
+}
+
+impl WatcherInApply<'_> {
+    /// Sets a watch. Returns `false` if the memory limit rejects it.
+    pub(crate) fn set(&self, path: &Text, kind: WatchKind) -> bool {
+        let Some(mut state) = self.lock() else { return false };
+        if !self.manager.admit(&mut state, self.waiting.watcher, path, kind) {
+            return false;
+        }
+        self.manager.metrics.watches.armed_of(kind).inc();
+        if state.table.add(self.waiting.watcher, path, kind.into()) {
+            self.mailbox.notify(WatchNotice::Set(path.clone(), kind, self.zxid));
+        }
+        true
+    }
+
+    /// Returns whether the connection has such a watch, and removes it if `remove` is set.
+    pub(crate) fn find(&self, path: &Text, watcher_type: WatcherType, remove: bool) -> bool {
+        let Some(mut state) = self.lock() else { return false };
+        let (id, kinds) = (self.waiting.watcher, kinds_of(watcher_type));
+        let is_found = kinds.iter().any(|kind| state.table.has(id, path, (*kind).into()));
+        for &kind in kinds.iter().filter(|_| remove) {
+            let is_removed = state.table.remove(id, path, kind.into());
+            if is_removed || self.waiting.has_reconnected {
+                self.mailbox.notify(WatchNotice::Removed(path.clone(), kind, self.zxid));
+            }
+            if is_removed && matches!(kind, WatchKind::Persistent | WatchKind::Recursive) {
+                self.mailbox.notify(WatchNotice::PersistentEnded);
+            }
+        }
+        is_found
+    }
+
+    /// `None` if the connection has ended. Another one may have its id by now.
+    fn lock(&self) -> Option<MutexGuard<'_, State>> {
+        let state = self.manager.state.lock();
+        let watcher = state.watchers[self.waiting.watcher as usize].as_ref()?;
+        std::ptr::eq(&raw const *watcher.mailbox, self.mailbox).then_some(state)
+    }
+}
