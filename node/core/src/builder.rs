@@ -28,7 +28,7 @@ use crate::stats::quota::QuotaLog;
 use crate::throttle::full_disks::FullDisks;
 use crate::throttle::recent_writers::RecentWriters;
 use crate::throttle::requests::RequestThrottle;
-use crate::watch::WatchManager;
+use crate::watch::{UpdatePace, WatchManager};
 
 /// The parts that exist before consensus has started.
 pub struct ServerBuilder {
@@ -123,6 +123,7 @@ impl ServerBuilder {
             registry,
             budget: self.budget,
             watches: self.watches,
+            watch_pace: UpdatePace::new(tokio::time::Instant::now()).into(),
             recent_writers: self.recent_writers,
             full_disks: self.full_disks,
             stats: self.stats,

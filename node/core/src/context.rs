@@ -23,7 +23,7 @@ use crate::stats::leadership::LeadershipMetrics;
 use crate::throttle::full_disks::FullDisks;
 use crate::throttle::recent_writers::RecentWriters;
 use crate::throttle::requests::RequestThrottle;
-use crate::watch::WatchManager;
+use crate::watch::{UpdatePace, WatchManager};
 
 /// How often a waiting connection looks at the feature level.
 const LEVEL_CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -36,6 +36,8 @@ pub struct ServerContext {
     pub consensus: Consensus,
     /// The watches of the clients that are connected here.
     pub watches: Arc<WatchManager>,
+    /// The pace at which all connections together replicate their watches.
+    pub(crate) watch_pace: parking_lot::Mutex<UpdatePace>,
     /// The connections of this member, and the sessions attached to them.
     pub registry: Arc<Registry>,
     /// Whether an operator drains this member, and which clients it still accepts.

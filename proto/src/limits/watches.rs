@@ -38,11 +38,11 @@ pub const PENDING_WATCH_CHANGES_MAX: usize = 65_536;
 /// Bytes of the paths of those watches. At the limit: as for [`PENDING_WATCH_CHANGES_MAX`].
 pub const PENDING_WATCH_CHANGES_BYTES_MAX: usize = 8 << 20;
 
-/// Watch updates in a row that a connection proposes without delay.
+/// Watch updates in a row that a connection, or a whole member, proposes without delay.
 /// At the limit: see [`WATCH_UPDATE_DELAY_MAX`].
 pub const PROMPT_WATCH_UPDATES_MAX: u32 = 16;
 
-/// Time after which the connection may propose one more.
+/// Time after which the connection may propose one more. A member may after each delay.
 pub const PROMPT_WATCH_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Time for which further updates wait for a write, or for other watches, to share an fsync with.

@@ -15,8 +15,9 @@ impl Connection<'_> {
             return;
         }
         let now = Instant::now();
-        let due_at =
-            *self.watch_update_at.get_or_insert_with(|| self.watch_pace.schedule(now, self.context.started));
+        let due_at = *self.watch_update_at.get_or_insert_with(|| {
+            self.watch_pace.schedule(&self.context.watch_pace, now, self.context.started)
+        });
         if (now >= due_at || replicator.fills_update())
             && let Some(update) = replicator.next_update()
         {
