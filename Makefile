@@ -122,7 +122,7 @@ simulate: ## simulate ensembles with faults (SEED=0 SEEDS=100000 THREADS=2 FOR=s
 
 simulate-sessions: ## simulate ensembles with client sessions and watches (options as for simulate)
 	@$(NEED) build
-	@$(SIMULATE) -p tests --test simulated -- --nocapture no_fault_loses_watch_events
+	@$(SIMULATE) -p tests --test simulated -- --nocapture $(or $(SIMULATION),no_fault_loses_watch_events)
 
 faults: build ## check all replies while members fail: 10 minutes (ARGS="--minutes 240 --kinds kill,halves")
 	@$(TOOL) faults -- $(ARGS)

@@ -59,7 +59,6 @@ impl BuildSchedule {
 
     /// Lets members that start from now on raise the feature level after this time of support, or
     /// with `None` never.
-    #[cfg(test)]
     pub(super) fn set_raise_after(&self, time: Option<Duration>) {
         let mut mix = self.0.lock();
         (mix.may_raise, mix.raise_after) = (time.is_some(), time.unwrap_or_default());

@@ -24,6 +24,7 @@ mod client;
 mod client_connection;
 mod cluster;
 mod copies;
+mod directed;
 mod disks;
 mod edited_files;
 mod faults;
@@ -42,6 +43,7 @@ mod workload;
 mod tests;
 
 pub use crate::runtime::tiny_stores::has_tiny_stores;
+pub use directed::{Controls, SESSION_CLOCK_BUGS, run_directed};
 pub use run::{SESSION_BUGS, SimResult, run_with_workload};
 pub use seed_runner::{run_seed, run_seeds, selected_bug};
 pub use workload::{MemberHandle, SimContext, Workload};

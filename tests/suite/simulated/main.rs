@@ -10,6 +10,7 @@ mod applied;
 mod client;
 mod connection;
 mod members;
+mod session_bounds;
 mod workload;
 
 use std::sync::Arc;

@@ -27,8 +27,8 @@ const CRASH_EFFECT_MS: Millis = 3_000;
 
 /// The clients of one simulation, as a workload.
 pub(crate) struct SessionWorkload {
-    members: Arc<Members>,
-    applied: Arc<AppliedChanges>,
+    pub(crate) members: Arc<Members>,
+    pub(crate) applied: Arc<AppliedChanges>,
     znodes: Vec<PathId>,
     /// For each client that sends bursts, the znodes that only this client writes.
     own_znodes: Vec<Vec<PathId>>,

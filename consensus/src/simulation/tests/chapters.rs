@@ -2,13 +2,15 @@
 
 use super::{copies, seeds};
 use crate::runtime::injected_bugs::Bug;
-use crate::simulation::SESSION_BUGS;
+use crate::simulation::{SESSION_BUGS, SESSION_CLOCK_BUGS};
 
 const CHAPTERS: [&str; 6] = ["writes", "sessions", "watches", "elections", "storage", "membership"];
 
 /// The bugs that the command in this line accepts. A `BUG=` without a command is for `simulate`.
 fn accepted_bugs(line: &str) -> Vec<Bug> {
-    if line.contains("make simulate-sessions") {
+    if line.contains("SIMULATION=recurring") {
+        SESSION_CLOCK_BUGS.to_vec()
+    } else if line.contains("make simulate-sessions") {
         SESSION_BUGS.to_vec()
     } else if line.contains("SIMULATION=old_copies") {
         copies::BUGS.to_vec()

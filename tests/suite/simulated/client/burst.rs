@@ -146,9 +146,9 @@ impl Client {
             35..42 if may_write => {
                 Request::Write((0..self.rng.in_range(2..4)).map(|_| self.random_write()).collect())
             }
-            42..46 => Request::Ping,
-            46..48 => Request::Sync,
-            48 if has_persistent_watches => Request::AddWatch(
+            42..44 => Request::Ping,
+            44..47 => Request::Sync,
+            47..49 if has_persistent_watches => Request::AddWatch(
                 self.rng.choose(&[Watch::Persistent, Watch::Recursive]),
                 self.random_own_znode(),
             ),

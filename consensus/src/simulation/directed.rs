@@ -1,0 +1,95 @@
+//! Runs an ensemble whose faults a test of another crate chooses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use tokio::time::sleep;
+
+use super::cluster::SimCluster;
+use super::run::{SimResult, record_run, supervise};
+use super::workload::{SimContext, Workload};
+use crate::ElectionTimeouts;
+use crate::peer::simulated::NetworkFaults;
+use crate::runtime::injected_bugs::Bug;
+use crate::runtime::rng::SimRng;
+
+/// Bugs that the simulation of recurring faults finds: a session ends too early, or too late.
+pub const SESSION_CLOCK_BUGS: [Bug; 2] = [Bug::SessionsAgeInOutage, Bug::ElectionRenewsSessions];
+
+/// The controls of a running ensemble.
+pub struct Controls(Arc<SimCluster>);
+
+/// Starts members with the default election timeouts, and runs `test` when all of them serve. The
+/// `workload` learns of the members, but is not started.
+pub fn run_directed(
+    seed: u64,
+    bug: Option<Bug>,
+    verbose: bool,
+    workload: Arc<dyn Workload>,
+    test: &dyn Fn(SimContext, Controls) -> LocalBoxFuture<'static, ()>,
+) -> SimResult {
+    record_run(verbose, async |checker| {
+        let mut cluster = SimCluster::new(SimRng::new(seed), checker, bug, false, workload);
+        let unstarted = Arc::get_mut(&mut cluster).expect("no task has the cluster yet");
+        (unstarted.timeouts, unstarted.sync_limit) = (ElectionTimeouts::default(), Duration::from_secs(5));
+        cluster.network.set_faults(NetworkFaults { delay: 0..3, late: 0, lost: 0, duplicated: 0 });
+        cluster.builds.set_raise_after(Some(Duration::ZERO));
+        supervise(cluster.clone());
+        let controls = Controls(cluster.clone());
+        (1..=cluster.size).for_each(|member| controls.start(member));
+        while !(1..=cluster.size).all(|it| controls.serves(it) && !cluster.log(it).is_recovering()) {
+            sleep(Duration::from_millis(50)).await;
+        }
+        test(SimContext::new(cluster.clone()), controls).await;
+        cluster.check_members();
+    })
+}
+
+impl Controls {
+    /// The number of voters. They have the lowest ids.
+    pub fn voters(&self) -> u64 {
+        self.0.voters
+    }
+
+    /// A member that considers itself the leader.
+    pub fn leader(&self) -> Option<u64> {
+        self.0.leader()
+    }
+
+    /// Whether this member accepts clients.
+    pub fn serves(&self, member: u64) -> bool {
+        self.0.running(member).is_some_and(|it| it.serves())
+    }
+
+    /// Cuts each of these members off from all others, and restores the other links.
+    pub fn isolate(&self, members: &[u64]) {
+        self.0.checker.record_fault("partitions", members);
+        self.0
+            .network
+            .partition(self.0.links().filter(|(from, to)| members.contains(from) || members.contains(to)));
+    }
+
+    /// Freezes a member, or lets it go on.
+    pub fn set_paused(&self, member: u64, is_paused: bool) {
+        self.0.checker.record_fault("pauses", &[member, is_paused.into()]);
+        let Some(running) = self.0.running(member) else { return };
+        if is_paused { running.process.pause_except(None) } else { running.process.resume() }
+    }
+
+    /// Lets each fsync of all members take this long.
+    pub fn set_fsync_time(&self, millis: u64) {
+        (1..=self.0.size).for_each(|member| self.0.set_disk_latency(member, millis..millis + 1, 0..2));
+    }
+
+    /// Cuts the power of a member.
+    pub fn crash(&self, member: u64) {
+        self.0.checker.record_fault("crashes", &[member]);
+        self.0.crash(member);
+    }
+
+    /// Starts a member unless it runs.
+    pub fn start(&self, member: u64) {
+        self.0.start_after(member, Duration::ZERO);
+    }
+}

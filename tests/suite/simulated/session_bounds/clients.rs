@@ -1,0 +1,129 @@
+//! Simulates clients that live, with the timing of Java's library, and clients that die.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::simulation::SimContext;
+use harness::connection::ConnectRequest;
+use harness::{ConnectResponse, Op};
+use tokio::time::{Instant, sleep};
+
+use crate::connection::{ClientConnection, ConnectionLost};
+use crate::workload::SessionWorkload;
+
+/// Writes in a backlog. Each waits for the login before it, and so takes an fsync of its own. The
+/// member takes up the last of them, and the pings behind it, only after more than a timeout.
+const BACKLOG_WRITES: usize = 720;
+
+#[derive(Clone)]
+pub(super) struct Clients {
+    pub(super) sim: SimContext,
+    pub(super) workload: Arc<SessionWorkload>,
+}
+
+pub(super) struct DeadClient {
+    pub(super) session: i64,
+    pub(super) timeout: Duration,
+    pub(super) member: u64,
+    /// When it sent its last request.
+    pub(super) heard_at: Instant,
+    pub(super) member_runs: bool,
+    /// For how long the ensemble has served since.
+    pub(super) served: Duration,
+    /// A host that loses its power closes no connection.
+    _connection: Option<ClientConnection>,
+}
+
+impl Clients {
+    /// Opens a session, pings once, and falls silent.
+    pub(super) async fn die(&self, member: u64, timeout: Duration, closes: bool) -> DeadClient {
+        let (mut connection, response) = self.connect(member, &new_session(timeout), timeout).await.unwrap();
+        sleep(Duration::from_millis(500)).await;
+        let heard_at = Instant::now();
+        connection.send(&Op::ping(), heard_at + timeout).await.unwrap();
+        connection.receive(heard_at + timeout).await.unwrap();
+        let (session, _connection) = (response.session, (!closes).then_some(connection));
+        DeadClient {
+            session,
+            timeout,
+            member,
+            heard_at,
+            member_runs: true,
+            served: Duration::ZERO,
+            _connection,
+        }
+    }
+
+    /// Keeps a session, first at `member` and then at all in turn. Returns only after a violation.
+    pub(super) async fn live(self, member: u64, timeout: Duration, must_stay: bool, has_backlog: bool) {
+        let mut request = new_session(timeout);
+        let patience = (timeout / u32::try_from(self.sim.size()).unwrap()).max(Duration::from_millis(800));
+        for member in (member - 1..).map(|turn| turn % self.sim.size() + 1) {
+            let Ok((connection, response)) = self.connect(member, &request, patience).await else {
+                sleep(Duration::from_millis(50)).await;
+                continue;
+            };
+            if response.session == 0 {
+                return self.sim.report_violation(&format!(
+                    "too early: a living client has lost its session of {timeout:?}"
+                ));
+            }
+            self.sim
+                .record("sessions attached", &[member, response.session.cast_unsigned(), timeout.as_secs()]);
+            request = ConnectRequest::resume(&response, 0);
+            let Err(ConnectionLost) = self.ping(connection, response.session, timeout, has_backlog).await;
+            self.sim.record("connections lost", &[member, response.session.cast_unsigned()]);
+            if must_stay {
+                return self.sim.report_violation(&format!(
+                    "member {member} has needlessly disconnected a session of {timeout:?}"
+                ));
+            }
+        }
+    }
+
+    async fn connect(
+        &self,
+        member: u64,
+        request: &ConnectRequest,
+        patience: Duration,
+    ) -> Result<(ClientConnection, ConnectResponse), ConnectionLost> {
+        let stream = self.workload.members.dial(member).ok_or(ConnectionLost)?;
+        ClientConnection::connect(stream, request, patience).await
+    }
+
+    /// Pings after each third of the timeout, and gives up after two thirds without a reply.
+    async fn ping(
+        &self,
+        mut connection: ClientConnection,
+        session: i64,
+        timeout: Duration,
+        has_backlog: bool,
+    ) -> Result<Infallible, ConnectionLost> {
+        let (mut sent_at, mut received_at) = (Instant::now(), Instant::now());
+        for _ in 0..if has_backlog { BACKLOG_WRITES } else { 0 } {
+            connection.send(&Op::set_data("/", b"", -1), sent_at + timeout).await?;
+            connection.send(&Op::auth("ip", b""), sent_at + timeout).await?;
+        }
+        loop {
+            let give_up_at = received_at + timeout * 2 / 3;
+            if connection.receive(give_up_at.min(sent_at + timeout / 3)).await?.is_some() {
+                received_at = Instant::now();
+            } else if Instant::now() >= give_up_at {
+                return Err(ConnectionLost);
+            }
+            if self.workload.applied.session_end(session).is_some() {
+                self.sim
+                    .report_violation(&format!("too early: a connected session of {timeout:?} has ended"));
+            }
+            if sent_at.elapsed() >= timeout / 3 {
+                sent_at = Instant::now();
+                connection.send(&Op::ping(), sent_at + timeout).await?;
+            }
+        }
+    }
+}
+
+fn new_session(timeout: Duration) -> ConnectRequest {
+    ConnectRequest::new(timeout.as_millis().try_into().unwrap())
+}

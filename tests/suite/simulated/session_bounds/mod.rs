@@ -1,0 +1,123 @@
+//! Checks both bounds of a session while one fault recurs, with clients of mixed timeouts.
+//!
+//! * Never early: a living client keeps its session, and a dead one keeps it for its timeout.
+//! * Never late: a dead client's session ends after its timeout of service, also if its member died
+//!   with it. After a fault of half the timeout, that time may double.
+//! * No needless harm: a connection outlasts the faults that are short for its own timeout, and a
+//!   leader stays while nothing fails.
+
+mod clients;
+mod faults;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clients::{Clients, DeadClient};
+use consensus::simulation::{
+    Bug, Controls, SESSION_CLOCK_BUGS, SimContext, SimResult, run_directed, run_seed, run_seeds, selected_bug,
+};
+use faults::{Kind, RecurringFault};
+use tokio::time::{Instant, sleep};
+
+use crate::workload::SessionWorkload;
+
+/// Number of seeds in each test run.
+const SEEDS: u64 = 40;
+
+const TIMEOUTS: [Duration; 3] = [Duration::from_secs(3), Duration::from_secs(6), Duration::from_secs(10)];
+
+/// The `tickTime` of the members.
+const TICK: Duration = Duration::from_millis(500);
+
+/// How often the oracle looks at the ensemble.
+const STEP: Duration = Duration::from_millis(20);
+
+#[test]
+fn sessions_end_neither_early_nor_late_under_recurring_faults() {
+    let bug = selected_bug(&SESSION_CLOCK_BUGS);
+    let target = "simulate-sessions SIMULATION=recurring";
+    run_seeds(SEEDS, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
+}
+
+#[test]
+fn injected_bug_of_each_bound_is_found() {
+    for (bug, text) in SESSION_CLOCK_BUGS.into_iter().zip(["too early", "too late"]) {
+        let violation = (0..SEEDS).find_map(|seed| run(seed, Some(bug), false).violation);
+        assert!(violation.as_ref().is_some_and(|it| it.contains(text)), "{bug:?}: {violation:?}");
+    }
+}
+
+fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
+    // These clients send a whole backlog before they read, so they need the usual buffers.
+    let workload = Arc::new(SessionWorkload::new(1, false, false));
+    run_directed(seed, bug, verbose, workload.clone(), &|sim, controls| {
+        Box::pin(simulate(sim, controls, workload.clone()))
+    })
+}
+
+async fn simulate(sim: SimContext, controls: Controls, workload: Arc<SessionWorkload>) {
+    let rng = sim.rng();
+    let fault = RecurringFault::draw(&rng);
+    controls.set_fsync_time(fault.fsync_millis);
+    let clients = Clients { sim: sim.clone(), workload };
+    let leader = controls.leader();
+    // Only a majority that keeps running remembers when a member died.
+    let victim = (rng.chance(400) && !matches!(fault.kind, Kind::None | Kind::LeaderRestart))
+        .then(|| rng.in_range(1..sim.size() + 1));
+    for member in 1..=sim.size() {
+        for timeout in [rng.choose(&TIMEOUTS[..2]), TIMEOUTS[2]] {
+            let must_stay = Some(member) != victim && fault.spares_connection(timeout);
+            let has_backlog = fault.kind == Kind::None && rng.chance(300);
+            tokio::spawn(clients.clone().live(member, timeout, must_stay, has_backlog));
+        }
+    }
+    sleep(rng.millis(1_500..2_500)).await;
+    let dying = (1..=sim.size()).map(|member| clients.die(member, rng.choose(&TIMEOUTS), rng.chance(500)));
+    let dead = futures_util::future::join_all(dying).await;
+    victim.inspect(|victim| controls.crash(*victim));
+    tokio::select! {
+        biased;
+        () = fault.repeat(&sim, &controls) => {}
+        () = check_ends(&clients, &controls, &fault, dead) => {}
+    }
+    if fault.kind == Kind::None && controls.leader() != leader {
+        sim.report_violation("the leader has changed, although nothing has failed");
+    }
+}
+
+/// Returns when the sessions of all dead clients have ended, and living ones could have.
+async fn check_ends(
+    clients: &Clients,
+    controls: &Controls,
+    fault: &RecurringFault,
+    mut dead: Vec<DeadClient>,
+) {
+    let (sim, began) = (&clients.sim, Instant::now());
+    while (!dead.is_empty() || began.elapsed() < TIMEOUTS[2] + 2 * TICK) && !sim.has_violation() {
+        sleep(STEP).await;
+        let serving = (1..=controls.voters()).filter(|voter| controls.serves(*voter)).count() as u64;
+        let is_served = !fault.is_active() && controls.leader().is_some() && 2 * serving > controls.voters();
+        dead.retain_mut(|client| {
+            let DeadClient { session, timeout, heard_at, .. } = *client;
+            if let Some(end) = clients.workload.applied.session_end(session) {
+                if end < heard_at + timeout {
+                    sim.report_violation(&format!("too early: a session of {timeout:?} ended after {:?}", end - heard_at));
+                }
+                sim.record("dead sessions ended", &[client.member]);
+                return false;
+            }
+            // The silence counts from the death of the member that knew of it.
+            if client.member_runs && fault.has_restarted(client.member) {
+                (client.member_runs, client.served) = (false, Duration::ZERO);
+            }
+            client.served += if is_served { STEP } else { Duration::ZERO };
+            let timeouts = if fault.is_short_for(timeout) { 1 } else { 2 };
+            let commit = 2 * Duration::from_millis(fault.fsync_millis);
+            if client.served > timeouts * timeout + TICK + fault.count() * TICK / 2 + commit {
+                let served = client.served;
+                sim.report_violation(&format!("too late: a silent session of {timeout:?} lives after {served:?} of service, with {fault}"));
+            }
+            true
+        });
+    }
+}
