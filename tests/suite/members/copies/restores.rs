@@ -115,3 +115,16 @@ fn history_aside(ensemble: &Ensemble, id: usize) -> PathBuf {
     let mut entries = fs::read_dir(data_dir(ensemble, id)).unwrap().map(|entry| entry.unwrap().path());
     entries.find(|path| path.to_str().unwrap().contains("/diverged-")).unwrap()
 }
+
+#[test]
+fn session_ids_differ_after_all_disks_were_restored() {
+    let mut server = Ensemble::start(&EnsembleOptions::members(1));
+    let snapshot = take_snapshot(&mut server, 1, "snapshot");
+    let [first, second] = [(); 2].map(|()| {
+        server.kill(1);
+        copy(&snapshot, &data_dir(&server, 1));
+        server.start_all();
+        [(); 20].map(|()| harness::Connection::open(server.address(1), 30_000).1.session)
+    });
+    assert!(first.iter().all(|id| !second.contains(id)), "{first:x?} and {second:x?}");
+}

@@ -25,6 +25,88 @@ fn writes_share_fsyncs_although_reads_with_watches_stand_between_them() {
 }
 
 #[test]
+fn writes_share_fsyncs_whatever_stands_between_them() {
+    const WRITES: usize = 200;
+    let options = EnsembleOptions { has_keeper_port: true, ..three_members() };
+    let ensemble = Ensemble::start_voting(&options.with_config_line("corral.syncDelayMs=20"));
+    let follower = ensemble.follower();
+    let with_root = |opcode| Op { opcode, ..Op::get_acl("/") };
+    let multi_read =
+        Op { opcode: 22, ..Op::multi(&[Op::get_data("/", false), Op::get_children("/", false)]) };
+    let (add_watch, remove_watches) = (Op::add_watch("/other", 0), Op::remove_watches("/other", 3));
+    let check_watches = Op { opcode: 17, ..remove_watches.clone() };
+    let rows = [
+        ("exists", vec![Op::exists("/", false)]),
+        ("getACL", vec![Op::get_acl("/")]),
+        ("getChildren", vec![Op::get_children("/", false), Op::get_children2("/", false)]),
+        ("getEphemerals", vec![with_root(103)]),
+        ("getAllChildrenNumber", vec![with_root(104)]),
+        ("multiRead", vec![multi_read.clone()]),
+        ("sync", vec![Op::sync("/")]),
+        ("sync behind a read", vec![Op::exists("/", false), Op::sync("/")]),
+        ("ping", vec![Op::ping()]),
+        ("whoAmI", vec![Op::who_am_i()]),
+        ("addWatch", vec![add_watch.clone()]),
+        ("checkWatches", vec![add_watch.clone(), check_watches]),
+        ("removeWatches", vec![add_watch, remove_watches]),
+        ("Keeper's multiRead", vec![multi_read]),
+        ("Keeper's list", vec![Op::raw(500, |out| out.extend_from_slice(b"\0\0\0\x01/\0\x01"))]),
+        ("Keeper's flags", vec![Op::get_data("/keeper/feature_flags", false)]),
+    ];
+    let counts = rows.map(|(name, between)| {
+        let is_keeper = name.starts_with("Keeper");
+        let address = if is_keeper { ensemble.keeper_address(follower) } else { ensemble.address(follower) };
+        let (mut client, _) = Connection::open(address, TIMEOUT_MS);
+        let round = [vec![Op::set_data("/", b"", -1)], between].concat();
+        let ops = round.iter().cycle().take(WRITES * round.len());
+        let before = ensemble.metric(follower, FSYNCS);
+        for (xid, op) in send_at_once(&mut client, ops.clone().cloned()).zip(ops) {
+            let reply = client.expect_reply();
+            let xid = if op.opcode == Op::ping().opcode { -2 } else { xid };
+            assert_eq!((reply.xid, reply.err), (xid, 0), "{name}");
+        }
+        (name, ensemble.metric(follower, FSYNCS) - before)
+    });
+    println!("{counts:?}");
+    assert!(counts.iter().all(|(_, fsyncs)| *fsyncs <= 50), "fsyncs for {WRITES} writes: {counts:?}");
+}
+
+#[test]
+fn watch_between_writes_fires_for_exactly_those_before_its_removal() {
+    let ensemble = Ensemble::start_voting(&three_members().with_config_line("corral.syncDelayMs=20"));
+    let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    let set = Op::set_data("/", b"", -1);
+    let round = [set.clone(), Op::add_watch("/", 0), set.clone(), Op::remove_watches("/", 3), set.clone()];
+    let mut xids = send_at_once(&mut client, round.iter().cycle().take(100).cloned());
+    let mut last_zxid = 0;
+    for place in (0..5).cycle().take(99) {
+        if place == 2 {
+            assert_eq!(client.expect_event(), (DATA_CHANGED, "/".to_owned()));
+        }
+        last_zxid = next_reply(&mut client, &mut xids).zxid;
+    }
+    let (mut client, _) =
+        Connection::connect(ensemble.address(2), &ConnectRequest::resume(&session, last_zxid));
+    assert_eq!(client.call_with_events(&set).0, [], "the watch has returned");
+}
+
+#[test]
+fn new_watches_of_many_sessions_share_fsyncs() {
+    let ensemble = Ensemble::start_voting(&three_members());
+    let follower = ensemble.follower();
+    let mut clients: Vec<_> = (0..50).map(|_| ensemble.open(follower)).collect();
+    let (began, before) = (Instant::now(), ensemble.metric(follower, FSYNCS));
+    for number in 0..600 {
+        assert_eq!(clients[number % 50].call(&Op::exists(&format!("/{number}"), true)).err, NO_NODE);
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    ensemble.wait_for_metric(follower, "corral_watch_notes_waiting", 0);
+    let (fsyncs, millis) = (ensemble.metric(follower, FSYNCS) - before, began.elapsed().as_millis());
+    println!("{fsyncs} fsyncs in {millis} ms");
+    assert!(fsyncs <= 20 + i64::try_from(millis / 10).unwrap(), "{fsyncs} fsyncs in {millis} ms");
+}
+
+#[test]
 fn watches_of_consecutive_reads_share_fsyncs_and_are_replicated_without_a_write() {
     let mut ensemble = Ensemble::start_voting(&three_members());
     let follower = ensemble.follower();

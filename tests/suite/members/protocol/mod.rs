@@ -10,6 +10,7 @@ mod events;
 mod members;
 mod reconnect;
 mod requests;
+mod session_bounds;
 mod sessions;
 
 /// Longer than a busy machine needs for any of these tests, because most clients send no pings.
