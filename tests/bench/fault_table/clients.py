@@ -19,16 +19,19 @@ WRITES_PER_LOCK_ATTEMPT = 5
 class Session:
     """A client that begins at the first member, and tries all of them in turn."""
 
-    def __init__(self, members: list[Member]) -> None:
+    def __init__(self, members: list[Member], timeout: int = SESSION_TIMEOUT) -> None:
+        self.home = members[0]
         hosts = ",".join(f"{member.host.address}:{CLIENT_PORT}" for member in members)
         retry = KazooRetry(max_tries=-1, delay=0.1, backoff=1, max_jitter=0)
-        self.client = KazooClient(hosts, SESSION_TIMEOUT, randomize_hosts=False, connection_retry=retry)
+        self.client = KazooClient(hosts, timeout, randomize_hosts=False, connection_retry=retry)
         self.has_expired = False
+        self.disconnects = 0
         self.client.add_listener(self._state_changed)
         self.client.start(60)
 
     def _state_changed(self, state: KazooState) -> None:
         self.has_expired |= state == KazooState.LOST
+        self.disconnects += state == KazooState.SUSPENDED
 
 
 class LockHolder(Session):
@@ -49,7 +52,6 @@ class Writer(Session):
 
     def __init__(self, members: list[Member], name: str, holders: list[LockHolder]) -> None:
         super().__init__(members)
-        self.home = members[0]
         self.parent = f"/writes/{name}"
         # The time of each acknowledged write, by the name of its znode.
         self.acknowledged: dict[str, float] = {}

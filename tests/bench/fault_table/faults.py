@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 from members import CLIENT_PORT, PEER_PORTS, Member
 
@@ -16,7 +17,7 @@ Injection = Callable[[Member, list[Member]], None]
 ONE = ("leader", "follower")
 ANY = (*ONE, "all", "all+kill")
 
-PAUSES = 6
+FAULT_SECONDS = 25
 
 
 @dataclass(frozen=True)
@@ -71,20 +72,45 @@ def cut(count: int) -> Injection:
     return inject
 
 
-def pause_repeatedly(victim: Member, _: list[Member]) -> None:
-    """Stops the victim for one second out of three, as swapping or a busy hypervisor does."""
+def repeat(begin: Callable[[], None], end: Callable[[], None], length: float, starts: range) -> None:
+    """Runs a short fault at each of these seconds from now."""
+    now = time.monotonic()
 
-    def pause() -> None:
-        for _ in range(PAUSES):
-            victim.send_signal(signal.SIGSTOP)
-            time.sleep(1)
-            victim.send_signal(signal.SIGCONT)
-            time.sleep(2)
+    def run() -> None:
+        for start in starts:
+            time.sleep(max(0, now + start - time.monotonic()))
+            begin()
+            time.sleep(length)
+            end()
 
-    threading.Thread(target=pause, daemon=True).start()
+    threading.Thread(target=run, daemon=True).start()
+
+
+def pauses(length: float, every: int, are_in_turn: bool = False) -> Injection:
+    """Stops the victim again and again, as swapping or a busy hypervisor does."""
+
+    def inject(victim: Member, others: list[Member]) -> None:
+        turn = sum(other.host.address < victim.host.address for other in others)
+        first, step = (turn * every, 3 * every) if are_in_turn else (0, every)
+        stop, go_on = (partial(victim.send_signal, it) for it in (signal.SIGSTOP, signal.SIGCONT))
+        repeat(stop, go_on, length, range(first, FAULT_SECONDS - 2, step))
+
+    return inject
+
+
+def gaps(length: int, every: int) -> Injection:
+    """Drops what the other members send to the victim, again and again."""
+
+    def inject(victim: Member, others: list[Member]) -> None:
+        rule = f"--source {','.join(other.host.address for other in others)} --jump DROP"
+        drop = partial(victim.host.filter_incoming, rule)
+        repeat(drop, victim.host.heal, length, range(0, FAULT_SECONDS - length, every))
+
+    return inject
 
 
 FAULTS = {
+    "nothing": Fault(("all", "all+kill"), lambda *_: None),
     "fsync-50ms": Fault(ANY, disk("slow 50000 -disk/")),
     "fsync-400ms": Fault((*ANY, "follower+kill"), disk("slow 400000 -disk/")),
     "fsync-2s": Fault((*ANY, "follower+kill"), disk("slow 2000000 -disk/")),
@@ -108,7 +134,10 @@ FAULTS = {
         ONE, outgoing("--match length --length 1400:65535 --jump DROP"), has_large_write=True
     ),
     "frozen": Fault(ONE, lambda victim, _: victim.send_signal(signal.SIGSTOP)),
-    "pauses": Fault(ONE, pause_repeatedly),
+    "pauses": Fault(ONE, pauses(1, every=3)),
+    "pauses-in-turn": Fault(("all", "all+kill"), pauses(0.7, every=3, are_in_turn=True)),
+    "gaps-1s": Fault(ANY, gaps(1, every=6)),
+    "gaps-3s": Fault(("all",), gaps(3, every=12)),
 }
 
 ROWS = [f"{name}.{target}" for name, fault in FAULTS.items() for target in fault.targets]

@@ -10,10 +10,11 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import astuple
 from pathlib import Path
 
-from faults import FAULTS, ONE, ROWS
-from trial import FAULT_SECONDS, Result
+from faults import FAULT_SECONDS, FAULTS, ONE, ROWS
+from trial import Result
 
 SERVERS = ("corral", "zookeeper")
 
@@ -22,6 +23,22 @@ NOISE_FACTOR = 1.25
 NOISE_SECONDS = 1.0
 
 TRIAL_SECONDS_MAX = 300
+
+# A dead client's lock may stay longer than with ZooKeeper by this, and by the time without a leader.
+TWO_TICKS = 4.0
+
+# The headings of the fields of `Result`.
+COLUMNS = (
+    "pause of others, s",
+    "of all, s",
+    "dead lock of others, s",
+    "of all, s",
+    "no leader, s",
+    "disconnects of others",
+    "expired",
+    "second holders",
+    "lost writes",
+)
 
 
 def run_trial(server: str, row: str, output: Path) -> Result | None:
@@ -47,22 +64,24 @@ def shortcomings(row: str, corral: Result | None, zookeeper: Result | None) -> l
     pause_max = FAULTS[name].pause_max if target in ONE else None
     found = {
         "lost writes": corral.lost > 0,
+        "expiries": corral.expired > 0,
         "second lock holder": corral.second_holders > 0,
         "others wait": pause_max is not None and corral.pause_of_others > pause_max,
     }
     if zookeeper is not None:
         pauses = [(it.pause_of_others, it.pause_of_all) for it in (corral, zookeeper)]
         found["longer pause"] = any(own > NOISE_FACTOR * peer + NOISE_SECONDS for own, peer in zip(*pauses))
-        found["more expiries"] = corral.expired > zookeeper.expired
+        found["more disconnects"] = corral.disconnects > zookeeper.disconnects
+        delay = corral.dead_lock_of_all - zookeeper.dead_lock_of_all
+        found["later lock"] = delay > TWO_TICKS + corral.leaderless
     return [text for text, is_found in found.items() if is_found]
 
 
 def cells(result: Result | None) -> list[str]:
     """The columns of one server."""
     if result is None:
-        return ["?"] * 5
-    pauses = [f"{pause:.1f}" for pause in (result.pause_of_others, result.pause_of_all)]
-    return [*pauses, *map(str, (result.expired, result.second_holders, result.lost))]
+        return ["?"] * len(COLUMNS)
+    return [f"{it:.1f}" if isinstance(it, float) else str(it) for it in astuple(result)]
 
 
 def main() -> int:
@@ -78,10 +97,8 @@ def main() -> int:
         parser.error(f"no row matches; the rows are {' '.join(ROWS)}")
 
     print(f"Each fault lasts {FAULT_SECONDS} s. Each cell is Corral / ZooKeeper; `?` is no result.\n")
-    print(
-        "| fault | hits | pause of others, s | of all, s | expired | second holders | lost writes | worse |"
-    )
-    print("|---|---|---:|---:|---:|---:|---:|---|")
+    print("| fault | hits |", " | ".join(COLUMNS), "| worse |")
+    print(f"|---|---|{'---:|' * len(COLUMNS)}---|")
     is_worse = False
     output = arguments.output.resolve()
     with ThreadPoolExecutor(arguments.jobs) as pool:

@@ -15,12 +15,12 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from clients import LockHolder, Session, Writer
-from faults import FAULTS
+from dead_locks import DeadLocks
+from faults import FAULT_SECONDS, FAULTS
 from hosts import Host, create_bridge
 from kazoo.retry import KazooRetry
 from members import Member, configure, wait_for_roles
 
-FAULT_SECONDS = 25
 KILL_AFTER_SECONDS = 5
 RECOVERY_SECONDS_MAX = 90
 
@@ -34,6 +34,12 @@ class Result:
     # Among the writers whose members were not hit; if all were hit, not killed.
     pause_of_others: float
     pause_of_all: float
+    # Until the locks of dead clients were free: those of the same members, and all.
+    dead_lock_of_others: float
+    dead_lock_of_all: float
+    leaderless: float
+    # Among the clients of the same members.
+    disconnects: int
     expired: int
     second_holders: int
     lost: int
@@ -66,11 +72,12 @@ def count_lost(member: Member, writers: list[Writer]) -> int:
 
 
 def measure(row: str, members: list[Member]) -> Result:
-    """Starts a writer and a lock holder at each member, and runs the fault."""
+    """Starts a writer, a living and a dead lock holder at each member, and runs the fault."""
     members = wait_for_roles(members, RECOVERY_SECONDS_MAX)
     orders = [members[first:] + members[:first] for first in range(len(members))]
     holders = [LockHolder(order, str(number)) for number, order in enumerate(orders)]
     writers = [Writer(order, str(number), holders) for number, order in enumerate(orders)]
+    dead = DeadLocks(orders)
     time.sleep(3)
     if wait_for_roles(members, RECOVERY_SECONDS_MAX) != members:
         raise RuntimeError("the leader has changed before the fault")
@@ -81,19 +88,26 @@ def measure(row: str, members: list[Member]) -> Result:
     end = begin + FAULT_SECONDS
     time.sleep(end - time.monotonic())
     log.warning("the fault ends")
+    sessions = [*holders, *writers, *dead.sessions]
+    disconnects = sum(session.disconnects for session in sessions if session.home in spared)
     for member in members:
         member.heal()
 
     # A client learns of its expiry only when it reaches a member again.
     wait_for_roles(members, RECOVERY_SECONDS_MAX)
-    sessions = [*holders, *writers]
     for session in sessions:
         KazooRetry(max_tries=-1, backoff=1, deadline=RECOVERY_SECONDS_MAX)(session.client.sync, "/")
     for writer in writers:
         writer.stop()
+    while not dead.are_free() and time.monotonic() < end + RECOVERY_SECONDS_MAX:
+        time.sleep(0.2)
     return Result(
         pause_of_others=max(it.longest_pause(begin, end) for it in writers if it.home in spared),
         pause_of_all=max(it.longest_pause(begin, end) for it in writers),
+        dead_lock_of_others=dead.held_for(spared),
+        dead_lock_of_all=dead.held_for(members),
+        leaderless=dead.leaderless(),
+        disconnects=disconnects,
         expired=sum(session.has_expired for session in sessions),
         second_holders=len(set().union(*(writer.locks_held_twice for writer in writers))),
         lost=max(count_lost(member, writers) for member in members),
