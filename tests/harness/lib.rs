@@ -25,7 +25,7 @@
 //!   except in tests of disks and in benchmarks.
 //! * **New ensembles.** A member that is stopped within the first moments has no vote after its
 //!   restart until it has reached all others. Call `Ensemble::wait_until_recovered` first.
-//! * **Session expiry.** A new leader gives each session its full timeout. So a test that waits for
+//! * **Session expiry.** Sessions do not age without a leader. So a test that waits for
 //!   expiries starts to wait again when the leader changes.
 //! * **Digests at the same zxid** can differ, because entries without a zxid advance the replicated
 //!   clock or raise the feature level. `corral digest` compares at one position of the log.

@@ -67,8 +67,8 @@ impl Connection {
             .unwrap_or_else(|error| panic!("send a connect request to {address}: {error}"))
     }
 
-    /// Connects again if a stall of the machine explains the failure. A member without a leader and
-    /// without sessions holds a connect request for only a third of `minSessionTimeout`.
+    /// Connects again if a stall of the machine explains the failure. A member without a leader
+    /// holds a new connection for only a second.
     pub(crate) fn connect_despite_stall(
         address: SocketAddr,
         request: &ConnectRequest,
