@@ -39,7 +39,7 @@ use machine::{ConnectionId, Machine};
 use membership::server_list::ServerList;
 use proto::peer::FeatureLevelsReply;
 use proto::server_line::ServerLine;
-use proto::{MemberId, SessionId};
+use proto::{Attachment, MemberId, SessionId};
 use tokio::time::Instant;
 
 pub use config::{
@@ -190,6 +190,12 @@ impl Consensus {
     /// Records a heartbeat of the session's client.
     pub fn touch(&self, session: SessionId) {
         self.member.session_touches.touch(session, Instant::now());
+    }
+
+    /// Records that a connection has ended. If this member fails later, the leader need not assume
+    /// that it has heard the client until then.
+    pub fn disconnected(&self, session: SessionId, attachment: Attachment) {
+        self.member.session_touches.disconnected(session, attachment);
     }
 
     /// The time up to which a leader with a quorum has confirmed the heartbeats of this member's

@@ -248,6 +248,9 @@ pub struct Touches {
     /// The absences in the last answer that the sender has received from any leader.
     #[prost(message, repeated, tag = "8")]
     pub absences: ::prost::alloc::vec::Vec<Absence>,
+    /// Whether the connection of each session has ended, in the same order.
+    #[prost(bool, repeated, tag = "9")]
+    pub disconnected: ::prost::alloc::vec::Vec<bool>,
 }
 /// A process whose sessions no leader has confirmed for some time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -46,6 +46,13 @@ struct Touch {
     reported_in: Option<u64>,
     /// The session's attachment and timeout, if it is attached here.
     attached: Option<(Attachment, Duration)>,
+    is_disconnected: bool,
+}
+
+impl Touch {
+    const fn new(at: Instant, attached: Option<(Attachment, Duration)>) -> Self {
+        Self { at, reported_in: None, attached, is_disconnected: false }
+    }
 }
 
 impl SessionTouches {
@@ -70,8 +77,17 @@ impl SessionTouches {
     /// Records that the session's client was alive `at` this time, for the next report.
     pub(crate) fn touch(&self, session: SessionId, at: Instant) {
         let mut shard = self.shard(session).lock();
-        let touch = shard.entry(session).or_insert(Touch { at, reported_in: None, attached: None });
+        let touch = shard.entry(session).or_insert(Touch::new(at, None));
         (touch.at, touch.reported_in) = (touch.at.max(at), None);
+    }
+
+    /// Records that the client can no longer be heard over this attachment.
+    pub(crate) fn disconnected(&self, session: SessionId, attachment: Attachment) {
+        if let Some(touch) = self.shard(session).lock().get_mut(&session)
+            && touch.attached.is_some_and(|(current, _)| current == attachment)
+        {
+            (touch.is_disconnected, touch.reported_in) = (true, None);
+        }
     }
 
     /// Returns what the leader of `term` must learn. It needs an old touch only when the client has
@@ -95,12 +111,11 @@ impl SessionTouches {
     fn adopt(&self, session: &Session) {
         if (session.connection.member, session.connection.boot) == self.process {
             let attached = Some((session.attachment, Duration::from_millis(session.timeout_ms.into())));
-            let touch = Touch { at: Instant::now(), reported_in: None, attached };
-            self.shard(session.id).lock().entry(session.id).or_insert(touch);
+            self.shard(session.id).lock().entry(session.id).or_insert(Touch::new(Instant::now(), attached));
         }
     }
 
-    /// The low bits of a session id are those of a zxid, so they spread well.
+    /// The low bits of a session id grow with the zxid, so they spread well.
     fn shard(&self, session: SessionId) -> &Mutex<HashMap<SessionId, Touch>> {
         &self.shards[usize::from(session.to_wire().to_le_bytes()[0]) % SHARDS]
     }
@@ -162,6 +177,7 @@ impl TouchSender {
             sessions: touches.iter().map(|(session, _)| session.to_wire()).collect(),
             ago_ms: touches.iter().map(|(_, touch)| encode_millis(taken_at - touch.at)).collect(),
             attachments: touches.iter().map(|(_, it)| it.attached.map_or(0, |(it, _)| it.get())).collect(),
+            disconnected: touches.iter().map(|(_, touch)| touch.is_disconnected).collect(),
             low_disk: self.disk_space.is_low(),
             interval_ms: encode_millis(self.tracker.touch_interval()),
             term: Some(leadership.term),
@@ -199,7 +215,7 @@ impl TouchSender {
                 contact.record_wait(leadership.term, period);
             }
         };
-        let mut leadership_change = self.leadership.clone();
+        let (mut leadership_change, sent_at) = (self.leadership.clone(), Instant::now());
         let answer = tokio::select! {
             biased;
             _ = leadership_change.wait_for(|now| *now != leadership) => return None,
@@ -214,7 +230,9 @@ impl TouchSender {
             _ => contact.record_answer(leadership.term),
         }
         let answer = answer.inspect_err(|status| debug!(%status, "sessions not reported; trying again"));
-        let answer = answer.ok()?.into_inner();
+        let (mut answer, delay) = (answer.ok()?.into_inner(), encode_millis(sent_at.elapsed()));
+        // The answer may have waited through a gap, which must not count as service.
+        answer.gaps_ago_ms.iter_mut().for_each(|age| *age = age.saturating_add(delay));
         *self.tracker.last_answer.lock() = (Instant::now(), answer.clone());
         Some(answer)
     }
@@ -240,7 +258,7 @@ mod tests {
     fn each_leader_learns_of_a_client_that_has_missed_a_ping() {
         let (touches, at) = (SessionTouches::new(MemberId::new(1), 1), Instant::now());
         let attached = Some((Attachment::new(1), 10 * SECOND));
-        touches.shard(SESSION).lock().insert(SESSION, Touch { at, reported_in: None, attached });
+        touches.shard(SESSION).lock().insert(SESSION, Touch::new(at, attached));
         for (term, second, reported) in [(1, 0, 1), (1, 1, 0), (2, 4, 0), (2, 5, 1), (2, 6, 0), (3, 7, 1)] {
             assert_eq!(touches.take(term, at + second * SECOND).len(), reported, "at {second} s");
         }

@@ -1,8 +1,10 @@
 //! Ends the sessions of silent clients, while this member leads and clients can be served.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::select;
 use machine::Machine;
 use openraft::async_runtime::WatchReceiver;
 use proto::limits::ENDING_ITEMS_MAX;
@@ -42,11 +44,8 @@ impl SessionExpiry {
     pub(crate) async fn run(self, mut leadership: watch_channel::Receiver<Leadership>) {
         while let Ok(term) = leadership.wait_for(|now| now.is_self).await.map(|now| now.term) {
             self.replica.read(|machine| self.tracker.start_term(term, machine));
-            tokio::select! {
-                biased;
-                _ = leadership.wait_for(|now| !now.is_self || now.term != term) => {}
-                () = self.expire_sessions(term) => {}
-            }
+            let ended = async { leadership.wait_for(|now| !now.is_self || now.term != term).await.is_ok() };
+            select(pin!(ended), pin!(self.expire_sessions(term))).await;
             *self.tracker.clocks.lock() = None;
         }
     }
@@ -73,11 +72,7 @@ impl SessionExpiry {
                 Some(clocks.take_expired(now, tracker.tick)).filter(|expired| !expired.is_empty())
             });
             if let Some((expired, sender)) = expired.zip(self.sequencer.try_sender()) {
-                tokio::select! {
-                    biased;
-                    () = sender.ended() => {}
-                    () = self.propose_expiries(&sender, expired) => {}
-                }
+                select(pin!(sender.ended()), pin!(self.propose_expiries(&sender, expired))).await;
             }
         }
     }

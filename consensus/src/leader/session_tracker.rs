@@ -54,10 +54,11 @@ struct SessionClock {
     timeout: Duration,
     /// The last sign of life that this leader was told of.
     heard_at: Option<Instant>,
-    /// The session's process, until it has said when it last heard the client.
-    awaited: Option<Process>,
-    /// When the end of the session was last proposed.
-    proposed_at: Option<Instant>,
+    process: Process,
+    /// Whether the connection has ended; `None` until the process has told this leader about it.
+    is_disconnected: Option<bool>,
+    /// When the end of the session may be proposed again.
+    retry_at: Option<Instant>,
 }
 
 impl SessionTracker {
@@ -76,7 +77,10 @@ impl SessionTracker {
             let Some(session) = clocks.sessions.get_mut(&SessionId::from_wire(*id)) else { continue };
             let heard_at = decode_age(now, report.ago_ms.get(index).copied().unwrap_or(0));
             session.heard_at = session.heard_at.max(Some(heard_at));
-            session.awaited.take_if(|_| report.attachments.get(index) == Some(&session.attachment.get()));
+            if report.attachments.get(index) == Some(&session.attachment.get()) {
+                session.is_disconnected =
+                    session.is_disconnected.max(report.disconnected.get(index).copied());
+            }
         }
         let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
         let silence_max = 2 * interval + self.election.timeouts.silence_max(MemberId::new(member));
@@ -108,7 +112,13 @@ impl SessionTracker {
     pub(crate) fn deadlines(&self) -> Option<Vec<(Duration, SessionId)>> {
         let (clocks, now) = (self.clocks.lock(), Instant::now());
         let clocks = clocks.as_ref()?;
-        Some(clocks.sessions.iter().map(|(id, session)| (clocks.deadline(session) - now, *id)).collect())
+        Some(
+            clocks
+                .sessions
+                .iter()
+                .map(|(id, session)| (clocks.end(session, clocks.heard_at(session)) - now, *id))
+                .collect(),
+        )
     }
 
     /// How often members report to the leader, and the leader checks the deadlines.
@@ -118,7 +128,8 @@ impl SessionTracker {
 
     /// Begins a term. The caller holds the replica's lock, so no session opens or ends meanwhile.
     pub(super) fn start_term(&self, term: u64, machine: &Machine) {
-        let (now, (received_at, answer)) = (Instant::now(), self.last_answer.lock().clone());
+        let (claims, (received_at, answer)) = (self.known_absences(), self.last_answer.lock().clone());
+        let now = Instant::now();
         let mut clocks = SessionClocks {
             term,
             sessions: HashMap::new(),
@@ -129,12 +140,7 @@ impl SessionTracker {
             report_delay: 2 * (self.tick / 8).min(TOUCH_INTERVAL_MAX),
         };
         machine.sessions().for_each(|session| clocks.insert(session, None));
-        clocks.absences.record_claims(
-            self.own,
-            &self.known_absences(),
-            &self.election.voters(),
-            Instant::now(),
-        );
+        clocks.absences.record_claims(self.own, &claims, &self.election.voters(), now);
         *self.clocks.lock() = Some(clocks);
     }
 }
@@ -143,17 +149,14 @@ impl SessionClocks {
     /// Returns the sessions that have expired. A proposal can be lost, so each of them is returned
     /// again after `retry`.
     pub(super) fn take_expired(&mut self, now: Instant, retry: Duration) -> Vec<(SessionId, Attachment)> {
-        let (mut expired, mut longest) = (Vec::new(), Duration::ZERO);
-        for (id, session) in &self.sessions {
-            longest = longest.max(session.timeout);
-            if self.deadline(session) <= now && session.proposed_at.is_none_or(|at| at + retry <= now) {
-                expired.push((*id, session.attachment));
-            }
-        }
+        let is_due = |it: &SessionClock| self.has_expired(it, now) && it.retry_at <= Some(now);
+        let due = self.sessions.iter().filter(|(_, session)| is_due(session));
+        let mut expired: Vec<_> = due.map(|(id, session)| (*id, session.attachment)).collect();
         for (id, _) in &expired {
-            self.sessions.entry(*id).and_modify(|session| session.proposed_at = Some(now));
+            self.sessions.entry(*id).and_modify(|session| session.retry_at = Some(now + retry));
         }
         // No silence outlasts two timeouts of service, so older facts decide nothing any more.
+        let longest = self.sessions.values().map(|session| session.timeout).max().unwrap_or_default();
         let gaps = &mut self.service.gaps;
         let is_recent = |at| expires_at(at, 2 * longest + retry, gaps) > now;
         self.absences.last_seen.retain(|_, seen| is_recent(seen.at));
@@ -164,25 +167,42 @@ impl SessionClocks {
         expired
     }
 
-    fn deadline(&self, session: &SessionClock) -> Instant {
-        let assumed = session.awaited.map(|process| self.absences.heard_until(process));
+    fn has_expired(&self, session: &SessionClock, now: Instant) -> bool {
+        let heard_at = self.heard_at(session);
+        if self.end(session, heard_at) > now {
+            return false;
+        }
+        // A process that has stopped reporting may have heard its client until then.
+        let seen_at = self.absences.seen_at(session.process);
+        session.is_disconnected == Some(true)
+            || seen_at >= heard_at + session.timeout
+            || self.end(session, seen_at) <= now
+    }
+
+    fn heard_at(&self, session: &SessionClock) -> Instant {
+        let elected_at = self.absences.elected_at;
+        let seen_at = || self.absences.seen_at(session.process).min(elected_at);
+        let assumed = session.is_disconnected.is_none().then(seen_at);
         #[cfg(any(test, feature = "simulation"))]
-        let assumed =
-            assumed.max(is_injected(Bug::ElectionRenewsSessions).then_some(self.absences.elected_at));
-        let heard_at = session.heard_at.max(assumed).unwrap_or(self.absences.elected_at);
+        let assumed = assumed.max(is_injected(Bug::ElectionRenewsSessions).then_some(elected_at));
+        session.heard_at.max(assumed).unwrap_or(elected_at)
+    }
+
+    fn end(&self, session: &SessionClock, heard_at: Instant) -> Instant {
         expires_at(heard_at + self.report_delay, session.timeout, &self.service.gaps)
     }
 
     fn insert(&mut self, session: &Session, heard_at: Option<Instant>) {
         let process = (session.connection.member.get(), session.connection.boot);
         let newest = self.absences.last_seen.get(&process).map_or(0, |seen| seen.connection);
-        let (at, connection) =
-            (heard_at.unwrap_or(self.absences.elected_at), session.connection.number.max(newest));
-        self.absences.last_seen.insert(process, Seen { at, connection });
+        let at = heard_at.unwrap_or(self.absences.elected_at);
+        self.absences
+            .last_seen
+            .insert(process, Seen { at, connection: newest.max(session.connection.number) });
         let (attachment, timeout) = (session.attachment, millis(session.timeout_ms));
-        let awaited = heard_at.is_none().then_some(process);
-        self.sessions
-            .insert(session.id, SessionClock { attachment, timeout, heard_at, awaited, proposed_at: None });
+        let (is_disconnected, retry_at) = (heard_at.map(|_| false), None);
+        let clock = SessionClock { attachment, timeout, heard_at, process, is_disconnected, retry_at };
+        self.sessions.insert(session.id, clock);
     }
 }
 

@@ -28,11 +28,6 @@ pub enum Serving {
     ReadWrite,
 }
 
-/// Returns whether a member with this status serves reads and writes.
-fn serves(status: &Status) -> bool {
-    status.obstacle().is_none()
-}
-
 /// Returns whether a member with this status may enter read-only mode if the status lasts. With a
 /// new disk or another history it may not: its tree is no old state of the ensemble.
 fn may_serve_reads(status: &Status) -> bool {
@@ -70,7 +65,8 @@ impl ServingMonitor {
         while self.wait_until_serving(&mut status).await.is_ok() {
             self.serving.send_replace(Serving::ReadWrite);
             tracing::info!(after_ms = since.elapsed().as_millis() as u64, "serving clients");
-            let Ok(ended) = status.wait_for(|status| !serves(status)).await.map(|it| it.clone()) else {
+            let Ok(ended) = status.wait_for(|status| status.obstacle().is_some()).await.map(|it| it.clone())
+            else {
                 break;
             };
             self.serving.send_replace(Serving::No);
@@ -96,7 +92,7 @@ impl ServingMonitor {
                 is_read_only = false;
                 self.leave_read_only_mode(&current);
             }
-            if serves(&current) {
+            if current.obstacle().is_none() {
                 return Ok(());
             }
             // The ensemble has removed this member, or goes on without it, so waiting is useless. A
@@ -114,7 +110,7 @@ impl ServingMonitor {
             tokio::select! {
                 biased;
                 changed = status.changed() => changed?,
-                () = sleep_until_some(read_only_at), if read_only_at.is_some() => {
+                () = sleep_until(read_only_at.unwrap_or_else(Instant::now)), if read_only_at.is_some() => {
                     is_read_only = true;
                     self.enter_read_only_mode();
                 }
@@ -135,7 +131,8 @@ impl ServingMonitor {
     }
 
     fn leave_read_only_mode(&self, status: &Status) {
-        self.serving.send_replace(if serves(status) { Serving::ReadWrite } else { Serving::No });
+        let serves = status.obstacle().is_none();
+        self.serving.send_replace(if serves { Serving::ReadWrite } else { Serving::No });
         self.registry.leave_read_only_mode(if status.stopped {
             CloseReason::NoLeader
         } else {
@@ -163,13 +160,6 @@ async fn age_status(
             changed = status.changed() => if changed.is_err() { return },
             () = sleep(time_left.max(STALL_TIMEOUT / 20)) => {}
         }
-    }
-}
-
-/// Waits until `deadline`. Returns at once if there is none.
-async fn sleep_until_some(deadline: Option<Instant>) {
-    if let Some(deadline) = deadline {
-        sleep_until(deadline).await;
     }
 }
 
@@ -236,6 +226,7 @@ mod tests {
 
     #[test]
     fn a_member_serves_when_it_has_recovered_and_knows_a_leader() {
+        let serves = |status: &Status| status.obstacle().is_none();
         assert!(serves(&status(true)));
         assert!(!serves(&status(false)));
         assert!(!serves(&Status { recovered: false, ..status(true) }));

@@ -92,9 +92,14 @@ impl Members {
 
     /// Opens a stream to a member, if it is running.
     pub(crate) fn dial(&self, member: u64) -> Option<DuplexStream> {
+        self.dial_with_buffer(member, STREAM_BYTES)
+    }
+
+    /// Does the same with a buffer of this size in each direction.
+    pub(crate) fn dial_with_buffer(&self, member: u64, bytes: usize) -> Option<DuplexStream> {
         let members = self.members.lock().unwrap();
         let Some(Member::Open(handle, server, connections)) = members.get(&member) else { return None };
-        let (client_end, server_end) = tokio::io::duplex(STREAM_BYTES);
+        let (client_end, server_end) = tokio::io::duplex(bytes);
         let (server, connection) = (server.clone(), connections.clone());
         drop(handle.spawn(async move {
             let reason = server.serve(server_end).await;

@@ -156,6 +156,8 @@ async fn restart_new_ensemble(members_with_entry: usize) {
     }
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
+    let has_caught_up = |member| cluster.running(member).unwrap().consensus.status().borrow().vote_recovered;
+    wait_for(&cluster, "all have caught up", || (1..=3).all(has_caught_up).then_some(())).await;
     // The next writes make durable that the members have caught up.
     for member in 1..=3 {
         write(&cluster, member).await;

@@ -73,10 +73,10 @@ pub(super) async fn open_or_attach(
         };
     }
     // The attach may wait long for the log, or be lost with its leader. Its client is alive anyway.
-    let owns_session = |machine: &Machine| {
-        machine.session(request.session).is_some_and(|it| it.password[..].ct_eq(&request.password).into())
-    };
-    if context.consensus.read(owns_session) || stored_password(context, request).is_some() {
+    let password = context.consensus.read(|machine| Some(machine.session(request.session)?.password));
+    if password
+        .is_some_and(|it| it.ct_eq(&request.password).into() || has_zookeeper_password(context, request))
+    {
         context.consensus.touch(request.session);
     }
     if is_ahead() {
@@ -133,16 +133,13 @@ pub(super) async fn open_or_attach(
 /// Returns when this member has not served for a third of the requested timeout. The client has no
 /// lease yet, and needs the rest of its time for another member.
 pub(super) async fn service_lost(context: &ServerContext, request: &ConnectRequest) {
-    let timeout =
-        Duration::from_millis(negotiate_timeout(request.timeout_ms, &context.config.session).into());
-    let mut serving = context.serving.clone();
-    while serving.wait_for(|now| *now == Serving::No).await.is_ok() {
-        if !context.serves_within(timeout / 3).await {
-            return;
+    let timeout_ms = negotiate_timeout(request.timeout_ms, &context.config.session);
+    while context.serves_within(Duration::from_millis(timeout_ms.into()) / 3).await {
+        if context.serving.clone().wait_for(|now| *now == Serving::No).await.is_err() {
+            // A member that shuts down waits for the outcome.
+            return std::future::pending().await;
         }
     }
-    // A member that shuts down waits for the outcome.
-    std::future::pending::<()>().await;
 }
 
 /// Proposes an open or attach, and waits until it is applied here. Returns `None` if it is

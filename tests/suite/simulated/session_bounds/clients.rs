@@ -88,7 +88,8 @@ impl Clients {
         request: &ConnectRequest,
         patience: Duration,
     ) -> Result<(ClientConnection, ConnectResponse), ConnectionLost> {
-        let stream = self.workload.members.dial(member).ok_or(ConnectionLost)?;
+        // The buffer holds a whole backlog.
+        let stream = self.workload.members.dial_with_buffer(member, 1 << 20).ok_or(ConnectionLost)?;
         ClientConnection::connect(stream, request, patience).await
     }
 

@@ -48,8 +48,7 @@ fn injected_bug_of_each_bound_is_found() {
 }
 
 fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
-    // These clients send a whole backlog before they read, so they need the usual buffers.
-    let workload = Arc::new(SessionWorkload::new(1, false, false));
+    let workload = Arc::new(SessionWorkload::new(seed, false, false));
     run_directed(seed, bug, verbose, workload.clone(), &|sim, controls| {
         Box::pin(simulate(sim, controls, workload.clone()))
     })

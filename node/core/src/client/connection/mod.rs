@@ -29,6 +29,7 @@ use proto::request::Dialect;
 use proto::{Attachment, Zxid};
 use requests::Intake;
 use session_end::EndTurn;
+use socket::TOUCHES_PER_TIMEOUT;
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -186,6 +187,7 @@ impl<'a> Connection<'a> {
                 Err(end) => break end,
             }
         };
+        self.context.consensus.disconnected(self.client.session, self.attachment);
         self.outbox.clear();
         self.traffic.set_end(end.cause(), end.to_string());
         if matches!(end, ConnectionEnd::Socket(_) | ConnectionEnd::ClientDisconnected) {
@@ -281,8 +283,9 @@ impl<'a> Connection<'a> {
         // 1. Decode the received frames into the pipeline.
         let unanswered = self.pipeline.len();
         let intake = if accepts_requests { self.queue_requests(inbox)? } else { Intake::Paused };
-        if self.pipeline.len() > unanswered {
-            self.on_request_taken_up(now);
+        // A request is a sign of life, however long it has waited in the inbox.
+        if self.pipeline.len() > unanswered && now - self.touched_at >= self.timeout / TOUCHES_PER_TIMEOUT {
+            self.touch();
         }
 
         // 2. Propose writes and answer reads, but only while the session is known to live.

@@ -12,7 +12,7 @@ use crate::client::stream::ClientStream;
 use crate::session::mailbox::CloseReason;
 
 /// How often the session of a client that is held back is touched, in each timeout.
-const TOUCHES_PER_TIMEOUT: u32 = 8;
+pub(super) const TOUCHES_PER_TIMEOUT: u32 = 8;
 
 impl Connection<'_> {
     /// The socket has added `bytes` to `inbox`.
@@ -28,13 +28,6 @@ impl Connection<'_> {
             self.client.watch_replicator.events_received(zxid);
         }
         Ok(())
-    }
-
-    /// A request has entered the pipeline. It may have waited in the inbox for any time.
-    pub(super) fn on_request_taken_up(&mut self, now: Instant) {
-        if now - self.touched_at >= self.timeout / TOUCHES_PER_TIMEOUT {
-            self.touch();
-        }
     }
 
     /// The stream has taken from an outbox of `unsent_bytes`, or was flushed if that was empty.
