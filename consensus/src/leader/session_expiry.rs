@@ -52,24 +52,23 @@ impl SessionExpiry {
 
     async fn expire_sessions(&self, term: u64) {
         let tracker = &*self.tracker;
-        let (mut backlog, mut last_check) = (Backlog::default(), None::<Instant>);
+        let (mut backlog, mut last_served) = (Backlog::default(), None::<Instant>);
         loop {
             sleep(tracker.touch_interval()).await;
             // Members answer no pings during a long apply, so it must delay this check too.
             self.replica.read(|_| ());
             let expired = tracker.clocks.lock().as_mut().and_then(|clocks| {
-                let now = Instant::now();
-                // A late check shows that this member was paused, and has read no reports.
-                let has_gap =
-                    last_check.take().is_none_or(|at| now - at > tracker.tick / 2 + tracker.touch_interval());
+                let previous = last_served.take();
+                let (served_at, committed_at) = self.service(term, clocks, &mut backlog)?;
+                // This also finds a pause of this member, in which it has read no reports.
+                let has_gap = previous.is_none_or(|previous| served_at - previous > tracker.delay_max());
                 #[cfg(any(test, feature = "simulation"))]
                 let has_gap = has_gap && !is_injected(Bug::SessionsAgeInOutage);
-                let served_until = self.served_until(term, clocks, &mut backlog)?;
-                let service = &mut clocks.service;
-                service.gaps.extend(has_gap.then_some(service.served_until..now));
-                service.served_until = service.served_until.max(if has_gap { now } else { served_until });
-                last_check = Some(now);
-                Some(clocks.take_expired(now, tracker.tick)).filter(|expired| !expired.is_empty())
+                let start = clocks.service.served_until;
+                clocks.service.served_until = start.max(if has_gap { served_at } else { committed_at });
+                clocks.service.gaps.extend((has_gap && start < served_at).then_some(start..served_at));
+                last_served = Some(served_at);
+                Some(clocks.take_expired(served_at, tracker.tick)).filter(|expired| !expired.is_empty())
             });
             if let Some((expired, sender)) = expired.zip(self.sequencer.try_sender()) {
                 select(pin!(sender.ended()), pin!(self.propose_expiries(&sender, expired))).await;
@@ -77,20 +76,27 @@ impl SessionExpiry {
         }
     }
 
-    /// Returns `None` if clients cannot be served: no quorum answers, reports or commits.
+    /// Returns until when a quorum has answered and reported, and until when it has also committed.
+    /// `None` if no member serves under this leader.
     ///
     /// A slow commit is no gap, because a reconnect precedes the expiry in the log. But that entry
-    /// may still be lost, so the service is certain only until the wait began.
-    fn served_until(&self, term: u64, clocks: &SessionClocks, backlog: &mut Backlog) -> Option<Instant> {
+    /// may still be lost, so a gap that follows starts where the wait began.
+    fn service(
+        &self,
+        term: u64,
+        clocks: &SessionClocks,
+        backlog: &mut Backlog,
+    ) -> Option<(Instant, Instant)> {
         let (election, now) = (&self.tracker.election, Instant::now());
         let metrics = self.raft.metrics().borrow_watched().clone();
         let committed_at = backlog.stuck_since(&metrics).unwrap_or(now);
-        let serves = election.quorum(term).has_quorum()
-            && election.voters().is_quorum(|voter| clocks.reports_due.get(&voter) >= Some(&now))
-            && !election.leader_contact.is_transferred(term)
+        let reported_at = election.voters().reached_by_quorum(|voter| clocks.reports_due.get(&voter))?;
+        let answered_at = election.quorum(term).heard_at()? + election.timeouts.near().heartbeat;
+        let served_at = now.min(*reported_at).min(answered_at);
+        let serves = !election.leader_contact.is_transferred(term)
             && term_of(metrics.cluster_committed) == term
             && now - committed_at <= election.timeouts.patience();
-        serves.then_some(committed_at)
+        serves.then_some((served_at, committed_at.min(served_at)))
     }
 
     /// Proposes the end of these sessions in portions, so that writes enter the log in between.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use machine::{Applied, Command, Machine, Outcome, Session};
 use parking_lot::Mutex;
 use proto::peer::{Absence, Touches, TouchesNoted};
-use proto::{Attachment, MemberId, SessionId};
+use proto::{Attachment, SessionId};
 use tokio::time::Instant;
 
 use super::absences::{Absences, Process, Seen};
@@ -42,7 +42,7 @@ pub(super) struct SessionClocks {
     sessions: HashMap<SessionId, SessionClock>,
     pub(super) service: ServiceRecord,
     absences: Absences,
-    /// By when the next report of each member must arrive.
+    /// When the next report of each member is due.
     pub(super) reports_due: BTreeMap<u64, Instant>,
     /// The greatest age of a request that a member has not reported when it crashes.
     report_delay: Duration,
@@ -72,7 +72,7 @@ impl SessionTracker {
     pub(crate) fn report(&self, member: u64, report: &Touches) -> Option<TouchesNoted> {
         let mut clocks = self.clocks.lock();
         let clocks = clocks.as_mut().filter(|it| report.term.is_none_or(|term| term == it.term))?;
-        let (now, voters) = (Instant::now(), self.election.voters());
+        let now = Instant::now();
         for (index, id) in report.sessions.iter().enumerate() {
             let Some(session) = clocks.sessions.get_mut(&SessionId::from_wire(*id)) else { continue };
             let heard_at = decode_age(now, report.ago_ms.get(index).copied().unwrap_or(0));
@@ -83,18 +83,18 @@ impl SessionTracker {
             }
         }
         let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
-        let silence_max = 2 * interval + self.election.timeouts.silence_max(MemberId::new(member));
-        clocks.reports_due.insert(member, now + silence_max);
+        clocks.reports_due.insert(member, now + interval);
 
         let absences = &mut clocks.absences;
-        absences.record_claims(member, &report.absences, &voters, now);
-        let is_confirmed = absences.record_report(member, report.boot, &voters, now);
+        absences.voters = self.election.voters();
+        absences.record_claims(member, &report.absences, now);
+        let is_confirmed = absences.record_report(member, report.boot, now);
         // The answer replaces what the member knows, so this leader must have heard a quorum first.
-        let is_informed = voters.is_quorum(|voter| absences.claims.contains_key(&voter));
+        let is_informed = absences.voters.is_quorum(|voter| absences.claims.contains_key(&voter));
         let led_at = self.election.quorum(clocks.term).confirmed_at().filter(|_| is_informed)?;
         let answer = TouchesNoted {
             quorum_age_ms: if is_confirmed { encode_millis(now - led_at) } else { u32::MAX },
-            absences: absences.announce(member, now - silence_max, now),
+            absences: absences.announce(member, now - interval - self.delay_max(), now),
             gaps_ago_ms: clocks.service.encode(now),
         };
         *self.last_answer.lock() = (now, answer.clone());
@@ -126,6 +126,11 @@ impl SessionTracker {
         (self.tick.min(self.timeout_min) / 8).clamp(Duration::from_millis(1), TOUCH_INTERVAL_MAX)
     }
 
+    /// How late a report may be. Unlike the election timeouts, it must not grow when gaps recur.
+    pub(super) fn delay_max(&self) -> Duration {
+        self.tick / 2 + self.touch_interval() + self.election.timeouts.round_trips().to_farthest_voter()
+    }
+
     /// Begins a term. The caller holds the replica's lock, so no session opens or ends meanwhile.
     pub(super) fn start_term(&self, term: u64, machine: &Machine) {
         let (claims, (received_at, answer)) = (self.known_absences(), self.last_answer.lock().clone());
@@ -134,13 +139,13 @@ impl SessionTracker {
             term,
             sessions: HashMap::new(),
             service: ServiceRecord::decode(received_at, &answer.gaps_ago_ms),
-            absences: Absences { own: self.own, elected_at: now, last_seen: [].into(), claims: [].into() },
+            absences: Absences::new(self.own, self.election.voters(), now),
             reports_due: BTreeMap::new(),
             // A member with longer session timeouts than this one may report less often.
             report_delay: 2 * (self.tick / 8).min(TOUCH_INTERVAL_MAX),
         };
         machine.sessions().for_each(|session| clocks.insert(session, None));
-        clocks.absences.record_claims(self.own, &claims, &self.election.voters(), now);
+        clocks.absences.record_claims(self.own, &claims, now);
         *self.clocks.lock() = Some(clocks);
     }
 }

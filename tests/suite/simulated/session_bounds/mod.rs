@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::workload::SessionWorkload;
 
 /// Number of seeds in each test run.
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 100;
 
 const TIMEOUTS: [Duration; 3] = [Duration::from_secs(3), Duration::from_secs(6), Duration::from_secs(10)];
 
@@ -37,6 +37,17 @@ fn sessions_end_neither_early_nor_late_under_recurring_faults() {
     let bug = selected_bug(&SESSION_CLOCK_BUGS);
     let target = "simulate-sessions SIMULATION=recurring";
     run_seeds(SEEDS, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
+}
+
+#[test]
+fn rare_sequences_keep_both_bounds() {
+    for (seed, story) in [
+        (170, "the leader has learnt to outlast the gaps"),
+        (1_172, "a restarted member is the first to report"),
+        (1_178, "followers keep the long lease of a deposed leader"),
+    ] {
+        assert_eq!(run(seed, None, false).violation, None, "{story}");
+    }
 }
 
 #[test]
@@ -102,6 +113,12 @@ async fn check_ends(
                 if end < heard_at + timeout {
                     sim.report_violation(&format!("too early: a session of {timeout:?} ended after {:?}", end - heard_at));
                 }
+                // The client might have tried to return during a gap.
+                let is_total = matches!(fault.kind, Kind::Gap | Kind::CommonPause);
+                if is_total && client.served + (fault.count() + 1) * TICK * 3 / 4 < timeout {
+                    let served = client.served;
+                    sim.report_violation(&format!("too early: {served:?} of {timeout:?} served, with {fault}"));
+                }
                 sim.record("dead sessions ended", &[client.member]);
                 return false;
             }
@@ -111,8 +128,9 @@ async fn check_ends(
             }
             client.served += if is_served { STEP } else { Duration::ZERO };
             let timeouts = if fault.is_short_for(timeout) { 1 } else { 2 };
-            let commit = 2 * Duration::from_millis(fault.fsync_millis);
-            if client.served > timeouts * timeout + TICK + fault.count() * TICK / 2 + commit {
+            // A fault can delay the last report of the session, and the end needs a commit.
+            let delays = fault.count().min(1) * fault.length + 2 * Duration::from_millis(fault.fsync_millis);
+            if client.served > timeouts * timeout + TICK + fault.count() * TICK / 2 + delays {
                 let served = client.served;
                 sim.report_violation(&format!("too late: a silent session of {timeout:?} lives after {served:?} of service, with {fault}"));
             }
