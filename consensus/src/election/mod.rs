@@ -283,7 +283,10 @@ impl Election {
             Some(term) => {
                 !self.leader_contact.is_transferred(term) && self.leader_lease.is_valid(&self.quorum(term))
             }
-            None => self.active_leader().is_some(),
+            // A leader that stands for a later term has ended its lease itself.
+            None => self
+                .active_leader()
+                .is_some_and(|it| it.leader != candidate || it.term >= request.vote.leader_id.term),
         };
         Voter {
             may_vote: self.voter_recovery.may_vote_for(request.last_log_id),
