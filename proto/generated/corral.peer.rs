@@ -278,6 +278,9 @@ pub struct TouchesNoted {
     /// is that of the last known service. Older builds report none.
     #[prost(uint32, repeated, tag = "3")]
     pub gaps_ago_ms: ::prost::alloc::vec::Vec<u32>,
+    /// The leader's commit index. Older builds do not report it.
+    #[prost(uint64, tag = "4")]
+    pub committed: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRequest {}

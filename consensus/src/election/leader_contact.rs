@@ -39,6 +39,8 @@ struct ContactState {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Unanswered {
     term: u64,
+    /// The commit index in its last answer.
+    committed: u64,
     pub(super) total: Duration,
     /// The part since its heartbeats have last begun to arrive, which shows a one-way link.
     pub(super) while_heard: Duration,
@@ -112,9 +114,14 @@ impl LeaderContact {
         self.0.transferred_term.load(Ordering::Relaxed) == term
     }
 
-    /// Records that the leader of this term has answered a call.
-    pub(crate) fn record_answer(&self, term: u64) {
-        *self.0.unanswered.lock() = Unanswered { term, ..Unanswered::default() };
+    /// Records that the leader of this term has answered a call, with this commit index.
+    pub(crate) fn record_answer(&self, term: u64, committed: u64) {
+        *self.0.unanswered.lock() = Unanswered { term, committed, ..Unanswered::default() };
+    }
+
+    /// The commit index in the last answer of this term's leader, or 0.
+    pub(crate) fn answered_commit_index(&self, term: u64) -> u64 {
+        self.unanswered_for(term).committed
     }
 
     /// Records that this member has waited some more `time` for an answer of that leader. The
@@ -122,7 +129,8 @@ impl LeaderContact {
     pub(crate) fn record_wait(&self, term: u64, time: Duration) {
         let mut unanswered = self.0.unanswered.lock();
         let before = if unanswered.term == term { *unanswered } else { Unanswered::default() };
-        *unanswered = Unanswered { term, total: before.total + time, while_heard: before.while_heard + time };
+        *unanswered =
+            Unanswered { term, total: before.total + time, while_heard: before.while_heard + time, ..before };
     }
 
     /// For how long the leader of this term has not answered this member's calls.
@@ -180,7 +188,7 @@ mod tests {
         assert_eq!([3, 4].map(|term| contact.unanswered_for(term).total), [2 * step, Duration::ZERO]);
         contact.record_wait(4, step);
         assert_eq!(contact.unanswered_for(4).total, step);
-        contact.record_answer(4);
+        contact.record_answer(4, 0);
         assert_eq!(contact.unanswered_for(4).total, Duration::ZERO);
     }
 }

@@ -227,7 +227,9 @@ impl TouchSender {
             Err(status) if status.code() != Code::FailedPrecondition => {
                 contact.record_wait(leadership.term, period);
             }
-            _ => contact.record_answer(leadership.term),
+            _ => {
+                contact.record_answer(leadership.term, answer.as_ref().map_or(0, |it| it.get_ref().committed));
+            }
         }
         let answer = answer.inspect_err(|status| debug!(%status, "sessions not reported; trying again"));
         let (mut answer, delay) = (answer.ok()?.into_inner(), encode_millis(sent_at.elapsed()));

@@ -96,6 +96,7 @@ impl SessionTracker {
             quorum_age_ms: if is_confirmed { encode_millis(now - led_at) } else { u32::MAX },
             absences: absences.announce(member, now - interval - self.delay_max(), now),
             gaps_ago_ms: clocks.service.encode(now),
+            committed: 0,
         };
         *self.last_answer.lock() = (now, answer.clone());
         Some(answer)

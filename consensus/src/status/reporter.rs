@@ -232,6 +232,9 @@ impl StatusReporter {
         let Some(committed) = metrics.cluster_committed.filter(is_current).map(|last| last.index()) else {
             return observations.own_lag.update_without_commit_index(self.sync_limit);
         };
+        // After a partition, Raft still has the old index until a heartbeat brings a new one.
+        let committed =
+            committed.max(self.election.leader_contact.answered_commit_index(metrics.current_term));
         // Everything that this member has acknowledged may be committed.
         let due = committed.max(observations.last_index_at_open.unwrap_or(0));
         observations.own_lag.update(metrics.last_applied.as_ref().map(LogId::index), due, self.sync_limit);

@@ -52,7 +52,10 @@ impl Ensemble for PeerService {
         debug!(sessions = report.sessions.len(), "session heartbeats received from a peer");
         self.parts.disk_limit.record(from, report.low_disk);
         let answer = self.parts.expiry.report(from, &report);
-        answer.map(Response::new).ok_or_else(|| Status::failed_precondition("not the leader"))
+        let answer = answer.ok_or_else(|| Status::failed_precondition("not the leader"))?;
+        let committed =
+            self.parts.raft.metrics().borrow_watched().cluster_committed.map_or(0, |it| it.index());
+        Ok(Response::new(peer::TouchesNoted { committed, ..answer }))
     }
 
     async fn read_index(
