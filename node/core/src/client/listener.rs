@@ -28,6 +28,7 @@ use super::stream::{ClientStream, WordStream};
 use super::{accept, tls_handshake};
 use crate::auth;
 use crate::context::ServerContext;
+use crate::recorder::connections::RefusedConnection;
 use crate::session::mailbox::CloseReason;
 use crate::tls::{ClientTls, starts_with_tls, subject};
 
@@ -268,7 +269,7 @@ async fn dispatch(
         () = context.shutdown.cancelled() => false,
     };
     if !serves {
-        context.recorder.refused(incoming.peer.ip(), "the member does not serve clients".to_owned());
+        context.recorder.refused(incoming.peer.ip(), RefusedConnection::NO_SERVICE.to_owned());
         return Ok(());
     }
     let inbox = Inbox::new(&context.budget.requests, &first);

@@ -129,6 +129,11 @@ pub struct RefusedConnection {
     pub reason: String,
 }
 
+impl RefusedConnection {
+    /// The reason for which a member without a leader refuses all clients.
+    pub const NO_SERVICE: &str = "the member does not serve clients";
+}
+
 /// Counts of requests other than pings, and of what they caused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {

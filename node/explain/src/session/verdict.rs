@@ -130,10 +130,11 @@ fn find_cause<'a>(story: &'a Story, at: Moment, end: &'a SessionEnd) -> Result<C
     }
     // The end of the session may be the first thing that a paused client meets.
     let silence = ended_at - last.last_packet;
-    let was_open = silence >= timeout * 9 / 10
+    // If the session outlived its connection by far, that silence fell into a gap of the service.
+    let was_open = (silence >= timeout * 9 / 10 && at.time - ended_at < timeout / 2)
         || matches!(ended_by, DisconnectCause::Silence | DisconnectCause::Session);
     match last.end.as_ref().filter(|_| !was_open) {
-        Some(disconnect) => after_disconnect(story, at, disconnect),
+        Some(disconnect) => after_disconnect(story, at, timeout, disconnect),
         None if silence >= timeout / 2 => Ok(Cause::Silent(silence)),
         None => Ok(Cause::MemberFailed(Outage::Unreported)),
     }
@@ -173,11 +174,17 @@ fn find_outage(story: &Story, at: Moment, end: &SessionEnd) -> Option<Outage> {
 fn after_disconnect<'a>(
     story: &'a Story,
     at: Moment,
+    timeout: Millis,
     disconnect: &'a Disconnect,
 ) -> Result<Cause<'a>, Doubt> {
     let mut refusals =
         story.witnesses.iter().flat_map(|(id, it)| it.refused.iter().map(move |refused| (*id, refused)));
-    if let Some((member, refused)) = refusals.find(|(_, it)| (disconnect.time..=at.time).contains(&it.time)) {
+    // A gap in the service ends no session, because the client has its timeout afterwards.
+    let is_cause = |it: &RefusedConnection| {
+        (disconnect.time..=at.time).contains(&it.time)
+            && (it.reason != RefusedConnection::NO_SERVICE || at.time - it.time < timeout)
+    };
+    if let Some((member, refused)) = refusals.find(|(_, it)| is_cause(it)) {
         return Ok(Cause::Refused(member, refused));
     }
     let knows_refusals = |member: &MemberId| {

@@ -70,6 +70,21 @@ fn failure_of_a_member_after_an_expiry_is_not_its_cause() {
 }
 
 #[test]
+fn gap_in_the_service_is_not_the_cause_of_a_dead_clients_expiry() {
+    let mut ensemble = start(3, &[]);
+    let leader = ensemble.wait_for_leader();
+    let followers = ensemble.others(leader);
+    let (client, id, response) = open(&ensemble, followers[0], SHORT_MS);
+    followers.iter().for_each(|member| ensemble.pause(*member));
+    drop(client);
+    std::thread::sleep(std::time::Duration::from_millis(response.timeout_ms.unsigned_abs().into()));
+    // The leader refuses another client with the same address.
+    assert!(!harness::accepts_sessions(ensemble.address(leader)));
+    followers.iter().for_each(|member| ensemble.resume(*member));
+    ensemble.wait_for_verdict(leader, &["explain", "session", &id], "never_returned");
+}
+
+#[test]
 fn expiry_names_the_limit_that_refused_the_client() {
     let ensemble = start(1, &["maxClientCnxns=2"]);
     let connect = || {
