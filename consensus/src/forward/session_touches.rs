@@ -228,7 +228,8 @@ impl TouchSender {
                 contact.record_wait(leadership.term, period);
             }
             _ => {
-                contact.record_answer(leadership.term, answer.as_ref().map_or(0, |it| it.get_ref().committed));
+                contact
+                    .record_answer(leadership.term, answer.as_ref().map_or(0, |it| it.get_ref().committed));
             }
         }
         let answer = answer.inspect_err(|status| debug!(%status, "sessions not reported; trying again"));

@@ -421,3 +421,9 @@ impl SimCluster {
         self.network.partition(self.links().filter(|(from, to)| some.contains(from) != some.contains(to)));
     }
 }
+
+impl Drop for SimCluster {
+    fn drop(&mut self) {
+        self.network.clear();
+    }
+}

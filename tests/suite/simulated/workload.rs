@@ -110,7 +110,7 @@ impl Workload for SessionWorkload {
     fn finish(&self) -> BoxFuture<'static, ()> {
         let (sim, clients, crashes) = {
             let mut state = self.state.lock().unwrap();
-            let sim = state.sim.clone().expect("the clients were started");
+            let sim = state.sim.take().expect("the clients were started");
             (sim, std::mem::take(&mut state.clients), std::mem::take(&mut state.crashes))
         };
         let last = self.applied.changes().last().map_or(1, |last| last.zxid);

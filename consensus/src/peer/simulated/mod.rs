@@ -172,6 +172,11 @@ impl SimNetwork {
         });
     }
 
+    /// Forgets the services of all members. They refer to this network, so neither would be freed.
+    pub(crate) fn clear(&self) {
+        let _dropped_without_the_lock = std::mem::take(&mut self.0.state.lock().listening);
+    }
+
     /// A member has crashed: its operating system closes its connections.
     pub(crate) fn crash(&self, member: u64) {
         let others: Vec<u64> = {
