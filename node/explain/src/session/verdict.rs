@@ -135,6 +135,8 @@ fn find_cause<'a>(story: &'a Story, at: Moment, end: &'a SessionEnd) -> Result<C
         || matches!(ended_by, DisconnectCause::Silence | DisconnectCause::Session);
     match last.end.as_ref().filter(|_| !was_open) {
         Some(disconnect) => after_disconnect(story, at, timeout, disconnect),
+        // The member itself may have stood still, and have taken that for silence.
+        None if at.time - ended_at >= timeout / 2 => Err(Doubt::Connection),
         None if silence >= timeout / 2 => Ok(Cause::Silent(silence)),
         None => Ok(Cause::MemberFailed(Outage::Unreported)),
     }

@@ -74,7 +74,7 @@ fn gap_in_the_service_is_not_the_cause_of_a_dead_clients_expiry() {
     let mut ensemble = start(3, &[]);
     let leader = ensemble.wait_for_leader();
     let followers = ensemble.others(leader);
-    let (client, id, response) = open(&ensemble, followers[0], SHORT_MS);
+    let (client, id, response) = open(&ensemble, leader, SHORT_MS);
     followers.iter().for_each(|member| ensemble.pause(*member));
     drop(client);
     std::thread::sleep(std::time::Duration::from_millis(response.timeout_ms.unsigned_abs().into()));
