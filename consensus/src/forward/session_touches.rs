@@ -233,10 +233,14 @@ impl TouchSender {
             }
         }
         let answer = answer.inspect_err(|status| debug!(%status, "sessions not reported; trying again"));
-        let (mut answer, delay) = (answer.ok()?.into_inner(), encode_millis(sent_at.elapsed()));
-        // The answer may have waited through a gap, which must not count as service.
-        answer.gaps_ago_ms.iter_mut().for_each(|age| *age = age.saturating_add(delay));
-        *self.tracker.last_answer.lock() = (Instant::now(), answer.clone());
+        let (mut answer, mut delay) = (answer.ok()?.into_inner(), sent_at.elapsed());
+        let mut last = self.tracker.last_answer.lock();
+        // A late answer can be of any moment of the call, so the last one dates the gaps better.
+        if delay > self.tracker.delay_max() {
+            (answer.gaps_ago_ms, delay) = (std::mem::take(&mut last.1.gaps_ago_ms), last.0.elapsed());
+        }
+        answer.gaps_ago_ms.iter_mut().for_each(|age| *age = age.saturating_add(encode_millis(delay)));
+        *last = (Instant::now(), answer.clone());
         Some(answer)
     }
 }

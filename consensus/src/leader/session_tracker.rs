@@ -128,7 +128,7 @@ impl SessionTracker {
     }
 
     /// How late a report may be. Unlike the election timeouts, it must not grow when gaps recur.
-    pub(super) fn delay_max(&self) -> Duration {
+    pub(crate) fn delay_max(&self) -> Duration {
         self.tick / 2 + self.touch_interval() + self.election.timeouts.round_trips().to_farthest_voter()
     }
 
