@@ -27,6 +27,11 @@ static void answer(int result, const char *path, const void *which) {
     count++;
 }
 
+static int any_answered(void *nothing) {
+    (void)nothing;
+    return count > 0;
+}
+
 static int all_answered(void *nothing) {
     (void)nothing;
     return count == CALLS;
@@ -110,7 +115,11 @@ void failover(void) {
 
         memset(answers, 0, sizeof answers);
         count = 0;
-        for (int i = 0; i < CALLS / 2; i++) call(round, i);
+        /* The library fails its whole queue when it notices the crash, and on a busy machine it may
+         * have sent nothing by then. */
+        call(round, 0);
+        until("the first call was answered", any_answered, NULL);
+        for (int i = 1; i < CALLS / 2; i++) call(round, i);
         ask("kill %s, make %s, set /mine", zoo_get_current_server(handle), path);
         for (int i = CALLS / 2; i < CALLS; i++) call(round, i);
         until("all calls were answered", all_answered, NULL);
