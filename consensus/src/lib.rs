@@ -48,7 +48,7 @@ pub use config::{
 pub use disk_space::DiskStatus;
 pub use election::stall::{UnfinishedWork, Work};
 pub use entry::Proposal;
-pub use error::{Fault, LeaderRequestError, Unavailable};
+pub use error::{Fault, LeaderRequestError, Restart, Unavailable};
 pub use leader::TransferRefusal;
 #[doc(hidden)]
 pub use log::BenchLog;
@@ -66,7 +66,7 @@ pub use runtime::watch_channel;
 pub use runtime::work_clock::{RunningWork, WorkClock};
 pub use snapshot::backup::{Backup, BackupError, StaleBackup};
 pub use state::digest::StateDigest;
-pub use status::{Role, Status};
+pub use status::{Hindrance, Role, Status};
 
 /// Counts the transactions in a log entry, and verifies that each can be decoded. For fuzz tests.
 ///

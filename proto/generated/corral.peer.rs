@@ -27,6 +27,9 @@ pub struct AppendRequest {
     pub previous_landmark: ::core::option::Option<Landmark>,
     #[prost(message, optional, tag = "9")]
     pub committed_landmark: ::core::option::Option<Landmark>,
+    /// Whether the leader reads `abstains` in the reply. Older builds do not.
+    #[prost(bool, tag = "10")]
+    pub knows_abstention: bool,
 }
 /// A log entry, with evidence of the history to which it belongs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -83,6 +86,9 @@ pub struct AppendReply {
     /// builds.
     #[prost(message, optional, tag = "6")]
     pub committed: ::core::option::Option<Landmark>,
+    /// Whether the follower has a new log, and must count for no quorum. Set for heartbeats only.
+    #[prost(bool, tag = "7")]
+    pub abstains: bool,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<append_reply::Result>,
 }
@@ -356,6 +362,9 @@ pub struct RecallRequest {
     /// The cluster id of the ensemble in which it claims it.
     #[prost(fixed64, tag = "2")]
     pub cluster: u64,
+    /// Whether the caller has its vote. Older builds call only while they recover it.
+    #[prost(bool, tag = "3")]
+    pub is_intact: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecallReply {
@@ -389,6 +398,12 @@ pub struct RecallReply {
     /// Whether a restore or an import has created its log, and it has seen no leader since.
     #[prost(bool, tag = "10")]
     pub is_origin: bool,
+    /// Its cluster id; 0 if it has none. Older builds report neither this field nor the next.
+    #[prost(fixed64, tag = "11")]
+    pub cluster: u64,
+    /// The voters in its configuration file.
+    #[prost(uint64, repeated, tag = "12")]
+    pub file_voters: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeatureLevelsRequest {

@@ -30,6 +30,15 @@ pub struct StateStats {
 }
 
 impl Machine {
+    /// Whether no client has ever changed a znode. Sessions do not count.
+    pub fn is_unwritten(&self) -> bool {
+        let versions =
+            |machine: &Self, path: &str| machine.stat_at(path).map(|it| (it.mzxid, it.pzxid, it.aversion));
+        let new = Self::new();
+        self.tree.len() == new.tree.len()
+            && new.tree.iter().all(|(path, _)| versions(self, path) == versions(&new, path))
+    }
+
     /// Statistics for operators.
     pub fn stats(&self) -> StateStats {
         let (watches, watched_paths, watchers) = self.watches.counts();

@@ -30,6 +30,12 @@ struct Ack {
     answer: Answer,
 }
 
+impl Ack {
+    fn counts_in(&self, term: u64) -> bool {
+        self.term == term && !self.answer.health.abstains
+    }
+}
+
 /// The heartbeats that this member has sent as a leader, and their answers. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct HeartbeatAcks {
@@ -78,10 +84,18 @@ impl HeartbeatAcks {
         });
     }
 
-    /// The newest answer of each member in `term`.
+    /// Whether a member follows, but counts for no quorum.
+    pub(crate) fn abstains(&self, member: u64) -> bool {
+        self.acks.borrow().get(&member).is_some_and(|ack| ack.answer.health.abstains)
+    }
+
+    /// The newest answer of each member that counts in `term`.
     pub(super) fn answers(&self, term: u64) -> BTreeMap<u64, Answer> {
         let acks = self.acks.borrow();
-        acks.iter().filter(|(_, ack)| ack.term == term).map(|(member, ack)| (*member, ack.answer)).collect()
+        acks.iter()
+            .filter(|(_, ack)| ack.counts_in(term))
+            .map(|(member, ack)| (*member, ack.answer))
+            .collect()
     }
 
     /// Returns when `member` has answered a heartbeat within the last `period`.
@@ -95,7 +109,7 @@ impl HeartbeatAcks {
     /// The leader counts as one of them if it is a voter.
     pub(super) async fn wait_for_quorum(&self, leader: u64, voters: &VoterSets, term: u64, after: u64) {
         let has_quorum = |acks: &BTreeMap<u64, Ack>| {
-            let is_proof = |ack: &Ack| ack.term == term && ack.number > after;
+            let is_proof = |ack: &Ack| ack.counts_in(term) && ack.number > after;
             voters.is_quorum(|voter| voter == leader || acks.get(&voter).is_some_and(is_proof))
         };
         // This cannot fail, because `self` holds the sender.

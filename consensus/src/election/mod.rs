@@ -187,7 +187,8 @@ impl Election {
         if self.log.vote().leader_id.term == term
             && (self.is_only_voter() || !self.stall_detector.log_hangs())
         {
-            let health = MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call: false };
+            let health =
+                MemberHealth { disk_wait: self.stall_detector.disk_wait(), ..MemberHealth::default() };
             answers.insert(self.own, Answer::new(Instant::now(), health));
         }
         QuorumView { leader: self.own, voters, answers, silence_max: self.timeouts.quorum_silence_max() }
@@ -215,7 +216,7 @@ impl Election {
             self.timeouts.record_heartbeat_gap(heartbeat.leader, heartbeat.at - previous.at);
         }
         let cannot_call = self.has_one_way_link(heartbeat.leader, heartbeat.term);
-        MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call }
+        MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call, abstains: false }
     }
 
     /// Whether this member's calls to a leader stay unanswered. A dead leader is noticed earlier,

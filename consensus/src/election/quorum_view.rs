@@ -15,6 +15,8 @@ pub(crate) struct MemberHealth {
     pub(crate) disk_wait: Duration,
     /// Whether its calls to the leader get no answer.
     pub(crate) cannot_call: bool,
+    /// Whether it has a new log, and counts for no quorum yet.
+    pub(crate) abstains: bool,
 }
 
 /// The newest answer of one member.
@@ -103,7 +105,8 @@ mod tests {
     /// The view of member 1. Each answer is (member, disk wait in milliseconds, cannot call).
     fn view(voters: &[u64], answers: &[(u64, u64, bool)]) -> QuorumView {
         let answer = |&(member, millis, cannot_call)| {
-            let health = MemberHealth { disk_wait: Duration::from_millis(millis), cannot_call };
+            let health =
+                MemberHealth { disk_wait: Duration::from_millis(millis), cannot_call, abstains: false };
             (member, Answer::new(Instant::now(), health))
         };
         let answers = answers.iter().map(answer).collect();

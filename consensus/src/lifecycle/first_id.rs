@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use machine::Machine;
+use proto::ClusterId;
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::info;
 
+use super::admission::decision::{Situation, Step, decide};
+use super::admission::report;
 use super::resources::{self, Resources};
+use crate::election::voter_recovery::{Disk, PeerLogState};
 use crate::offline::UnnumberedServer;
 use crate::peer::TcpTransport;
 use crate::runtime::blocking;
@@ -31,38 +35,34 @@ pub(super) async fn open_or_renumber(
         opened => return opened,
     };
     let server = on_disk(config, |config| UnnumberedServer::find(config).ok_or(fault)).await?;
-    wait_for_empty_voters(config, network).await?;
-    let old_dirs = on_disk(config, |config| server.renumber(config)).await?;
+    // An operator may have copied `dataDir` to the new hosts, and each copy would lead alone. A
+    // copy waits here too and does not answer, so this server needs all voters.
+    let mut situation = Situation {
+        id: config.member.get(),
+        file: config.members.keys().map(|id| id.get()).collect(),
+        disk: Disk {
+            // No peer shares this id. One with the real id would be a copy, which leads by itself.
+            cluster: ClusterId::new(u64::MAX),
+            log: PeerLogState { last_log_id: Some(server.last()), ..PeerLogState::default() },
+            voters: vec![[config.member.get()].into()],
+            ..Disk::default()
+        },
+        single_needs: Some(config.members.len()),
+        is_written: server.is_written(),
+        ..Situation::default()
+    };
+    let log_limiter = LogLimiter::default();
+    let old_dirs = loop {
+        situation.answers = peer::ask_as_stranger(config, network).await;
+        match decide(&situation) {
+            (Step::Refuse, Some(hindrance)) => report(&hindrance, &log_limiter),
+            (Step::BeginEmpty, _) => break on_disk(config, |config| server.discard(config)).await?,
+            _ => break on_disk(config, |config| server.renumber(config)).await?,
+        }
+        sleep(PAUSE).await;
+    };
     info!(member = %config.member, ?old_dirs, "the single server has taken its id; the old folders can be deleted");
     open(None).await
-}
-
-/// Waits until all other voters have answered that they have no data.
-///
-/// An operator may have copied `dataDir` to the new hosts, and each copy would lead alone. A copy
-/// waits here too and does not answer, so none of them continues.
-async fn wait_for_empty_voters(config: &Config, network: &TcpTransport) -> Result<(), Fault> {
-    let log_limiter = LogLimiter::default();
-    for (voter, address) in config.members.iter().filter(|(id, _)| **id != config.member) {
-        loop {
-            match peer::has_data(config, network, *voter, address).await {
-                Some(false) => break,
-                Some(true) => {
-                    return Err(Fault::Other(format!(
-                        "this member has the data of a single server, and server.{voter} ({address}) has data \
-                         too: empty `dataDir` and `dataLogDir` on all but one"
-                    )));
-                }
-                None if log_limiter.allows(voter) => warn!(
-                    %voter, address,
-                    "the single server waits for a new voter: start it with an empty `dataDir`, not with a copy"
-                ),
-                None => {}
-            }
-            sleep(PAUSE).await;
-        }
-    }
-    Ok(())
 }
 
 async fn on_disk<T: Send + 'static>(

@@ -91,7 +91,7 @@ impl LeaderDuties {
             raft: raft.clone(),
         };
         tasks.spawn("expire sessions", expire.run(leadership.clone()));
-        let probe = node.membership_probe();
+        let peers = node.peers.clone();
         let feature_level = FeatureLevelRaise {
             own_id: config.member,
             levels: node.peers.feature_levels().clone(),
@@ -110,7 +110,7 @@ impl LeaderDuties {
             leadership: leadership.clone(),
             requested: reconfig_requested,
             addresses: node.addresses.clone(),
-            probe: Box::new(move |member, address| Box::pin(probe.clone().answers_at(member, address))),
+            probe: Box::new(move |member, address| Box::pin(peers.clone().answers_at(member, address))),
             election: node.election.clone(),
             new_cluster_id: ClusterId::new(config.boot),
             feature_level: feature_level.clone(),

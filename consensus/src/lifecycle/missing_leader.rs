@@ -64,16 +64,6 @@ impl MissingLeaderReport {
     }
 
     fn report(&self) {
-        let answers = |member: MemberId| self.peers.timeouts().round_trips().get(member).is_some();
-        if !self.peers.identity().processes.is_reachable()
-            && self.addresses.other_members(self.own).into_iter().any(answers)
-        {
-            warn!(
-                address = self.addresses.address(self.own),
-                "no peer has called this process, so it wins no election. If it runs on a copy of a disk, stop it, \
-                 or give it peers of its own. Otherwise check its address in the files of the peers"
-            );
-        }
         for member in self.addresses.other_members(self.own) {
             let address = self.addresses.address(member).unwrap_or_else(|| "unknown".to_owned());
             let round_trip = self.peers.timeouts().round_trips().get(member);

@@ -10,13 +10,12 @@
 //!    the first call, the member finds the [`edited_addresses`] in its file.
 //! 4. The [`leader_duties`] start and wait for this member to lead. The [`follower_duties`] start
 //!    and wait for any leader.
-//! 5. The status is published. Four tasks follow it: [`membership_probe`], [`announce`],
-//!    [`missing_leader`] and the leader's [`Handover`]. A leader also outvotes [`other_histories`].
+//! 5. The status is published. Three tasks follow it: [`announce`], [`missing_leader`] and the
+//!    leader's [`Handover`]. A leader also outvotes [`other_histories`].
 //! 6. The member listens for its peers ([`peer_port`]). It does so only now, because their calls
 //!    need all of the above.
-//! 7. In the background, a member with a new log founds an ensemble or waits for its leader
-//!    ([`bootstrap`]), and then asks the peers what it may have promised before
-//!    ([`recovery_survey`], [`incarnation_claim`]).
+//! 7. In the background, [`admission`] decides whether the member founds an ensemble, joins one,
+//!    waits or refuses.
 //!
 //! The start returns without waiting for a leader. If a step fails, log and state are closed again.
 //!
@@ -26,25 +25,22 @@
 //!   network, and the future that closes the files. The simulation supplies its own. Step 3
 //!   consumes it.
 //! * [`RaftNode`] holds the handles that the later steps need: Raft, replica, log, peers, election.
-//!   It exists only during the start. Each part clones the handles that it uses.
+//!   Each part clones the handles that it uses.
 //! * [`Engine`] owns what ends at [`shutdown`]: the tasks, Raft, the open files and the runtime.
 //! * [`Member`] owns what [`Consensus`](crate::Consensus) uses for clients and operators, and the
 //!   engine until the stop. It outlives the engine, so a late caller can still read the replica.
 
+mod admission;
 mod announce;
-mod bootstrap;
 mod edited_addresses;
 mod first_id;
 mod follower_duties;
-mod incarnation_claim;
 mod leader_duties;
 mod log_link;
-mod membership_probe;
 mod missing_leader;
 mod other_histories;
 mod peer_port;
 mod raft_node;
-mod recovery_survey;
 pub(crate) mod resources;
 mod shutdown;
 
@@ -66,13 +62,11 @@ use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::{SessionTouches, TouchSender};
 use crate::leader::disk_limit::DiskLimit;
 use crate::leader::{self, FeatureLevelRaise, Handover, NamedSuccessor, Sequencer, SessionTracker};
+use crate::lifecycle::admission::Admission;
 use crate::lifecycle::announce::Announcer;
-use crate::lifecycle::bootstrap::Bootstrap;
-use crate::lifecycle::incarnation_claim::IncarnationClaim;
 use crate::lifecycle::leader_duties::LeaderDuties;
 use crate::lifecycle::missing_leader::MissingLeaderReport;
 use crate::lifecycle::raft_node::RaftNode;
-use crate::lifecycle::recovery_survey::RecoverySurvey;
 use crate::lifecycle::resources::Resources;
 use crate::lifecycle::shutdown::Engine;
 use crate::membership::addresses::PeerAddresses;
@@ -320,33 +314,9 @@ async fn build(
         member.stop().await;
         return Err(fault);
     }
-    start_recovery(&config, &tasks, node);
+    let admission = Admission { config, node, status: member.status.clone() };
+    tasks.spawn("join the ensemble", async { _ = admission.run().await });
     Ok(member)
-}
-
-/// Starts the task with which a member with a new log founds or joins an ensemble.
-fn start_recovery(config: &Config, tasks: &Tasks, node: RaftNode) {
-    let bootstrap = Bootstrap {
-        voters: config.members.clone(),
-        probe: node.membership_probe(),
-        raft: node.raft.clone(),
-        voter_recovery: node.election.voter_recovery.clone(),
-    };
-    let survey = RecoverySurvey {
-        own: config.member,
-        claim: IncarnationClaim::new(config.member, config.boot, node.log.incarnations().clone()),
-        configured_voters: config.members.keys().map(|id| id.get()).collect(),
-        addresses: node.addresses,
-        peers: node.peers,
-        raft: node.raft,
-        log: node.log,
-        voter_recovery: node.election.voter_recovery,
-    };
-    tasks.spawn("join the ensemble", async move {
-        // In this order, because Raft writes no first entry once it has voted.
-        bootstrap.run().await;
-        survey.run().await;
-    });
 }
 
 /// Starts the tasks that publish the status, and those that follow it.
@@ -357,7 +327,6 @@ fn start_status(
     last_at_open: Option<LogId>,
 ) -> (watch_channel::Sender<Status>, watch_channel::Receiver<Status>) {
     let (sender, status) = watch_channel::channel(Status::default());
-    let excluded = Arc::default();
     let reporter = StatusReporter {
         raft: node.raft.clone(),
         status: sender.clone(),
@@ -368,13 +337,11 @@ fn start_status(
         election: node.election.clone(),
         log: node.log.clone(),
         addresses: node.addresses.clone(),
-        excluded: Arc::clone(&excluded),
+        standing: node.standing.subscribe(),
         differences: node.peers.history().differences.clone(),
         apply_failure: node.apply_failure.clone(),
     };
     tasks.spawn("publish the status", reporter.run(last_at_open));
-    let probe = node.membership_probe().run(node.raft.clone(), status.clone(), excluded);
-    tasks.spawn("probe the membership", probe);
     let announcer = Announcer {
         own: node.member,
         configured: node.announcements.watch_own(),

@@ -33,6 +33,9 @@ pub(super) const MAY_PROMISE: u8 = 2;
 /// The log lacks no acknowledged write. Older builds ignore this flag.
 pub(super) const CLEARED: u8 = 4;
 
+/// The log has its position from a leader, and not from a state. Older builds ignore this flag.
+pub(super) const BEGAN_EMPTY: u8 = 8;
+
 /// `tag` → cluster id: u64be; written as soon as the member knows it, and never changed by a
 /// running member
 pub(super) const CLUSTER_KEY: [u8; 1] = [7];

@@ -38,6 +38,8 @@ pub(super) struct LogContents {
     pub(super) may_promise: bool,
     /// This log is new, but lacks no acknowledged write.
     pub(super) is_cleared: bool,
+    /// This log has begun without a state.
+    pub(super) began_empty: bool,
     /// The cluster id, if this member knows it.
     pub(super) cluster: Option<ClusterId>,
     pub(super) incarnations: IncarnationTable,
@@ -59,6 +61,7 @@ pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fa
         may_have_lost_votes: has_flag(keys::MAY_HAVE_LOST_VOTES),
         may_promise: has_flag(keys::MAY_PROMISE),
         is_cleared: has_flag(keys::CLEARED),
+        began_empty: has_flag(keys::BEGAN_EMPTY),
         file_edits: decode_metadata(log, &keys::FILE_EDITS_KEY)?,
         cluster: metadata_number(log, &keys::CLUSTER_KEY)?.and_then(ClusterId::new),
         incarnations: decode_incarnations(log)?,

@@ -535,6 +535,7 @@ fn uncached_log(last: LogId) -> LogContents {
         may_have_lost_votes: false,
         may_promise: false,
         is_cleared: false,
+        began_empty: false,
         cluster: None,
         fingerprints: crate::lineage::EntryFingerprints::default(),
         file_edits: None,

@@ -42,9 +42,8 @@ pub(super) enum LogJob {
         vote: Vote,
         saved: oneshot::Sender<Result<(), io::Error>>,
     },
-    MayPromise {
-        may_have_lost_votes: bool,
-        is_cleared: bool,
+    SaveRecovery {
+        flags: u8,
     },
     RecoveryFinished,
     SaveClusterId(ClusterId),
@@ -230,11 +229,7 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
                 pending.sync = true;
             }
             // Needs no sync: every acknowledgement that depends on it is synced after it.
-            LogJob::MayPromise { may_have_lost_votes, is_cleared } => {
-                let lost = if may_have_lost_votes { keys::MAY_HAVE_LOST_VOTES } else { 0 };
-                let cleared = if is_cleared { keys::CLEARED } else { 0 };
-                pending.batch.put(&keys::RECOVERY_KEY, [lost | cleared | keys::MAY_PROMISE]);
-            }
+            LogJob::SaveRecovery { flags } => pending.batch.put(&keys::RECOVERY_KEY, [flags]),
             // Needs no sync: the next start would find the same edits.
             LogJob::SaveFileEdits(edits) => pending.batch.put(&keys::FILE_EDITS_KEY, edits.encode_to_vec()),
             // Needs no sync: if it is lost, the member only catches up again.
@@ -315,7 +310,7 @@ impl LogJob {
             Self::Vote { saved, .. } | Self::SaveIncarnations { saved, .. } => {
                 Waiter::Record(saved).notify(error);
             }
-            Self::MayPromise { .. }
+            Self::SaveRecovery { .. }
             | Self::RecoveryFinished
             | Self::SaveClusterId(_)
             | Self::SaveFileEdits(_)

@@ -16,7 +16,7 @@ use proto::{MemberId, log};
 
 use super::file_edits::FileEdits;
 use super::server_list::ServerList;
-use crate::raft::types::StoredMembership;
+use crate::raft::types::{Membership, StoredMembership};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
@@ -207,6 +207,11 @@ impl PeerAddresses {
 /// The members of a membership, each with its server line or address.
 pub(crate) fn nodes_of(membership: &StoredMembership) -> LoggedNodes {
     membership.membership().nodes().map(|(id, node)| (*id, node.addr.clone())).collect()
+}
+
+/// Whether a `reconfig` has written server lines into this membership.
+pub(crate) fn has_server_lines(membership: &Membership) -> bool {
+    membership.nodes().any(|(_, node)| parse_node(&node.addr).is_some())
 }
 
 /// The `host:port` of a member in the log. `None` if it has none, or a wildcard.

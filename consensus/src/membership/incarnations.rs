@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use machine::Millis;
-use parking_lot::Mutex;
-use proto::{ClusterId, MemberId};
+use proto::MemberId;
 
 use crate::runtime::watch_channel;
 
@@ -41,7 +40,6 @@ pub(crate) type IncarnationTable = BTreeMap<MemberId, Incarnation>;
 #[derive(Clone, Debug)]
 pub(crate) struct Incarnations {
     tables: Arc<watch_channel::Sender<Tables>>,
-    calling_cluster: Arc<Mutex<Option<ClusterId>>>,
 }
 
 #[derive(Debug)]
@@ -56,7 +54,7 @@ impl Incarnations {
     /// Creates the state from the table on disk.
     pub(crate) fn new(durable: IncarnationTable) -> Self {
         let tables = Tables { current: durable.clone(), durable };
-        Self { tables: Arc::new(watch_channel::Sender::new(tables)), calling_cluster: Arc::default() }
+        Self { tables: Arc::new(watch_channel::Sender::new(tables)) }
     }
 
     /// The highest known incarnation of a member.
@@ -96,17 +94,6 @@ impl Incarnations {
     /// Records that this table is on disk.
     pub(crate) fn set_durable(&self, table: IncarnationTable) {
         self.tables.send_modify(|tables| tables.durable = table);
-    }
-
-    /// Records that a member of this ensemble has called this machine.
-    pub(crate) fn record_call(&self, cluster: ClusterId) {
-        *self.calling_cluster.lock() = Some(cluster);
-    }
-
-    /// The ensemble whose address for this member leads to this machine. A claim is valid only
-    /// there. Otherwise a machine with a wrong `myid` would lock out a healthy member.
-    pub(crate) fn calling_cluster(&self) -> Option<ClusterId> {
-        *self.calling_cluster.lock()
     }
 }
 

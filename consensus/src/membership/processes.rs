@@ -12,9 +12,10 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto::MemberId;
+use proto::{ClusterId, MemberId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -23,6 +24,9 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 
 /// Unconfirmed processes that are remembered for each member. At the limit the oldest is forgotten.
 const UNCONFIRMED_MAX: usize = 8;
+
+/// A member that runs calls each other member at least this often, to measure the round trip.
+pub(crate) const CALL_INTERVAL_MAX: Duration = Duration::from_secs(8);
 
 /// The random id of one run of a member. Older builds have none.
 pub(crate) type ProcessId = NonZeroU64;
@@ -37,6 +41,8 @@ struct Shared {
     is_reachable: AtomicBool,
     peers: Mutex<BTreeMap<MemberId, PeerProcesses>>,
     new_caller: Notify,
+    /// The last call of each member, with its ensemble.
+    callers: Mutex<BTreeMap<u64, (Instant, Option<ClusterId>)>>,
 }
 
 #[derive(Debug, Default)]
@@ -52,8 +58,8 @@ struct PeerProcesses {
 impl Processes {
     /// Creates the state of the process with this random number.
     pub(crate) fn new(boot: u64) -> Self {
-        let (is_reachable, peers, new_caller) = Default::default();
-        Self(Arc::new(Shared { own: ProcessId::new(boot), is_reachable, peers, new_caller }))
+        let (is_reachable, peers, new_caller, callers) = Default::default();
+        Self(Arc::new(Shared { own: ProcessId::new(boot), is_reachable, peers, new_caller, callers }))
     }
 
     /// The id of this process.
@@ -64,6 +70,18 @@ impl Processes {
     /// Records that this member's address leads to this process, or that the peers cannot know it.
     pub(crate) fn set_reachable(&self) {
         self.0.is_reachable.store(true, Ordering::Relaxed);
+    }
+
+    /// Records that the address which a member has for this one leads to this process.
+    pub(crate) fn record_caller(&self, member: u64, cluster: Option<ClusterId>) {
+        self.0.callers.lock().insert(member, (Instant::now(), cluster));
+    }
+
+    /// The members that still call this process, with their ensembles.
+    pub(crate) fn recent_callers(&self) -> BTreeMap<u64, Option<ClusterId>> {
+        let mut callers = self.0.callers.lock();
+        callers.retain(|_, (at, _)| at.elapsed() < CALL_INTERVAL_MAX);
+        callers.iter().map(|(member, (_, cluster))| (*member, *cluster)).collect()
     }
 
     /// Whether this process may win an election.
@@ -120,8 +138,6 @@ impl Processes {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::time::sleep;
 
     use super::*;

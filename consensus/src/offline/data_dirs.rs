@@ -76,7 +76,7 @@ impl DataDirs {
         }
     }
 
-    /// The directories in which [`set_history_aside`](super::set_history_aside) has left a state.
+    /// The directories in which [`set_aside`](super::set_aside) has left a state.
     pub fn histories_aside(&self) -> Vec<PathBuf> {
         let entries =
             self.state.parent().and_then(|data_dir| fs::read_dir(data_dir).ok()).into_iter().flatten();

@@ -9,7 +9,7 @@
 //! | situation | tool | result |
 //! |---|---|---|
 //! | its data is damaged | [`recover()`] | an empty log, which the leader fills |
-//! | a majority has another history | [`set_history_aside()`] | the same |
+//! | a majority has another history | [`set_aside()`] | the same |
 //! | the majority is lost | [`force_new_ensemble()`] | an ensemble of this member alone |
 //! | there is a backup | [`restore()`] | a member of a new ensemble |
 //! | its directories belong to a package | [`relocate()`] | the same member elsewhere |
@@ -39,7 +39,7 @@ pub use inspect::{
     EntryDescription, LogDescription, LogPosition, StateDescription, inspect_log, inspect_state,
 };
 pub use new_member::NewMember;
-pub use recover::{Recovered, recover, set_history_aside};
+pub use recover::{Recovered, recover, set_aside};
 pub use relocate::relocate;
 pub(crate) use renumber::UnnumberedServer;
 pub use replay::{purged_position, read_commands, replay_log};

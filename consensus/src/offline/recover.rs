@@ -11,7 +11,7 @@ use proto::ClusterId;
 use super::data_dirs::{DataDirs, HISTORY_PREFIX, io_fault, sync_parent};
 use crate::log::{self, InitialLog, OfflineLog};
 use crate::runtime::clock;
-use crate::{Config, Fault, state};
+use crate::{Config, Fault, Restart, state};
 
 /// The damage found, and the result.
 #[derive(Clone, Debug)]
@@ -59,13 +59,22 @@ pub fn recover(config: &Config, even_if_well: bool) -> Result<Recovered, Fault> 
     Ok(Recovered { damage, old_dirs: begin_anew(&dirs, cluster)?, cluster })
 }
 
-/// Does the same for a stopped member that a majority has [outvoted](crate::Status::outvoted). Log
-/// and state move into a directory that the tools can read like a `dataDir`. Returns their paths.
+/// Prepares a stopped member for the [restart](crate::Status::restart) that it has asked for.
+/// Returns the new paths of the old directories.
 ///
 /// # Errors
 /// A [`Fault`] of the disk.
-pub fn set_history_aside(config: &Config) -> Result<Vec<PathBuf>, Fault> {
+pub fn set_aside(config: &Config, restart: Restart) -> Result<Vec<PathBuf>, Fault> {
     let dirs = DataDirs::of(config);
+    match restart {
+        Restart::Outvoted => set_history_aside(&dirs),
+        Restart::Refill => dirs.lock().and_then(|_locks| begin_anew(&dirs, read_cluster_id(&dirs))),
+        Restart::Empty => dirs.vacate(),
+    }
+}
+
+/// Moves log and state into a directory that the tools can read like a `dataDir`.
+fn set_history_aside(dirs: &DataDirs) -> Result<Vec<PathBuf>, Fault> {
     let _locks = dirs.lock()?;
     let name = format!("{HISTORY_PREFIX}{}", clock::wall());
     let keep = |old: PathBuf| {
@@ -74,7 +83,7 @@ pub fn set_history_aside(config: &Config) -> Result<Vec<PathBuf>, Fault> {
         moved.map_err(|error| io_fault("rename", &old, error))?;
         sync_parent(&kept).and_then(|()| sync_parent(&old)).map(|()| kept)
     };
-    begin_anew(&dirs, read_cluster_id(&dirs))?.into_iter().map(keep).collect()
+    begin_anew(dirs, read_cluster_id(dirs))?.into_iter().map(keep).collect()
 }
 
 /// Gives the member an empty log. Returns the new paths of the old directories.

@@ -7,6 +7,7 @@ use proto::MemberId;
 use super::data_dirs::{DataDirLocks, DataDirs};
 use super::force_new_ensemble::{LoadedSurvivor, load, replace_data, single_member};
 use crate::log::OfflineLog;
+use crate::raft::types::LogId;
 use crate::{Config, Fault};
 
 /// The id of a single server without `myid`.
@@ -30,6 +31,22 @@ impl UnnumberedServer {
         // An interrupted run may have replaced the state already.
         let is_single = [[UNNUMBERED], [config.member]].iter().any(|only| loaded.survivor.voters == only);
         is_single.then_some(Self { loaded, _locks: locks })
+    }
+
+    /// The end of its log.
+    pub(crate) fn last(&self) -> LogId {
+        self.loaded.last
+    }
+
+    /// Whether a client has changed its tree.
+    pub(crate) fn is_written(&self) -> bool {
+        !self.loaded.machine.is_unwritten()
+    }
+
+    /// Leaves the member without data. Returns the new paths of the old directories.
+    pub(crate) fn discard(self, config: &Config) -> Result<Vec<PathBuf>, Fault> {
+        drop(self);
+        DataDirs::of(config).vacate()
     }
 
     /// Writes log and state again under the new id. Cluster id, sessions and zxids stay. Returns

@@ -11,7 +11,7 @@ use tonic::Code;
 use crate::forward::read_index::ReadIndex;
 use crate::peer::{Peers, decode_overdue};
 use crate::runtime::watch_channel;
-use crate::{Status, Work};
+use crate::{Hindrance, Status, Work};
 
 /// Longest wait for the leader's commit index, and then for the peers.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ pub enum SyncScope {
 }
 
 /// Why a rolling restart must wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotInSync {
     /// This member knows no leader.
     #[error("this member has no leader")]
@@ -41,12 +41,9 @@ pub enum NotInSync {
     /// The digest of a member is not that of the majority.
     #[error("the data of member {0} differs from that of the others: see `corral digest`")]
     OtherData(MemberId),
-    /// Writes may be lost, and the operator must decide.
-    #[error(
-        "a majority of the voters has lost its logs, and writes may be lost: see `corral recover \
-         --force-new-ensemble`"
-    )]
-    MajorityLost,
+    /// The state of this member, and its cause.
+    #[error("this member {0}: {1}. {remedy}", remedy = .1.remedy())]
+    Hindered(&'static str, Hindrance),
     /// A disk of this member hangs or is very slow, or its thread is blocked.
     #[error("{0} has not ended for {seconds} s", seconds = .1.as_secs())]
     Overdue(Work, Duration),
@@ -97,11 +94,11 @@ impl SyncCheck {
         if scope == SyncScope::Differences {
             return Ok(());
         }
-        if status.majority_lost {
-            return Err(NotInSync::MajorityLost);
-        }
         if let Some(peer) = self.peers.one_way_links().into_keys().find(|_| status.leader.is_none()) {
             return Err(NotInSync::OneWayLink(peer));
+        }
+        if let Some((state, cause)) = status.hindered() {
+            return Err(NotInSync::Hindered(state, cause.clone()));
         }
         status.leader.ok_or(NotInSync::NoLeader)?;
         if !status.vote_recovered {

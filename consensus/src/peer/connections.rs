@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto::MemberId;
-use proto::limits::PEER_MESSAGE_BYTES_MAX;
+use proto::limits::{PEER_MESSAGE_BYTES_MAX, PEER_REPLY_TIMEOUT};
+use proto::peer::StandingRequest;
 use proto::peer::ensemble_client::EnsembleClient;
 use proto::peer::raft_client::RaftClient;
 use proto::peer::recollection_client::RecollectionClient;
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 use tonic::service::interceptor::InterceptedService;
 
 use crate::Config;
@@ -37,7 +39,7 @@ use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::watch_channel;
 
 /// A connection that adds the caller's identity to each call.
-pub(super) type IdentifiedChannel = InterceptedService<PeerChannel, CallIdentity>;
+pub(crate) type IdentifiedChannel = InterceptedService<PeerChannel, CallIdentity>;
 
 /// The other members and the connections to them. Clones share them.
 #[derive(Clone, Debug)]
@@ -231,14 +233,10 @@ impl Peers {
         self.connections(peer).map(|connections| new_ensemble_client(connections.snapshot))
     }
 
-    /// The same for a member at `address`, as `host:port`.
-    pub(crate) fn ensemble_client_at(
-        &self,
-        peer: MemberId,
-        address: &str,
-    ) -> Option<EnsembleClient<IdentifiedChannel>> {
-        let _guard = self.shared.runtime.enter();
-        self.connect(peer, address).map(new_ensemble_client)
+    /// Whether a member answers at this address, `host:port`.
+    pub(crate) async fn answers_at(self, peer: MemberId, address: String) -> bool {
+        let Some(mut client) = self.connect(peer, &address).map(new_ensemble_client) else { return false };
+        matches!(timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await, Ok(Ok(_)))
     }
 
     /// A client for the calls that need no cluster id. `None` if the member's address is unknown.

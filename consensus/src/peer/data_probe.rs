@@ -8,32 +8,32 @@ use machine::Machine;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::ensemble_client::EnsembleClient;
 use proto::peer::recollection_client::RecollectionClient;
-use proto::peer::{RecallRequest, StandingReply, StandingRequest};
+use proto::peer::{RecallRequest, StandingRequest};
 use proto::{ClusterId, MemberId};
 use tokio::time::timeout;
-use tonic::{Code, Status};
 
-use super::PeerHandshake;
 use super::identity::{CallIdentity, MemberIdentity, cluster_id_of};
 use super::transport::{TcpTransport, Transport};
+use super::{PeerHandshake, recall};
 use crate::Config;
+use crate::election::voter_recovery::Disk;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::incarnations::{IncarnationTable, Incarnations};
 use crate::membership::processes::Processes;
 
-/// Whether the peer at `address` has been part of an ensemble. `None` if it does not answer.
-pub(crate) async fn has_data(
-    config: &Config,
-    network: &TcpTransport,
-    peer: MemberId,
-    address: &str,
-) -> Option<bool> {
-    match ask_standing(config, network, peer, address).await? {
-        Ok(reply) => Some(reply.begun),
-        // Members that know their cluster id refuse callers that do not.
-        Err(status) => (status.code() == Code::PermissionDenied).then_some(true),
-    }
+/// The disks of the other voters that answer.
+pub(crate) async fn ask_as_stranger(config: &Config, network: &TcpTransport) -> BTreeMap<u64, Disk> {
+    let others = config.members.keys().filter(|id| **id != config.member);
+    let answers = others.map(|id| async {
+        let mut disk = ask_disk(config, network, *id).await?;
+        // An older build names its ensemble only in a rejection.
+        if disk.has_data() && disk.cluster.is_none() {
+            disk.cluster = Some(ask_cluster_id(config, network, *id).await?);
+        }
+        Some((id.get(), disk))
+    });
+    join_all(answers).await.into_iter().flatten().collect()
 }
 
 /// Asks the other voters for their cluster ids, for a member that has not started.
@@ -51,38 +51,31 @@ impl ClusterProbe {
 
     /// The cluster id of each voter that answers and has one.
     pub async fn ask(&self) -> BTreeMap<MemberId, ClusterId> {
-        let others = self.config.members.iter().filter(|(id, _)| **id != self.config.member);
-        let answers = others.map(|(id, address)| async {
-            let refusal = ask_standing(&self.config, &self.network, *id, address).await?.err()?;
-            Some((*id, cluster_id_of(refusal.metadata()).ok()??))
-        });
+        let others = self.config.members.keys().filter(|id| **id != self.config.member);
+        let answers =
+            others.map(|id| async { Some((*id, ask_cluster_id(&self.config, &self.network, *id).await?)) });
         join_all(answers).await.into_iter().flatten().collect()
     }
 
     /// Whether a member is the only voter of its ensemble, as after a forced new one.
     pub async fn is_only_voter(&self, peer: MemberId) -> bool {
-        let voters = async {
-            let channel = self.network.connect(peer, self.config.members.get(&peer)?)?;
-            let mut client = RecollectionClient::with_interceptor(channel, stranger(&self.config, peer));
-            let reply =
-                timeout(PEER_REPLY_TIMEOUT, client.recall(RecallRequest::default())).await.ok()?.ok()?;
-            Some(reply.into_inner().membership?.membership?.voters)
-        };
-        matches!(voters.await.as_deref(), Some([only]) if only.members == [peer.get()])
+        let disk = ask_disk(&self.config, &self.network, peer).await;
+        disk.is_some_and(|disk| disk.members_at.is_some() && disk.is_alone(peer.get()))
     }
 }
 
-/// Calls as a member without a cluster id. `None` if the call does not end in time.
-async fn ask_standing(
-    config: &Config,
-    network: &TcpTransport,
-    peer: MemberId,
-    address: &str,
-) -> Option<Result<StandingReply, Status>> {
-    let channel = network.connect(peer, address)?;
+async fn ask_disk(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<Disk> {
+    let channel = network.connect(peer, config.members.get(&peer)?)?;
+    let client = RecollectionClient::with_interceptor(channel, stranger(config, peer));
+    Some(recall::decode(recall::ask(client, RecallRequest::default(), PEER_REPLY_TIMEOUT).await?).0)
+}
+
+/// Calls as a member without a cluster id, to which every build names its own in a rejection.
+async fn ask_cluster_id(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<ClusterId> {
+    let channel = network.connect(peer, config.members.get(&peer)?)?;
     let mut client = EnsembleClient::with_interceptor(channel, stranger(config, peer));
-    let reply = timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await.ok()?;
-    Some(reply.map(tonic::Response::into_inner))
+    let rejection = timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await.ok()?.err()?;
+    cluster_id_of(rejection.metadata()).ok()?
 }
 
 /// The identity of a member without data.

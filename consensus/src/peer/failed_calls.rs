@@ -9,8 +9,7 @@ use proto::MemberId;
 use proto::limits::OVERDUE_AFTER;
 use tokio::time::Instant;
 
-/// A member that runs calls each other member at least this often, to measure the round trip.
-const CALL_INTERVAL_MAX: Duration = Duration::from_secs(8);
+use crate::membership::processes::CALL_INTERVAL_MAX;
 
 /// The members whose last call has failed. Clones share them.
 #[derive(Clone, Debug, Default)]

@@ -52,6 +52,7 @@ mod identity;
 pub(crate) mod inspect;
 mod log_holds;
 mod message;
+pub(crate) mod recall;
 mod receive_snapshot;
 mod reopen;
 mod replication_progress;
@@ -65,7 +66,7 @@ mod transport;
 
 pub(crate) use connections::Peers;
 pub use data_probe::ClusterProbe;
-pub(crate) use data_probe::has_data;
+pub(crate) use data_probe::ask_as_stranger;
 pub use handshake::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
 pub(crate) use heartbeats::send as send_heartbeats;
 pub(crate) use message::decode_overdue;

@@ -25,6 +25,8 @@ pub enum Bug {
     EmptyDiskCampaigns,
     /// A member with an empty disk acknowledges entries before it has queried the other members.
     EmptyDiskAcknowledges,
+    /// A voter that follows without its vote acknowledges entries before they are committed.
+    LearnerCompletesQuorum,
     /// A member confirms the incarnation of a new machine without storing it.
     IncarnationNotSaved,
     /// Calls in flight continue after the peer was replaced by another machine.

@@ -7,6 +7,7 @@ use proto::MemberId;
 use tokio::time::sleep;
 
 use super::cluster::{RunningMember, SimCluster};
+use crate::Restart;
 use crate::log::simulated::SimLogDisk;
 use crate::state::simulated::SimStateDisk;
 
@@ -50,21 +51,32 @@ impl SimCluster {
         self.start_after(machine, Duration::ZERO);
     }
 
-    /// Restarts an outvoted member as its process would, and returns whether it was one. Without
+    /// Restarts a member that asks for it as its process would, and returns whether it has. Without
     /// a restore, each report of a difference is a false alarm.
     pub(super) fn check_history(self: &Arc<Self>, machine: u64, running: &RunningMember) -> bool {
         let status = running.consensus.status().borrow().clone();
-        if (status.members_differ() || status.majority_lost)
+        if (status.members_differ() || status.is_majority_lost())
             && self.checker.baseline().is_some()
             && self.bug.is_none()
         {
             self.checker.report_violation(&format!("false alarm on member {machine}: {status:?}"));
         }
-        if status.outvoted {
-            self.checker.record("histories set aside", &[machine]);
-            self.recover(machine);
+        match status.restart {
+            Some(Restart::Empty) => {
+                self.checker.record("empty disks discarded", &[machine]);
+                self.crash(machine);
+                self.wipe_disks(machine);
+                self.start_after(machine, Duration::ZERO);
+            }
+            Some(cause) => {
+                let event =
+                    if cause == Restart::Refill { "old logs refilled" } else { "histories set aside" };
+                self.checker.record(event, &[machine]);
+                self.recover(machine);
+            }
+            None => {}
         }
-        status.outvoted
+        status.restart.is_some()
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod commit_lag;
 mod follower_progress;
+mod hindrance;
 mod leader_log;
 mod reporter;
 
@@ -18,9 +19,24 @@ use std::time::Instant;
 use proto::server_line::ServerLine;
 use proto::{ClusterId, MemberId};
 
+use crate::Restart;
 use crate::election::stall::Work;
 
+pub use hindrance::Hindrance;
 pub(crate) use reporter::StatusReporter;
+
+/// The part of the [`Status`] that follows from the disks of the peers.
+#[derive(Clone, Debug)]
+pub(crate) struct Standing {
+    pub(crate) excluded: bool,
+    pub(crate) hindrance: Option<Hindrance>,
+    pub(crate) restart: Option<Restart>,
+}
+
+impl Standing {
+    pub(crate) const AT_START: Self =
+        Self { excluded: true, hindrance: Some(Hindrance::Asking), restart: None };
+}
 
 /// This member's role in the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -67,19 +83,16 @@ pub struct Status {
     /// The server lines in the log. Empty until the first reconfiguration through the ensemble;
     /// until then the members' configuration files have them.
     pub server_lines: BTreeMap<MemberId, ServerLine>,
-    /// Whether the peers have a leader and do not know this member. It was removed, or is to be
-    /// added.
+    /// Whether this member neither serves nor stands for election, for its `hindrance`.
     pub excluded: bool,
-    /// Whether this member has a new log and waits for the operator, because a majority of the
-    /// voters has lost its logs.
-    pub majority_lost: bool,
+    /// What keeps this member from serving or voting, by the answers of its peers.
+    pub hindrance: Option<Hindrance>,
     /// The peers in which this member has found another history than its own.
     pub other_history: BTreeSet<MemberId>,
     /// The members whose digest was not that of the majority at the last comparison.
     pub other_data: BTreeSet<MemberId>,
-    /// Whether a majority has another history. This member must then stop, and start again after
-    /// [`set_history_aside`](crate::offline::set_history_aside).
-    pub outvoted: bool,
+    /// Why this member must start again without its data.
+    pub restart: Option<Restart>,
     /// On the leader: number of followers and observers that respond.
     pub responding: usize,
     /// On the leader: the followers and observers that do not respond.
@@ -100,7 +113,7 @@ impl Status {
         match self {
             Self { stopped: true, .. } => Some("this member has stopped"),
             Self { excluded: true, .. } => Some("this member is not part of the ensemble"),
-            Self { outvoted: true, .. } => Some("a majority has another history"),
+            Self { restart: Some(Restart::Outvoted), .. } => Some("a majority has another history"),
             Self { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked"),
             Self { stall: Some(Work::LogSync), .. } => Some("the disk of the log hangs"),
             Self { stall: Some(Work::StateWrite), .. } => Some("the disk of the state hangs"),
@@ -113,14 +126,32 @@ impl Status {
         }
     }
 
+    /// The hindrance with its effect, which follows "this member". `None` if it has no effect.
+    pub fn hindered(&self) -> Option<(&'static str, &Hindrance)> {
+        let effect = match self {
+            Self { excluded: true, .. } => "stays out of the ensemble",
+            Self { leader: None, .. } => "has no leader",
+            Self { vote_recovered: false, .. } => "is recovering its vote",
+            _ => return None,
+        };
+        Some((effect, self.hindrance.as_ref()?))
+    }
+
+    /// Whether this member waits for the operator, because a majority has lost its logs.
+    pub fn is_majority_lost(&self) -> bool {
+        self.hindrance == Some(Hindrance::MajorityLost)
+    }
+
     /// Whether this member still catches up or recovers its vote.
     pub(crate) fn is_recovering(&self) -> bool {
-        !self.recovered || !self.vote_recovered
+        !self.recovered || !self.vote_recovered || self.excluded
     }
 
     /// Whether this member knows of members with different data.
     pub fn members_differ(&self) -> bool {
-        self.outvoted || !self.other_history.is_empty() || !self.other_data.is_empty()
+        self.restart == Some(Restart::Outvoted)
+            || !self.other_history.is_empty()
+            || !self.other_data.is_empty()
     }
 
     /// Raft has ended on this member.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -15,7 +14,8 @@ use tracing::error;
 use super::commit_lag::{CommitLag, Pace};
 use super::follower_progress::FollowerProgress;
 use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
-use super::{Role, Status};
+use super::{Role, Standing, Status};
+use crate::Restart;
 use crate::apply::{ApplyFailure, Raft};
 use crate::election::Election;
 use crate::election::leadership::RoleChanges;
@@ -45,7 +45,7 @@ pub(crate) struct StatusReporter {
     pub(crate) log: LogStore,
     /// Receives the members' addresses.
     pub(crate) addresses: PeerAddresses,
-    pub(crate) excluded: Arc<AtomicBool>,
+    pub(crate) standing: watch_channel::Receiver<Standing>,
     pub(crate) differences: Differences,
     pub(crate) apply_failure: ApplyFailure,
 }
@@ -94,7 +94,7 @@ impl StatusReporter {
 
     async fn report_until_stopped(&self, mut observations: Observations) -> Fatal<TypeConfig> {
         let mut metrics = self.raft.metrics();
-        let mut role_changes = self.role_changes.clone();
+        let (mut role_changes, mut standing) = (self.role_changes.clone(), self.standing.clone());
         let mut ticks = tokio::time::interval(self.period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -107,6 +107,7 @@ impl StatusReporter {
                 biased;
                 _ = ticks.tick() => true,
                 changed = role_changes.changed() => changed.is_ok(),
+                Ok(()) = standing.changed() => true,
                 changed = metrics.changed(), if !is_settled => changed.is_ok(),
             };
             // Otherwise Raft is never asked, because it may wait for the disk.
@@ -153,6 +154,7 @@ impl StatusReporter {
         }
         let published = self.status.borrow().leaderless_since;
         let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(&id.get()).is_some();
+        let Standing { excluded, hindrance, restart } = self.standing.borrow().clone();
         let mut status = Status {
             role: view.map_or(Role::Looking, |known| known.role),
             leader: view.ok().map(|known| known.leader),
@@ -164,11 +166,11 @@ impl StatusReporter {
             lagging: observations.own_lag.pace() == Pace::Lagging,
             stall: self.election.stall(),
             vote_recovered: !self.log.is_recovering(),
-            excluded: self.excluded.load(Ordering::Acquire),
-            majority_lost: self.election.voter_recovery.is_majority_lost(),
+            excluded,
+            hindrance,
             other_history: self.differences.peers().into_keys().filter(is_member).collect(),
             other_data: self.differences.digests().into_iter().filter(is_member).collect(),
-            outvoted: self.differences.is_outvoted(),
+            restart: self.differences.is_outvoted().then_some(Restart::Outvoted).or(restart),
             ..Status::default()
         };
         self.count_followers(&mut status, &mut observations.followers, metrics);
@@ -262,7 +264,8 @@ impl StatusReporter {
             follower.update(member, responds, matched.as_ref().map(LogId::index), committed, self.sync_limit);
             status.responding += usize::from(responds);
             status.silent.extend((!responds).then(|| MemberId::new(member)));
-            if !follower.is_lagging() && is_in_sync(metrics, member, silence_max) {
+            let counts = !follower.is_lagging() && !self.election.heartbeat_acks.abstains(member);
+            if counts && is_in_sync(metrics, member, silence_max) {
                 match metrics.membership_config.membership().voter_ids().any(|voter| voter == member) {
                     true => status.followers_in_sync += 1,
                     false => status.observers_in_sync += 1,

@@ -139,6 +139,10 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
         (is_on("localSessionsEnabled"), "local sessions are in no log, and will end"),
         (is_on("snapshot.trust.empty"), "`snapshot.trust.empty` is ignored: a missing snapshot is an error"),
         (
+            !new.consensus.observers.is_empty(),
+            "unlike in ZooKeeper, the leader calls each observer: let the voters reach its peer port",
+        ),
+        (
             new.zookeeper_passwords != RolloutStage::Send,
             "without `corral.zookeeperPasswords=send`, new sessions cannot return to ZooKeeper",
         ),

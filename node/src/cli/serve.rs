@@ -141,18 +141,17 @@ fn restart() -> ExitCode {
 }
 
 /// Moves the data of a stopped member aside, so that the leader can send its own.
-fn restart_without_data(config: &consensus::Config) -> ExitCode {
-    match offline::set_history_aside(config) {
+fn restart_without_data(config: &consensus::Config, cause: consensus::Restart) -> ExitCode {
+    match offline::set_aside(config, cause) {
         Ok(directories) => {
             tracing::warn!(
                 ?directories,
-                "the outvoted history was moved aside; starting again with a new log"
+                "the data of this member was moved aside, because {cause}; starting again"
             );
             restart()
         }
         Err(fault) => print_failure(format_args!(
-            "member {} has another history than the majority, and cannot move it aside: {fault}. Run `corral \
-             recover --even-if-well`",
+            "member {} must move its data aside, because {cause}, and cannot: {fault}",
             config.member
         )),
     }
@@ -207,7 +206,7 @@ async fn serve(
         Some(()) = OptionFuture::from(reloaded.map(|lines| server_lines::follow(&server, zoo_cfg, lines))) => ShutdownCause::Fault,
         () = dynamic_file::follow(&server, member, ensemble) => ShutdownCause::Fault,
     };
-    let is_outvoted = cause == ShutdownCause::Fault && server.status().borrow().outvoted;
+    let needs_restart = server.status().borrow().restart.filter(|_| cause == ShutdownCause::Fault);
     tracing::info!(%member, "shutting down");
     // Shut down after a fault too. RocksDB aborts a process that ends with an open database, and
     // that abort would be the last line in the log instead of the fault.
@@ -216,9 +215,9 @@ async fn serve(
             if cause == ShutdownCause::Migration {
                 drop(pid_files);
                 restart()
-            } else if is_outvoted {
+            } else if let Some(cause) = needs_restart {
                 drop(pid_files);
-                restart_without_data(&consensus)
+                restart_without_data(&consensus, cause)
             } else if cause == ShutdownCause::Fault {
                 let failure = server.status().borrow().failure.clone();
                 let cause = failure.as_deref().unwrap_or("see the error logged above");

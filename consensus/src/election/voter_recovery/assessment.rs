@@ -10,7 +10,7 @@ use crate::raft::types::{LogId, term_of};
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
 /// What a member says about its log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PeerLogState {
     /// Its current term.
     pub(crate) term: u64,
@@ -34,8 +34,8 @@ pub(crate) struct RecoveryAssessment {
     pub(crate) covers_terms: bool,
     /// Whether a majority of the voters has lost its logs, and perhaps acknowledged writes.
     pub(crate) is_majority_lost: bool,
-    /// Whether any member has seen a leader of this ensemble.
-    pub(crate) has_begun: bool,
+    /// Whether it cannot have acknowledged a write: it has no vote, or the ensemble is new.
+    pub(crate) lacks_nothing: bool,
     /// The last position of the most complete log, if all peers have answered. That log has every
     /// committed entry that this member has ever acknowledged.
     pub(crate) required_log: Option<Option<LogId>>,
@@ -82,5 +82,6 @@ pub(crate) fn assess(
         (all_answered && !is_majority_lost && !(own_log.lost_entries && is_bootstrap_log(most_complete)))
             .then_some(most_complete);
     let covers_terms = required_log.is_some() || (voters_known && configs.iter().all(enough));
-    RecoveryAssessment { term, covers_terms, is_majority_lost, has_begun, required_log }
+    let lacks_nothing = (required_log.is_some() && !has_begun) || !configs.iter().any(|it| it.contains(&own));
+    RecoveryAssessment { term, covers_terms, is_majority_lost, lacks_nothing, required_log }
 }

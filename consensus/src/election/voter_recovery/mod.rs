@@ -4,11 +4,12 @@
 //! before and lost its disk. In the second case three things could lose acknowledged writes: its
 //! vote could elect a candidate that lacks such an entry, it could win an election itself, and its
 //! acknowledgements could complete a quorum for a deposed leader. So it first asks its peers for
-//! their terms and logs (`recovery_survey`), like a recovering replica in Viewstamped Replication.
-//! Until it has caught up with a leader, it may do only what follows from their answers.
+//! their terms and logs (`lifecycle::admission`), as in Viewstamped Replication. Until it has
+//! caught up with a leader, it may do only what follows from their answers.
 //! `docs/internals/voter-recovery.md` has the proof.
 
 mod assessment;
+mod disk;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,21 +22,19 @@ use proto::peer::NewLog;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-pub(crate) use self::assessment::{PeerLogState, assess};
+pub(crate) use self::assessment::{PeerLogState, RecoveryAssessment, assess};
+pub(crate) use self::disk::Disk;
 use crate::apply::Raft;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::election::eligibility::{Eligibility, LogCompleteness, is_bootstrap_log};
+use crate::election::openraft_overrides::close_terms;
 use crate::log::LogStore;
-use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::types::{LogId, TypeConfig, term_of};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
 /// How long to wait for a change of Raft's metrics before the time is checked again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How long a leader must have called this member before a lack of peer answers means that the
-/// configured peer addresses are wrong.
-const WRONG_ADDRESSES_AFTER: Duration = Duration::from_secs(2);
 
 /// Decides what a member with a new log may do. Clones share it. It holds no handle of the log,
 /// because it outlives the member's shutdown, which waits for the last handle.
@@ -57,17 +56,13 @@ struct Restrictions {
     /// Whether enough peers have answered for this member to follow a leader.
     may_follow: bool,
     vote_policy: VotePolicy,
-    /// Whether any peer has answered in this run.
-    peer_answered: bool,
-    /// When a leader first called in this run.
-    first_called: Option<Instant>,
-    /// Whether a majority of the voters has lost its logs.
-    is_majority_lost: bool,
+    /// Whether this member may follow a leader before that, without counting for its quorum.
+    may_learn: bool,
 }
 
 /// The candidates for which a member with a new log may vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum VotePolicy {
+enum VotePolicy {
     Nobody,
     /// Candidates whose log ends at this position or after it.
     AtLeast(Option<LogId>),
@@ -80,9 +75,7 @@ impl VoterRecovery {
             is_recovering: log.is_recovering(),
             may_follow: log.may_promise(),
             vote_policy: VotePolicy::Nobody,
-            peer_answered: false,
-            first_called: None,
-            is_majority_lost: false,
+            may_learn: false,
         };
         Self {
             restrictions: Arc::new(Mutex::new(restrictions)),
@@ -113,22 +106,12 @@ impl VoterRecovery {
         if log.is_cleared() {
             return NewLog::Cleared;
         }
-        // Before it may follow, a log has a position only from the state.
+        // Before it may follow or learn, a log has a position only from the state.
         let is_beside_state = !self.may_have_lost_votes
+            && !log.began_empty()
             && !self.restrictions.lock().may_follow
             && !is_bootstrap_log(log.last());
         if is_beside_state { NewLog::BesideState } else { NewLog::Lost }
-    }
-
-    /// Whether this member waits for the operator, because a majority has lost its logs.
-    pub(crate) fn is_majority_lost(&self) -> bool {
-        let restrictions = *self.restrictions.lock();
-        restrictions.is_recovering && restrictions.is_majority_lost
-    }
-
-    /// Records whether a majority has lost its logs.
-    pub(crate) fn set_majority_lost(&self, is_lost: bool) {
-        self.restrictions.lock().is_majority_lost = is_lost;
     }
 
     /// Whether this member may vote for a candidate whose log ends at this position. Raft's own
@@ -148,28 +131,27 @@ impl VoterRecovery {
         !restrictions.is_recovering || restrictions.may_follow
     }
 
-    /// Whether this member may acknowledge entries to a leader that calls. It may if enough peers
-    /// have answered. It also may if a leader has called for some time and no peer has answered:
-    /// then the peer addresses in this member's configuration are wrong, and only the leader can
-    /// send the right ones.
-    pub(crate) fn may_acknowledge(&self) -> bool {
+    /// Whether a leader must not count this member's answers.
+    pub(crate) fn abstains(&self) -> bool {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::EmptyDiskAcknowledges) {
-            return true;
-        }
-        if self.may_promise() {
-            return true;
-        }
-        let mut restrictions = self.restrictions.lock();
-        if restrictions.peer_answered {
             return false;
         }
-        restrictions.first_called.get_or_insert_with(Instant::now).elapsed() >= WRONG_ADDRESSES_AFTER
+        !self.may_promise()
     }
 
-    /// Records that a peer has answered.
-    pub(crate) fn record_answer(&self) {
-        self.restrictions.lock().peer_answered = true;
+    /// Whether this member accepts entries, even if it abstains.
+    pub(crate) fn may_learn(&self) -> bool {
+        !self.abstains() || self.restrictions.lock().may_learn
+    }
+
+    /// Allows this member to accept entries while it abstains.
+    pub(crate) async fn allow_learning(&self, log: &LogStore) -> std::io::Result<()> {
+        if !self.may_learn() && self.new_log(log) == NewLog::Lost {
+            log.save_began_empty().await?;
+        }
+        self.restrictions.lock().may_learn = true;
+        Ok(())
     }
 
     /// Whether a vote from before the data loss can no longer elect a leader, however slow the
@@ -178,27 +160,39 @@ impl VoterRecovery {
         self.started_at.elapsed() >= VOTE_TIMEOUT_MAX.max(2 * self.timeouts.for_quorum().election_max)
     }
 
-    /// Allows this member to follow a leader. This is recorded on disk. The term that belongs to it
-    /// is durable already, because Raft has saved it. `lacks_nothing` says that this member cannot
-    /// have acknowledged a write before.
-    pub(crate) async fn allow_following(&self, log: &LogStore, lacks_nothing: bool) -> std::io::Result<()> {
-        if !self.restrictions.lock().may_follow {
-            log.save_may_promise(lacks_nothing || self.new_log(log) == NewLog::BesideState).await?;
-            self.restrictions.lock().may_follow = true;
+    /// Lets this member acknowledge, and vote as far as the assessment allows. Returns `None` if
+    /// Raft or the log has stopped.
+    pub(crate) async fn join(&self, raft: &Raft, log: &LogStore, found: RecoveryAssessment) -> Option<()> {
+        let Restrictions { may_follow, vote_policy, .. } = *self.restrictions.lock();
+        // Any required log is sufficient, so the lowest one counts.
+        let is_known = matches!(vote_policy, VotePolicy::AtLeast(known) if Some(known) <= found.required_log);
+        if is_known || !log.incarnations().is_durable() {
+            return Some(());
         }
-        Ok(())
-    }
-
-    /// Sets the candidates for which this member may vote.
-    pub(crate) fn set_vote_policy(&self, vote_policy: VotePolicy) {
-        self.restrictions.lock().vote_policy = vote_policy;
+        // The state may have outlived the log, and with it the vote.
+        let term = found.term.max(term_of(log.last()));
+        if log.view().vote().leader_id.term < term && close_terms(raft, term).await.ok()? < term {
+            return Some(());
+        }
+        if !may_follow {
+            log.save_may_promise(found.lacks_nothing || self.new_log(log) == NewLog::BesideState)
+                .await
+                .ok()?;
+        }
+        self.restrictions.lock().may_follow = true;
+        self.restrictions.lock().vote_policy = found.required_log.map_or(vote_policy, VotePolicy::AtLeast);
+        if self.may_vote_for(log.last()) {
+            self.finish(log).await.ok()?;
+        }
+        Some(())
     }
 
     /// Ends all restrictions: the log has every entry that this member may have acknowledged.
-    pub(crate) async fn finish(&self, log: &LogStore) -> std::io::Result<()> {
+    async fn finish(&self, log: &LogStore) -> std::io::Result<()> {
         log.finish_recovery().await?;
         self.restrictions.lock().is_recovering = false;
         self.eligibility.set_log_complete();
+        info!("the log is complete; this member may vote");
         Ok(())
     }
 
@@ -224,12 +218,9 @@ impl VoterRecovery {
         let mut metrics = raft.metrics();
         while self.is_recovering() {
             let caught_up = has_caught_up(&metrics.borrow_watched()) && self.may_finish_by_catching_up();
-            if caught_up && confirm_caught_up().await {
-                match self.finish(&log).await {
-                    Ok(()) => info!("caught up with the leader; this member may vote"),
-                    Err(error) => {
-                        return warn!(%error, "vote not recovered, because the log cannot be written");
-                    }
+            if self.may_vote_for(log.last()) || (caught_up && confirm_caught_up().await) {
+                if let Err(error) = self.finish(&log).await {
+                    return warn!(%error, "vote not recovered, because the log cannot be written");
                 }
             } else if let Ok(Err(_)) = timeout(CHECK_INTERVAL, metrics.changed()).await {
                 return;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::assessment::RecoveryAssessment;
 use super::*;
 
 /// Member 1 with an empty disk.

@@ -17,7 +17,7 @@ use crate::entry;
 use crate::membership::addresses::nodes_of;
 use crate::membership::announcements::AnnouncedFile;
 use crate::membership::server_list::ServerList;
-use crate::raft::progress::{is_in_sync, is_responding};
+use crate::raft::progress::is_responding;
 use crate::runtime::log_limiter::LogLimiter;
 
 /// How often the leader plans again while new voters catch up.
@@ -147,7 +147,7 @@ impl Reconfigurer {
         MemberView {
             voters: membership.voter_ids().collect(),
             learners: membership.non_write_voter_ids().collect(),
-            in_sync: members().filter(|id| is_in_sync(&metrics, *id, self.silence_max(*id))).collect(),
+            in_sync: members().filter(|id| self.is_in_sync(&metrics, *id)).collect(),
             gone: members().filter(is_gone).collect(),
             logged: nodes_of(&metrics.membership_config),
             edited: files.iter().map(|(id, file)| (*id, file.edited.clone())).collect(),

@@ -32,7 +32,7 @@ use crate::entry;
 use crate::leader::reconfig_requested::ReconfigRequested;
 use crate::leader::{FeatureLevelRaise, Sequencer, transfer};
 use crate::membership::addresses;
-use crate::membership::addresses::PeerAddresses;
+use crate::membership::addresses::{PeerAddresses, has_server_lines};
 use crate::membership::announcements::Announcements;
 use crate::membership::server_list::ServerList;
 use crate::raft::progress::is_in_sync;
@@ -264,6 +264,12 @@ impl Reconfigurer {
         self.change_membership(term, &ChangeMembers::ReplaceAllVoters(voters)).await
     }
 
+    /// Whether a quorum can rely on this member.
+    fn is_in_sync(&self, metrics: &RaftMetrics<TypeConfig>, member: u64) -> bool {
+        is_in_sync(metrics, member, self.silence_max(member))
+            && !self.election.heartbeat_acks.abstains(member)
+    }
+
     fn silence_max(&self, member: u64) -> Duration {
         self.election.timeouts.silence_max(MemberId::new(member))
     }
@@ -377,10 +383,6 @@ impl Reconfigurer {
     fn metrics(&self) -> RaftMetrics<TypeConfig> {
         self.raft.metrics().borrow_watched().clone()
     }
-}
-
-fn has_server_lines(membership: &Membership) -> bool {
-    membership.nodes().any(|(_, node)| addresses::parse_node(&node.addr).is_some())
 }
 
 fn parse_server_lines(lines: &[Text]) -> BTreeMap<u64, ServerLine> {

@@ -9,7 +9,7 @@ use proto::server_line::ServerLine;
 use tokio::time::{Instant, sleep};
 
 use super::{CHECK_INTERVAL, ReconfigError, Reconfigurer};
-use crate::raft::progress::{is_in_sync, is_responding};
+use crate::raft::progress::is_responding;
 use crate::raft::types::Membership;
 
 impl Reconfigurer {
@@ -36,7 +36,10 @@ impl Reconfigurer {
         let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
         loop {
             let metrics = self.metrics();
-            let responds = |id: &&u64| is_responding(&metrics, **id, self.silence_max(**id));
+            let responds = |id: &&u64| {
+                is_responding(&metrics, **id, self.silence_max(**id))
+                    && !self.election.heartbeat_acks.abstains(**id)
+            };
             let mut answering = voters.iter().filter(stays).filter(responds).count();
             // A new address may lead to an empty host, which counts for no quorum before it has
             // reached all other voters.
@@ -64,7 +67,7 @@ impl Reconfigurer {
         let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
         loop {
             let metrics = self.metrics();
-            let in_sync = |id: &&u64| is_in_sync(&metrics, **id, self.silence_max(**id));
+            let in_sync = |id: &&u64| self.is_in_sync(&metrics, **id);
             let has_majority = 2 * voters.iter().filter(in_sync).count() > voters.len();
             if has_majority && voters.iter().filter(|id| !is_voter(**id)).all(|id| in_sync(&id)) {
                 return Ok(());

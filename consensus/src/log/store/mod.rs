@@ -18,6 +18,7 @@ use tokio::time::Instant;
 pub(crate) use self::view::LogView;
 use super::disk::EntryReader;
 use super::entry_cache::{EntryCache, Ticket};
+use super::keys;
 use super::recovery::LogContents;
 use super::writer::{LogJob, WriteProgress};
 use crate::lineage::Lineage;
@@ -83,6 +84,8 @@ struct LogMetadata {
     may_promise: bool,
     /// This log is new, but lacks no acknowledged write.
     is_cleared: bool,
+    /// This log has begun without a state.
+    began_empty: bool,
     /// The record that was found when the log was opened.
     file_edits: Option<log::FileEdits>,
     last_ticket: Ticket,
@@ -117,6 +120,7 @@ impl LogStore {
             may_have_lost_votes,
             may_promise,
             is_cleared,
+            began_empty,
             cluster,
             incarnations,
             file_edits,
@@ -141,6 +145,7 @@ impl LogStore {
             may_have_lost_votes,
             may_promise,
             is_cleared,
+            began_empty,
             file_edits,
             last_ticket: 0,
         }));
@@ -232,9 +237,24 @@ impl LogStore {
 
     /// Records that this member knows the terms of enough peers to follow a leader.
     pub(crate) async fn save_may_promise(&self, is_cleared: bool) -> Result<(), io::Error> {
-        let may_have_lost_votes = self.may_have_lost_votes();
         self.metadata.lock().is_cleared = is_cleared;
-        self.send_job(LogJob::MayPromise { may_have_lost_votes, is_cleared }).await
+        self.save_recovery(keys::MAY_PROMISE | if is_cleared { keys::CLEARED } else { 0 }).await
+    }
+
+    /// Tells whether this log is known to have begun without a state.
+    pub(crate) fn began_empty(&self) -> bool {
+        self.metadata.lock().began_empty
+    }
+
+    /// Records that, before the first entry arrives.
+    pub(crate) async fn save_began_empty(&self) -> Result<(), io::Error> {
+        self.metadata.lock().began_empty = true;
+        self.save_recovery(keys::BEGAN_EMPTY).await
+    }
+
+    async fn save_recovery(&self, flags: u8) -> Result<(), io::Error> {
+        let lost = if self.may_have_lost_votes() { keys::MAY_HAVE_LOST_VOTES } else { 0 };
+        self.send_job(LogJob::SaveRecovery { flags: flags | lost }).await
     }
 
     /// The evidence of this member's history.

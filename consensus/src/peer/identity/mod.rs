@@ -133,6 +133,22 @@ impl IdentityCheck {
         Err(refusal)
     }
 
+    /// Also admits callers that know no cluster id, or have claimed no incarnation yet.
+    pub(super) fn admit_ensemble<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        let (from, cluster) = (caller_id(request)?, cluster_id_of(request.metadata())?);
+        if cluster.is_some() {
+            self.check_cluster_id(from, cluster)?;
+        }
+        self.own.processes.record_caller(from, cluster);
+        self.check_feature_levels(from, request.metadata())?;
+        self.own.processes.set_reachable();
+        // A new process is called back at once, by which it learns that its address leads to it.
+        if let Some(process) = read_number(request.metadata(), PROCESS_KEY).ok().and_then(ProcessId::new) {
+            self.own.processes.admits(MemberId::new(from), process);
+        }
+        Ok(())
+    }
+
     /// Checks protocol version and member ids. Returns the caller's id and cluster id.
     fn check_caller(&self, request: &Request<()>) -> Result<(u64, Option<ClusterId>), Status> {
         let metadata = request.metadata();
@@ -185,8 +201,7 @@ impl IdentityCheck {
         incarnations.raise(caller, incarnation);
         if incarnation < incarnations.of(caller) {
             return Err(Status::permission_denied(format!(
-                "another log has replaced that of member {caller}: stop this machine, or empty it with \
-                 `corral recover --even-if-well`"
+                "another log has replaced that of member {caller}"
             )));
         }
         if incarnations.of(*member) < read_incarnation(metadata, TO_INCARNATION_KEY)? {
@@ -221,9 +236,7 @@ impl Interceptor for IdentityCheck {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let (from, cluster) = self.check_caller(&request)?;
         self.check_cluster_id(from, cluster)?;
-        if let Some(cluster) = cluster {
-            self.own.incarnations.record_call(cluster);
-        }
+        self.own.processes.record_caller(from, cluster);
         self.check_feature_levels(from, request.metadata())?;
         self.check_incarnations(from, request.metadata())?;
         self.check_process(from, request.metadata())?;
@@ -232,21 +245,14 @@ impl Interceptor for IdentityCheck {
     }
 }
 
-/// Also admits callers that know no cluster id, or have claimed no incarnation yet. For the queries
-/// of recovering voters.
+/// Checks only the ids of the members. Each handler calls [`IdentityCheck::admit_ensemble`] itself,
+/// so that its rejection can say what is on this disk.
 #[derive(Clone, Debug)]
 pub(crate) struct RecoveryIdentityCheck(pub(crate) IdentityCheck);
 
 impl Interceptor for RecoveryIdentityCheck {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        let (from, cluster) = self.0.check_caller(&request)?;
-        if let Some(cluster) = cluster {
-            self.0.check_cluster_id(from, Some(cluster))?;
-            self.0.own.incarnations.record_call(cluster);
-        }
-        self.0.check_feature_levels(from, request.metadata())?;
-        self.0.own.processes.set_reachable();
-        Ok(request)
+        self.0.check_caller(&request).map(|_| request)
     }
 }
 

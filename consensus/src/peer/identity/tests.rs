@@ -89,7 +89,8 @@ fn cluster_id_in_the_log_identifies_a_caller() {
 fn recovering_member_may_query_without_a_cluster_id() {
     let query = |cluster, to| {
         let mut check = RecoveryIdentityCheck(check_at(&member(2, 7)));
-        check.call(call(&member(1, cluster), to)).err().map(|status| status.code())
+        let request = check.call(call(&member(1, cluster), to));
+        request.and_then(|request| check.0.admit_ensemble(&request)).err().map(|status| status.code())
     };
     assert_eq!(query(0, 2), None);
     assert_eq!(query(7, 2), None);

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::Machine;
-use proto::MemberId;
 use tokio::time::{Instant, sleep};
 
 use super::scenario::{
     TIMEOUT, all_serve, all_votes_recovered, commits_within, ensemble, leader, others, start,
     start_at_newest_level, status, wait_for_status, write,
 };
+use crate::Hindrance;
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::SimRng;
@@ -122,7 +122,7 @@ async fn serves_without_two_disks(bug: Option<Bug>) -> bool {
     start(&cluster, 1..=3);
     sleep(OBSERVATION_TIME).await;
     let serves = serves(&cluster, survivor);
-    assert_ne!(status(&cluster, first).majority_lost, serves);
+    assert_ne!(status(&cluster, first).is_majority_lost(), serves);
     serves
 }
 
@@ -239,7 +239,7 @@ async fn wait_for_service_or_advice(cluster: &Arc<SimCluster>, members: &[u64]) 
             continue;
         }
         let statuses: Vec<_> = members.iter().map(|member| status(cluster, *member)).collect();
-        let has_advice = statuses.iter().any(|it| it.majority_lost || !it.other_history.is_empty());
+        let has_advice = statuses.iter().any(|it| it.is_majority_lost() || !it.other_history.is_empty());
         if has_advice && statuses.iter().all(|it| !it.recovered) {
             return cluster.checker.record("ends with advice", &[]);
         }
@@ -247,14 +247,11 @@ async fn wait_for_service_or_advice(cluster: &Arc<SimCluster>, members: &[u64]) 
     }
 }
 
-/// Whether a peer knows a later log of this member. Its log then names `corral recover`.
+/// Whether any member advises `corral recover` for this one.
 fn is_replaced(cluster: &SimCluster, member: u64) -> bool {
-    let known = |running: &RunningMember| {
-        running.consensus.member.sync_check.peers.identity().incarnations.of(MemberId::new(member))
-    };
-    let running = cluster.all_running();
-    let own = running.get(&member).map(known);
-    running.iter().any(|(machine, it)| *machine != cluster.size && Some(known(it)) > own)
+    let advises =
+        |it: &RunningMember| it.consensus.status().borrow().hindrance == Some(Hindrance::Replaced(member));
+    cluster.all_running().iter().any(|(machine, it)| *machine != cluster.size && advises(it))
 }
 
 fn run_copies(seed: u64, bug: Option<Bug>) -> Result<SimResult, String> {

@@ -8,10 +8,9 @@ use proto::limits::LEADER_TRANSFER_TIMEOUT;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::super::run::runtime;
-use super::scenario::{
-    all_serve, all_votes_recovered, connect, create, ensemble, others, start, status, write,
-};
+use super::scenario::{all_serve, all_votes_recovered, create, ensemble, others, start, status, write};
 use crate::runtime::injected_bugs::Bug;
+use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::{ElectionTimeouts, Status};
 
@@ -81,7 +80,8 @@ async fn elect_keep_and_replace(
 
     let own = round_trips.iter().filter(|(one, other, _)| [*one, *other].contains(&leader));
     let nearest = Duration::from_millis(own.map(|(_, _, millis)| *millis).min().unwrap());
-    let mut connection = connect(&cluster, leader).await;
+    let connection = SessionClient::new(1, 600_000).connect(&cluster, cluster.running(leader).unwrap()).await;
+    let mut connection = connection.unwrap().ok_or("the leader accepts no client")?;
     for number in 0..20 {
         // A simulated stream carries one message at a time, so the last commit index must be gone.
         sleep(nearest).await;

@@ -127,13 +127,16 @@ async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
     }
 
     end_faults(&cluster);
-    for member in &members {
-        cluster.network.names().set_record(*member, replaced, spare);
-        cluster.network.close_connections(*member, replaced);
+    // While lookups still hang, a member keeps its last address, and the machine there is refilled.
+    for _ in 0..3 {
+        for member in &members {
+            cluster.network.names().set_record(*member, replaced, spare);
+            cluster.network.close_connections(*member, replaced);
+        }
+        sleep(OBSERVATION_TIME).await;
+        cluster.finish();
     }
     members.push(spare);
-    sleep(OBSERVATION_TIME).await;
-    cluster.finish();
     all_serve(&cluster, &members).await;
     wait_for(&cluster, "the old machine is out", || (!serves(&cluster, replaced)).then_some(())).await;
     write(&cluster, spare).await;

@@ -201,7 +201,7 @@ fn two_emptied_members_begin_no_ensemble_of_their_own() {
         sleep(OBSERVATION_TIME).await;
         assert_eq!(cluster.leader(), None);
         start(&cluster, [3]);
-        let knows_of_loss = |member| scenario::status(&cluster, member).majority_lost;
+        let knows_of_loss = |member| scenario::status(&cluster, member).is_majority_lost();
         wait_for(&cluster, "both report the loss", || (knows_of_loss(1) && knows_of_loss(2)).then_some(()))
             .await;
         assert_eq!(cluster.running(3).unwrap().consensus.read(|machine| machine.stats().sessions), 4);

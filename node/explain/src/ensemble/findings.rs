@@ -19,6 +19,9 @@ const WRITES_WAIT: &str = "writes wait";
 /// The health of a member in a majority of new logs.
 const LOGS_LOST: &str = "logs lost";
 
+/// The health of a member that refuses to take part.
+const EXCLUDED: &str = "excluded";
+
 /// The health of a member that knows no leader.
 const NO_LEADER: &str = "no leader";
 
@@ -29,16 +32,15 @@ pub(super) struct Finding {
     tone: Tone,
     /// What follows "Member 1".
     pub(super) text: String,
-    pub(super) remedy: &'static str,
+    pub(super) remedy: String,
 }
 
 /// The findings of all members, the likely cause of the others first.
 pub(super) fn of_all(roster: &Roster) -> Vec<(MemberId, Finding)> {
     let silent = roster.missing.iter().filter(|(_, error)| **error != InspectError::OtherVersion);
-    // The others reject the calls of an empty member until its snapshot has named the ensemble.
-    let silent = silent.filter(|(_, error)| {
-        !matches!(error, InspectError::Rejected(_)) || roster.lone_snapshot_receiver().is_none()
-    });
+    // The others reject the calls of a member that has not joined them, which says why itself.
+    let has_cause = roster.lone_snapshot_receiver().is_some() || roster.lone_outsider().is_some();
+    let silent = silent.filter(|(_, error)| !(matches!(error, InspectError::Rejected(_)) && has_cause));
     let silent = silent.map(|(id, error)| (*id, silence(roster, *id, error)));
     let reported = roster.states.iter().flat_map(|(id, state)| {
         // These links are the fault of the silent member.
@@ -58,10 +60,10 @@ pub(super) fn of_all(roster: &Roster) -> Vec<(MemberId, Finding)> {
 /// The finding of a member that gives no answer.
 fn silence(roster: &Roster, id: MemberId, error: &InspectError) -> Finding {
     if let InspectError::Rejected(reason) = error {
-        let remedy = "A member that rejects calls runs: ask it with `--server`. If it has another ensemble, both may \
-                      serve: correct the addresses, or stop the members with the old data.";
+        let remedy = "A member that rejects calls runs: ask it with `--server`. If it has another ensemble, check \
+                      the addresses. Compare the data of both sides before you stop or empty either.";
         let text = format!("rejects the member that was asked: {reason}");
-        return Finding { health: "rejects", tone: Tone::Bad, text, remedy };
+        return Finding { health: "rejects", tone: Tone::Bad, text, remedy: remedy.to_owned() };
     }
     let overdue = roster.states.values().flat_map(|state| &state.overdue);
     let link = WorkKind::OneWayLink(id);
@@ -69,10 +71,15 @@ fn silence(roster: &Roster, id: MemberId, error: &InspectError) -> Finding {
         let (health, fault, tone, remedy) = describe_overdue(link);
         let text =
             format!("{fault}: its calls arrive, but calls to it have failed for {}", format::millis(millis));
-        return Finding { health, tone, text, remedy };
+        return Finding { health, tone, text, remedy: remedy.to_owned() };
     }
     let remedy = "Start a member that does not answer. If it runs, read its log and check its peer port.";
-    Finding { health: "no answer", tone: Tone::Bad, text: format!("gives no answer: {error}"), remedy }
+    Finding {
+        health: "no answer",
+        tone: Tone::Bad,
+        text: format!("gives no answer: {error}"),
+        remedy: remedy.to_owned(),
+    }
 }
 
 /// The worst finding of a member in one or two words.
@@ -88,8 +95,13 @@ pub(super) fn has_slow_disk(state: &MemberState) -> bool {
 /// The findings of a member, worst first.
 fn findings(state: &MemberState) -> Vec<Finding> {
     let mut found = Vec::new();
-    let mut check = |applies: bool, health, tone, text: &str, remedy| {
-        found.extend(applies.then(|| Finding { health, tone, text: text.to_owned(), remedy }));
+    let mut check = |applies: bool, health, tone, text: &str, remedy: &str| {
+        found.extend(applies.then(|| Finding {
+            health,
+            tone,
+            text: text.to_owned(),
+            remedy: remedy.to_owned(),
+        }));
     };
     let (bad, warning) = (Tone::Bad, Tone::Warning);
     let free_space = "Delete znodes or other files, or enlarge the disk. No restart is needed.";
@@ -101,6 +113,7 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     let text = "has a new log, like a majority of the voters: acknowledged writes may be lost";
     let remedy =
         "Stop all members, and run `corral recover --force-new-ensemble` on the one with the newest data.";
+    let remedy = state.hindrance.as_ref().map_or(remedy, |(_, remedy)| remedy);
     check(state.is_majority_lost, LOGS_LOST, bad, text, remedy);
     for peer in &state.other_history {
         let text = format!("has another history than member {peer}: a disk was restored or copied");
@@ -131,21 +144,30 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     }
     let remedy = "Wait for the snapshot, whose progress is in the member's log. A restart begins it again.";
     check(state.receives_snapshot, "snapshot", warning, "receives a snapshot from the leader", remedy);
-    let text = "is unknown to the other members";
-    check(
-        state.is_excluded && !state.receives_snapshot && !state.is_majority_lost,
-        "excluded",
-        bad,
-        text,
-        "Add it with `corral member add`, or stop it.",
-    );
+    let is_explained = state.hindrance.is_some() || state.is_majority_lost;
+    if let Some((cause, remedy)) = state.hindrance.as_ref().filter(|_| !state.is_majority_lost) {
+        let (health, tone) = match state.leader {
+            _ if state.is_excluded => (EXCLUDED, bad),
+            None => (NO_LEADER, bad),
+            Some(_) => ("no vote", warning),
+        };
+        check(true, health, tone, cause, remedy);
+    }
+    let (text, remedy) = ("is unknown to the other members", "Add it with `corral member add`, or stop it.");
+    check(state.is_excluded && !state.receives_snapshot && !is_explained, EXCLUDED, bad, text, remedy);
     let remedy = match state.is_stuck() {
         true => "A leader needs a majority of the voters whose disks and threads work.",
         false => {
             "A leader needs a majority of the voters. Check that they run and reach each other's peer ports."
         }
     };
-    check(state.leader.is_none() && !state.receives_snapshot, NO_LEADER, bad, "has no leader", remedy);
+    check(
+        state.leader.is_none() && !state.receives_snapshot && !is_explained,
+        NO_LEADER,
+        bad,
+        "has no leader",
+        remedy,
+    );
     let text = "has moved a history aside: it may have acknowledged writes that the ensemble has lost";
     let remedy = "Save what you need from `diverged-*` in its `dataDir` and `dataLogDir`, and delete both: see docs/recovery.md.";
     check(state.has_history_aside, "writes lost", warning, text, remedy);
@@ -156,18 +178,15 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         "has lacked committed entries for longer than syncLimit",
         disk,
     );
-    let is_catching_up =
-        state.leader.is_some() && !state.serves_writes && !state.is_lagging && state.overdue.is_empty();
+    let is_catching_up = state.leader.is_some()
+        && !state.serves_writes
+        && !state.is_excluded
+        && !state.is_lagging
+        && state.overdue.is_empty();
     let remedy = "Stop no other member until this one has caught up.";
     check(is_catching_up, "catching up", warning, "is catching up, and serves no clients yet", remedy);
     let remedy = "A member with a new log votes when it has reached all other voters. Replace no other disk.";
-    check(
-        state.lacks_vote && !state.is_majority_lost,
-        "no vote",
-        warning,
-        "has a new log, and no vote yet",
-        remedy,
-    );
+    check(state.lacks_vote && !is_explained, "no vote", warning, "has a new log, and no vote yet", remedy);
     let remedy = "After the maintenance, restart the member or run `corral drain --undo MEMBER`.";
     check(
         state.is_draining,

@@ -69,6 +69,13 @@ impl Roster {
         (self.states.len() == 1 && state.receives_snapshot).then_some(*id)
     }
 
+    /// The member that was asked and its hindrance, if others reject it and none has answered it.
+    fn lone_outsider(&self) -> Option<(MemberId, &str)> {
+        let (id, state) = self.states.first_key_value().filter(|_| self.states.len() == 1)?;
+        let is_rejected = self.missing.values().any(|error| matches!(error, InspectError::Rejected(_)));
+        state.hindrance.as_ref().filter(|_| is_rejected).map(|(cause, _)| (*id, cause.as_str()))
+    }
+
     /// The leader of the newest term that any member follows.
     fn leader(&self) -> Option<MemberId> {
         self.states.values().filter_map(|state| Some((state.term, state.leader?))).max().map(|(_, id)| id)

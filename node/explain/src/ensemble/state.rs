@@ -29,6 +29,8 @@ pub(crate) struct MemberState {
     pub(super) overdue: Vec<(WorkKind, i64)>,
     pub(super) lacks_vote: bool,
     pub(super) is_excluded: bool,
+    /// What keeps it from serving or voting, and the remedy. Older builds do not report it.
+    pub(super) hindrance: Option<(String, String)>,
     pub(super) receives_snapshot: bool,
     pub(super) is_draining: bool,
     pub(super) zxid: Zxid,
@@ -101,6 +103,10 @@ impl MemberState {
                 .collect(),
             lacks_vote: !status.vote_recovered,
             is_excluded: status.excluded,
+            hindrance: status
+                .hindered()
+                .map(|(effect, it)| (format!("{effect}: {it}"), it.remedy().to_owned())),
+            is_majority_lost: status.is_majority_lost(),
             receives_snapshot: consensus.receives_snapshot(),
             is_draining: context.drain.is_on(),
             zxid,
@@ -117,7 +123,6 @@ impl MemberState {
             other_history: status.other_history.into_iter().collect(),
             other_data: status.other_data.into_iter().collect(),
             has_history_aside: metrics.histories_aside.get() > 0,
-            is_majority_lost: status.majority_lost,
             id: config.member,
             zookeeper_serves: metrics.zookeeper_serves.get() == 1,
             certificate_seconds_left: certificates.iter().map(|it| it.seconds_left).min(),

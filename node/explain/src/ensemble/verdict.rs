@@ -60,6 +60,9 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
             Tone::Warning,
             format!("Member {id} receives a snapshot. Ask another member about the ensemble."),
         ),
+        _ if let Some((id, cause)) = roster.lone_outsider() => {
+            (Tone::Bad, format!("Member {id} {cause}. Ask another member about the ensemble."))
+        }
         (EnsembleVerdict::Unavailable, _) => {
             (Tone::Bad, format!("There is no leader, so no write succeeds: {}.", lack_of_voters(roster)))
         }
@@ -101,8 +104,8 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
     let mut conclusion = Conclusion::new(verdict.name(), tone, text);
     for (id, Finding { text, remedy, .. }) in findings {
         conclusion.evidence.push(Evidence::recorded(None, format!("Member {id} {text}.")));
-        if !conclusion.advice.iter().any(|advice| advice == remedy) {
-            conclusion.advice.push(remedy.to_owned());
+        if !conclusion.advice.contains(&remedy) {
+            conclusion.advice.push(remedy);
         }
     }
     conclusion.evidence.extend(troubles.evidence);
@@ -120,7 +123,7 @@ fn margin(roster: &Roster) -> String {
     let (stuck, majority) = (stuck_voters(roster), roster.majority());
     let working = voters.iter().filter(|id| is_up(id) || roster.states.contains_key(id)).count() - stuck;
     match voters.iter().filter(is_up).count().saturating_sub(majority) {
-        _ if voters.len() == 1 => String::new(),
+        _ if roster.members.len() == 1 => String::new(),
         _ if stuck > 0 && working < majority => " Too few voters work, so writes wait.".to_owned(),
         0 => " If one more voter fails, writes stop.".to_owned(),
         spare => format!(" {} can fail.", format::counted(spare, "voter")),
@@ -133,12 +136,15 @@ fn lack_of_voters(roster: &Roster) -> String {
     let (all, answering) = (voters.len(), voters.iter().filter(|id| roster.states.contains_key(id)).count());
     let but = match stuck {
         0 if roster.needs_operator() => ", but their logs are lost or differ".to_owned(),
+        0 if voters.iter().filter_map(|id| roster.states.get(id)).any(|state| state.is_excluded) => {
+            ", but not all of them take part".to_owned()
+        }
         0 => String::new(),
         _ => format!(", but a disk or a thread hangs on {stuck} of them"),
     };
     let has_new_log = roster.states.values().any(|state| state.lacks_vote);
     let needed = match has_new_log && but.is_empty() && (majority..all).contains(&answering) {
-        true => "all of them, because a member has a new log".to_owned(),
+        true => format!("all of them, or {majority} whose logs are not new"),
         false => majority.to_string(),
     };
     format!("{answering} of {all} voters answer{but}, and a leader needs {needed}")

@@ -383,9 +383,18 @@ fn last_survivor_continues_as_a_new_ensemble() {
     let (_, response) = Connection::open(ensemble.address(3), TIMEOUT_MS);
     assert!(response.session != 0);
 
-    // The other members may form an ensemble again, but the new ensemble must reject their calls.
+    // One old member is no rival. But two form the old ensemble again, and only one may serve.
     ensemble.start_member(1);
-    ensemble.start_member(2);
     ensemble.wait_for_line(3, &["rejected a call from a member of another ensemble"]);
+    check_znodes(&ensemble, 3, 0..50);
+    ensemble.start_member(2);
+    ensemble.wait_for_line(3, &["server.1 and server.2 have the data of another ensemble"]);
+    assert!(!harness::accepts_sessions(ensemble.address(3)));
+    ensemble.kill(1);
+    ensemble.wait_for_line(3, &["server.2 has the data of another ensemble"]);
+    assert!(!harness::accepts_sessions(ensemble.address(3)), "the trees take turns");
+    ensemble.kill(2);
+    [1, 2].into_iter().for_each(|id| ensemble.clear_data(id));
+    ensemble.start_all();
     check_znodes(&ensemble, 3, 0..50);
 }

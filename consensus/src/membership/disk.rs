@@ -1,0 +1,61 @@
+//! Describes the disk of a member, as far as it decides who may found or join an ensemble.
+
+use std::collections::BTreeSet;
+
+use proto::{ClusterId, MemberId};
+
+use crate::election::eligibility::is_bootstrap_log;
+use crate::election::voter_recovery::PeerLogState;
+use crate::membership::incarnations::{Incarnation, IncarnationTable};
+use crate::raft::types::LogId;
+
+/// What a member says about its disk.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Disk {
+    /// Its ensemble. Older builds name it only to a member of another one.
+    pub(crate) cluster: Option<ClusterId>,
+    pub(crate) log: PeerLogState,
+    /// The entry with its newest membership.
+    pub(crate) members_at: Option<LogId>,
+    pub(crate) members: BTreeSet<u64>,
+    /// The sets of voters in its log, or in its file while the log is empty. There is none if an
+    /// older build does not tell.
+    pub(crate) voters: Vec<BTreeSet<u64>>,
+    pub(crate) incarnations: IncarnationTable,
+    /// Whether a new log of its ensemble must claim an incarnation.
+    pub(crate) requires_incarnation: bool,
+}
+
+impl Disk {
+    /// Whether it has more than the entry with which an ensemble is founded.
+    pub(crate) fn has_data(&self) -> bool {
+        !is_bootstrap_log(self.log.last_log_id)
+    }
+
+    /// Whether it has data, and its member has its vote.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.has_data() && self.log.new_log.is_none()
+    }
+
+    pub(crate) fn incarnation(&self, member: u64) -> Incarnation {
+        self.incarnations.get(&MemberId::new(member)).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn voter_ids(&self) -> impl Iterator<Item = u64> {
+        self.voters.iter().flatten().copied().collect::<BTreeSet<u64>>().into_iter()
+    }
+
+    pub(crate) fn has_voter(&self, member: u64) -> bool {
+        self.voters.iter().any(|voters| voters.contains(&member))
+    }
+
+    /// Whether this member is the only voter.
+    pub(crate) fn is_alone(&self, member: u64) -> bool {
+        self.is_quorum(|voter| voter == member)
+    }
+
+    /// Whether the voters that fulfil `condition` are a majority of each set.
+    pub(crate) fn is_quorum(&self, condition: impl Fn(u64) -> bool) -> bool {
+        self.voters.iter().all(|voters| 2 * voters.iter().filter(|id| condition(**id)).count() > voters.len())
+    }
+}

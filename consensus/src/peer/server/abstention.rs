@@ -1,0 +1,53 @@
+//! Lets a voter with a new log follow a leader, without counting for its quorum.
+//!
+//! openraft sends further entries only to a follower that acknowledges, and counts every
+//! acknowledgement of a voter. But that of a committed entry decides nothing. So this member holds
+//! each one back until the others have committed the entry.
+
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use proto::peer::append_reply::Result as Reply;
+use proto::peer::{AppendReply, Matched};
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::{PeerService, raft_stopped};
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
+/// How often a held acknowledgement checks whether this member still abstains.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+impl PeerService {
+    /// Rejects entries and heartbeats that this member may not accept. A leader of an older build
+    /// would count its answers to heartbeats.
+    pub(super) fn check_may_follow(&self, leader_knows_abstention: bool) -> Result<(), Status> {
+        let recovery = &self.parts.election.voter_recovery;
+        if !recovery.abstains() || (recovery.may_learn() && leader_knows_abstention) {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(
+            "this member is recovering its vote and has not heard from enough peers yet",
+        ))
+    }
+
+    /// Returns the reply to the leader of `term` as soon as that is harmless.
+    pub(super) async fn hold_back(self, reply: AppendReply, term: u64) -> Result<AppendReply, Status> {
+        let Some(Reply::Matched(Matched { upto: Some(upto) })) = reply.result else { return Ok(reply) };
+        let (election, mut metrics) = (&self.parts.election, self.parts.raft.metrics());
+        loop {
+            let committed = metrics.borrow_watched().cluster_committed.map(|it| it.index());
+            let is_harmless = committed >= Some(upto.index) || !election.voter_recovery.abstains();
+            #[cfg(any(test, feature = "simulation"))]
+            let is_harmless = is_harmless || is_injected(Bug::LearnerCompletesQuorum);
+            // Afterwards, because a member leaves the old terms before it ends its abstention.
+            if election.log.vote().leader_id.term > term {
+                return Err(Status::aborted("the term has ended"));
+            } else if is_harmless {
+                return Ok(reply);
+            }
+            timeout(CHECK_INTERVAL, metrics.changed()).await.unwrap_or(Ok(())).map_err(raft_stopped)?;
+        }
+    }
+}

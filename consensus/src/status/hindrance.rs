@@ -1,0 +1,95 @@
+//! Words why a member does not serve or vote, for its log, `corral status` and `corral health`.
+
+/// What keeps a member from its full part in the ensemble. The text is the cause, in which "it" is
+/// the member. The numbers are ids of members.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+pub enum Hindrance {
+    /// Its file names voters that its log lacks, and its first questions are under way.
+    #[error("it asks the new voters in its file whether they have other data")]
+    Asking,
+    /// No member that answers has data, and these voters are silent.
+    #[error("a new ensemble begins when all its voters have answered, and {} not", have(.0))]
+    Founders(Vec<u64>),
+    /// This voter would found an ensemble of these other voters.
+    #[error("a new ensemble begins when all its voters name the same voters, and server.{0} names {1:?}")]
+    OtherVoters(u64, Vec<u64>),
+    /// It has the data of a single server, and these voters of its file are silent.
+    #[error("it has the data of a single server, and of its new voters {} not answered", have(.0))]
+    NewVoters(Vec<u64>),
+    /// These members belong to other ensembles.
+    #[error("{} the data of another ensemble", have(.0))]
+    OtherEnsemble(Vec<u64>),
+    /// Acknowledged writes may be lost, and the operator must decide.
+    #[error("a majority of the voters has lost its logs, so acknowledged writes may be missing")]
+    MajorityLost,
+    /// This member runs with an older log than its newest.
+    #[error("another log has replaced that of member {0}")]
+    Replaced(u64),
+    /// The ensemble no longer lists it.
+    #[error("this member was removed from the ensemble")]
+    Removed,
+    /// The ensemble does not list it yet.
+    #[error("it has not been added to the ensemble yet")]
+    NotAdded,
+    /// Its calls arrive, but no call arrives here.
+    #[error("its peers answer, but none of them calls it")]
+    NotCalled,
+    /// It has a new log, and these voters are silent.
+    #[error("it has a new log, and gets its vote when all voters have answered, which {} not", have(.0))]
+    NoVote(Vec<u64>),
+    /// These voters are silent, and the others are no quorum.
+    #[error("a leader needs a majority of the voters, and {} not answered", have(.0))]
+    NoMajority(Vec<u64>),
+}
+
+impl Hindrance {
+    /// What the operator can do, in whole sentences.
+    pub const fn remedy(&self) -> &'static str {
+        match self {
+            Self::Asking => "Wait a second.",
+            Self::Founders(_) => "Start all voters. If they run, check their addresses and peer ports.",
+            Self::OtherVoters(..) => "Give all members the same server lines, and restart them.",
+            Self::NewVoters(_) => "Start the new voters with an empty `dataDir`, not with a copy.",
+            Self::OtherEnsemble(_) => {
+                "Check the addresses in the server lines. If they are right, choose the data to keep: `corral \
+                 inspect state DATA_DIR` shows that of a stopped member. Stop each member with other data, move its \
+                 folders `log` and `state` away, and start it. If it stays down, restart the others."
+            }
+            Self::MajorityLost => {
+                "Stop all members. Then put the logs back and delete each `state/LOG_ID`, or run `corral recover \
+                 --force-new-ensemble` on the member with the newest data. If none has data, run `corral restore`, \
+                 or move the folders `log` and `state` away on all."
+            }
+            Self::Replaced(_) => {
+                "If another machine has taken its place, stop the old one. Otherwise start all voters, which then \
+                 refill it. If they do not, stop it, run `corral recover --even-if-well`, and start it."
+            }
+            Self::Removed => "Stop a removed member, or add it again: see docs/operations.md.",
+            Self::NotAdded => {
+                "If only this member has its server line, add it to the other files and restart those members one \
+                 by one, or use `corral member add`."
+            }
+            Self::NotCalled => {
+                "Check its `myid`, and its address in `corral member list` and in the other files. Unlike in \
+                 ZooKeeper, the leader must reach the peer port of an observer too. If it runs on a copy of a disk, \
+                 stop it."
+            }
+            Self::NoVote(_) => {
+                "Start all voters, or remove those that will not return. Replace no other disk."
+            }
+            Self::NoMajority(_) => {
+                "Start these voters, or check their peer ports. Only if they are lost for good, see `corral recover \
+                 --force-new-ensemble`."
+            }
+        }
+    }
+}
+
+/// For example "server.2 has", or "server.2 and server.3 have".
+fn have(members: &[u64]) -> String {
+    let names = Vec::from_iter(members.iter().map(|id| format!("server.{id}")));
+    match names.split_last() {
+        Some((last, others @ [_, ..])) => format!("{} and {last} have", others.join(", ")),
+        _ => format!("{} has", names.concat()),
+    }
+}
