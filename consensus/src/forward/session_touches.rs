@@ -222,15 +222,14 @@ impl TouchSender {
             answer = call => answer,
             never = count_wait => never,
         };
-        match &answer {
-            // With this code the member can be reached, but it does not lead yet or any more.
-            Err(status) if status.code() != Code::FailedPrecondition => {
-                contact.record_wait(leadership.term, period);
-            }
-            _ => {
-                contact
-                    .record_answer(leadership.term, answer.as_ref().map_or(0, |it| it.get_ref().committed));
-            }
+        // A rejection is an answer if the leader is just changing, or if this member still waits
+        // for its cluster id. Any other may come from a wrong party.
+        let is_new = self.status.borrow().cluster_id.is_none();
+        match answer.as_ref().map_err(Status::code) {
+            Ok(answer) => contact.record_answer(leadership.term, answer.get_ref().committed),
+            Err(Code::FailedPrecondition) => contact.record_answer(leadership.term, 0),
+            Err(Code::PermissionDenied) if is_new => contact.record_answer(leadership.term, 0),
+            Err(_) => contact.record_wait(leadership.term, period),
         }
         let answer = answer.inspect_err(|status| debug!(%status, "sessions not reported; trying again"));
         let (mut answer, mut delay) = (answer.ok()?.into_inner(), sent_at.elapsed());

@@ -2,6 +2,8 @@
 //!
 //! Its heartbeats would otherwise keep the other voters from electing a leader that can.
 
+use std::time::Duration;
+
 use openraft::async_runtime::WatchReceiver;
 use proto::limits::{HANDOVER_PAUSE, STALL_TIMEOUT};
 use tokio::time::{Instant, sleep};
@@ -15,6 +17,28 @@ use crate::leader::transfer_leadership;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
+
+/// The longest pause between two hand-overs for the network. After twice as long without one, the
+/// pauses begin again with the shortest.
+const BACKOFF_MAX: Duration = Duration::from_secs(64);
+
+/// Spaces the hand-overs that blame the network. If each leader fares alike, they cure nothing, and
+/// each of them aborts the snapshots in flight.
+#[derive(Debug, Default)]
+struct Backoff(Option<(Instant, Duration)>);
+
+impl Backoff {
+    /// Whether a hand-over may begin. If so, it counts as begun.
+    fn allows(&mut self, now: Instant) -> bool {
+        let pause = match self.0.map(|(at, pause)| (now - at, pause)) {
+            Some((age, pause)) if age < pause => return false,
+            Some((age, pause)) if age < 2 * BACKOFF_MAX => BACKOFF_MAX.min(2 * pause),
+            _ => HANDOVER_PAUSE,
+        };
+        self.0 = Some((now, pause));
+        true
+    }
+}
 
 /// Watches this member while it leads.
 pub(crate) struct Handover<L> {
@@ -31,10 +55,10 @@ impl<L: Fn() -> bool> Handover<L> {
         if is_injected(Bug::NoHandover) {
             return;
         }
-        let mut backlog = Backlog::default();
+        let (mut backlog, mut backoff) = (Backlog::default(), Backoff::default());
         while let Ok(term) = leadership.wait_for(|now| now.is_self).await.map(|now| now.term) {
             let stuck_since = backlog.stuck_since(&self.raft.metrics().borrow_watched());
-            if let Some(cause) = self.obstacle(term, stuck_since) {
+            if let Some(cause) = self.obstacle(term, stuck_since, &mut backoff) {
                 warn!(term, cause, "this leader cannot do its work; it hands over");
                 self.hand_over(term).await;
             }
@@ -43,7 +67,7 @@ impl<L: Fn() -> bool> Handover<L> {
     }
 
     /// Why another voter should lead. This one has committed nothing since `stuck_since`.
-    fn obstacle(&self, term: u64, stuck_since: Option<Instant>) -> Option<String> {
+    fn obstacle(&self, term: u64, stuck_since: Option<Instant>, backoff: &mut Backoff) -> Option<String> {
         let quorum = self.election.quorum(term);
         // Without a quorum nobody can take over, and a single voter has nobody to hand over to.
         if !quorum.has_quorum() || self.election.is_only_voter() {
@@ -58,10 +82,13 @@ impl<L: Fn() -> bool> Handover<L> {
         if !quorum.has_quorum_without_leader() {
             return None;
         }
-        if stuck_since.is_some_and(|since| since.elapsed() >= STALL_TIMEOUT && !quorum.gets_entries(since)) {
-            return Some("its heartbeats reach a majority, but its entries do not".to_owned());
-        }
-        quorum.is_out_of_reach().then(|| "no majority can call it".to_owned())
+        let is_stuck =
+            stuck_since.is_some_and(|since| since.elapsed() >= STALL_TIMEOUT && !quorum.gets_entries(since));
+        let cause = match is_stuck {
+            true => "its heartbeats reach a majority, but its entries do not",
+            false => quorum.is_out_of_reach().then_some("no majority can call it")?,
+        };
+        backoff.allows(Instant::now()).then(|| cause.to_owned())
     }
 
     async fn hand_over(&self, term: u64) {
@@ -77,5 +104,19 @@ impl<L: Fn() -> bool> Handover<L> {
         }
         sleep(HANDOVER_PAUSE).await;
         election.eligibility.set_handed_over(false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hand_overs_in_a_row_slow_down_and_a_later_one_is_prompt() {
+        let (mut backoff, start) = (Backoff::default(), Instant::now());
+        let wishes = (0..200).chain(400..403);
+        let begun =
+            Vec::from_iter(wishes.filter(|second| backoff.allows(start + Duration::from_secs(*second))));
+        assert_eq!(begun, [0, 2, 6, 14, 30, 62, 126, 190, 400, 402]);
     }
 }
