@@ -191,6 +191,9 @@ pub struct TransferRequest {
     pub to: u64,
     #[prost(message, optional, tag = "3")]
     pub last: ::core::option::Option<super::state::Position>,
+    /// How long the other voters must leave the election to `to`. Older builds ignore it.
+    #[prost(uint32, tag = "4")]
+    pub head_start_ms: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferReply {

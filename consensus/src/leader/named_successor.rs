@@ -13,7 +13,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use proto::MemberId;
 use proto::limits::LEADER_TRANSFER_TIMEOUT;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::apply::Raft;
 use crate::election::Election;
@@ -26,6 +26,10 @@ use crate::runtime::clock;
 
 /// Time for the test entry. A successor that needs longer would not win its election in time.
 const TEST_ENTRY_TIMEOUT: Duration = LEADER_TRANSFER_TIMEOUT.checked_div(2).unwrap();
+
+/// The successor saves the entries in flight, the last ones and its vote, and then asks for votes.
+/// No step takes longer than the test entry. A near voter would be faster, so all others wait.
+const STEPS_OF_SUCCESSOR: u32 = 4;
 
 /// Why the leader has not begun a transfer. The text is for the operator, and "it" is the
 /// successor.
@@ -68,7 +72,7 @@ impl NamedSuccessor<'_> {
     /// but not who leads next. The future must not be cancelled.
     pub(crate) async fn transfer(self) -> Result<(), TransferRefusal> {
         self.check()?;
-        let mut refusal = TransferRefusal::NoCommit;
+        let (mut refusal, tested_at) = (TransferRefusal::NoCommit, Instant::now());
         let test = async {
             let index = self.commit_test_entry().await?;
             refusal = TransferRefusal::Lagging;
@@ -78,6 +82,7 @@ impl NamedSuccessor<'_> {
         tested.unwrap_or(Err(refusal))?;
         // Another transfer may have begun meanwhile.
         let term = self.check()?;
+        self.election.eligibility.give_head_start(STEPS_OF_SUCCESSOR * tested_at.elapsed());
         transfer_to(self.raft, self.election, term, self.successor).await;
         Ok(())
     }

@@ -56,7 +56,7 @@ pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, suc
     let own = *raft.node_id();
     let other_leads =
         |metrics: &RaftMetrics<TypeConfig>| metrics.current_leader.is_some_and(|leader| leader != own);
-    let wait = raft.wait(Some(LEADER_TRANSFER_TIMEOUT));
+    let wait = raft.wait(Some(LEADER_TRANSFER_TIMEOUT + election.eligibility.head_start()));
     if let Ok(now) = wait.metrics(other_leads, "leadership transferred").await {
         // The status may not report the new leader any more if this member stops.
         return info!(leader = now.current_leader, term = now.current_term, "transferred leadership");

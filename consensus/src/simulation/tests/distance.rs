@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::MemberId;
 use proto::limits::LEADER_TRANSFER_TIMEOUT;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -132,4 +133,26 @@ fn shutdown_without_a_quorum_does_not_grow_with_the_distance() {
         // It tries to transfer its leadership before and after its clients leave.
         assert!(stopped_at.elapsed() <= 2 * LEADER_TRANSFER_TIMEOUT, "{:?}", stopped_at.elapsed());
     });
+}
+
+#[test]
+fn named_successor_wins_although_it_is_distant_or_slow() {
+    for (round_trip, sync) in [(150, 1), (300, 1), (1, 200), (1, 400), (150, 150)] {
+        runtime().block_on(async {
+            let cluster = start_distant(None, 0, [(1, 2, 1), (1, 3, round_trip), (2, 3, round_trip)]);
+            all_serve(&cluster, &[1, 2, 3]).await;
+            all_votes_recovered(&cluster).await;
+            cluster.set_disk_latency(3, sync..sync + 1, 0..1);
+            for successor in [1, 3, 2, 3, 1, 3] {
+                sleep(Duration::from_secs(3)).await;
+                let Some(leader) = cluster.leader().filter(|leader| *leader != successor) else { continue };
+                let running = cluster.running(leader).unwrap();
+                let transfer =
+                    async move { running.consensus.transfer_leadership_to(MemberId::new(successor)).await };
+                assert_eq!(running.process.spawn(transfer).await.unwrap(), Ok(()));
+                sleep(Duration::from_secs(3)).await;
+                assert_eq!(cluster.leader(), Some(successor), "{round_trip} ms away, fsyncs of {sync} ms");
+            }
+        });
+    }
 }
