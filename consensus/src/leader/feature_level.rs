@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use machine::{EntryFlags, FeatureLevel, Machine};
 use openraft::async_runtime::WatchReceiver;
-use proto::MemberId;
 use proto::limits::FEATURE_LEVEL_RAISE_TIMEOUT;
 use proto::peer::{FeatureLevelsReply, MemberFeatureLevel};
+use proto::{ClusterId, MemberId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
@@ -28,10 +28,6 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 
 /// How often it checks whether the level can be raised.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Age up to which an ensemble raises its level at once. A later raise follows an upgrade, and must
-/// leave the time to go back.
-const NEW_ENSEMBLE_AGE_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// How often a request checks whether the level was raised.
 const REQUEST_CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -68,29 +64,37 @@ impl Drop for WaitingRequest<'_> {
 }
 
 impl FeatureLevelRaise {
-    /// Waits until the level is to be raised, and returns the new one. An ensemble that this
-    /// leader has just founded need not wait, because it has no data that an older build could use.
-    pub(super) async fn wait_until_due(&self, founded_at: Option<Instant>) -> FeatureLevel {
+    /// Gives a new ensemble its cluster id and its level in one entry, so that no change of the
+    /// leader comes between them. It has no data that an older build could use. So a member that
+    /// has not called yet is taken to run this build, and is refused if it does not.
+    pub(super) async fn found(&self, term: u64, cluster: ClusterId) -> Result<(), AppendError> {
+        let (current, is_new) = self.replica.read(|it| (it.feature_level(), it.is_unwritten()));
+        let levels = std::iter::successors(current.next(), |level| level.next());
+        let raises = levels.take_while(|level| is_new && level.number() <= self.levels.allowed_by_callers());
+        let mut transactions = vec![entry::encode_cluster_id(cluster)];
+        transactions.extend(raises.map(entry::encode_feature_level));
+        let batch = entry::encode_batch(clock::wall(), EntryFlags::default(), transactions);
+        append(&self.raft, term, batch).await.await
+    }
+
+    /// Waits until the level is to be raised, and returns the new one.
+    pub(super) async fn wait_until_due(&self) -> FeatureLevel {
         let mut supported_since = None;
-        // The first clients of a new ensemble wait for its level, so the first checks come soon.
-        let mut pause = if founded_at.is_some() { Duration::ZERO } else { CHECK_INTERVAL };
         loop {
-            sleep(pause).await;
-            pause = (2 * pause).clamp(REQUEST_CHECK_INTERVAL, CHECK_INTERVAL);
+            sleep(CHECK_INTERVAL).await;
             let is_requested = self.requests.load(Ordering::Relaxed) > 0;
             let Some(next) = self.next() else { continue };
             if !self.obstacles(next, !is_requested).is_empty() {
                 supported_since = None;
                 continue;
             }
-            let is_new_ensemble = founded_at.is_some_and(|at| at.elapsed() < NEW_ENSEMBLE_AGE_MAX);
             let since = *supported_since.get_or_insert_with(|| {
-                if !is_new_ensemble && !is_requested {
+                if !is_requested {
                     info!(level = %next, after = ?self.raise_after, "all members support the next feature level: it is raised later, or by `corral level raise`");
                 }
                 Instant::now()
             });
-            if is_requested || is_new_ensemble || since.elapsed() >= self.raise_after {
+            if is_requested || since.elapsed() >= self.raise_after {
                 return next;
             }
         }

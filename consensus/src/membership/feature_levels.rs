@@ -104,6 +104,12 @@ impl FeatureLevels {
         refusal
     }
 
+    /// The newest level that this member and all that have called it support and allow.
+    pub(crate) fn allowed_by_callers(&self) -> u32 {
+        let allowed = |levels: &ReportedLevels| levels.supported.min(levels.allowed);
+        self.0.peers.lock().values().map(|peer| allowed(&peer.levels)).fold(allowed(&self.own()), u32::min)
+    }
+
     /// The last report of a peer; `None` if it has not called since this member started.
     pub(crate) fn last_report(&self, peer: MemberId) -> Option<PeerReport> {
         self.0.peers.lock().get(&peer).cloned()

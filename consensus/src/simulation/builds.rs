@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use machine::FeatureLevel;
+use machine::{FeatureLevel, Machine};
 use parking_lot::Mutex;
 
 use super::cluster::SimCluster;
@@ -108,8 +108,9 @@ impl SimCluster {
     }
 
     /// Whether a member has stopped because it was downgraded just before the feature level was
-    /// raised.
+    /// raised, or because the ensemble was founded before the member had called.
     pub(super) fn has_too_old_build(&self, member: u64, fault: &str) -> bool {
-        fault.contains("feature level") && self.sim_members.lock()[&member].build.is_downgrade
+        let is_new = self.running(member).is_some_and(|it| it.consensus.read(Machine::cluster).is_none());
+        fault.contains("feature level") && (is_new || self.sim_members.lock()[&member].build.is_downgrade)
     }
 }

@@ -101,8 +101,9 @@ impl Reconfigurer {
             return;
         }
         // Together, because the first clients of a new ensemble may read the member list at once.
-        let founding = try_join(self.assign_cluster_id(), self.reconcile_membership(term));
-        let Ok((is_new_ensemble, ())) = founding.await else { return };
+        if try_join(self.found(term), self.reconcile_membership(term)).await.is_err() {
+            return;
+        }
         let leads_since = Instant::now();
         loop {
             while let Some(request) = self.replica.read(|machine| machine.pending_reconfiguration().cloned())
@@ -119,7 +120,7 @@ impl Reconfigurer {
                         return;
                     }
                 }
-                to = self.feature_level.wait_until_due(is_new_ensemble.then_some(leads_since)) => {
+                to = self.feature_level.wait_until_due() => {
                     if let Err(error) = self.feature_level.raise(term, to).await {
                         warn!(%error, level = %to, "feature level not raised");
                         return;
@@ -129,12 +130,12 @@ impl Reconfigurer {
         }
     }
 
-    /// Gives the ensemble its cluster id. Returns `false` if it has one already.
-    async fn assign_cluster_id(&self) -> Result<bool, ReconfigError> {
-        let has_id = || self.replica.read(|machine| machine.cluster().is_some());
-        let Some(id) = self.new_cluster_id.filter(|_| !has_id()) else { return Ok(false) };
-        let assigned = self.sequencer.propose_until(entry::encode_cluster_id(id), has_id).await;
-        assigned.map(|()| true).map_err(|_| ReconfigError::NotLeader)
+    /// Gives the ensemble its cluster id and its feature level, unless it has an id already.
+    async fn found(&self, term: u64) -> Result<(), ReconfigError> {
+        let Some(id) = self.new_cluster_id.filter(|_| self.replica.read(Machine::cluster).is_none()) else {
+            return Ok(());
+        };
+        self.feature_level.found(term, id).await.map_err(|_| ReconfigError::NotLeader)
     }
 
     /// Waits until this member has applied everything committed before it became leader. Otherwise

@@ -6,7 +6,7 @@ use machine::{FeatureLevel, Machine};
 use tokio::time::sleep;
 
 use super::super::run::runtime;
-use super::scenario::{all_serve, all_votes_recovered, leader, start, three_members, wait_for};
+use super::scenario::{all_serve, all_votes_recovered, ensemble, leader, start, three_members, wait_for};
 
 /// The time for going back to the older build.
 const RAISE_AFTER: Duration = Duration::from_secs(60);
@@ -27,7 +27,6 @@ fn founding_leader_leaves_time_to_go_back_after_a_late_upgrade() {
         assert_ne!(founder, 3, "the founder must lead through the upgrade");
         let level = || cluster.running(founder).unwrap().consensus.read(Machine::feature_level);
 
-        sleep(Duration::from_secs(6 * 60)).await;
         cluster.crash(3);
         cluster.builds.set_raise_after(Some(RAISE_AFTER));
         start(&cluster, [3]);
@@ -35,4 +34,22 @@ fn founding_leader_leaves_time_to_go_back_after_a_late_upgrade() {
         assert_eq!((cluster.leader(), level()), (Some(founder), FeatureLevel::FIRST));
         wait_for(&cluster, "the level is raised", || (level() > FeatureLevel::FIRST).then_some(())).await;
     });
+}
+
+#[test]
+fn new_ensemble_has_the_newest_level_despite_a_late_observer_and_an_early_crash() {
+    for millis in (0..300).step_by(20) {
+        runtime().block_on(async {
+            let cluster = ensemble(None, 3, 1);
+            cluster.builds.set_raise_after(Some(RAISE_AFTER));
+            start(&cluster, 1..=3);
+            let first = wait_for(&cluster, "one leads", || cluster.leader()).await;
+            sleep(Duration::from_millis(millis)).await;
+            cluster.crash(first);
+            start(&cluster, [first, 4]);
+            all_serve(&cluster, &[1, 2, 3, 4]).await;
+            let level = || cluster.running(4).unwrap().consensus.read(Machine::feature_level);
+            wait_for(&cluster, "it has the level", || (level() == FeatureLevel::NEWEST).then_some(())).await;
+        });
+    }
 }
