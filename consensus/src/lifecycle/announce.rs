@@ -42,11 +42,12 @@ impl Announcer {
             let known = leadership(&status.borrow());
             let list = self.configured.borrow_and_update().clone();
             let edited = self.addresses.edited();
-            has_warned = has_warned || warn_if_overruled(&list, &edited, &status.borrow());
+            let is_managed = self.addresses.is_managed_by_reconfig(self.own);
+            has_warned = has_warned || is_managed && warn_if_overruled(&list, &edited, &status.borrow());
             let is_received = match known {
                 Some((leader, term)) => leader == self.own || self.send(&list, leader, Some(term)).await,
                 // No other file may name this observer, and any voter may lead.
-                None if list.is_observer(self.own.get()) => {
+                None if list.is_observer(self.own.get()) && !is_managed => {
                     let voters = list.voters().into_iter().map(MemberId::new);
                     join_all(voters.map(|voter| self.send(&list, voter, None))).await;
                     false

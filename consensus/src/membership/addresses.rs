@@ -132,6 +132,14 @@ impl PeerAddresses {
         if has_line { logged.or_else(configured) } else { configured().or(logged) }
     }
 
+    /// Whether a `reconfig` in this member's own log has listed or removed that member. Otherwise
+    /// it may ask to be added as an observer.
+    pub(crate) fn is_managed_by_reconfig(&self, member: MemberId) -> bool {
+        let known = self.shared.known.lock();
+        let own = known.own.membership();
+        has_server_lines(own) && own.get_node(&member.get()).is_none_or(|it| parse_node(&it.addr).is_some())
+    }
+
     /// The members for which the file counts instead of the log.
     pub(crate) fn edited(&self) -> BTreeSet<u64> {
         self.shared.known.lock().edits.members()

@@ -80,6 +80,11 @@ impl Announcements {
         recent.map(|(id, (_, address))| (*id, address.clone())).collect()
     }
 
+    /// Drops the requests that these members have made before they were added and removed.
+    pub(crate) fn forget_requests(&self, members: &BTreeSet<u64>) {
+        self.requests.lock().retain(|id, _| !members.contains(id));
+    }
+
     /// Waits for the next announcement.
     pub(crate) async fn wait(&self) {
         self.received.notified().await;

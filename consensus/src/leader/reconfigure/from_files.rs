@@ -1,5 +1,5 @@
 //! Changes the membership as the configuration files request. After the first `reconfig` they can
-//! request only new addresses.
+//! request only new addresses, and observers that are not published.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,7 +48,7 @@ impl Reconfigurer {
             return std::future::pending().await;
         }
         if self.log_has_server_lines() {
-            return self.wait_for_new_addresses(term, leads_since).await;
+            return self.wait_for_step_after_reconfig(term, leads_since).await;
         }
         let membership = self.membership();
         // An earlier leader has failed halfway, or this one has lost its vote and still leads.
@@ -76,14 +76,15 @@ impl Reconfigurer {
         }
     }
 
-    async fn wait_for_new_addresses(&self, term: u64, leads_since: Instant) -> Step {
+    async fn wait_for_step_after_reconfig(&self, term: u64, leads_since: Instant) -> Step {
         loop {
-            match self.view(term, leads_since).next_address_step() {
+            let view = self.view(term, leads_since);
+            match view.next_observer_step().or_else(|| view.next_address_step()) {
                 Some(Step::Publish(list)) if self.is_published(&list) => {}
                 Some(step) => return step,
                 None => {}
             }
-            self.announcements.wait().await;
+            let _ = timeout(REPORT_AFTER, self.announcements.wait()).await;
         }
     }
 
@@ -129,7 +130,7 @@ impl Reconfigurer {
         self.replica.read(|machine| machine.has_member_list(&lines))
     }
 
-    fn published(&self) -> ServerList {
+    pub(super) fn published(&self) -> ServerList {
         ServerList::parse(&self.replica.read(Machine::member_list))
     }
 

@@ -179,7 +179,7 @@ impl Reconfigurer {
             Err(ReconfigError::Rejected("a server line has an invalid host, so its member cannot be reached"))
         };
         let is_rejected = match changed {
-            Ok(()) => false,
+            Ok(()) => self.mark_removed(term, &wanted).await.map(|()| false)?,
             Err(ReconfigError::NotLeader) => return Err(ReconfigError::NotLeader),
             Err(ReconfigError::Rejected(reason)) => {
                 warn!("reconfiguration rejected: {reason}");
@@ -244,6 +244,18 @@ impl Reconfigurer {
         self.replace_voters(term, voters).await
     }
 
+    /// Gives the members that the first `reconfig` removes their server lines too. From then on, a
+    /// learner with a plain address is an observer that only its own file names.
+    async fn mark_removed(&self, term: u64, wanted: &BTreeMap<u64, ServerLine>) -> Result<(), ReconfigError> {
+        let (membership, mut removed) = (self.membership(), self.published().0);
+        removed.retain(|id, _| !wanted.contains_key(id) && membership.get_node(id).is_some_and(is_plain));
+        if removed.is_empty() {
+            return Ok(());
+        }
+        let nodes = removed.iter().map(|(id, line)| (*id, addresses::to_node(line))).collect();
+        self.change_membership(term, &ChangeMembers::SetNodes(nodes)).await
+    }
+
     /// Transfers the leadership of a member that has lost its vote. Raft lets a learner lead, but
     /// no member could then take over from it by a leadership transfer.
     async fn step_down(&self) {
@@ -284,6 +296,7 @@ impl Reconfigurer {
             .membership_config
             .membership()
             .nodes()
+            .filter(|(_, node)| !is_plain(node))
             .map(|(id, _)| *id)
             .filter(|id| !wanted.contains_key(id) && is_in_sync(&metrics, *id, self.silence_max(*id)))
             .collect();
@@ -308,8 +321,8 @@ impl Reconfigurer {
         }
     }
 
-    /// Removes all nodes that are not in `members` from Raft's membership, which ends their
-    /// replication.
+    /// Removes the nodes with server lines that are not in `members` from Raft's membership, which
+    /// ends their replication.
     async fn remove_others(
         &self,
         term: u64,
@@ -319,6 +332,7 @@ impl Reconfigurer {
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let removed: BTreeSet<u64> = membership
             .nodes()
+            .filter(|(_, node)| !is_plain(node))
             .map(|(id, _)| *id)
             .filter(|id| !members.contains_key(id) && !voters.contains(id))
             .collect();
@@ -326,6 +340,7 @@ impl Reconfigurer {
             return Ok(());
         }
         info!(members = ?removed, "removing members from the ensemble");
+        self.announcements.forget_requests(&removed);
         self.change_membership(term, &ChangeMembers::RemoveNodes(removed)).await
     }
 
@@ -336,11 +351,9 @@ impl Reconfigurer {
             return Ok(()); // Nothing has changed yet, and the configuration files still apply.
         }
         let members = parse_server_lines(&self.replica.read(Machine::member_list));
-        let nodes = if has_server_lines(before) {
-            members.iter().map(|(id, line)| (*id, addresses::to_node(line))).collect()
-        } else {
-            before.nodes().map(|(id, node)| (*id, node.clone())).collect()
-        };
+        let plain = before.nodes().filter(|(_, node)| is_plain(node)).map(|(id, node)| (*id, node.clone()));
+        let lines = members.iter().filter(|_| has_server_lines(before));
+        let nodes = plain.chain(lines.map(|(id, line)| (*id, addresses::to_node(line)))).collect();
         self.change_membership(term, &ChangeMembers::SetNodes(nodes)).await?;
         self.remove_others(term, &members).await
     }
@@ -384,6 +397,10 @@ impl Reconfigurer {
     fn metrics(&self) -> RaftMetrics<TypeConfig> {
         self.raft.metrics().borrow_watched().clone()
     }
+}
+
+fn is_plain(node: &BasicNode) -> bool {
+    addresses::parse_node(&node.addr).is_none()
 }
 
 fn parse_server_lines(lines: &[Text]) -> BTreeMap<u64, ServerLine> {

@@ -75,6 +75,18 @@ impl MemberView {
         Ok((list != self.published).then_some(Step::Publish(list)))
     }
 
+    /// The same after the first `reconfig`, for the observers that the published list lacks.
+    pub(super) fn next_observer_step(&self) -> Option<Step> {
+        let mut added = self.requests.clone();
+        added.retain(|id, _| !self.voters.contains(id) && !self.learners.contains(id));
+        if !added.is_empty() {
+            return Some(Step::AddLearners(added));
+        }
+        let unlisted = self.learners.iter().copied().filter(|id| !self.published.contains(*id));
+        let removed: BTreeSet<u64> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
+        (!removed.is_empty()).then_some(Step::RemoveLearners(removed))
+    }
+
     fn check_new_voters(&self, wanted: &ServerList) -> Result<(), Obstacle> {
         let voters = wanted.voters();
         if voters.len() < 2 {
@@ -185,8 +197,9 @@ mod tests {
         view.files.insert(3, list("1 2 3"));
         assert_eq!(view.next_step(), removed, "it is a former voter");
         view.files.insert(3, list("1 2 3o"));
-        assert_eq!(view.next_step(), Ok(None));
+        assert_eq!((view.next_step(), view.next_observer_step()), (Ok(None), None));
         view.gone.insert(3);
+        assert_eq!(Ok(view.next_observer_step()), removed);
         assert_eq!(view.next_step(), removed);
     }
 
