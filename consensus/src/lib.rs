@@ -37,6 +37,7 @@ use futures_util::future::LocalBoxFuture;
 use lifecycle::Member;
 use machine::{ConnectionId, Machine};
 use membership::server_list::ServerList;
+use operator::sync_check::Fitness;
 use proto::peer::FeatureLevelsReply;
 use proto::server_line::ServerLine;
 use proto::{Attachment, MemberId, SessionId};
@@ -167,6 +168,19 @@ impl Consensus {
             return Err(NotInSync::Overdue(work, age));
         }
         self.member.sync_check.run(&self.member.read_index, scope).await
+    }
+
+    /// Whether a quorum can rely on this member.
+    pub fn is_fit(&self) -> bool {
+        let (is_disk_full, overdue) = (self.disk_status().is_full, self.unfinished_work().overdue());
+        let is_recovering = self.member.status.borrow().is_recovering();
+        Fitness { is_disk_full, overdue, is_recovering }.check(self.member.sync_check.own).is_ok()
+    }
+
+    /// The same for any member, which is asked.
+    pub async fn is_member_fit(&self, member: MemberId) -> bool {
+        let check = &self.member.sync_check;
+        if member == check.own { self.is_fit() } else { check.check_peer(member, true).await.is_ok() }
     }
 
     /// Replaces the server lines with which this member was started, as a restart with an edited

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use proto::MemberId;
-use proto::peer::StandingRequest;
+use proto::peer::{StandingReply, StandingRequest};
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -70,6 +70,27 @@ pub enum NotInSync {
     PeerSilent(MemberId),
 }
 
+/// What decides whether a quorum can rely on a member that runs. `corral status`, `corral health`
+/// and `corral drain` count a voter only if it passes this check.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Fitness {
+    pub(crate) is_disk_full: bool,
+    pub(crate) overdue: Option<(Work, Duration)>,
+    /// Whether it lacks its vote, a leader or committed entries.
+    pub(crate) is_recovering: bool,
+}
+
+impl Fitness {
+    pub(crate) fn check(self, member: MemberId) -> Result<(), NotInSync> {
+        match self {
+            Self { is_disk_full: true, .. } => Err(NotInSync::PeerDiskFull(member)),
+            Self { overdue: Some((work, age)), .. } => Err(NotInSync::PeerOverdue(member, work, age)),
+            Self { is_recovering: true, .. } => Err(NotInSync::PeerRecovering(member)),
+            _ => Ok(()),
+        }
+    }
+}
+
 /// Asks this member and its peers whether they are recovering.
 pub(crate) struct SyncCheck {
     pub(crate) own: MemberId,
@@ -113,25 +134,28 @@ impl SyncCheck {
         join_all(checks).await.into_iter().collect()
     }
 
-    async fn check_peer(&self, peer: MemberId, must_answer: bool) -> Result<(), NotInSync> {
+    pub(crate) async fn check_peer(&self, peer: MemberId, must_answer: bool) -> Result<(), NotInSync> {
         let reply = async { Some(self.peers.ensemble_client(peer)?.standing(StandingRequest {}).await) };
-        let is_recovering = match timeout(ANSWER_WAIT_MAX, reply).await {
+        let fit = Fitness::default();
+        let fitness = match timeout(ANSWER_WAIT_MAX, reply).await {
             Ok(Some(Ok(reply))) if !reply.get_ref().other_history.is_empty() => {
                 return Err(NotInSync::OtherHistory(peer, MemberId::new(reply.get_ref().other_history[0])));
             }
-            Ok(Some(Ok(reply))) => match reply.get_ref().overdue.map(decode_overdue) {
-                Some((work, age)) => return Err(NotInSync::PeerOverdue(peer, work, age)),
-                None => reply.get_ref().recovering,
-            },
+            Ok(Some(Ok(reply))) => {
+                let StandingReply { overdue, recovering, .. } = reply.into_inner();
+                Fitness { overdue: overdue.map(decode_overdue), is_recovering: recovering, ..fit }
+            }
             Ok(Some(Err(status))) if status.code() == Code::ResourceExhausted => {
-                return Err(NotInSync::PeerDiskFull(peer));
+                Fitness { is_disk_full: true, ..fit }
             }
             // A peer with a new log may reject the call, but it sends recovery requests.
-            _ if self.peers.election().recovering_peers.contains(peer.get()) => true,
+            _ if self.peers.election().recovering_peers.contains(peer.get()) => {
+                Fitness { is_recovering: true, ..fit }
+            }
             _ if self.peers.one_way_links().contains_key(&peer) => return Err(NotInSync::OneWayLink(peer)),
             _ if must_answer => return Err(NotInSync::PeerSilent(peer)),
-            _ => false,
+            _ => fit,
         };
-        if is_recovering { Err(NotInSync::PeerRecovering(peer)) } else { Ok(()) }
+        fitness.check(peer)
     }
 }

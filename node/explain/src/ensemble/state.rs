@@ -27,6 +27,8 @@ pub(crate) struct MemberState {
     pub(super) is_lagging: bool,
     /// Work that hangs, with its age in milliseconds.
     pub(super) overdue: Vec<(WorkKind, i64)>,
+    /// Whether a quorum can rely on it. Older builds do not report it.
+    pub(super) is_fit: Option<bool>,
     pub(super) lacks_vote: bool,
     pub(super) is_excluded: bool,
     /// What keeps it from serving or voting, and the remedy. Older builds do not report it.
@@ -101,6 +103,7 @@ impl MemberState {
                 .iter()
                 .map(|(kind, age)| (*kind, age.as_millis() as i64))
                 .collect(),
+            is_fit: Some(consensus.is_fit()),
             lacks_vote: !status.vote_recovered,
             is_excluded: status.excluded,
             hindrance: status

@@ -117,7 +117,7 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
 fn margin(roster: &Roster) -> String {
     let voters = roster.voters();
     let is_up = |id: &&MemberId| match roster.states.get(id) {
-        Some(state) => state.serves_writes && !state.lacks_vote && !state.is_stuck(),
+        Some(state) => state.is_fit.unwrap_or(state.serves_writes && !state.lacks_vote && !state.is_stuck()),
         None => roster.missing.get(id) == Some(&InspectError::OtherVersion),
     };
     let (stuck, majority) = (stuck_voters(roster), roster.majority());

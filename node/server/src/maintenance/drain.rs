@@ -49,7 +49,7 @@ pub struct DrainProgress {
     pub moving: usize,
     /// The connections of clients that have found no other member, and stay.
     pub returned: usize,
-    /// Whether the member is drained, but too few other voters answer to go on without it.
+    /// Whether the member is drained, but too few other voters work to go on without it.
     #[serde(default)]
     pub is_needed: bool,
 }
@@ -102,18 +102,22 @@ pub(crate) async fn undo(context: &ServerContext, member: MemberId, operator: &s
 /// The member does not answer.
 pub(crate) async fn progress(context: &ServerContext, member: MemberId) -> Result<DrainProgress> {
     let progress = ask(context, member, Call::DrainProgress).await?;
-    let is_needed = progress.state == DrainState::Drained && !has_majority_without(context, member).await;
+    let is_needed = progress.state == DrainState::Drained && !is_spare(context, member).await;
     Ok(DrainProgress { is_needed, ..progress })
 }
 
-/// Whether a majority of the voters runs, apart from `draining`.
-async fn has_majority_without(context: &ServerContext, draining: MemberId) -> bool {
+/// Whether a majority of the voters is fit, apart from those that are drained and may be stopped.
+async fn is_spare(context: &ServerContext, draining: MemberId) -> bool {
     let members = context.consensus.status().borrow().members.clone();
     let voters = Vec::from_iter(members.into_iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id));
     let others = voters.iter().filter(|id| **id != draining);
-    let replies = join_all(others.map(|id| Call::DrainProgress.send::<DrainProgress>(context, *id))).await;
-    replies.iter().filter(|reply| matches!(reply, Ok(_) | Err(InspectError::OtherVersion))).count()
-        > voters.len() / 2
+    let checks = others.map(|id| async move {
+        // This call comes first, because it waits out the change of the leader that a drain causes.
+        let stays = Call::AcceptsSessions.send::<bool>(context, *id).await;
+        matches!(stays, Ok(true) | Err(InspectError::OtherVersion))
+            && context.consensus.is_member_fit(*id).await
+    });
+    join_all(checks).await.into_iter().filter(|counts| *counts).count() > voters.len() / 2
 }
 
 async fn ask(context: &ServerContext, member: MemberId, call: Call) -> Result<DrainProgress> {

@@ -62,7 +62,7 @@ pub(in crate::cli) fn run(options: &DrainOptions) -> ExitCode {
         let progress = wait_until_drained(admin, member).await?;
         let (text, code) = match progress.returned {
             0 if progress.is_needed => (
-                format!("Member {member} is drained, but do not stop it: too few other voters answer, so all writes would stop."),
+                format!("Member {member} is drained, but do not stop it: too many other voters are down, faulty or drained, so all writes could stop. See `corral status`."),
                 EXIT_NEEDED,
             ),
             0 => (format!("Member {member} is drained: it has no clients, and does not lead."), 0),

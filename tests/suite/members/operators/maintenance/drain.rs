@@ -140,8 +140,8 @@ fn draining_member_is_ready_until_its_last_session_has_left() {
 #[test]
 fn drain_yields_while_no_other_member_accepts_clients() {
     let mut ensemble = Ensemble::start_voting(&options());
-    for id in [1, 2] {
-        expect(&ensemble, id, &format!("drain {id}"), 0, "is drained");
+    for (id, code) in [(1, 0), (2, 3)] {
+        expect(&ensemble, id, &format!("drain {id}"), code, "is drained");
     }
     assert_eq!(ensemble.wait_for_leader(), 3);
     expect(&ensemble, 1, "drain 3", 1, "no other member accepts sessions");
