@@ -98,7 +98,7 @@ lint-scripts: ## check only the console's HTML, CSS and JavaScript, and the Pyth
 bless: ## rewrite generated code, golden traces, and the lists of keys and commands
 	@$(NEED) build nextest
 	@UPDATE_GOLDENFILES=1 $(NEXTEST) -E \
-		'binary(generated) | binary(suite) & test(trace::) | binary(watches) | test(documentation_lists_every)'
+		'binary(generated) | binary(suite) & test(trace::) | binary(watches) | test(documentation_lists_every) | test(those_of_the_model)'
 
 apache: server clients ## record the expected output of clients from ZooKeeper itself
 	@$(NEED) members nextest
@@ -123,6 +123,10 @@ simulate: ## simulate ensembles with faults (SEED=0 SEEDS=100000 THREADS=2 FOR=s
 simulate-sessions: ## simulate ensembles with client sessions and watches (options as for simulate)
 	@$(NEED) build
 	@$(SIMULATE) -p tests --test simulated -- --nocapture $(or $(SIMULATION),no_fault_loses_watch_events)
+
+check-starts: server ## search all states of three starting members, and replay 200 paths on real ones: 20 minutes
+	@cargo test --locked --lib -- --ignored --nocapture after_any_accidents
+	@CORRAL_PATHS=$(or $(PATHS),0..200) cargo test --locked --test members -- --nocapture starts::replay
 
 faults: build ## check all replies while members fail: 10 minutes (ARGS="--minutes 240 --kinds kill,halves")
 	@$(TOOL) faults -- $(ARGS)

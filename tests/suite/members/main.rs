@@ -27,6 +27,7 @@ mod reconfig;
 mod reconnect_storm;
 mod rust_client;
 mod stale_view;
+mod starts;
 mod ttl_and_quotas;
 mod watch_limit;
 mod watched_znode;

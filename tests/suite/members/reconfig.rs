@@ -388,3 +388,22 @@ fn observer_is_added_and_promoted_and_two_other_members_are_removed() {
     let records = load.pause();
     check_load(&remaining, &records);
 }
+
+#[test]
+fn each_new_observer_serves_before_its_reconfig_and_a_removed_one_stays_out() {
+    if ServerKind::under_test().is_apache() {
+        return; // A removed observer of ZooKeeper goes on serving.
+    }
+    let mut ensemble = start_first(2, 4);
+    for id in [3, 4] {
+        let line = ensemble.server_line(id, "observer");
+        crate::starts::set_members(&ensemble, id, &Vec::from_iter(1..id));
+        ensemble.append_config_line(id, &line);
+        ensemble.start_member(id);
+        ensemble.wait_until_serving();
+        run_member_command(&ensemble, id, &["add", &line.replace("observer", "participant")]);
+    }
+    run_member_command(&ensemble, 1, &["remove", "4"]);
+    ensemble.wait_for_line(4, &["this member was removed from the ensemble"]);
+    assert!(!harness::accepts_sessions(ensemble.address(4)));
+}

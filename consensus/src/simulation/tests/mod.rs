@@ -18,6 +18,7 @@ mod outages;
 mod overrides;
 mod power_loss;
 mod read_index;
+mod rebuilt_hosts;
 mod reconfiguration;
 mod scenario;
 mod second_machine;

@@ -13,12 +13,12 @@ use harness::containers::run_successfully;
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, Op, accepts_sessions, corral_command, wait};
 
-fn data_dir(ensemble: &Ensemble, id: usize) -> PathBuf {
+pub(crate) fn data_dir(ensemble: &Ensemble, id: usize) -> PathBuf {
     ensemble.directory(id).join("data")
 }
 
 /// Replaces a folder by a copy of another one.
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
     run_successfully(Command::new("cp").arg("-aT").args([from, to]));
 }
@@ -39,7 +39,7 @@ fn wait_until_served(ensemble: &Ensemble, id: usize) {
 
 /// Creates a znode, and returns its zxid.
 #[track_caller]
-fn create(ensemble: &Ensemble, id: usize, path: &str) -> i64 {
+pub(crate) fn create(ensemble: &Ensemble, id: usize, path: &str) -> i64 {
     wait_until_served(ensemble, id);
     let reply = ensemble.open(id).call(&Op::create(path, b"", PERSISTENT));
     assert_eq!(reply.err, 0, "{path}");
@@ -48,7 +48,7 @@ fn create(ensemble: &Ensemble, id: usize, path: &str) -> i64 {
 
 /// The children of the root that a member serves, in order.
 #[track_caller]
-fn tree(ensemble: &Ensemble, id: usize) -> Vec<String> {
+pub(crate) fn tree(ensemble: &Ensemble, id: usize) -> Vec<String> {
     wait_until_served(ensemble, id);
     let mut children = ensemble.open(id).call(&Op::get_children("/", false)).children();
     children.retain(|name| name != "zookeeper");
@@ -57,13 +57,13 @@ fn tree(ensemble: &Ensemble, id: usize) -> Vec<String> {
 
 /// Runs an offline command on a member.
 #[track_caller]
-fn run_on(ensemble: &Ensemble, id: usize, arguments: &[&str]) -> String {
+pub(crate) fn run_on(ensemble: &Ensemble, id: usize, arguments: &[&str]) -> String {
     run_successfully(corral_command(arguments).arg(ensemble.directory(id).join("zoo.cfg")))
 }
 
 /// Follows "Force a new ensemble".
 #[track_caller]
-fn force_new_ensemble(ensemble: &mut Ensemble, survivor: usize) {
+pub(crate) fn force_new_ensemble(ensemble: &mut Ensemble, survivor: usize) {
     ensemble.kill_all();
     run_on(ensemble, survivor, &["recover", "--force-new-ensemble", "--accept-data-loss"]);
     ensemble.others(survivor).into_iter().for_each(|id| ensemble.clear_data(id));

@@ -10,23 +10,10 @@ use harness::op::flags::EPHEMERAL;
 use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, accepts_sessions, wait};
 
 use super::{TIMEOUT_MS, assert_refuses, create, exists, force_new_ensemble};
+use crate::starts::{set_members, start_with};
 
 /// Writes that every session must complete before and after a change.
 const WRITES_PER_PHASE: u64 = 20;
-
-/// Leaves only the server lines of `members` in a member's file. The others become comments.
-fn set_members(ensemble: &Ensemble, id: usize, members: &[usize]) {
-    let mut text = ensemble.config(id).replace("#server.", "server.");
-    for other in ensemble.ids().filter(|other| !members.contains(other)) {
-        text = text.replace(&format!("server.{other}="), &format!("#server.{other}="));
-    }
-    ensemble.set_config(id, &text);
-}
-
-fn start_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
-    set_members(ensemble, id, members);
-    ensemble.start_member(id);
-}
 
 /// Prepares `all` members, starts `members`, and waits until they may vote.
 fn start_some(all: usize, members: &[usize]) -> Ensemble {

@@ -1,6 +1,7 @@
 //! Tests `corral drain`.
 
 use harness::connection::ConnectRequest;
+use harness::disk_faults::DiskFault;
 use harness::idle_sessions::{IdleSessionOptions, IdleSessions};
 use harness::watches::ReconnectBehavior;
 use harness::{
@@ -164,4 +165,24 @@ fn drain_warns_if_the_quorum_needs_its_member() {
     let followers = ensemble.others(leader);
     ensemble.kill(followers[0]);
     expect(&ensemble, leader, &format!("drain {}", followers[1]), 3, "do not stop it");
+}
+
+#[test]
+fn drain_relies_on_no_voter_that_is_drained_or_has_a_hung_disk() {
+    let ensemble = Ensemble::start_voting(&options().with_disk_faults());
+    let leader = ensemble.wait_for_leader();
+    let [first, second] = ensemble.others(leader)[..] else { unreachable!() };
+    expect(&ensemble, leader, &format!("drain {first}"), 0, "is drained");
+    expect(&ensemble, leader, &format!("drain {second}"), 3, "do not stop it");
+    expect(&ensemble, leader, &format!("drain --undo {first}"), 0, "is not draining");
+    expect(&ensemble, leader, &format!("drain {second}"), 0, "is drained");
+
+    ensemble.set_disk_fault(first, Some((DiskFault::Hang, "/data/log/")));
+    create(&ensemble, leader, "/unsynced");
+    wait::until("the status counted no spare voter", || {
+        ensemble.ask(leader, &["status"]).to_string().contains("If one more voter fails").then_some(())
+    });
+    assert!(!health(&ensemble, leader, Some("--in-sync=all")).0);
+    expect(&ensemble, leader, &format!("drain {second}"), 3, "do not stop it");
+    ensemble.set_disk_fault(first, None);
 }

@@ -1,0 +1,77 @@
+//! Checks the real decision in every state of a model. `make check-starts` runs the large scope.
+
+mod paths;
+mod search;
+mod steps;
+mod world;
+
+use std::{env, fs};
+
+use self::search::search;
+use self::world::{Volume, World};
+use super::decision::{Decision, Situation, Step, decide};
+use crate::membership::incarnations::Incarnation;
+
+/// Three voters with each combination of disks.
+fn any_three() -> Vec<World> {
+    let all = Volume::ALL;
+    all.map(|one| all.map(|two| all.map(|three| World::new(&[one, two, three])))).concat().concat()
+}
+
+#[track_caller]
+fn check(first: &[World], accidents: Option<u8>) {
+    println!("{} states", search(first, accidents, decide).unwrap_or_else(|fault| panic!("{fault}")));
+}
+
+#[test]
+fn small_scopes_serve_one_tree_or_name_a_command() {
+    check(&any_three(), Some(1));
+    check(&[World::new(&[Volume::Current; 2])], None);
+    check(&[World::new(&[Volume::Current; 4])], Some(2));
+    check(&[World::new(&[Volume::Empty; 5])], Some(1));
+}
+
+#[test]
+#[ignore = "takes minutes: run `make check-starts`"]
+fn three_voters_serve_one_tree_or_name_a_command_after_any_accidents() {
+    check(&any_three(), None);
+}
+
+#[test]
+fn five_voters_serve_one_tree_or_name_a_command_after_three_accidents() {
+    check(&[World::new(&[Volume::Current; 5])], Some(3));
+}
+
+#[test]
+fn search_finds_two_trees_if_a_single_voter_asks_nobody() {
+    fn old_rules(it: &Situation) -> Decision {
+        if it.disk.has_data() && it.disk.is_alone(it.id) { (Step::Wait, decide(it).1) } else { decide(it) }
+    }
+    let fault = search(&[World::new(&[Volume::Forced; 3])], Some(0), old_rules).unwrap_err();
+    assert!(fault.starts_with("two trees are served"), "{fault}");
+}
+
+#[test]
+fn search_finds_a_standstill_if_an_incarnation_outlives_its_ensemble() {
+    fn old_rules(it: &Situation) -> Decision {
+        let is_required = it.answers.values().any(|peer| peer.requires_incarnation);
+        if !is_required || it.may_promise || it.disk.incarnation(it.id) > Incarnation::FIRST {
+            return decide(it);
+        }
+        let is_called = it.callers.values().any(Option::is_some);
+        if is_called { (Step::Claim(Incarnation::FIRST), None) } else { (Step::Wait, None) }
+    }
+    let last_old_member = World::new(&[Volume::Current, Volume::Empty, Volume::Empty]);
+    let fault = search(&[last_old_member], Some(1), old_rules).unwrap_err();
+    assert!(fault.starts_with("neither service nor a command"), "{fault}");
+}
+
+#[test]
+fn paths_for_real_members_are_those_of_the_model() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/suite/members/starts/paths.txt");
+    let paths: String = (0..200).map(paths::draw).collect();
+    if env::var_os("UPDATE_GOLDENFILES").is_some() {
+        fs::write(file, &paths).unwrap();
+    }
+    assert!(fs::read_to_string(file).unwrap() == paths, "the model has changed: run `make bless`");
+}

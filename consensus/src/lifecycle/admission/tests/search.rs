@@ -1,0 +1,172 @@
+//! Visits every world that accidents can lead to, and checks safety and liveness in each.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::fmt::Write;
+
+use super::super::decision::Step;
+use super::steps::Rules;
+use super::world::{File, Log, Member, Trust, Volume, World};
+use crate::Hindrance;
+
+/// Searches from these worlds. Stopped members may start at any time.
+/// Returns the number of worlds, or the broken promise with the way there.
+pub(super) fn search(first: &[World], accidents: Option<u8>, rules: Rules) -> Result<usize, String> {
+    let mut origins: HashMap<World, Option<World>> = first.iter().map(|it| (it.normalized(), None)).collect();
+    let mut queue: VecDeque<World> = first.iter().map(|it| it.normalized()).collect();
+    let mut cured = HashMap::new();
+    for round in 0..=accidents.unwrap_or(u8::MAX) {
+        let mut visited = Vec::new();
+        while let Some(world) = queue.pop_front() {
+            let all_run = world.ids().all(|id| world.members[id].file == Some(File::AllLines));
+            let mut next = check_safety(world, rules)
+                .and_then(|next| {
+                    if all_run { check_liveness(world, rules, &mut cured).map(|()| next) } else { Ok(next) }
+                })
+                .map_err(|fault| describe(fault, world, &origins))?;
+            for (id, it) in world.ids().zip(world.members) {
+                next.extend(it.file.is_none().then(|| world.set(id, it.with(Some(File::AllLines)))));
+                next.extend(world.lead(id));
+            }
+            discover(world, next, &mut origins, &mut queue);
+            visited.push(world);
+        }
+        if visited.is_empty() {
+            break;
+        }
+        println!("{} states with up to {round} accidents", origins.len());
+        for world in visited.into_iter().filter(|_| Some(round) != accidents) {
+            discover(world, accidents_of(world), &mut origins, &mut queue);
+        }
+    }
+    assert!(queue.is_empty(), "the search has not ended");
+    Ok(origins.len())
+}
+
+fn discover(
+    from: World,
+    next: Vec<World>,
+    origins: &mut HashMap<World, Option<World>>,
+    queue: &mut VecDeque<World>,
+) {
+    for world in next.into_iter().filter(|it| *it != from).map(|it| it.after_calls().normalized()) {
+        origins.entry(world).or_insert_with(|| {
+            queue.push_back(world);
+            Some(from)
+        });
+    }
+}
+
+/// A member stops. With that, it may get another disk, or a file without the others.
+fn accidents_of(world: World) -> Vec<World> {
+    let mut worlds = Vec::new();
+    for (id, it) in world.ids().zip(world.members.map(|it| it.with(None))) {
+        worlds.push(world.set(id, it));
+        let volumes = [Volume::Empty, Volume::Foreign, Volume::Unused, Volume::Single, Volume::Forced];
+        worlds.extend(volumes.map(|volume| world.set(id, world.mount(id, volume, world.new_cluster()))));
+        worlds.push(world.set(id, it.with(Some(File::OwnLine))));
+        if it.log == Log::Full && it.trust == Trust::Intact {
+            let mut outdated = it;
+            outdated.incarnations[id] = 0;
+            worlds.push(world.set(id, outdated));
+        }
+    }
+    worlds
+}
+
+/// Returns the worlds after a round of each member.
+fn check_safety(world: World, rules: Rules) -> Result<Vec<World>, String> {
+    let (mut worlds, mut trees) = (Vec::new(), BTreeSet::new());
+    for id in world.running() {
+        let (it, (next, (step, hindrance))) = (world.members[id], world.round(id, rules));
+        let is_named = it.file == Some(File::AllLines);
+        // A member that serves learns of a newcomer in its next round.
+        trees.extend((is_named && world.serves(id) && next.serves(id)).then_some(it.cluster));
+        let is_last_copy = |id: usize| {
+            let Member { cluster, is_written, .. } = world.members[id];
+            is_written
+                && world.members.iter().filter(|it| it.cluster == cluster && it.has_data()).count() == 1
+        };
+        let drops_data = match step {
+            Step::Found => is_named && world.members.iter().any(|other| other.is_written),
+            Step::BeginEmpty => it.is_written,
+            Step::Refill => is_last_copy(id),
+            _ => matches!(hindrance, Some(Hindrance::Replaced(id)) if is_last_copy(id as usize)),
+        };
+        let is_other = |other: Member| other.has_data() && other.cluster != it.cluster;
+        let has_rival = is_named && world.running().any(|other| is_other(world.members[other]));
+        let displaces_data = has_rival && next.members[id].log == Log::Single && !next.members[id].refuses;
+        if drops_data || displaces_data {
+            return Err(format!("member {id} drops data by {step:?} or its advice for {hindrance:?}"));
+        }
+        worlds.push(next);
+    }
+    if trees.len() > 1 { Err("two trees are served".to_owned()) } else { Ok(worlds) }
+}
+
+/// Checks that every way ends in full service, if the operator follows the advice whenever nothing
+/// else moves. `cured` is `false` for the worlds on the present way.
+fn check_liveness(world: World, rules: Rules, cured: &mut HashMap<World, bool>) -> Result<(), String> {
+    match cured.get(&world) {
+        Some(true) => return Ok(()),
+        Some(false) => return Err(format!("the members go round in a circle:\n{}", lines(world))),
+        None => cured.insert(world, false),
+    };
+    let mut next = world.steps(rules);
+    if next.is_empty() && !world.is_in_full_service() {
+        next.extend(
+            world.ids().filter_map(|id| world.round(id, rules).1.1).flat_map(|it| remedies(world, &it)),
+        );
+        if next.is_empty() {
+            return Err(format!("neither service nor a command:\n{}", lines(world)));
+        }
+    }
+    for next in next {
+        check_liveness(next.after_calls().normalized(), rules, cured)
+            .map_err(|fault| format!("{fault}after\n{}", lines(world)))?;
+    }
+    cured.insert(world, true);
+    Ok(())
+}
+
+/// The worlds after each way of following an advice.
+fn remedies(world: World, hindrance: &Hindrance) -> Vec<World> {
+    let empty_unless = |keeps: &dyn Fn(Member) -> bool| {
+        world
+            .ids()
+            .filter(|id| !keeps(world.members[*id]))
+            .fold(world, |it, id| it.set(id, it.members[id].emptied()))
+    };
+    match *hindrance {
+        Hindrance::OtherEnsemble(_) => {
+            let choices = world.members.iter().filter(|it| it.cluster != 0);
+            choices.map(|kept| empty_unless(&|it| [0, kept.cluster].contains(&it.cluster))).collect()
+        }
+        Hindrance::MajorityLost => {
+            let (emptied, survivor) =
+                (empty_unless(&|_| false), world.ids().find(|id| world.members[*id].has_data()));
+            let forced = |id| world.mount(id, Volume::Forced, world.new_cluster()).with(Some(File::AllLines));
+            vec![survivor.map_or(emptied, |id| emptied.set(id, forced(id)))]
+        }
+        Hindrance::Replaced(id) => vec![world.set(id as usize, world.members[id as usize].recovered())],
+        _ => Vec::new(),
+    }
+}
+
+impl World {
+    pub(super) fn is_in_full_service(&self) -> bool {
+        let votes = |it: Member| (it.log, it.trust) == (Log::Full, Trust::Intact);
+        self.ids().all(|id| self.serves(id) && votes(self.members[id]))
+    }
+}
+
+/// Lists the way to a fault, backwards. Each world has its members in an order of its own.
+fn describe(fault: String, last: World, origins: &HashMap<World, Option<World>>) -> String {
+    std::iter::successors(Some(last), |it| origins[it])
+        .fold(fault, |text, it| format!("{text}\n{}", lines(it)))
+}
+
+fn lines(world: World) -> String {
+    let mut text = String::new();
+    world.ids().for_each(|id| writeln!(text, "{id}: {:?}", world.members[id]).unwrap());
+    text
+}

@@ -1,0 +1,207 @@
+//! Models what running members do by themselves: a round of the real decision, or a step of Raft.
+//!
+//! All running members reach each other. The simulation has the faults of the network.
+
+use proto::ClusterId;
+
+use super::super::decision::{Decision, Situation, Step};
+use super::world::{File, Log, Member, Trust, World};
+
+/// The real decision, or one with an old rule.
+pub(super) type Rules = fn(&Situation) -> Decision;
+
+impl World {
+    pub(super) fn running(&self) -> impl Iterator<Item = usize> {
+        self.ids().filter(|id| self.members[*id].file.is_some())
+    }
+
+    fn calls(&self, from: usize, to: usize) -> bool {
+        let caller = self.members[from];
+        from != to && (caller.file == Some(File::AllLines) || caller.lists(to))
+    }
+
+    pub(super) fn situation(&self, id: usize) -> Situation {
+        let it = self.members[id];
+        let cluster = |id: usize| self.members[id].cluster;
+        let is_admitted = |from| it.cluster == 0 || [0, it.cluster].contains(&cluster(from));
+        let callers = self.running().filter(|from| self.calls(*from, id) && is_admitted(*from));
+        let file = self.file_voters(id);
+        Situation {
+            id: id as u64,
+            single_needs: (it.log <= Log::Single).then_some(file.len() / 2 + 1),
+            file,
+            disk: self.disk(id),
+            is_written: it.is_written,
+            answers: self
+                .running()
+                .filter(|to| self.calls(id, *to))
+                .map(|to| (to as u64, self.disk(to)))
+                .collect(),
+            callers: callers.map(|from| (from as u64, ClusterId::new(cluster(from).into()))).collect(),
+            has_leader: self.has_leader(id),
+            is_excluded: it.refuses,
+            may_promise: it.trust > Trust::New,
+            old_votes_expired: true,
+        }
+    }
+
+    /// The world after one round of a member.
+    pub(super) fn round(mut self, id: usize, rules: Rules) -> (Self, Decision) {
+        let (situation, mut it) = (self.situation(id), self.members[id]);
+        if it.trust == Trust::Intact && situation.has_leader && !situation.must_ask_first() {
+            return (self.set(id, Member { refuses: false, ..it }), (Step::Wait, None));
+        }
+        let (step, hindrance) = rules(&situation);
+        let ensemble = situation.ensemble().map_or(0, |it| it.get() as u8);
+        // A member without its vote cannot stand, and a leader ends its refusal.
+        it.refuses = step == Step::Refuse && (it.trust == Trust::Intact || it.only_voter.is_some());
+        if it.trust != Trust::Intact && it.incarnations[id] > 0 {
+            for peer in situation
+                .peers()
+                .filter(|(_, it)| it.has_data())
+                .map(|(peer, _)| self.members[peer as usize].incarnations)
+            {
+                if peer[id] == it.incarnations[id] {
+                    it.incarnations = std::array::from_fn(|at| peer[at].max(it.incarnations[at]));
+                }
+            }
+        }
+        match step {
+            Step::Found => {
+                (it.log, it.only_voter) =
+                    (Log::Founded, (it.file == Some(File::OwnLine)).then_some(id as u8));
+            }
+            // The clock makes a claim higher than all earlier ones.
+            Step::Claim(_) => {
+                it.incarnations[id] = 1 + self.members.iter().map(|it| it.incarnations[id]).max().unwrap();
+            }
+            Step::Learn => (it.learns, it.cluster) = (true, ensemble),
+            Step::Join(found) => {
+                let logs = self.members.iter().map(|it| it.log).chain([Log::Empty]);
+                let required = logs.filter(|log| Some(log.end()) == found.required_log);
+                (it.votes_for, it.cluster, it.learns) = (required.chain(it.votes_for).min(), ensemble, false);
+                if it.trust == Trust::New {
+                    it.trust = if found.lacks_nothing { Trust::Cleared } else { Trust::Promises };
+                }
+                if it.votes_for.is_some_and(|required| it.log >= required) {
+                    it = it.with_vote();
+                }
+            }
+            Step::BeginEmpty => it = it.emptied(),
+            Step::Refill => it = it.recovered(),
+            Step::Wait | Step::Refuse => {}
+        }
+        // The next questions carry its claim, and the calls within an ensemble its incarnation.
+        let is_called = situation.callers.values().any(|cluster| *cluster == situation.ensemble());
+        for peer in situation.answers.keys() {
+            let peer = &mut self.members[*peer as usize];
+            if peer.cluster == 0 || peer.cluster == it.cluster || (peer.cluster == ensemble && is_called) {
+                peer.incarnations[id] = peer.incarnations[id].max(it.incarnations[id]);
+            }
+        }
+        (self.set(id, it), (step, hindrance))
+    }
+
+    /// The world after each member has called its peers, which store its incarnation. Calls never
+    /// pause, so the search does not tell their orders apart.
+    pub(super) fn after_calls(self) -> Self {
+        let mut next = self;
+        for (from, to) in self.running().flat_map(|from| self.running().map(move |to| (from, to))) {
+            let (caller, callee) = (self.members[from], &mut next.members[to]);
+            if self.calls(from, to) && [0, caller.cluster].contains(&callee.cluster) {
+                callee.incarnations[from] = callee.incarnations[from].max(caller.incarnations[from]);
+            }
+        }
+        next
+    }
+
+    /// Whether the calls of a leader or a candidate pass the checks of their receiver.
+    fn accepts(&self, from: usize, to: usize) -> bool {
+        let (caller, callee) = (self.members[from], self.members[to]);
+        callee.file.is_some()
+            && caller.lists(to)
+            && [0, caller.cluster].contains(&callee.cluster)
+            && caller.incarnations[from] >= callee.incarnations[from]
+            && caller.incarnations[to] <= callee.incarnations[to]
+            && caller.log >= callee.log
+    }
+
+    /// The voters that elect a member, if they are a quorum.
+    fn electors(&self, id: usize) -> Option<Vec<usize>> {
+        let it = self.members[id];
+        let voters = || self.ids().filter(|voter| it.has_voter(*voter));
+        let votes =
+            |voter: Member| voter.trust == Trust::Intact || voter.votes_for.is_some_and(|log| it.log >= log);
+        if it.trust != Trust::Intact || it.refuses || !it.has_voter(id) || it.file.is_none() {
+            return None;
+        }
+        let electors =
+            Vec::from_iter(voters().filter(|to| self.accepts(id, *to) && votes(self.members[*to])));
+        (2 * electors.len() > voters().count()).then_some(electors)
+    }
+
+    /// Whether a member is elected, and a quorum has its log.
+    fn has_committed(&self, id: usize) -> bool {
+        let it = self.members[id];
+        let holders = self.electors(id).into_iter().flatten().filter(|to| self.members[*to].log == it.log);
+        2 * holders.count() > self.ids().filter(|voter| it.has_voter(*voter)).count()
+    }
+
+    fn follows(&self, leader: usize, id: usize) -> bool {
+        self.accepts(leader, id) && (self.members[id].trust > Trust::New || self.members[id].learns)
+    }
+
+    fn has_leader(&self, id: usize) -> bool {
+        let log = self.members[id].log;
+        let leads = |leader: usize| self.members[leader].log == log && self.has_committed(leader);
+        log >= Log::Alone && self.running().any(|leader| self.follows(leader, id) && leads(leader))
+    }
+
+    pub(super) fn serves(&self, id: usize) -> bool {
+        !self.members[id].refuses && self.has_leader(id)
+    }
+
+    /// The worlds after each step that a member can take as the leader.
+    pub(super) fn lead(self, id: usize) -> Vec<Self> {
+        let (Some(electors), it) = (self.electors(id), self.members[id]) else { return Vec::new() };
+        let commit =
+            |next, to: &[usize]| to.iter().fold(self.set(id, next), |world, to| world.replicate(id, *to));
+        let is_ready = |to: usize| self.follows(id, to) && self.members[to].trust == Trust::Intact;
+        let agreeing = self.members.iter().filter(|it| it.file == Some(File::AllLines)).count();
+        let grows = it.file == Some(File::AllLines);
+        let next = match it.log {
+            Log::Founded => {
+                let log = it.only_voter.map_or(Log::Full, |_| Log::Alone);
+                commit(Member { log, cluster: self.new_cluster(), ..it }, &electors)
+            }
+            Log::Single => commit(Member { log: Log::Alone, ..it }, &[]),
+            Log::Alone if grows => commit(Member { log: Log::Growing, ..it }, &[]),
+            Log::Growing if grows && self.ids().all(is_ready) && 2 * agreeing > self.ids().len() => {
+                commit(Member { log: Log::Full, only_voter: None, ..it }, &Vec::from_iter(self.ids()))
+            }
+            _ => self,
+        };
+        let followers = self.ids().filter(|to| it.has_data() && self.follows(id, *to));
+        followers.map(|to| self.replicate(id, to)).chain([next]).collect()
+    }
+
+    fn replicate(self, leader: usize, id: usize) -> Self {
+        let Member { log, only_voter, cluster, is_written, .. } = self.members[leader];
+        // The decision must take the data of several voters for written.
+        let is_written = is_written || log == Log::Full;
+        let it = Member { log, only_voter, cluster, is_written, ..self.members[id] };
+        self.set(id, if it.trust > Trust::New { it.with_vote() } else { it })
+    }
+
+    /// The worlds after each step of any member that changes something.
+    pub(super) fn steps(self, rules: Rules) -> Vec<Self> {
+        let steps = self.running().flat_map(|id| self.lead(id).into_iter().chain([self.round(id, rules).0]));
+        steps.filter(|next| *next != self).collect()
+    }
+}
+
+impl Member {
+    fn with_vote(self) -> Self {
+        Self { trust: Trust::Intact, has_lost_entries: false, votes_for: None, ..self }
+    }
+}

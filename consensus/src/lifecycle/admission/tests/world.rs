@@ -1,0 +1,248 @@
+//! Models the members of one ensemble: their disks, their files, and what operators do to them.
+
+use std::collections::BTreeSet;
+
+use proto::peer::NewLog;
+use proto::{ClusterId, MemberId};
+
+use crate::election::voter_recovery::{Disk, PeerLogState};
+use crate::membership::incarnations::Incarnation;
+use crate::raft::types::LogId;
+
+pub(super) const MEMBERS_MAX: usize = 5;
+
+/// How far a log is. The logs of one ensemble grow in this order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Log {
+    #[default]
+    Empty,
+    /// Only the first entry.
+    Founded,
+    /// Of a server that has run without server lines.
+    Single,
+    /// Of the only member, for example after a forced new ensemble.
+    Alone,
+    /// The only voter has added the others as learners.
+    Growing,
+    /// All members vote.
+    Full,
+}
+
+/// How far a new log has recovered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Trust {
+    #[default]
+    New,
+    Promises,
+    /// It promises, and lacks no acknowledged write.
+    Cleared,
+    Intact,
+}
+
+/// The server lines with which a member runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum File {
+    OwnLine,
+    AllLines,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Member {
+    /// `None` while it is stopped.
+    pub(super) file: Option<File>,
+    pub(super) log: Log,
+    pub(super) trust: Trust,
+    pub(super) has_lost_entries: bool,
+    pub(super) is_written: bool,
+    pub(super) refuses: bool,
+    pub(super) learns: bool,
+    /// It votes for such a log, although its own is new.
+    pub(super) votes_for: Option<Log>,
+    /// `None` if all members vote, or the log is empty.
+    pub(super) only_voter: Option<u8>,
+    /// 0 for none.
+    pub(super) cluster: u8,
+    pub(super) incarnations: [u8; MEMBERS_MAX],
+}
+
+/// A disk that an operator gives to a stopped member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Volume {
+    Empty,
+    /// Of the main ensemble, whose members have all been refilled once.
+    Current,
+    /// Of the main ensemble, from before that.
+    Outdated,
+    /// Of a second ensemble with the same lines.
+    Foreign,
+    /// Of a server without server lines, to which no client has written.
+    Unused,
+    /// The same with data.
+    Single,
+    /// Of a forced new ensemble.
+    Forced,
+}
+
+impl Volume {
+    pub(super) const ALL: [Self; 7] =
+        [Self::Empty, Self::Current, Self::Outdated, Self::Foreign, Self::Unused, Self::Single, Self::Forced];
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct World {
+    size: u8,
+    pub(super) members: [Member; MEMBERS_MAX],
+}
+
+impl Member {
+    pub(super) fn has_data(self) -> bool {
+        self.log > Log::Founded
+    }
+
+    pub(super) fn has_voter(self, id: usize) -> bool {
+        self.only_voter.is_none_or(|only| usize::from(only) == id)
+    }
+
+    /// Whether its log has this member, with or without a vote.
+    pub(super) fn lists(self, id: usize) -> bool {
+        self.log >= Log::Growing || (self.log > Log::Empty && self.has_voter(id))
+    }
+
+    /// The member after a stop, or after a start with this file.
+    pub(super) fn with(self, file: Option<File>) -> Self {
+        let refuses = file == Some(File::AllLines) && self.only_voter.is_some();
+        Self { file, refuses, learns: false, votes_for: None, ..self }
+    }
+
+    /// The member after `corral recover` and a restart.
+    pub(super) fn recovered(self) -> Self {
+        Self { cluster: self.cluster, has_lost_entries: true, ..self.emptied() }
+    }
+
+    pub(super) fn emptied(self) -> Self {
+        Self::default().with(self.file)
+    }
+}
+
+impl World {
+    /// Stopped members with these disks. The main ensemble has the cluster id 1, and the second 2.
+    pub(super) fn new(volumes: &[Volume]) -> Self {
+        let mut world = Self { size: volumes.len() as u8, members: Default::default() };
+        for (id, volume) in volumes.iter().enumerate() {
+            let cluster = match volume {
+                Volume::Current | Volume::Outdated => 1,
+                Volume::Foreign => 2,
+                _ => 3 + id as u8,
+            };
+            world.members[id] = world.mount(id, *volume, cluster);
+        }
+        world
+    }
+
+    pub(super) fn mount(&self, id: usize, volume: Volume, cluster: u8) -> Member {
+        let full =
+            Member { log: Log::Full, trust: Trust::Intact, is_written: true, cluster, ..Member::default() };
+        let alone = Member { only_voter: Some(id as u8), ..full };
+        match volume {
+            Volume::Empty => Member::default(),
+            Volume::Current => {
+                Member { incarnations: std::array::from_fn(|id| self.ids().contains(&id).into()), ..full }
+            }
+            Volume::Outdated | Volume::Foreign => full,
+            Volume::Unused => Member { log: Log::Single, is_written: false, ..alone },
+            Volume::Single => Member { log: Log::Single, ..alone },
+            Volume::Forced => Member { log: Log::Alone, ..alone },
+        }
+    }
+
+    pub(super) fn ids(&self) -> std::ops::Range<usize> {
+        0..self.size.into()
+    }
+
+    pub(super) fn set(mut self, id: usize, member: Member) -> Self {
+        self.members[id] = member;
+        self
+    }
+
+    /// A cluster id that no disk has, and that no volume had at the beginning.
+    pub(super) fn new_cluster(&self) -> u8 {
+        (8..=u8::MAX).find(|cluster| self.members.iter().all(|it| it.cluster != *cluster)).unwrap()
+    }
+
+    pub(super) fn file_voters(&self, id: usize) -> BTreeSet<u64> {
+        let has_all = self.members[id].file == Some(File::AllLines);
+        self.ids().filter(|other| has_all || *other == id).map(|id| id as u64).collect()
+    }
+
+    /// What a member answers.
+    pub(super) fn disk(&self, id: usize) -> Disk {
+        let it = self.members[id];
+        let ids = |counts: fn(Member, usize) -> bool| {
+            self.ids().filter(|id| counts(it, *id)).map(|id| id as u64).collect()
+        };
+        let new_log = match it.trust {
+            Trust::Intact => None,
+            Trust::Cleared => Some(NewLog::Cleared),
+            _ => Some(NewLog::Lost),
+        };
+        let claimed = self.ids().filter(|id| it.incarnations[*id] > 0);
+        Disk {
+            cluster: ClusterId::new(it.cluster.into()),
+            log: PeerLogState {
+                term: (it.log > Log::Empty || it.trust > Trust::New).into(),
+                last_log_id: it.log.end(),
+                lost_entries: it.has_lost_entries,
+                new_log,
+                is_origin: false,
+            },
+            members_at: it.log.end(),
+            members: ids(Member::lists),
+            voters: vec![if it.log == Log::Empty { self.file_voters(id) } else { ids(Member::has_voter) }],
+            incarnations: claimed
+                .map(|id| (MemberId::new(id as u64), Incarnation(it.incarnations[id].into())))
+                .collect(),
+            requires_incarnation: it.has_data() || it.incarnations != [0; MEMBERS_MAX],
+        }
+    }
+
+    /// The world with its members sorted, and with the lowest cluster ids. Of an incarnation it
+    /// keeps only how it compares with that of its member. This makes the number of worlds finite.
+    pub(super) fn normalized(mut self) -> Self {
+        for id in self.ids() {
+            let own = self.members[id].incarnations[id];
+            for known in self.members.iter_mut().map(|it| &mut it.incarnations[id]) {
+                *known = u8::from(own > 0 && *known >= own) + u8::from(*known > own);
+            }
+        }
+        let mut order = Vec::from_iter(self.ids());
+        order.sort_by_cached_key(|id| {
+            let it = self.members[*id];
+            let cluster = self.members.iter().filter(|other| other.cluster == it.cluster).count() as u8;
+            let known = self.members.iter().map(|other| other.incarnations[*id]).sum();
+            let incarnations = [it.incarnations[*id], it.incarnations.iter().sum(), known, 0, 0];
+            Member {
+                only_voter: it.only_voter.map(|_| it.has_voter(*id).into()),
+                cluster,
+                incarnations,
+                ..it
+            }
+        });
+        let old = self.members;
+        let place = |is_it: &dyn Fn(usize) -> bool| order.iter().position(|id| is_it(*id)).unwrap() as u8;
+        for (new, it) in self.members.iter_mut().zip(order.iter().map(|id| old[*id])) {
+            *new = Member {
+                only_voter: it.only_voter.map(|_| place(&|id| it.has_voter(id))),
+                cluster: if it.cluster == 0 { 0 } else { 1 + place(&|id| old[id].cluster == it.cluster) },
+                incarnations: std::array::from_fn(|at| order.get(at).map_or(0, |id| it.incarnations[*id])),
+                ..it
+            };
+        }
+        self
+    }
+}
+
+impl Log {
+    pub(super) fn end(self) -> Option<LogId> {
+        (self > Self::Empty).then(|| LogId::new_term_index((self > Self::Founded).into(), self as u64 - 1))
+    }
+}

@@ -1,0 +1,188 @@
+//! Starts members after ordinary accidents with their disks and files.
+
+mod replay;
+
+use std::fs;
+
+use harness::{Ensemble, EnsembleOptions, accepts_sessions, output_text, run_corral, wait};
+
+use crate::copies::{copy, create, data_dir, tree};
+
+const ALL: [usize; 3] = [1, 2, 3];
+
+/// Leaves only the server lines of `members` in a member's file. The others become comments.
+pub(crate) fn set_members(ensemble: &Ensemble, id: usize, members: &[usize]) {
+    let mut text = ensemble.config(id).replace("#server.", "server.");
+    for other in ensemble.ids().filter(|other| !members.contains(other)) {
+        text = text.replace(&format!("server.{other}="), &format!("#server.{other}="));
+    }
+    ensemble.set_config(id, &text);
+}
+
+pub(crate) fn start_with(ensemble: &mut Ensemble, id: usize, members: &[usize]) {
+    set_members(ensemble, id, members);
+    ensemble.start_member(id);
+}
+
+/// Runs a member once without server lines. A client reads, and may create a znode.
+fn run_alone(ensemble: &mut Ensemble, id: usize, path: Option<&str>) {
+    start_with(ensemble, id, &[]);
+    tree(ensemble, id);
+    path.inspect(|path| _ = create(ensemble, id, path));
+    ensemble.stop(id);
+    set_members(ensemble, id, &ALL);
+}
+
+/// Waits until the log, `corral status` and `corral health` of a member say the same.
+#[track_caller]
+fn wait_for_cause(ensemble: &Ensemble, id: usize, parts: &[&str]) {
+    ensemble.wait_for_line(id, parts);
+    let address = ensemble.address(id).to_string();
+    for command in [["status", "--server", &address], ["health", "--in-sync", &address]] {
+        wait::until(&format!("{command:?} said {parts:?}"), || {
+            let text = Vec::from_iter(output_text(&run_corral(&command)).split_whitespace()).join(" ");
+            parts.iter().all(|part| text.contains(part)).then_some(())
+        });
+    }
+}
+
+#[test]
+fn three_single_servers_without_writes_become_one_ensemble() {
+    for has_ids in [true, false] {
+        let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
+        for id in ALL {
+            let myid = data_dir(&ensemble, id).join("myid");
+            if !has_ids {
+                fs::remove_file(&myid).unwrap();
+            }
+            run_alone(&mut ensemble, id, None);
+            fs::write(myid, id.to_string()).unwrap();
+        }
+        ensemble.ids().for_each(|id| ensemble.start_member(id));
+        create(&ensemble, 1, "/lock");
+        assert_eq!(ALL.map(|id| tree(&ensemble, id)), [["lock"]; 3]);
+    }
+}
+
+#[test]
+fn single_servers_with_writes_wait_until_the_operator_chooses() {
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
+    run_alone(&mut ensemble, 1, Some("/one"));
+    run_alone(&mut ensemble, 2, Some("/two"));
+    ensemble.start_member(1);
+    wait_for_cause(&ensemble, 1, &["server.2 and server.3 have not answered", "Start the new voters"]);
+    ensemble.start_member(2);
+    wait_for_cause(&ensemble, 1, &["server.2 has the data of another ensemble", "choose the data to keep"]);
+    ensemble.start_member(3);
+    wait_for_cause(&ensemble, 3, &["another ensemble"]);
+    assert!(!ALL.iter().any(|id| accepts_sessions(ensemble.address(*id))));
+    ensemble.stop(1);
+    ensemble.clear_data(1);
+    ensemble.start_member(1);
+    assert_eq!(ALL.map(|id| tree(&ensemble, id)), [["two"]; 3]);
+}
+
+#[test]
+fn emptied_ensemble_begins_again_although_a_new_member_has_met_an_old_one() {
+    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+    create(&ensemble, 1, "/old");
+    let last = ensemble.wait_for_leader();
+    let [first, second] = ensemble.others(last)[..] else { unreachable!() };
+    for id in [first, second] {
+        ensemble.kill(id);
+        ensemble.clear_data(id);
+    }
+    ensemble.start_member(first);
+    wait_for_cause(&ensemble, first, &["gets its vote when all voters have answered"]);
+    ensemble.kill(last);
+    ensemble.clear_data(last);
+    ensemble.start_all();
+    assert!(ALL.iter().all(|id| tree(&ensemble, *id).is_empty()));
+}
+
+#[test]
+fn member_returns_to_its_own_volume_again_and_again() {
+    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+    let (data, volume) = (data_dir(&ensemble, 3), ensemble.directory(3).join("volume"));
+    for round in 1..=2 {
+        ensemble.stop(3);
+        copy(&data, &volume);
+        ensemble.clear_data(3);
+        ensemble.start_member(3);
+        create(&ensemble, 3, &format!("/{round}"));
+        ensemble.stop(3);
+        copy(&volume, &data);
+        ensemble.start_member(3);
+        assert_eq!(tree(&ensemble, 3).len(), round);
+        ensemble.wait_until_recovered();
+    }
+    assert_eq!(ensemble.log(3).matches("was moved aside").count(), 2);
+    assert_eq!(ensemble.metric(3, "corral_histories_aside"), 0, "no write was lost");
+}
+
+#[test]
+fn majority_that_has_started_without_its_volumes_serves_again_with_them() {
+    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3));
+    create(&ensemble, 1, "/kept");
+    let volumes = [2, 3].map(|id| (id, ensemble.directory(id).join("volume")));
+    for (id, volume) in &volumes {
+        ensemble.stop(*id);
+        copy(&data_dir(&ensemble, *id), volume);
+        ensemble.clear_data(*id);
+    }
+    [2, 3].into_iter().for_each(|id| ensemble.start_member(id));
+    [2, 3].into_iter().for_each(|id| ensemble.wait_for_line(id, &["has lost its logs"]));
+    for (id, volume) in &volumes {
+        ensemble.stop(*id);
+        copy(volume, &data_dir(&ensemble, *id));
+    }
+    ensemble.start_all();
+    assert_eq!(ALL.map(|id| tree(&ensemble, id)), [["kept"]; 3]);
+}
+
+#[test]
+fn first_of_two_rebuilt_hosts_serves_without_its_vote() {
+    let options = EnsembleOptions::members(5).with_admin().with_config_line("snapCount=10\ncorral.logKeep=1");
+    let mut ensemble = Ensemble::start_voting(&options);
+    (0..15).for_each(|number| _ = create(&ensemble, 1, &format!("/{number}")));
+    for id in [4, 5] {
+        ensemble.kill(id);
+        ensemble.clear_data(id);
+    }
+    ensemble.start_member(4);
+    create(&ensemble, 4, "/new");
+    assert_eq!(tree(&ensemble, 4).len(), 16);
+    wait_for_cause(&ensemble, 4, &["which server.5 has not"]);
+    ensemble.wait_for_metric(ensemble.wait_for_leader(), "synced_followers", 2);
+    ensemble.start_member(5);
+    ensemble.wait_until_recovered();
+}
+
+#[test]
+fn observer_that_the_leader_cannot_call_says_so() {
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
+    for id in ALL {
+        // Its line is the last one. The others have an address at which it does not listen.
+        let text = format!("{}:observer\n", ensemble.config(id).trim_end());
+        let wrong = text.replace("server.3=127.0.0.1:", "server.3=127.0.0.2:");
+        ensemble.set_config(id, if id == 3 { &text } else { &wrong });
+    }
+    [1, 2].into_iter().for_each(|id| ensemble.start_member(id));
+    create(&ensemble, 1, "/kept");
+    ensemble.start_member(3);
+    wait_for_cause(&ensemble, 3, &["none of them calls it", "peer port of an observer"]);
+}
+
+#[test]
+fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
+    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3));
+    create(&ensemble, 1, "/real");
+    for id in [2, 3] {
+        ensemble.stop(id);
+        ensemble.clear_data(id);
+    }
+    run_alone(&mut ensemble, 3, Some("/stray"));
+    [3, 2].into_iter().for_each(|id| ensemble.start_member(id));
+    ALL.into_iter().for_each(|id| ensemble.wait_for_line(id, &["the data of another ensemble"]));
+    assert!(!ALL.iter().any(|id| accepts_sessions(ensemble.address(*id))));
+}

@@ -1,0 +1,167 @@
+//! Replays paths of the model in `consensus/src/lifecycle/admission/tests` on real members.
+//!
+//! A line of `paths.txt` has the first disks, what the operator does, and the ends that the model
+//! allows: the tree that all serve, or a cause that needs a command. `CORRAL_PATHS` selects lines.
+
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use harness::{Ensemble, EnsembleOptions, wait};
+
+use super::{ALL, run_alone};
+use crate::copies::{copy, create, data_dir, force_new_ensemble, run_on, tree};
+
+/// The causes, each with a part of its text.
+const CAUSES: [(&str, &str); 3] = [
+    ("other-ensemble", "the data of another ensemble"),
+    ("majority-lost", "has lost its logs"),
+    ("replaced", "another log has replaced that of member "),
+];
+
+/// How long the members must have said the same before the operator acts.
+const STEADY_FOR: Duration = Duration::from_millis(1_500);
+
+fn volume(ensemble: &Ensemble, id: usize, name: &str) -> PathBuf {
+    ensemble.directory(id).join(name)
+}
+
+fn save_volumes(ensemble: &Ensemble, name: &str) {
+    ALL.into_iter().for_each(|id| copy(&data_dir(ensemble, id), &volume(ensemble, id, name)));
+}
+
+/// Gives each member one volume of each kind.
+fn prepare_volumes() -> Ensemble {
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
+    save_volumes(&ensemble, "empty");
+    ALL.into_iter().for_each(|id| run_alone(&mut ensemble, id, None));
+    save_volumes(&ensemble, "unused");
+    ALL.into_iter().for_each(|id| run_alone(&mut ensemble, id, Some(&format!("/of-{id}"))));
+    save_volumes(&ensemble, "single");
+    ALL.into_iter()
+        .for_each(|id| _ = run_on(&ensemble, id, &["recover", "--force-new-ensemble", "--accept-data-loss"]));
+    save_volumes(&ensemble, "forced");
+    for (name, path) in [("foreign", "/foreign"), ("outdated", "/main")] {
+        ALL.into_iter().for_each(|id| ensemble.clear_data(id));
+        ensemble.start_all();
+        ensemble.wait_until_recovered();
+        create(&ensemble, 1, path);
+        ALL.into_iter().for_each(|id| _ = tree(&ensemble, id));
+        ensemble.stop_all();
+        save_volumes(&ensemble, name);
+    }
+    for id in ALL {
+        ensemble.clear_data(id);
+        ensemble.start_all();
+        ensemble.wait_until_recovered();
+        ensemble.stop_all();
+    }
+    save_volumes(&ensemble, "current");
+    ensemble
+}
+
+fn says(ensemble: &Ensemble, id: usize) -> String {
+    ensemble.four_letter(id, "iown").unwrap_or_default()
+}
+
+/// Waits until all members serve with their votes, or steadily name one of the allowed causes.
+/// Returns the tree, or the cause with a member that names it and the rest of its text.
+fn wait_for_end(
+    ensemble: &Ensemble,
+    allows: impl Fn(&str) -> bool,
+) -> Result<String, (&'static str, usize, String)> {
+    let mut last = (<[String; 3]>::default(), Instant::now());
+    let end = wait::within(wait::TIMEOUT, || {
+        let said = ALL.map(|id| says(ensemble, id));
+        if said != last.0 {
+            last = (said.clone(), Instant::now());
+        }
+        let serving = Vec::from_iter(ALL.into_iter().filter(|id| said[id - 1].starts_with("in sync")));
+        let names = |(cause, text), id: usize| Some((cause, id, said[id - 1].split_once(text)?.1.to_owned()));
+        let mut causes = CAUSES.into_iter().filter(|(cause, _)| allows(cause));
+        let cause = causes.find_map(|cause| ALL.into_iter().find_map(|id| names(cause, id)));
+        if serving.len() < ALL.len() && (cause.is_none() || last.1.elapsed() < STEADY_FOR) {
+            return None;
+        }
+        let trees = Vec::from_iter(serving.iter().map(|id| tree(ensemble, *id)));
+        assert!(trees.iter().all(|it| *it == trees[0]), "the members {serving:?} serve {trees:?}");
+        Some(cause.map_or_else(|| Ok(format!("/{}", trees[0].concat())), Err))
+    });
+    end.unwrap_or_else(|| panic!("neither service nor an expected cause: {:#?}", last.0))
+}
+
+/// Does what a member advises.
+fn follow_advice(ensemble: &mut Ensemble, (cause, adviser, rest): (&str, usize, String)) {
+    let said = ALL.map(|id| says(ensemble, id));
+    let id = match cause {
+        "majority-lost" => {
+            let survivor = ALL.into_iter().find(|id| !said[id - 1].contains(CAUSES[1].1));
+            if let Some(survivor) = survivor {
+                return force_new_ensemble(ensemble, survivor);
+            }
+            ensemble.kill_all();
+            ALL.into_iter().for_each(|id| ensemble.clear_data(id));
+            return ensemble.start_all();
+        }
+        "replaced" => rest[..1].parse().unwrap(),
+        _ => {
+            // An ensemble that serves is the one to keep.
+            let is_idle_stranger = |id: &usize| {
+                said[adviser - 1].contains(&format!("server.{id}")) && !said[id - 1].starts_with("in sync")
+            };
+            ALL.into_iter().find(is_idle_stranger).unwrap_or(adviser)
+        }
+    };
+    ensemble.kill(id);
+    match cause {
+        "replaced" => _ = run_on(ensemble, id, &["recover", "--even-if-well"]),
+        _ => ensemble.clear_data(id),
+    }
+    ensemble.start_member(id);
+}
+
+fn replay(ensemble: &mut Ensemble, number: usize, path: &str) {
+    let [volumes, events, ends] = Vec::from_iter(path.split(" | "))[..] else { panic!("{path}") };
+    let mut rng = fastrand::Rng::with_seed(number as u64);
+    for (id, name) in ALL.into_iter().zip(volumes.split(' ')) {
+        copy(&volume(ensemble, id, name), &data_dir(ensemble, id));
+    }
+    for (event, id) in events.split(' ').filter_map(|event| event.split_once('-')) {
+        let id = id.parse().unwrap();
+        if event == "start" {
+            ensemble.start_member(id);
+        } else {
+            ensemble.kill(id);
+        }
+        if event == "lose" {
+            ensemble.clear_data(id);
+        }
+        sleep(Duration::from_millis(rng.choice([0, 50, 200, 1_000]).unwrap()));
+    }
+    let allows = |end: &str| ends.split(' ').any(|it| it == end);
+    let mut end = wait_for_end(ensemble, allows);
+    assert!(end.as_ref().ok().is_none_or(|tree| allows(tree)), "all serve {end:?}");
+    let mut commands = Vec::new();
+    while let Err(advice) = end {
+        commands.push(advice.0);
+        assert!(commands.len() <= 5, "the advice does not help: {commands:?}");
+        follow_advice(ensemble, advice);
+        end = wait_for_end(ensemble, |_| true);
+    }
+    create(ensemble, 1, "/last");
+    assert!(ALL.iter().all(|id| tree(ensemble, *id).contains(&"last".to_owned())));
+    eprintln!("all serve {} after {commands:?}", end.unwrap());
+    ensemble.kill_all();
+}
+
+#[test]
+fn real_members_end_as_the_model_says() {
+    let range = std::env::var("CORRAL_PATHS").unwrap_or_else(|_| "0..4".to_owned());
+    let (first, end) = range.split_once("..").unwrap();
+    let paths = include_str!("paths.txt").lines().enumerate();
+    let mut ensemble = prepare_volumes();
+    for (number, path) in paths.take(end.parse().unwrap()).skip(first.parse().unwrap()) {
+        eprintln!("path {number}: {path}");
+        replay(&mut ensemble, number, path);
+    }
+}
