@@ -170,6 +170,11 @@ impl Consensus {
         self.member.sync_check.run(&self.member.read_index, scope).await
     }
 
+    /// A member of another ensemble that takes this one for its peer, and still calls it.
+    pub fn foreign_caller(&self) -> Option<MemberId> {
+        self.member.sync_check.peers.identity().processes.recent_stranger()
+    }
+
     /// Whether a quorum can rely on this member.
     pub fn is_fit(&self) -> bool {
         let (is_disk_full, overdue) = (self.disk_status().is_full, self.unfinished_work().overdue());

@@ -43,6 +43,8 @@ struct Shared {
     new_caller: Notify,
     /// The last call of each member, with its ensemble.
     callers: Mutex<BTreeMap<u64, (Instant, Option<ClusterId>)>>,
+    /// The last call from a member of another ensemble.
+    stranger: Mutex<Option<(MemberId, Instant)>>,
 }
 
 #[derive(Debug, Default)]
@@ -58,8 +60,15 @@ struct PeerProcesses {
 impl Processes {
     /// Creates the state of the process with this random number.
     pub(crate) fn new(boot: u64) -> Self {
-        let (is_reachable, peers, new_caller, callers) = Default::default();
-        Self(Arc::new(Shared { own: ProcessId::new(boot), is_reachable, peers, new_caller, callers }))
+        let (is_reachable, peers, new_caller, callers, stranger) = Default::default();
+        Self(Arc::new(Shared {
+            own: ProcessId::new(boot),
+            is_reachable,
+            peers,
+            new_caller,
+            callers,
+            stranger,
+        }))
     }
 
     /// The id of this process.
@@ -82,6 +91,16 @@ impl Processes {
         let mut callers = self.0.callers.lock();
         callers.retain(|_, (at, _)| at.elapsed() < CALL_INTERVAL_MAX);
         callers.iter().map(|(member, (_, cluster))| (*member, *cluster)).collect()
+    }
+
+    /// Records a call from a member of another ensemble.
+    pub(crate) fn record_stranger(&self, member: MemberId) {
+        *self.0.stranger.lock() = Some((member, Instant::now()));
+    }
+
+    /// Such a member that still calls.
+    pub(crate) fn recent_stranger(&self) -> Option<MemberId> {
+        self.0.stranger.lock().filter(|(_, at)| at.elapsed() < CALL_INTERVAL_MAX).map(|(member, _)| member)
     }
 
     /// Whether this process may win an election.

@@ -118,6 +118,7 @@ impl IdentityCheck {
         let Some(own) = self.own.cluster_id.get().filter(|own| caller != Some(*own)) else { return Ok(()) };
         let caller_ensemble =
             caller.map_or_else(|| "no ensemble yet".to_owned(), |caller| format!("ensemble {caller}"));
+        caller.inspect(|_| self.own.processes.record_stranger(MemberId::new(from)));
         if caller.is_some() && self.log_limiter.allows(&MemberId::new(from)) {
             warn!(
                 peer = from, ensemble = %own, caller_ensemble,

@@ -168,6 +168,11 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         "has no leader",
         remedy,
     );
+    if let Some(caller) = state.foreign_caller.filter(|_| !is_explained) {
+        let text = format!("is called by member {caller} of another ensemble: both ensembles may serve");
+        let remedy = "If members have returned after a forced new ensemble, stop them. Otherwise correct their server lines.";
+        check(true, "other ensemble", warning, &text, remedy);
+    }
     let text = "has moved a history aside: it may have acknowledged writes that the ensemble has lost";
     let remedy = "Save what you need from `diverged-*` in its `dataDir` and `dataLogDir`, and delete both: see docs/recovery.md.";
     check(state.has_history_aside, "writes lost", warning, text, remedy);

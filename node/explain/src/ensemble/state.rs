@@ -33,6 +33,8 @@ pub(crate) struct MemberState {
     pub(super) is_excluded: bool,
     /// What keeps it from serving or voting, and the remedy. Older builds do not report it.
     pub(super) hindrance: Option<(String, String)>,
+    /// A member of another ensemble that calls it, and whose id its own ensemble lacks.
+    pub(super) foreign_caller: Option<MemberId>,
     pub(super) receives_snapshot: bool,
     pub(super) is_draining: bool,
     pub(super) zxid: Zxid,
@@ -110,6 +112,7 @@ impl MemberState {
                 .hindered()
                 .map(|(effect, it)| (format!("{effect}: {it}"), it.remedy().to_owned())),
             is_majority_lost: status.is_majority_lost(),
+            foreign_caller: consensus.foreign_caller().filter(|id| !status.members.contains_key(id)),
             receives_snapshot: consensus.receives_snapshot(),
             is_draining: context.drain.is_on(),
             zxid,

@@ -6,7 +6,7 @@ use std::fs;
 
 use harness::{Ensemble, EnsembleOptions, accepts_sessions, output_text, run_corral, wait};
 
-use crate::copies::{copy, create, data_dir, tree};
+use crate::copies::{copy, create, data_dir, run_on, tree};
 
 const ALL: [usize; 3] = [1, 2, 3];
 
@@ -185,4 +185,23 @@ fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
     [3, 2].into_iter().for_each(|id| ensemble.start_member(id));
     ALL.into_iter().for_each(|id| ensemble.wait_for_line(id, &["the data of another ensemble"]));
     assert!(!ALL.iter().any(|id| accepts_sessions(ensemble.address(*id))));
+}
+
+#[test]
+fn status_of_a_forced_ensemble_names_an_old_member_that_returns() {
+    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+    create(&ensemble, 3, "/kept");
+    ensemble.stop_all();
+    run_on(&ensemble, 1, &["recover", "--force-new-ensemble", "--accept-data-loss"]);
+    ensemble.clear_data(2);
+    [1, 2].into_iter().for_each(|id| start_with(&mut ensemble, id, &[1, 2]));
+    tree(&ensemble, 2);
+    ensemble.start_member(3);
+    wait::until("the status named the caller", || {
+        ensemble
+            .ask(1, &["status"])
+            .to_string()
+            .contains("is called by member 3 of another ensemble")
+            .then_some(())
+    });
 }
