@@ -42,7 +42,7 @@ pub enum TransferRefusal {
     #[error("a change of the members is in progress")]
     MembershipChanges,
     /// The successor is an observer, or no member.
-    #[error("it is no voter")]
+    #[error("it is not a voter")]
     NoVoter,
     /// The successor answers no heartbeats.
     #[error("it does not answer the leader")]

@@ -51,7 +51,8 @@ pub(super) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
     if found.as_deref().zip(expected).is_some_and(|(found, expected)| found != expected) {
         return Err(Fault::Other(format!(
             "the log in {} is not the one that the state was last used with, which was in {}. Correct \
-             `dataLogDir`, or move this log away if the other one is lost",
+             `dataLogDir`. If the other log is lost, or if the member has run without its volume since, move this \
+             log away",
             dirs.log.display(),
             previous_path(dirs)?
         )));

@@ -39,7 +39,7 @@ fn member_that_cannot_take_over_is_refused_without_an_election() {
 
     expect(&ensemble, follower, &format!("leader {leader}"), 0, "leads already");
     expect(&ensemble, follower, "leader 9", 1, "there is no member 9; the members are 1, 2, 3, 4");
-    expect(&ensemble, follower, "leader 4", 1, "it is no voter");
+    expect(&ensemble, follower, "leader 4", 1, "it is not a voter");
     // No fsync is running yet, so the follower itself does not know of the fault.
     ensemble.set_disk_fault(follower, Some((DiskFault::Hang, "/data/log/")));
     expect(&ensemble, leader, &move_to_follower, 1, "disk");
