@@ -40,14 +40,14 @@ fn same_seed_repeats_the_run() {
 /// The search begins with the known seed, which saves minutes. A change of the timing makes that
 /// seed useless, and then the test is slower and prints the next one.
 const BUGS: [(Bug, u64, u64); 23] = [
-    (Bug::EmptyDiskVotes, 200, 4),
+    (Bug::EmptyDiskVotes, 200, 17),
     (Bug::AcknowledgedBeforeSync, 60, 4),
-    (Bug::FailedWriteAcknowledged, 300, 126),
+    (Bug::FailedWriteAcknowledged, 300, 133),
     (Bug::VoteNotFlushed, 1_000, 409),
     (Bug::GapAcknowledged, 60, 8),
     (Bug::StateOutOfOrder, 60, 5),
     (Bug::PurgedBeforeDurable, 60, 0),
-    (Bug::PurgedAtStart, 200, 66),
+    (Bug::PurgedAtStart, 200, 112),
     (Bug::SnapshotPositionAhead, 60, 7),
     (Bug::SnapshotWithoutWatches, 60, 0),
     (Bug::SnapshotWithoutLevel, 200, 4),
@@ -55,14 +55,14 @@ const BUGS: [(Bug, u64, u64); 23] = [
     (Bug::StaleAttachmentAccepted, 60, 6),
     (Bug::RepeatedWriteApplied, 60, 5),
     (Bug::LocalClock, 60, 0),
-    (Bug::ReadIndexWithoutQuorum, 60, 13),
+    (Bug::ReadIndexWithoutQuorum, 60, 17),
     (Bug::ReadIndexNotAwaited, 400, 1),
-    (Bug::AcknowledgementsMisdated, SEEDS, 15),
+    (Bug::AcknowledgementsMisdated, SEEDS, 19),
     (Bug::LagIgnored, 400, 313),
     (Bug::WrongPartyKept, SEEDS, 5),
-    (Bug::ConfirmationNeverAges, SEEDS, 3),
+    (Bug::ConfirmationNeverAges, SEEDS, 6),
     (Bug::HeartbeatWaitsForDisk, SEEDS, 1),
-    (Bug::NoHandover, SEEDS, 21),
+    (Bug::NoHandover, SEEDS, 3),
 ];
 
 pub(super) fn findable_bugs() -> Vec<Bug> {
