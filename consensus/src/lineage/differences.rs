@@ -88,6 +88,12 @@ impl Differences {
         let _ = self.found.subscribe().wait_for(|found| !found.peers.is_empty()).await;
     }
 
+    /// Waits for the next change.
+    pub(crate) async fn changed(&self) {
+        // An error is impossible: `self` keeps the sender alive.
+        let _ = self.found.subscribe().changed().await;
+    }
+
     /// Records that this member must set its data aside.
     pub(crate) fn set_outvoted(&self) {
         self.found.send_modify(|found| found.is_outvoted = true);

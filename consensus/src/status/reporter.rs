@@ -108,6 +108,8 @@ impl StatusReporter {
                 _ = ticks.tick() => true,
                 changed = role_changes.changed() => changed.is_ok(),
                 Ok(()) = standing.changed() => true,
+                // A restored leader may return in the term in which this member still follows it.
+                () = self.differences.changed() => true,
                 changed = metrics.changed(), if !is_settled => changed.is_ok(),
             };
             // Otherwise Raft is never asked, because it may wait for the disk.
