@@ -147,7 +147,11 @@ impl Situation {
             Some(_) => self.recover(newest),
             None if self.has_leader => (Step::Wait, None),
             None if newest.is_quorum(|id| id == self.id || self.peers().any(|(peer, _)| peer == id)) => {
-                (Step::Wait, (has_ensemble && !self.is_called()).then_some(Hindrance::NotCalled))
+                // After a restore, the others may follow a leader whose log this member rejects.
+                let replaced = self
+                    .missing(newest, Hindrance::NoMajority)
+                    .filter(|it| matches!(it, Hindrance::Replaced(_)));
+                (Step::Wait, replaced.or((has_ensemble && !self.is_called()).then_some(Hindrance::NotCalled)))
             }
             None => (Step::Wait, self.missing(newest, Hindrance::NoMajority)),
         };

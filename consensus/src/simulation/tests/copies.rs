@@ -271,7 +271,7 @@ fn old_copies_and_clones_leave_one_history() {
 /// timing of the code, so run thousands of seeds after a change to these rules.
 #[test]
 fn rare_restores_leave_one_history() {
-    for seed in [103, 142, 1_563] {
+    for seed in [103, 142, 1_563, 1_909] {
         assert_eq!(run_copies(seed, None).err(), None);
     }
 }
