@@ -16,6 +16,9 @@ pub const REALM: &str = "CORRAL.TEST";
 /// A second realm, whose principals get tickets for the services of [`REALM`].
 pub const FOREIGN_REALM: &str = "OTHER.TEST";
 
+/// A third realm, whose principals reach [`REALM`] only through [`FOREIGN_REALM`].
+pub const FAR_REALM: &str = "FAR.TEST";
+
 /// The principal that clients ask for by default, if their connect string names `localhost`.
 pub const SERVER_PRINCIPAL: &str = "zookeeper/localhost@CORRAL.TEST";
 
@@ -35,7 +38,7 @@ pub struct Realm {
 }
 
 impl Realm {
-    /// Starts a KDC for both realms, and adds [`SERVER_PRINCIPAL`].
+    /// Starts a KDC for all realms, and adds [`SERVER_PRINCIPAL`].
     pub fn start() -> Self {
         let realm = Self::start_named(REALM);
         realm.add(SERVER_PRINCIPAL, SERVER_KEYTAB);
@@ -49,13 +52,22 @@ impl Realm {
         let directory = tempfile::Builder::new().prefix("realm-").tempdir_in(scratch_directory());
         let mut realm =
             Self { name, kdc: None, directory: directory.expect("a folder for the KDC"), _ports: ports };
-        realm.write("krb5.conf", &configuration(name, realm.directory.path(), port));
-        for side in [name, FOREIGN_REALM] {
+        for file in ["krb5.conf", "kdc.conf"] {
+            realm.write(file, &configuration(name, realm.directory.path(), port));
+        }
+        for side in [name, FOREIGN_REALM, FAR_REALM] {
             run(realm.command("/usr/sbin/kdb5_util").args(["-r", side, "create", "-s", "-P", "master"]));
-            realm.admin(side, &["addprinc", "-pw", "trust", &format!("krbtgt/{name}@{FOREIGN_REALM}")]);
+        }
+        for [to, from] in [[name, FOREIGN_REALM], [FOREIGN_REALM, FAR_REALM]] {
+            for side in [to, from] {
+                realm.admin(side, &["addprinc", "-pw", "trust", &format!("krbtgt/{to}@{from}")]);
+            }
         }
         let mut kdc = realm.command("/usr/sbin/krb5kdc");
-        kdc.args(["-n", "-r", name, "-r", FOREIGN_REALM]).stdin(Stdio::null()).stderr(Stdio::null());
+        kdc.envs(["KRB5_CONFIG", "KRB5_KDC_PROFILE"].map(|variable| (variable, realm.file("kdc.conf"))));
+        kdc.args(["-n", "-r", name, "-r", FOREIGN_REALM, "-r", FAR_REALM])
+            .stdin(Stdio::null())
+            .stderr(Stdio::null());
         let kdc = realm.kdc.insert(kdc.spawn().expect("start krb5kdc"));
         wait::until("the KDC listened", || {
             assert!(matches!(kdc.try_wait(), Ok(None)), "the KDC has exited");
@@ -155,7 +167,7 @@ impl Realm {
     }
 
     fn realm_of(&self, principal: &str) -> &'static str {
-        if principal.ends_with(FOREIGN_REALM) { FOREIGN_REALM } else { self.name }
+        [FOREIGN_REALM, FAR_REALM].into_iter().find(|realm| principal.ends_with(realm)).unwrap_or(self.name)
     }
 }
 
@@ -181,13 +193,14 @@ fn run(command: &mut Command) {
 /// One file for the KDC, servers and clients. It turns off every use of DNS.
 fn configuration(name: &str, directory: &Path, port: u16) -> String {
     let directory = directory.display();
-    let realms = [name, FOREIGN_REALM].map(|realm| {
+    let realms = [name, FOREIGN_REALM, FAR_REALM].map(|realm| {
         format!(
             "{realm} = {{
   kdc = 127.0.0.1:{port}
   kdc_listen = 127.0.0.1:{port}
   kdc_tcp_listen = 127.0.0.1:{port}
-  database_name = {directory}/{realm}
+  reject_bad_transit = false
+    database_name = {directory}/{realm}
   key_stash_file = {directory}/{realm}.stash
 }}
 "

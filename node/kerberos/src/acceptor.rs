@@ -2,7 +2,7 @@
 use std::env;
 use std::io::{self, ErrorKind};
 
-use crate::gss::{Error, Established, Gss, NameType};
+use crate::gss::{Error, Established, Gss};
 use crate::protocol::{Accepted, Failure, Refusal, Service};
 
 // The error codes of RFC 4120, section 7.5.9.
@@ -12,6 +12,8 @@ const TICKET_NOT_YET_VALID: i32 = 33;
 const REPEAT: i32 = 34;
 const NOT_US: i32 = 35;
 const SKEW: i32 = 37;
+/// MIT's `KRB5KRB_AP_ERR_ILL_CR_TKT`, which the RFC does not list.
+const UNKNOWN_PATH: i32 = 43;
 const BAD_KEY_VERSION: i32 = 44;
 const NO_KEY: i32 = 45;
 /// MIT's `KRB5_NOPERM_ETYPE`, in the same table.
@@ -44,7 +46,7 @@ impl Acceptor {
             .principal(principal)
             .and_then(|name| name.text())
             .map_err(|error| format!("the principal `{principal}` is not valid: {}", error.text))?;
-        gss.keys(&principal, NameType::Principal).map_err(|error| no_key(&principal, &error))?;
+        gss.keys(&principal).map_err(|error| no_key(&principal, &error))?;
         Ok(Self { gss, service: Service { principal, default_realm } })
     }
 
@@ -55,14 +57,9 @@ impl Acceptor {
     /// Checks the client's first token, and signs `offer` with the key of its ticket.
     pub(crate) fn accept(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Failure> {
         let principal = &self.service.principal;
-        let keys = self.gss.keys(principal, NameType::Principal);
+        let keys = self.gss.keys(principal);
         let keys = keys.map_err(|error| Failure::Unchecked(no_key(principal, &error)))?;
-        let Established { context, client, reply } = match keys.accept(token) {
-            Err(error) if error.kerberos_code() == BAD_KEY_VERSION => {
-                self.accept_with_any_version(token).unwrap_or(Err(error))?
-            }
-            accepted => accepted?,
-        };
+        let Established { context, client, reply } = keys.accept(token)?;
         Ok(Accepted {
             client: client.text()?,
             default_realm: self.service.default_realm.clone(),
@@ -70,21 +67,6 @@ impl Acceptor {
             offer: context.wrap(offer)?,
             context: context.export()?,
         })
-    }
-
-    /// Tries the principal's keys whatever their version numbers are, as Java does. Keytabs for
-    /// Active Directory often have the right key under a wrong number. `None` if no key fits.
-    fn accept_with_any_version(&self, token: &[u8]) -> Option<Result<Established<'_>, Error>> {
-        let (service, _host) = self.service.principal.split_once('/')?;
-        // The library searches the keytab only for a name without a host.
-        match self.gss.keys(service, NameType::Service).ok()?.accept(token) {
-            Ok(it) => (it.context.acceptor().ok()? == self.service.principal).then_some(Ok(it)),
-            Err(error) => {
-                let has_key =
-                    matches!(error.kerberos_code(), TICKET_EXPIRED | TICKET_NOT_YET_VALID | REPEAT | SKEW);
-                has_key.then_some(Err(error))
-            }
-        }
     }
 
     /// Returns the message in a token, if the client of this context has signed it.
@@ -123,8 +105,11 @@ impl From<Error> for Failure {
             BAD_INTEGRITY => "wrong key: the keytab differs from the KDC, or the token is damaged",
             NO_KEY => "the keytab has no key of the ticket's encryption type",
             TYPE_NOT_PERMITTED => "krb5.conf does not permit the ticket's encryption type",
+            UNKNOWN_PATH => {
+                "the ticket has passed a middle realm: name its path under `[capaths]` in this member's krb5.conf"
+            }
             _ if is_fault_of_host(&error) => return Self::Unchecked(error.text),
-            _ => "malformed token",
+            _ => "the Kerberos library rejects the token",
         };
         Self::Refused(Refusal { detail: error.text, ..cause.into() })
     }

@@ -42,17 +42,25 @@ impl Oid {
     pub(super) const KERBEROS: Self = Self::of(b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02");
     /// 1.2.840.113554.1.2.2.1
     pub(super) const PRINCIPAL_NAME: Self = Self::of(b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01");
-    /// 1.2.840.113554.1.2.1.4
-    pub(super) const SERVICE_NAME: Self = Self::of(b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04");
 
     const fn of(encoded: &'static [u8]) -> Self {
         Self(encoded.len() as u32, encoded.as_ptr())
     }
 }
 
-/// `gss_OID_set_desc`, with its count.
+/// `krb5_keytab_entry`, with its `krb5_keyblock`.
 #[repr(C)]
-pub(super) struct OidSet<'a>(pub(super) usize, pub(super) &'a Oid);
+#[derive(Default)]
+pub(super) struct KeytabEntry {
+    magic: i32,
+    pub(super) principal: Handle,
+    timestamp: i32,
+    version: u32,
+    key_magic: i32,
+    key_type: i32,
+    key_length: u32,
+    key: Handle,
+}
 
 macro_rules! functions {
     ($($name:ident($($argument:ty),*) $(-> $result:ty)?;)*) => {
@@ -80,12 +88,11 @@ functions! {
     gss_canonicalize_name(Minor, Handle, &Oid, &mut Handle) -> u32;
     gss_display_name(Minor, Handle, &mut Buffer, Unwanted) -> u32;
     gss_release_name(Minor, &mut Handle) -> u32;
-    gss_acquire_cred(Minor, Handle, u32, &OidSet, c_int, &mut Handle, Unwanted, Unwanted) -> u32;
+    gss_krb5_import_cred(Minor, Unwanted, Unwanted, Handle, &mut Handle) -> u32;
     gss_release_cred(Minor, &mut Handle) -> u32;
     gss_accept_sec_context(
         Minor, &mut Handle, Handle, &Buffer, Unwanted, &mut Handle, Unwanted, &mut Buffer, Unwanted, Unwanted, Unwanted
     ) -> u32;
-    gss_inquire_context(Minor, Handle, Unwanted, &mut Handle, Unwanted, Unwanted, Unwanted, Unwanted, Unwanted) -> u32;
     gss_wrap(Minor, Handle, c_int, u32, &Buffer, Unwanted, &mut Buffer) -> u32;
     gss_unwrap(Minor, Handle, &Buffer, &mut Buffer, Unwanted, Unwanted) -> u32;
     gss_export_sec_context(Minor, &mut Handle, &mut Buffer) -> u32;
@@ -97,5 +104,16 @@ functions! {
     krb5_get_default_realm(Handle, &mut *mut c_char) -> i32;
     krb5_free_default_realm(Handle, *mut c_char);
     krb5_free_context(Handle);
+    krb5_parse_name(Handle, *const c_char, &mut Handle) -> i32;
+    krb5_principal_compare(Handle, Handle, Handle) -> u32;
+    krb5_free_principal(Handle, Handle);
+    krb5_kt_default(Handle, &mut Handle) -> i32;
+    krb5_kt_resolve(Handle, *const c_char, &mut Handle) -> i32;
+    krb5_kt_start_seq_get(Handle, Handle, &mut Handle) -> i32;
+    krb5_kt_next_entry(Handle, Handle, &mut KeytabEntry, &mut Handle) -> i32;
+    krb5_kt_end_seq_get(Handle, Handle, &mut Handle) -> i32;
+    krb5_kt_add_entry(Handle, Handle, &mut KeytabEntry) -> i32;
+    krb5_free_keytab_entry_contents(Handle, &mut KeytabEntry) -> i32;
+    krb5_kt_close(Handle, Handle) -> i32;
     error_message(std::ffi::c_long) -> *const c_char;
 }

@@ -4,15 +4,14 @@
 //! null or a live object of that kind, which nothing else owns. The library accepts null for each
 //! of them, and does not write to its inputs.
 mod abi;
+mod keytab;
 
 use std::ffi::{CStr, c_int};
 use std::ptr::null_mut;
 
-use abi::{Buffer, Functions, Handle, Oid, OidSet};
+use abi::{Buffer, Functions, Handle, Oid};
 
-/// `GSS_C_ACCEPT`, `GSS_C_INDEFINITE`, `GSS_C_GSS_CODE` and `GSS_C_MECH_CODE`.
-const FOR_ACCEPTING: c_int = 2;
-const INDEFINITE: u32 = u32::MAX;
+/// `GSS_C_GSS_CODE` and `GSS_C_MECH_CODE`.
 const MAJOR_CODE: c_int = 1;
 const MINOR_CODE: c_int = 2;
 
@@ -32,15 +31,6 @@ impl Error {
     pub(crate) const fn kerberos_code(&self) -> i32 {
         self.minor.wrapping_sub(KERBEROS_ERRORS)
     }
-}
-
-/// How a name is read.
-#[derive(Clone, Copy)]
-pub(crate) enum NameType {
-    /// Exactly one principal. Without a realm, it has the default realm.
-    Principal,
-    /// A service on any host and in any realm.
-    Service,
 }
 
 /// The loaded library.
@@ -72,14 +62,9 @@ impl Gss {
     pub(crate) fn default_realm(&self) -> Result<Option<String>, String> {
         let (mut context, mut realm) = (null_mut(), null_mut());
         // SAFETY: Context and realm are used only after the calls that set them have succeeded,
-        // and are freed once. `error_message` returns a C string for any code.
+        // and are freed once.
         unsafe {
-            let code = (self.0.krb5_init_context)(&mut context);
-            if code != 0 {
-                return Err(CStr::from_ptr((self.0.error_message)(code.into()))
-                    .to_string_lossy()
-                    .into_owned());
-            }
+            self.check((self.0.krb5_init_context)(&mut context)).map_err(|error| error.text)?;
             let text = ((self.0.krb5_get_default_realm)(context, &mut realm) == 0).then(|| {
                 let text = CStr::from_ptr(realm).to_string_lossy().into_owned();
                 (self.0.krb5_free_default_realm)(context, realm);
@@ -92,7 +77,7 @@ impl Gss {
 
     /// Parses a principal.
     pub(crate) fn principal(&self, text: &str) -> Result<Name<'_>, Error> {
-        let (raw, mut name) = (self.name(text, NameType::Principal)?, Name(self, null_mut()));
+        let (raw, mut name) = (self.name(text)?, Name(self, null_mut()));
         // SAFETY: See the invariant.
         self.call(|minor| unsafe {
             (self.0.gss_canonicalize_name)(minor, raw.1, &Oid::KERBEROS, &mut name.1)
@@ -100,35 +85,13 @@ impl Gss {
         Ok(name)
     }
 
-    fn name(&self, text: &str, name_type: NameType) -> Result<Name<'_>, Error> {
-        let oid = match name_type {
-            NameType::Principal => Oid::PRINCIPAL_NAME,
-            NameType::Service => Oid::SERVICE_NAME,
-        };
+    fn name(&self, text: &str) -> Result<Name<'_>, Error> {
         let (text, mut name) = (Buffer::of(text.as_bytes()), Name(self, null_mut()));
         // SAFETY: See the invariant. The library copies text and type.
-        self.call(|minor| unsafe { (self.0.gss_import_name)(minor, &text, &oid, &mut name.1) })?;
-        Ok(name)
-    }
-
-    /// Finds a name in the keytab. The keys serve only Kerberos, and not SPNEGO for example.
-    pub(crate) fn keys(&self, name: &str, name_type: NameType) -> Result<Keys<'_>, Error> {
-        let (name, mut keys) = (self.name(name, name_type)?, Keys(self, null_mut()));
-        let (mechanisms, no) = (OidSet(1, &Oid::KERBEROS), null_mut());
-        // SAFETY: See the invariant.
         self.call(|minor| unsafe {
-            (self.0.gss_acquire_cred)(
-                minor,
-                name.1,
-                INDEFINITE,
-                &mechanisms,
-                FOR_ACCEPTING,
-                &mut keys.1,
-                no,
-                no,
-            )
+            (self.0.gss_import_name)(minor, &text, &Oid::PRINCIPAL_NAME, &mut name.1)
         })?;
-        Ok(keys)
+        Ok(name)
     }
 
     /// Restores the result of [`Context::export`].
@@ -211,17 +174,6 @@ impl<'a> Keys<'a> {
 }
 
 impl Context<'_> {
-    /// The principal whose key has opened the ticket.
-    pub(crate) fn acceptor(&self) -> Result<String, Error> {
-        let Self(gss, context) = *self;
-        let (mut name, no) = (Name(gss, null_mut()), null_mut());
-        // SAFETY: See the invariant.
-        gss.call(|minor| unsafe {
-            (gss.0.gss_inquire_context)(minor, context, no, &mut name.1, no, no, no, no, no)
-        })?;
-        name.text()
-    }
-
     /// Signs a message, without encryption.
     pub(crate) fn wrap(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let (Self(gss, context), message) = (self, Buffer::of(message));

@@ -48,9 +48,13 @@ impl Child {
             // Absolute, so that messages show where a relative path leads.
             command.env("KRB5_KTNAME", format!("FILE:{}", absolute(keytab)?.display()));
         }
-        if let Some(file) = &config.krb5_conf {
-            command.env("KRB5_CONFIG", file);
-        }
+        let named = config.krb5_conf.clone().or_else(|| std::env::var_os("KRB5_CONFIG").map(PathBuf::from));
+        let krb5_conf = named.unwrap_or_else(|| "/etc/krb5.conf".into());
+        let copy = super::krb5_conf::corrected_copy(&krb5_conf);
+        let krb5_conf = krb5_conf.display().to_string();
+        let passed =
+            copy.as_ref().map_or_else(|| krb5_conf.clone(), |it| format!("/proc/self/fd/{}", it.as_raw_fd()));
+        command.env("KRB5_CONFIG", &passed);
         if let Some(file) = replay_cache {
             command.env("KRB5RCACHENAME", format!("file2:/proc/self/fd/{}", file.as_raw_fd()));
         }
@@ -64,7 +68,7 @@ impl Child {
         drop(command);
         let mut child = Self { process: Some(process), socket: BufReader::new(socket) };
         let greeting: Greeting = child.exchange(KERBEROS_START_TIMEOUT, None)?;
-        Ok((child, greeting.map_err(|reason| anyhow!(reason))?))
+        Ok((child, greeting.map_err(|reason| anyhow!(reason.replace(&passed, &krb5_conf)))?))
     }
 
     /// Whether the process has not ended.

@@ -7,6 +7,7 @@
 //! member. Nothing else is safe: clients give up their session after an error, and kazoo does so
 //! even if the connection merely closes during its login.
 mod child;
+mod krb5_conf;
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;

@@ -1,0 +1,39 @@
+//! Lets MIT's library read a `krb5.conf` that only Java accepts as it is.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::path::Path;
+
+use rustix::fs::{MemfdFlags, memfd_create};
+
+/// A corrected copy in memory, which a child inherits; `None` if the file needs none.
+pub(super) fn corrected_copy(file: &Path) -> Option<File> {
+    let text = corrected(&String::from_utf8_lossy(&std::fs::read(file).ok()?))?;
+    let mut copy = File::from(memfd_create("krb5.conf", MemfdFlags::empty()).ok()?);
+    copy.write_all(text.as_bytes()).ok().map(|()| copy)
+}
+
+/// The library skips an indented first section, and takes an empty value for the start of a group.
+fn corrected(text: &str) -> Option<String> {
+    let (mut lines, mut result, mut has_changed) = (text.lines().peekable(), String::new(), false);
+    while let Some(line) = lines.next() {
+        let bare = line.trim_start_matches(['\u{feff}', ' ', '\t']);
+        let has_no_value = bare.split_once('=').is_some_and(|(_, value)| value.trim().is_empty());
+        let is_empty = has_no_value && !lines.peek().is_some_and(|next| next.trim_start().starts_with('{'));
+        has_changed |= is_empty || bare != line && (bare.starts_with('[') || bare.starts_with("include"));
+        result.extend([if is_empty { "" } else { bare }, "\n"]);
+    }
+    has_changed.then_some(result)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_lines_that_the_library_misreads_cause_a_copy() {
+        assert_eq!(corrected("[realms]\n A =\n {\n  kdc = a\n }\n"), None);
+        assert_eq!(corrected("  [a]\r\n  b = c\r\n").as_deref(), Some("[a]\nb = c\n"));
+        assert_eq!(corrected("[a]\nadmin_server = \nb = c").as_deref(), Some("[a]\n\nb = c\n"));
+    }
+}

@@ -1,0 +1,90 @@
+//! Selects the keys of one principal from the keytab.
+//!
+//! Nothing protects the name and the key version in a ticket, and keytabs for Active Directory
+//! often have the right key under other labels. So each key of the principal is tried, as in Java.
+//! The library does that only for a whole keytab, and therefore gets a copy with just these keys.
+
+use std::ffi::{CStr, CString};
+use std::ptr::null_mut;
+
+use super::abi::{Handle, KeytabEntry};
+use super::{Error, Gss, Keys};
+
+/// The library empties it when its last user closes it.
+const COPY: &CStr = c"MEMORY:own";
+
+/// The objects of one copy. Each is null or live, and belongs to `context`.
+struct Selection<'a> {
+    gss: &'a Gss,
+    context: Handle,
+    principal: Handle,
+    file: Handle,
+    copy: Handle,
+}
+
+impl Gss {
+    /// Reads the keys of a principal. They serve only Kerberos, and not SPNEGO for example.
+    pub(crate) fn keys(&self, principal: &str) -> Result<Keys<'_>, Error> {
+        let (krb5, no) = (&self.0, null_mut());
+        let name = CString::new(principal).unwrap_or_default();
+        let mut own = Selection { gss: self, context: no, principal: no, file: no, copy: no };
+        let mut keys = Keys(self, no);
+        // SAFETY: Each handle is used only after the call that sets it has succeeded. The keys open
+        // the copy again by its name, so it outlives `own`.
+        unsafe {
+            self.check((krb5.krb5_init_context)(&mut own.context))?;
+            self.check((krb5.krb5_parse_name)(own.context, name.as_ptr(), &mut own.principal))?;
+            self.check((krb5.krb5_kt_default)(own.context, &mut own.file))?;
+            self.check((krb5.krb5_kt_resolve)(own.context, COPY.as_ptr(), &mut own.copy))?;
+            if own.copy_entries()? == 0 {
+                return Err(Error { minor: 0, text: "no entry has this name".to_owned() });
+            }
+            self.call(|minor| (krb5.gss_krb5_import_cred)(minor, no, no, own.copy, &mut keys.1))?;
+        }
+        Ok(keys)
+    }
+
+    /// Turns the result of a `krb5_` function into an error.
+    pub(super) fn check(&self, code: i32) -> Result<(), Error> {
+        // SAFETY: `error_message` returns a C string for any code.
+        let text =
+            || unsafe { CStr::from_ptr((self.0.error_message)(code.into())) }.to_string_lossy().into_owned();
+        if code == 0 { Ok(()) } else { Err(Error { minor: code, text: text() }) }
+    }
+}
+
+impl Selection<'_> {
+    /// Returns the number of copied entries.
+    ///
+    /// # Safety
+    /// All handles must be live.
+    unsafe fn copy_entries(&self) -> Result<usize, Error> {
+        let Self { gss, context, principal, file, copy } = *self;
+        let (mut cursor, mut entry, mut count) = (null_mut(), KeytabEntry::default(), 0);
+        // SAFETY: Cursor and entry are used only after the calls that fill them, and are freed once.
+        unsafe {
+            gss.check((gss.0.krb5_kt_start_seq_get)(context, file, &mut cursor))?;
+            while (gss.0.krb5_kt_next_entry)(context, file, &mut entry, &mut cursor) == 0 {
+                let is_own = (gss.0.krb5_principal_compare)(context, entry.principal, principal) != 0;
+                count += usize::from(is_own && (gss.0.krb5_kt_add_entry)(context, copy, &mut entry) == 0);
+                (gss.0.krb5_free_keytab_entry_contents)(context, &mut entry);
+            }
+            (gss.0.krb5_kt_end_seq_get)(context, file, &mut cursor);
+        }
+        Ok(count)
+    }
+}
+
+impl Drop for Selection<'_> {
+    fn drop(&mut self) {
+        let krb5 = &self.gss.0;
+        // SAFETY: See the invariant. The last two functions accept null.
+        unsafe {
+            for keytab in [self.file, self.copy].into_iter().filter(|keytab| !keytab.is_null()) {
+                (krb5.krb5_kt_close)(self.context, keytab);
+            }
+            (krb5.krb5_free_principal)(self.context, self.principal);
+            (krb5.krb5_free_context)(self.context);
+        }
+    }
+}
