@@ -51,6 +51,10 @@ pub enum Proposal {
         changes: Vec<WatchChange>,
         seen: Zxid,
     },
+    ConfirmEvents {
+        id: u64,
+        received: Vec<(SessionId, Zxid)>,
+    },
 }
 
 /// Encodes a proposal as a transaction.
@@ -81,6 +85,11 @@ pub(crate) fn encode(proposal: Proposal) -> Bytes {
                 op: op.to_wire(),
                 body,
             })
+        }
+        Proposal::ConfirmEvents { id, received } => {
+            let (sessions, zxids) =
+                received.iter().map(|(session, zxid)| (session.to_wire(), zxid.get())).unzip();
+            transaction::Act::ConfirmEvents(log::ConfirmEvents { id, sessions, zxids })
         }
         Proposal::UpdateWatches { session, attachment, number, changes, seen } => {
             transaction::Act::Watch(log::Watch {
@@ -254,6 +263,10 @@ fn decode_action(bytes: Bytes) -> Result<Action, Fault> {
         transaction::Act::RaiseFeatureLevel(raise) => Action::RaiseFeatureLevel {
             to: FeatureLevel::from_number(raise.to).ok_or_else(|| too_new(raise.to))?,
         },
+        transaction::Act::ConfirmEvents(log::ConfirmEvents { id, sessions, zxids }) => {
+            let sessions = sessions.into_iter().map(SessionId::from_wire);
+            Action::ConfirmEvents { id, received: sessions.zip(zxids.into_iter().map(Zxid::new)).collect() }
+        }
         transaction::Act::Watch(watch) => Action::UpdateWatches {
             session: SessionId::from_wire(watch.session),
             attachment: Attachment::new(watch.attachment),

@@ -206,7 +206,7 @@ groups:
           action: >-
             Find the session in the log line `history does not cover all missed events`, and its
             client with `corral explain session ID`. Let that client read its znodes again. Right
-            after a migration or a restore this alert is expected, and there is no log line.
+            after a migration, it names listeners whose znodes have changed, and there is no log line.
 
   - name: corral-security
     rules:

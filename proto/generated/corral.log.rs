@@ -29,7 +29,7 @@ pub struct Comparison {
 /// One transaction. Exactly one field is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Transaction {
-    #[prost(oneof = "transaction::Act", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "transaction::Act", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub act: ::core::option::Option<transaction::Act>,
 }
 /// Nested message and enum types in `Transaction`.
@@ -56,6 +56,8 @@ pub mod transaction {
         Reconfigured(super::Reconfigured),
         #[prost(message, tag = "10")]
         RaiseFeatureLevel(super::RaiseFeatureLevel),
+        #[prost(message, tag = "11")]
+        ConfirmEvents(super::ConfirmEvents),
     }
 }
 /// A client connection. A session is attached to one at a time.
@@ -161,6 +163,18 @@ pub struct Watch {
     /// The client has certainly received everything up to this zxid.
     #[prost(uint64, tag = "5")]
     pub seen: u64,
+}
+/// From feature level 3 on: records how far idle listeners have received all events. Uses no zxid.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmEvents {
+    /// Lets the proposing member recognise the transaction.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(sfixed64, repeated, tag = "2")]
+    pub sessions: ::prost::alloc::vec::Vec<i64>,
+    /// One for each session.
+    #[prost(uint64, repeated, tag = "3")]
+    pub zxids: ::prost::alloc::vec::Vec<u64>,
 }
 /// One new or removed watch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

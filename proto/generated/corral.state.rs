@@ -239,6 +239,10 @@ pub struct ArmedWatch {
     /// The event that it triggered, as in the client protocol.
     #[prost(uint32, tag = "4")]
     pub event: u32,
+    /// From feature level 3 on: the last deletion that a persistent watch has missed, and that has
+    /// left the history; 0 for none.
+    #[prost(uint64, tag = "5")]
+    pub missed_deletion: u64,
 }
 /// Tombstone of a watch that the client removed, with the watch update that reported it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -71,6 +71,11 @@ pub fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(parent(path), |path| parent(path))
 }
 
+/// Returns whether `path` is `root`, or one of its descendants.
+pub fn is_within(path: &str, root: &str) -> bool {
+    root == "/" || path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 fn is_valid(path: &str) -> bool {
     if path == "/" {
         return true;

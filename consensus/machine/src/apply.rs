@@ -82,6 +82,7 @@ impl Machine {
             Action::UpdateWatches { session, attachment, number, changes, seen } => {
                 (self.update_watches(*session, *attachment, *number, changes, *seen), Effects::default())
             }
+            Action::ConfirmEvents { received, .. } => (self.confirm_events(received), Effects::default()),
             Action::ExpireZnode { path, never_used_ms } => self.expire_znode(path, *never_used_ms),
             Action::RaiseFeatureLevel { to } => (self.raise_feature_level(*to), Effects::default()),
         };
@@ -89,11 +90,11 @@ impl Machine {
         if !changes.is_empty() {
             // No event is sent here. But from the history and the fired watches, any member can
             // compute later what a returning client has missed.
-            self.history.record(&mut self.tree, self.globals.last_zxid, &changes);
+            let dropped = self.history.record(&mut self.tree, self.globals.last_zxid, &changes);
             for change in &changes {
                 self.watches.fire(self.globals.last_zxid, change);
             }
-            self.globals.pruned_to = self.history.pruned_to();
+            self.history_changed(dropped);
         }
         Applied { zxid: self.globals.last_zxid, outcome, changes, over_quota }
     }
@@ -344,7 +345,7 @@ impl Machine {
             let fired = (zxid < self.globals.last_zxid)
                 .then(|| catch_up::first_event(&self.tree, &self.history, path, change.kind, zxid))
                 .flatten();
-            let watch = ArmedWatch { kind: change.kind, set_at: zxid, fired };
+            let watch = ArmedWatch { kind: change.kind, set_at: zxid, fired, missed_deletion: None };
             let result = self.watches.set_watch(id, path, watch, update);
             rejected += usize::from(result == SetResult::LimitReached);
             // The new member has already sent the missed events of all watches that were known when

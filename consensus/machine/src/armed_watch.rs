@@ -13,6 +13,9 @@ pub struct ArmedWatch {
     pub set_at: Zxid,
     /// The first event since, for a one-shot watch.
     pub fired: Option<FiredEvent>,
+    /// For a persistent or recursive watch: the last deletion of its own znode that has left the
+    /// history before the client had received it.
+    pub missed_deletion: Option<Zxid>,
 }
 
 /// The first event of a one-shot watch, which has fired.

@@ -38,6 +38,7 @@ impl Machine {
             Action::UpdateWatches { session, changes, .. } => {
                 changes.len() + self.watches.fired_count_of(*session)
             }
+            Action::ConfirmEvents { received, .. } => received.len(),
             Action::Open { .. }
             | Action::Attach { .. }
             | Action::FinishReconfig { .. }

@@ -116,6 +116,14 @@ pub enum Action {
         /// fired until then are removed.
         seen: Zxid,
     },
+    /// Records how far idle listeners have come, so that they stay within the history. Takes no
+    /// zxid.
+    ConfirmEvents {
+        /// By this number, the proposing member sees that the command was applied.
+        id: u64,
+        /// Sessions, each with the zxid up to which its client has received all events.
+        received: Vec<(SessionId, Zxid)>,
+    },
     /// Publishes the member list, which clients read at `/zookeeper/config`. Takes a zxid, except
     /// for the first list, which is part of the initial state.
     SetMemberList {
@@ -206,6 +214,22 @@ impl WatchKind {
             Self::Persistent => &mut watches.persistent,
             Self::Recursive => &mut watches.recursive,
         }
+    }
+
+    /// The lists of a SetWatches request, each with its kind of watch.
+    pub const fn lists(watches: &SetWatches) -> [(Self, &Vec<Text>); 5] {
+        [
+            (Self::Data, &watches.data),
+            (Self::Exist, &watches.exist),
+            (Self::Child, &watches.child),
+            (Self::Persistent, &watches.persistent),
+            (Self::Recursive, &watches.recursive),
+        ]
+    }
+
+    /// Whether its first event ends the watch.
+    pub const fn is_one_shot(self) -> bool {
+        matches!(self, Self::Data | Self::Exist | Self::Child)
     }
 
     /// All kinds, ordered by number.

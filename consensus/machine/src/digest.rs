@@ -172,9 +172,13 @@ impl RecordEncoder {
         for watch in &record.watches {
             self.0.push(watch.kind as u8);
             self.number(watch.set_at.get());
-            match watch.fired {
-                None => self.0.push(0),
-                Some(fired) => {
+            match (watch.fired, watch.missed_deletion) {
+                (None, None) => self.0.push(0),
+                (None, Some(deletion)) => {
+                    self.0.push(2);
+                    self.number(deletion.get());
+                }
+                (Some(fired), _) => {
                     self.0.push(1);
                     self.number(fired.zxid.get());
                     self.signed(i64::from(fired.kind.to_wire()));

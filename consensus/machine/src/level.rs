@@ -49,6 +49,11 @@ impl FeatureLevel {
         self.features().has_time_in_session_ids
     }
 
+    /// Whether the log may contain [`Action::ConfirmEvents`](crate::Action::ConfirmEvents).
+    pub fn has_event_confirmations(self) -> bool {
+        self.features().has_event_confirmations
+    }
+
     /// The rules of this level.
     pub(crate) fn features(self) -> &'static Features {
         &LEVELS[self.0 as usize]
@@ -71,14 +76,33 @@ pub(crate) struct Features {
     pub(crate) has_keeper_writes: bool,
     /// Whether the id of a new session contains the time.
     pub(crate) has_time_in_session_ids: bool,
+    /// Whether one command can confirm the events of many sessions.
+    pub(crate) has_event_confirmations: bool,
+    /// Whether a persistent watch remembers a missed deletion of its znode beyond the history.
+    pub(crate) remembers_deletions: bool,
+    /// Whether Keeper's `createIfNotExists` of an existing znode needs only the right to read it.
+    pub(crate) readers_may_ensure_znodes: bool,
 }
 
-static LEVELS: [Features; 4] = [
-    Features { member_id_min: 1, has_keeper_writes: false, has_time_in_session_ids: false },
-    Features { member_id_min: 0, has_keeper_writes: false, has_time_in_session_ids: false },
-    Features { member_id_min: 0, has_keeper_writes: true, has_time_in_session_ids: false },
-    Features { member_id_min: 0, has_keeper_writes: true, has_time_in_session_ids: true },
-];
+const LEVEL_0: Features = Features {
+    member_id_min: 1,
+    has_keeper_writes: false,
+    has_time_in_session_ids: false,
+    has_event_confirmations: false,
+    remembers_deletions: false,
+    readers_may_ensure_znodes: false,
+};
+const LEVEL_1: Features = Features { member_id_min: 0, ..LEVEL_0 };
+const LEVEL_2: Features = Features { has_keeper_writes: true, ..LEVEL_1 };
+const LEVEL_3: Features = Features {
+    has_time_in_session_ids: true,
+    has_event_confirmations: true,
+    remembers_deletions: true,
+    readers_may_ensure_znodes: true,
+    ..LEVEL_2
+};
+
+static LEVELS: [Features; 4] = [LEVEL_0, LEVEL_1, LEVEL_2, LEVEL_3];
 
 #[cfg(test)]
 mod tests {
@@ -88,7 +112,14 @@ mod tests {
 
     #[test]
     fn released_levels_keep_their_rules() {
-        let first = Features { member_id_min: 1, has_keeper_writes: false, has_time_in_session_ids: false };
+        let first = Features {
+            member_id_min: 1,
+            has_keeper_writes: false,
+            has_time_in_session_ids: false,
+            has_event_confirmations: false,
+            remembers_deletions: false,
+            readers_may_ensure_znodes: false,
+        };
         assert_eq!(LEVELS[0], first);
         assert_eq!(LEVELS[1], Features { member_id_min: 0, ..first });
         assert_eq!(LEVELS[2], Features { member_id_min: 0, has_keeper_writes: true, ..first });

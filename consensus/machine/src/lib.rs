@@ -29,7 +29,7 @@
 //! # Reading the state
 //!
 //! `query` answers reads ([`Machine::read`]). `catch_up` computes from watches and history which
-//! events a returning client has missed ([`Machine::missed_events`]). `records` converts the state
+//! events a returning client has missed ([`EventSearch`]). `records` converts the state
 //! to and from [`Record`]s, which `consensus` encodes for the disk and for snapshots.
 
 mod acl;
@@ -53,6 +53,7 @@ pub mod outcome;
 mod query;
 mod quota;
 mod read_cost;
+mod received;
 mod records;
 mod session;
 mod stats;
@@ -61,12 +62,14 @@ mod txn;
 mod watch;
 mod znode;
 
-use proto::request::{Read, SetWatches};
+use proto::request::Read;
 use proto::{Attachment, ClusterId, Code, Permissions, Reply, SessionId, Text, ZnodePath, Zxid};
 
 pub use acl::{ANY_SASL_USER, AclCheckCache, is_readable, permits};
 pub use apply::Machine;
-pub use catch_up::{CatchUp, DeliveredEvents, EventId};
+pub use catch_up::{
+    DeliveredEvents, EventId, EventSearch, ImportedDeletions, MissedEvent, Recipient, Replay, ReplayScope,
+};
 pub use command::{
     Action, CLOCK_SET_BACK_MIN, Command, ConnectionId, Identities, Millis, Operation, PASSWORD_BYTES,
     WatchChange, WatchKind, advance_clock,
@@ -89,7 +92,7 @@ pub use tree::memory_size::ZNODE_BYTES;
 pub use watch::{ArmedWatch, FiredEvent, UpdateId, WatchLimits, WatchRecord, WatchTombstone};
 pub use znode::ZnodeKind;
 
-/// Reads and catch-up.
+/// Reads.
 impl Machine {
     /// The replicated clock, which gives znodes their times.
     pub fn clock(&self) -> Millis {
@@ -118,77 +121,6 @@ impl Machine {
     /// The error codes of `docs/protocol.md`, "Opcodes".
     pub fn read(&self, read: &Read, session: SessionId, identities: Identities<'_>) -> Result<Reply, Code> {
         query::answer(&self.tree, read, session, &acl::PermissionCheck::new(identities))
-    }
-
-    /// Returns the events that the watches of a reconnecting client have missed since the zxid of
-    /// its list (`docs/protocol.md`, "SetWatches"), without those in `delivered`, which this
-    /// connection has received already. Persistent watches get only events that `identities` may
-    /// read. Registers nothing: the caller does that under the same lock.
-    pub fn catch_up(
-        &self,
-        watches: &SetWatches,
-        identities: Identities<'_>,
-        delivered: &mut DeliveredEvents,
-    ) -> CatchUp {
-        self.catch_up_after(watches, Zxid::ZERO, identities, delivered)
-    }
-
-    /// As [`Self::catch_up`], but persistent watches get no events up to `received`. One-shot
-    /// watches do, because a client lists only those whose event has not arrived.
-    pub fn catch_up_after(
-        &self,
-        watches: &SetWatches,
-        received: Zxid,
-        identities: Identities<'_>,
-        delivered: &mut DeliveredEvents,
-    ) -> CatchUp {
-        catch_up::catch_up(&self.tree, &self.history, watches, received, identities, delivered)
-    }
-
-    /// Returns the events that the replicated watches of a session have missed, and the watches
-    /// that are still waiting. `seen` gives the zxid up to which the client has the events of a
-    /// watch, or `None` to leave the watch out. Changes nothing: if the connection breaks before
-    /// the client has received the events, the next member asks again.
-    pub fn missed_events(
-        &self,
-        session: SessionId,
-        seen: impl Fn(&ZnodePath, WatchKind) -> Option<Zxid>,
-        identities: Identities<'_>,
-        delivered: &mut DeliveredEvents,
-    ) -> CatchUp {
-        let watches = self.watches.of_session(session);
-        let watches = watches.filter_map(|(path, watch)| Some((path, watch, seen(path, watch.kind)?)));
-        catch_up::missed_events(&self.tree, &self.history, watches, identities, delivered)
-    }
-
-    /// As [`Self::missed_events`], but only for watches that were replicated late: after the
-    /// session had moved to another connection.
-    pub fn missed_by_late_watches(
-        &self,
-        session: SessionId,
-        late: &SetWatches,
-        identities: Identities<'_>,
-        delivered: &mut DeliveredEvents,
-    ) -> CatchUp {
-        let SetWatches { relative_zxid, data, exist, child, persistent, recursive } = late;
-        let lists = [
-            (data, WatchKind::Data),
-            (exist, WatchKind::Exist),
-            (child, WatchKind::Child),
-            (persistent, WatchKind::Persistent),
-            (recursive, WatchKind::Recursive),
-        ];
-        let mut watches = Vec::new();
-        for (path, kind) in
-            lists.into_iter().flat_map(|(list, kind)| list.iter().map(move |path| (path, kind)))
-        {
-            let record = ZnodePath::parse(path).ok().and_then(|path| self.watches.get(session, &path));
-            let Some(WatchRecord { path, watches: path_watches, .. }) = record else { continue };
-            watches
-                .extend(path_watches.into_iter().filter(|it| it.kind == kind).map(|it| (path.clone(), it)));
-        }
-        let watches = watches.iter().map(|(path, watch)| (path, *watch, *relative_zxid));
-        catch_up::missed_events(&self.tree, &self.history, watches, identities, delivered)
     }
 
     /// Whether the member list can contain this id. Reconfigurations would remove a member that it
@@ -298,8 +230,8 @@ impl Machine {
     /// Replaces the history limits of [`HistoryLimits::default`], for tests. All members must have
     /// the same.
     pub fn set_history_limits(&mut self, limits: HistoryLimits) {
-        self.history.set_limits(&mut self.tree, limits);
-        self.globals.pruned_to = self.history.pruned_to();
+        let dropped = self.history.set_limits(&mut self.tree, limits);
+        self.history_changed(dropped);
     }
 
     /// Replaces the watch limits of [`WatchLimits::default`], for tests. All members must have the

@@ -113,6 +113,8 @@ pub enum Outcome {
         /// connection knows them, so they are lost when the session moves.
         rejected: usize,
     },
+    /// The progress of idle listeners was recorded. Takes no zxid.
+    EventsConfirmed,
     /// A reconfiguration passed all checks. The leader now changes the membership, and the session
     /// is answered when that is done. Takes no zxid yet.
     ReconfigStarted {

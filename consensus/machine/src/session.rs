@@ -197,6 +197,14 @@ impl Sessions {
         Admission::Next(session)
     }
 
+    /// Records that a client has received all events up to `zxid`.
+    pub(crate) fn raise_received(&mut self, id: SessionId, zxid: Zxid) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.received = session.received.max(zxid);
+            self.changed.insert(id);
+        }
+    }
+
     /// Records that a client may lack events after `zxid`.
     pub(crate) fn lower_received(&mut self, id: SessionId, zxid: Zxid) {
         if let Some(session) = self.sessions.get_mut(&id) {

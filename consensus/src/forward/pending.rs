@@ -174,6 +174,8 @@ enum Key {
     Write(SessionId, Attachment, Seq),
     /// A watch update.
     UpdateWatches(SessionId, Attachment, u64),
+    /// The progress of idle listeners.
+    ConfirmEvents(u64),
 }
 
 impl Key {
@@ -183,6 +185,7 @@ impl Key {
                 Self::Connect(*connection)
             }
             Proposal::Write { session, attachment, seq, .. } => Self::Write(*session, *attachment, *seq),
+            Proposal::ConfirmEvents { id, .. } => Self::ConfirmEvents(*id),
             Proposal::UpdateWatches { session, attachment, number, .. } => {
                 Self::UpdateWatches(*session, *attachment, *number)
             }
@@ -199,6 +202,7 @@ impl Key {
             Action::UpdateWatches { session, attachment, number, .. } => {
                 Some(Self::UpdateWatches(*session, *attachment, *number))
             }
+            Action::ConfirmEvents { id, .. } => Some(Self::ConfirmEvents(*id)),
             Action::ExpireSession { .. }
             | Action::SetMemberList { .. }
             | Action::SetClusterId { .. }
@@ -298,6 +302,7 @@ impl Queue {
                     .is_none_or(|session| (session.attachment, session.next_seq) > (*attachment, *seq)),
                 // The state does not show this. Sending a watch update twice does no harm.
                 Key::UpdateWatches(session, ..) => machine.session(*session).is_none(),
+                Key::ConfirmEvents(_) => false,
             })
             .copied()
             .collect();

@@ -166,6 +166,9 @@ fn describe_command(action: &Action) -> String {
             format!("expire session {session} if its attachment is still {attachment}")
         }
         Action::ExpireZnode { path, .. } => format!("delete {path} if it has expired"),
+        Action::ConfirmEvents { received, .. } => {
+            format!("confirm the events of {} sessions", received.len())
+        }
         Action::RaiseFeatureLevel { to } => format!("raise the feature level to {to}"),
     }
 }

@@ -179,6 +179,7 @@ fn encode_watch(watch: &ArmedWatch) -> state::ArmedWatch {
         armed: watch.set_at.get(),
         spent: watch.fired.map_or(0, |fired| fired.zxid.get()),
         event: watch.fired.map_or(0, |fired| fired.kind.to_wire().unsigned_abs()),
+        missed_deletion: watch.missed_deletion.map_or(0, Zxid::get),
     }
 }
 
@@ -194,7 +195,8 @@ fn decode_watch(watch: &state::ArmedWatch) -> Result<ArmedWatch, String> {
             Some(FiredEvent { zxid: Zxid::new(zxid), kind })
         }
     };
-    Ok(ArmedWatch { kind, set_at: Zxid::new(watch.armed), fired })
+    let missed_deletion = (watch.missed_deletion != 0).then(|| Zxid::new(watch.missed_deletion));
+    Ok(ArmedWatch { kind, set_at: Zxid::new(watch.armed), fired, missed_deletion })
 }
 
 fn encode_tombstone(tombstone: &WatchTombstone) -> state::RemovedWatch {
@@ -258,7 +260,7 @@ mod tests {
                 session: SessionId::from_wire(11),
                 path: path.clone(),
                 watches: WatchKind::ALL
-                    .map(|kind| ArmedWatch { kind, set_at: Zxid::new(8), fired })
+                    .map(|kind| ArmedWatch { kind, set_at: Zxid::new(8), fired, missed_deletion: None })
                     .into_iter()
                     .collect(),
                 tombstones: Vec::new(),
@@ -266,9 +268,14 @@ mod tests {
             Record::Watch(WatchRecord {
                 session: SessionId::from_wire(11),
                 path: path.clone(),
-                watches: [ArmedWatch { kind: WatchKind::Child, set_at: Zxid::ZERO, fired: None }]
-                    .into_iter()
-                    .collect(),
+                watches: [ArmedWatch {
+                    kind: WatchKind::Persistent,
+                    set_at: Zxid::ZERO,
+                    fired: None,
+                    missed_deletion: Some(Zxid::new(3)),
+                }]
+                .into_iter()
+                .collect(),
                 tombstones: vec![WatchTombstone {
                     kind: WatchKind::Recursive,
                     by: UpdateId { attachment: Attachment::new(2), number: 3 },

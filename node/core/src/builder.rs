@@ -28,7 +28,7 @@ use crate::stats::quota::QuotaLog;
 use crate::throttle::full_disks::FullDisks;
 use crate::throttle::recent_writers::RecentWriters;
 use crate::throttle::requests::RequestThrottle;
-use crate::watch::{UpdatePace, WatchManager};
+use crate::watch::{IdleListeners, UpdatePace, WatchManager, imported_deletions};
 
 /// The parts that exist before consensus has started.
 pub struct ServerBuilder {
@@ -63,6 +63,7 @@ impl ServerBuilder {
                 budget.events.clone(),
                 metrics.clone(),
                 recorder.clone(),
+                imported_deletions::read(&config.consensus.data_dir),
             )),
             registry: Arc::new(Registry::new(config.member, config.consensus.boot)),
             recent_writers: Arc::default(),
@@ -83,7 +84,6 @@ impl ServerBuilder {
             registry: self.registry.clone(),
             recent_writers: self.recent_writers.clone(),
             full_disks: self.full_disks.clone(),
-            limit_error: self.config.limit_error,
             audit: self.audit.clone(),
             quota_log: QuotaLog::default(),
             stats: self.stats.clone(),
@@ -124,6 +124,7 @@ impl ServerBuilder {
             budget: self.budget,
             watches: self.watches,
             watch_pace: UpdatePace::new(tokio::time::Instant::now()).into(),
+            idle_listeners: IdleListeners::default(),
             recent_writers: self.recent_writers,
             full_disks: self.full_disks,
             stats: self.stats,
@@ -139,10 +140,12 @@ impl ServerBuilder {
             first_level_wait: std::sync::OnceLock::new(),
             shutdown: shutdown.clone(),
         });
+        let shared = context.clone();
         let background_tasks = async move {
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => {}
+                () = shared.idle_listeners.run(&shared.consensus, shared.config.consensus.boot) => {}
                 // Both run until consensus stops.
                 _ = async { tokio::join!(monitoring, measuring_leadership) } => {}
             }

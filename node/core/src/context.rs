@@ -23,7 +23,7 @@ use crate::stats::leadership::LeadershipMetrics;
 use crate::throttle::full_disks::FullDisks;
 use crate::throttle::recent_writers::RecentWriters;
 use crate::throttle::requests::RequestThrottle;
-use crate::watch::{UpdatePace, WatchManager};
+use crate::watch::{IdleListeners, UpdatePace, WatchManager};
 
 /// How often a waiting connection looks at the feature level.
 const LEVEL_CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -38,6 +38,8 @@ pub struct ServerContext {
     pub watches: Arc<WatchManager>,
     /// The pace at which all connections together replicate their watches.
     pub(crate) watch_pace: parking_lot::Mutex<UpdatePace>,
+    /// The progress of listeners without events.
+    pub(crate) idle_listeners: IdleListeners,
     /// The connections of this member, and the sessions attached to them.
     pub registry: Arc<Registry>,
     /// Whether an operator drains this member, and which clients it still accepts.

@@ -34,3 +34,5 @@ pub mod stuck_work;
 mod throttle;
 pub mod tls;
 mod watch;
+
+pub use watch::imported_deletions;

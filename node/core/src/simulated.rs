@@ -18,9 +18,11 @@ use crate::session::mailbox::CloseReason;
 pub struct SimulatedServerBuilder(ServerBuilder);
 
 impl SimulatedServerBuilder {
-    /// Prepares a member with this configuration.
+    /// Prepares a member that takes a step for each missed event.
     pub fn new(config: Config) -> Self {
-        Self(ServerBuilder::new(config))
+        let mut budget = ClientBudget::new(config.consensus.state_bytes_max);
+        budget.bulk_lane.step_bytes = 1;
+        Self(ServerBuilder::with_budget(config, budget))
     }
 
     /// Prepares a member whose records and buffers overflow within seconds.

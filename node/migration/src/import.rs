@@ -8,12 +8,14 @@ use consensus::offline::NewMember;
 use indicatif::ProgressBar;
 use machine::Machine;
 use node_config::{Config, LocalHost, ZooKeeperConfig};
+use node_core::imported_deletions;
 use zookeeper_data::folder::{self, FOLDER, ServerData};
 
 use super::Print;
 use super::old_servers::running_at;
 use super::review::{
-    check_digest, describe, feature_level, review_settings, review_state, special_quorum_key,
+    check_digest, describe, feature_level, review_files, review_settings, review_start, review_state,
+    special_quorum_key,
 };
 
 /// Records that are written at a time.
@@ -46,8 +48,13 @@ impl Import<'_> {
         let member = (!self.is_rehearsal).then(|| NewMember::create(&new.consensus)).transpose()?;
         let ServerData { mut mirror, accepted_epoch, .. } = self.newest_server(&old)?;
         check_digest(&mirror, self.ignores_digest)?;
-        for finding in
-            [review_state(&mirror, &old, new)?, review_settings(&old.entries().collect(), new)].concat()
+        for finding in [
+            review_state(&mirror, &old, new)?,
+            review_settings(&old.effective(), new),
+            review_files(&old, new),
+            review_start(new, &old.ports()),
+        ]
+        .concat()
         {
             self.warn(&finding.text);
         }
@@ -63,6 +70,7 @@ impl Import<'_> {
         for some in (self.progress_bar)("writing", chunks.len() as u64).wrap_iter(chunks) {
             member.write(some)?;
         }
+        imported_deletions::write(&new.consensus.data_dir, &mirror.deletions(globals.last_zxid))?;
         member.finish(globals.cluster)?;
         (self.print)(&format!("imported    {}", describe(&mirror)));
         let ensemble = globals.cluster.context("the state has no cluster id")?;

@@ -110,7 +110,7 @@ impl Mirror {
     /// No epoch is left.
     pub fn finish(&mut self, epoch: u64, feature_level: FeatureLevel) -> Result<(Changes, GlobalsRecord)> {
         self.count_quota_usage();
-        let last_zxid = Zxid::new(self.first_epoch(epoch)? << 32);
+        let last_zxid = self.first_zxid(epoch)?;
         let cluster = self.cluster_id(epoch, feature_level);
         // There is no history, so returning clients receive the events that the tree implies.
         let globals = GlobalsRecord { last_zxid, now: 0, pruned_to: last_zxid, cluster, feature_level };
@@ -139,6 +139,14 @@ impl Mirror {
         let mix = |hash: u64, fact: u64| (hash.rotate_left(23) ^ fact).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let epoch = epoch.max(self.last_zxid().get() >> 32);
         ClusterId::new((epoch << 32 | facts.fold(1, mix) >> 32).max(1))
+    }
+
+    /// The zxid with which the new ensemble begins, after ZooKeeper's highest known `epoch`.
+    ///
+    /// # Errors
+    /// No epoch is left.
+    pub fn first_zxid(&self, epoch: u64) -> Result<Zxid> {
+        Ok(Zxid::new(self.first_epoch(epoch)? << 32))
     }
 
     /// The least memory that a member counts for these znodes, in bytes.

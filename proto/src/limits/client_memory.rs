@@ -35,9 +35,9 @@ pub const CONNECTION_ALLOWANCE_BYTES: usize = 8 << 10;
 /// At the limit: the server stops reading the socket.
 pub const READ_AHEAD_BYTES_MAX: usize = 4 << 20;
 
-/// Watch events queued for one connection. A catch-up can replay twice as many.
+/// Watch events queued for one connection. The history has many more changes.
 /// At the limit: the client reads too slowly, and the server disconnects it.
-pub const MAILBOX_EVENTS_MAX: usize = super::CATCH_UP_EVENTS_MAX / 2;
+pub const MAILBOX_EVENTS_MAX: usize = 1 << 17;
 
 /// Bytes of replies and encoded events that wait until the socket takes them; a single larger
 /// message is allowed. At the limit: the server answers no further request of this client.

@@ -76,11 +76,27 @@ pub const DELIVERY_BACKLOG_MAX: Duration = Duration::from_secs(60);
 /// On timeout: the client may receive its last events again after its reconnect.
 pub const CLOSE_CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Missed events of persistent watches that one setWatches request returns in full: ten seconds at
-/// 25,000 changes a second.
-/// At the limit: the client receives only the last event of each znode. This is logged, and counted
-/// in `corral_catch_ups_not_whole_total`.
-pub const CATCH_UP_EVENTS_MAX: usize = 1 << 18;
+/// Bytes of missed events that a connection encodes under one lock; a longer event is allowed.
+/// At the limit: it waits until its socket has taken them, and other connections have had a turn.
+pub const CATCH_UP_STEP_BYTES: usize = 30 << 10;
+
+/// Live events that wait in a mailbox behind missed ones.
+/// At the limit: the further events of the same watches are read from the history too.
+pub const CATCH_UP_LIVE_EVENTS_MAX: usize = 1_024;
+
+/// The history divided by this is how far the replicated progress of an idle listener may lag.
+/// At the limit: its member confirms that the listener has missed nothing.
+pub const IDLE_LISTENER_HISTORY_DIVISOR: u64 = 16;
+
+/// Time for which a member collects such confirmations. On timeout: they become one transaction.
+pub const IDLE_LISTENER_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Sessions in that transaction. At the limit: the rest goes into the next one.
+pub const IDLE_LISTENERS_PER_TRANSACTION_MAX: usize = 32_768;
+
+/// Estimated bytes of ZooKeeper's last deletions that a member keeps through a migration.
+/// At the limit: it forgets the oldest, and a persistent watch that has missed it gets no event.
+pub const IMPORTED_DELETIONS_BYTES_MAX: usize = 16 << 20;
 
 /// Znodes below recursive watches that are compared by their stats, where the remembered changes do
 /// not reach back far enough.

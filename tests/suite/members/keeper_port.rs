@@ -207,3 +207,12 @@ fn audit_log_and_explanations_name_keepers_writes() {
     let answer = ensemble.wait_for_verdict(1, &["explain", "znode", "/a/b"], "deleted").to_string();
     assert!(answer.contains(&format!("{:#x}", session.session)), "{answer}");
 }
+
+#[test]
+fn each_port_has_its_own_error_at_the_memory_limit() {
+    let ensemble = Ensemble::start(&options(1).with_config_line("corral.memoryMaxMiB=16"));
+    let (mut plain, large) =
+        (ensemble.open(1), Op::create("/n", &vec![0; 500_000], harness::op::flags::SEQUENTIAL));
+    assert_eq!(wait::until("a write failed", || Some(plain.call(&large).err).filter(|code| *code != 0)), -1);
+    assert_eq!(open_keeper(&ensemble, 1).call(&large).err, -7);
+}

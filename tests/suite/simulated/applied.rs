@@ -1,7 +1,7 @@
 //! Records every change of the watched znodes and every end of a session, as members apply them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use consensus::{ApplyListener, Measurement};
 use harness::watch_checker::history;
@@ -22,6 +22,8 @@ pub(crate) struct AppliedChanges {
     changes: Mutex<BTreeMap<i64, Vec<Change>>>,
     /// The newest transaction that the history lacks after each zxid.
     pruned_to: Mutex<BTreeMap<i64, i64>>,
+    /// The first zxid after the newest feature level was reached.
+    pub(crate) newest_level_from: OnceLock<i64>,
     /// When the first member applied the end of each session.
     session_ends: Mutex<BTreeMap<i64, Instant>>,
     /// Changes of a tree that were not reported, and commands that must not be in the log.
@@ -150,6 +152,9 @@ impl ApplyListener for Recorder {
             self.applied.compare(before, applied, &now);
         }
         self.applied.add(applied);
+        if machine.feature_level() == machine::FeatureLevel::NEWEST {
+            self.applied.newest_level_from.get_or_init(|| applied.zxid.to_wire() + 1);
+        }
         self.applied
             .pruned_to
             .lock()

@@ -9,6 +9,7 @@
 mod applied;
 mod client;
 mod connection;
+mod invented;
 mod members;
 mod session_bounds;
 mod workload;

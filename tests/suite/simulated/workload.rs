@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 
 use super::applied::{AppliedChanges, Recorder};
 use super::client::{Client, ClientContext};
+use super::invented::first_invented;
 use super::members::Members;
 
 /// The watched znodes, parents first.
@@ -128,7 +129,13 @@ impl Workload for SessionWorkload {
                     Err(error) => sim.report_violation(&format!("a client panicked: {error}")),
                 }
             }
+            history.changes = applied.changes();
+            let promised_from = applied.newest_level_from.get().copied().unwrap_or(i64::MAX);
             for log in &mut history.sessions {
+                if let Some(invented) = first_invented(applied.paths(), &history.changes, log, promised_from)
+                {
+                    sim.report_violation(&invented);
+                }
                 if applied.has_left_history(&log.observations) {
                     // Beyond the history, the complete sequence of events is not promised.
                     sim.record("sessions beyond the history", &[]);
@@ -137,7 +144,6 @@ impl Workload for SessionWorkload {
                     sim.record("sessions within a wrapped history", &[]);
                 }
             }
-            history.changes = applied.changes();
             let verdict = check(applied.paths(), &history);
             if let Some(violation) = applied.first_violation() {
                 sim.report_violation(&violation);

@@ -1,84 +1,171 @@
-//! Collects the events that the watches of one request have missed.
+//! Takes the watches of a returning client, and prepares the replay of their events.
 
-use proto::{Event, EventKind, Permissions, ZnodePath, Zxid};
+use std::sync::Arc;
 
-use super::CatchUp;
-use super::delivered::{DeliveredEvents, RecordedEvent};
-use crate::acl::PermissionCheck;
-use crate::command::Identities;
-use crate::history::{ChangePosition, History, StoredChange};
-use crate::tree::Tree;
-use crate::znode::Znode;
+use foldhash::fast::RandomState;
+use hashbrown::HashSet;
+use proto::request::SetWatches;
+use proto::{EventKind, Text, ZnodePath, Zxid};
 
-/// A search for missed events, and those found so far.
-pub(super) struct EventSearch<'a> {
-    pub(super) tree: &'a Tree,
-    pub(super) history: &'a History,
-    /// The last zxid that the client has seen. It is updated for each persistent watch.
-    pub(super) since: Zxid,
-    permission: PermissionCheck<'a>,
-    /// Inferred from the tree, in the order of the watch lists.
-    pub(super) inferred: Vec<Event>,
-    /// Found in the history.
-    pub(super) recorded: Vec<RecordedEvent>,
+use super::delivered::{Coverage, DeliveredEvents, EventId};
+use super::one_shot::{FirstEvent, FirstEventSearch};
+use super::recipient::{FoundEvent, Recipient};
+use super::replay::Replay;
+use super::watched_paths::add_since;
+use crate::Machine;
+use crate::command::WatchKind;
+use crate::watch::ArmedWatch;
+
+/// The watches whose missed events a client receives in one order.
+///
+/// Each method that adds watches returns those of them that still wait. The caller registers these
+/// under the same lock, so that their live events begin where the replay ends. The state does not
+/// change: if the connection breaks, the next member searches again.
+pub struct EventSearch<'a> {
+    machine: &'a Machine,
+    recipient: Recipient,
+    delivered: &'a mut DeliveredEvents,
+    coverage: Coverage,
+    /// The events of one-shot watches.
+    found: Vec<FoundEvent>,
 }
 
 impl<'a> EventSearch<'a> {
-    /// Creates a search for the events after `since` that a client with these identities may see.
-    pub(super) fn new(tree: &'a Tree, history: &'a History, since: Zxid, identities: Identities<'a>) -> Self {
-        let permission = PermissionCheck::new(identities);
-        Self { tree, history, since, permission, inferred: Vec::new(), recorded: Vec::new() }
+    /// Begins a search for the events that are not `delivered`.
+    pub fn new(machine: &'a Machine, recipient: Recipient, delivered: &'a mut DeliveredEvents) -> Self {
+        Self { machine, recipient, delivered, coverage: Coverage::default(), found: Vec::new() }
     }
 
-    /// Adds the events of the persistent and recursive watches, each since its zxid. Returns all
-    /// events that the connection has not received yet, and whether they are everything that these
-    /// watches missed.
-    pub(super) fn finish(
-        mut self,
-        persistent: Vec<(ZnodePath, Zxid)>,
-        recursive: Vec<(ZnodePath, Zxid)>,
-        delivered: &mut DeliveredEvents,
-    ) -> CatchUp {
-        self.persistent_watches(&persistent);
-        self.recursive_watches(&recursive);
-        let Self { inferred, recorded, history, .. } = self;
-        let caught_up = delivered.deduplicate(history, inferred, recorded);
-        let mut all = persistent.iter().chain(&recursive).peekable();
-        let is_complete = all.peek().is_none()
-            || caught_up.is_complete && all.all(|(_, since)| *since >= history.pruned_to());
-        delivered.delivered_since(persistent, recursive);
-        CatchUp { is_complete, ..caught_up }
+    /// Adds the watches that a client lists (`docs/protocol.md`, "SetWatches"). Persistent watches
+    /// get no events up to `received`. One-shot watches do, because a client lists only those whose
+    /// event has not arrived.
+    pub fn add_listed(&mut self, watches: &SetWatches, received: Zxid) -> SetWatches {
+        let since = watches.relative_zxid;
+        let mut waiting = SetWatches::default();
+        for (kind, paths) in WatchKind::lists(watches) {
+            // A request may name the same path 100,000 times.
+            let mut known: HashSet<&str, RandomState> = HashSet::default();
+            for text in paths.iter().filter(|path| known.insert(path)) {
+                let is_waiting = match ZnodePath::parse(text) {
+                    // An illegal path never has a znode.
+                    Err(_) => true,
+                    Ok(path) if !kind.is_one_shot() => {
+                        self.add_persistent(path, kind, since.max(received));
+                        true
+                    }
+                    // It is registered already, and receives its event live or has received it.
+                    Ok(path) if self.delivered.is_waiting(kind, &path) => false,
+                    Ok(path) => self.add_one_shot(&path, kind, self.since(since).first_of(&path, kind)),
+                };
+                if is_waiting {
+                    kind.list(&mut waiting).push(text.clone());
+                }
+            }
+        }
+        waiting
     }
 
-    /// Whether a transaction is after `since` and older than the history.
-    pub(super) fn is_in_gap(&self, zxid: Zxid) -> bool {
-        self.since < zxid && zxid <= self.history.pruned_to()
+    /// Adds the replicated watches of the session. `seen` gives the zxid up to which the client has
+    /// the events of a watch, or `None` to leave the watch out.
+    pub fn add_replicated(&mut self, seen: &dyn Fn(&ZnodePath, WatchKind) -> Option<Zxid>) -> SetWatches {
+        let mut waiting = SetWatches::default();
+        for (path, watch) in self.machine.watches.of_session(self.recipient.session) {
+            if seen(path, watch.kind).is_some_and(|since| self.add_armed(path, watch, since)) {
+                watch.kind.list(&mut waiting).push(Text::from(path.as_str()));
+            }
+        }
+        waiting
     }
 
-    pub(super) fn infer(&mut self, kind: EventKind, path: &ZnodePath, znode: &Znode) {
-        if self.permission.permits(&znode.acl, Permissions::READ) {
-            self.inferred.push(Event { zxid: None, kind, path: path.clone() });
+    /// Adds watches that were replicated after the session had moved to another connection.
+    pub fn add_late(&mut self, late: &SetWatches) -> SetWatches {
+        let mut waiting = SetWatches::default();
+        for (kind, paths) in WatchKind::lists(late) {
+            for text in paths {
+                if let Some(watch) = self.machine.watches.armed(self.recipient.session, text, kind)
+                    && let Ok(path) = ZnodePath::parse(text)
+                    && self.add_armed(&path, watch, late.relative_zxid)
+                {
+                    kind.list(&mut waiting).push(text.clone());
+                }
+            }
+        }
+        waiting
+    }
+
+    /// The paths of the one-shot watches that have fired, of those added so far.
+    pub fn fired(&self) -> impl Iterator<Item = &ZnodePath> {
+        self.found.iter().map(|event| &event.path)
+    }
+
+    /// Returns the replay up to the present state, and records it as delivered.
+    pub fn finish(mut self) -> Replay {
+        // Inferred events come first, in the order of their watches.
+        self.found.sort_by_key(|event| event.id);
+        let coverage = Arc::new(self.coverage);
+        let earlier = self.delivered.earlier.clone();
+        self.delivered.add(coverage.clone());
+        Replay::new(self.machine, self.recipient, coverage, earlier, self.found.into())
+    }
+
+    const fn since(&self, since: Zxid) -> FirstEventSearch<'a> {
+        FirstEventSearch { tree: &self.machine.tree, history: &self.machine.history, since }
+    }
+
+    /// Adds a replicated watch. Returns whether it still waits.
+    fn add_armed(&mut self, path: &ZnodePath, watch: ArmedWatch, since: Zxid) -> bool {
+        if !watch.kind.is_one_shot() {
+            // If it was set after `since`, the client has not seen the reply that set it.
+            self.add_persistent(path.clone(), watch.kind, watch.set_at.max(since));
+            return true;
+        }
+        // The client has received the event that fired it, and has not set the watch again.
+        let is_received = watch.fired.is_some_and(|fired| fired.zxid <= since);
+        !is_received
+            && self.add_one_shot(path, watch.kind, self.since(since).first_of_replicated(path, &watch))
+    }
+
+    fn add_persistent(&mut self, path: ZnodePath, kind: WatchKind, since: Zxid) {
+        let is_recursive = kind == WatchKind::Recursive;
+        let is_known = self.delivered.earlier.iter().any(|earlier| {
+            let paths = if is_recursive { &earlier.watches.recursive } else { &earlier.watches.persistent };
+            paths.get(&path).is_some_and(|known| *known <= since)
+        });
+        if !is_known {
+            let watches = &mut self.coverage.watches;
+            add_since(
+                if is_recursive { &mut watches.recursive } else { &mut watches.persistent },
+                path,
+                since,
+            );
         }
     }
 
-    pub(super) fn record(
-        &mut self,
-        position: ChangePosition,
-        change: &StoredChange,
-        kind: EventKind,
-        path: &ZnodePath,
-    ) {
-        if self.is_readable(position, kind) {
-            let event = Event { zxid: Some(change.zxid), kind, path: path.clone() };
-            self.recorded.push(RecordedEvent { position, is_one_shot: false, is_readable: true, event });
+    /// Adds the first event of a one-shot watch. Returns whether the watch still waits.
+    fn add_one_shot(&mut self, path: &ZnodePath, watch: WatchKind, first: FirstEvent) -> bool {
+        let Machine { tree, history, .. } = self.machine;
+        let mut earlier = self.delivered.earlier.iter();
+        match first {
+            FirstEvent::Waiting => {
+                self.delivered.set_waiting(watch, path);
+                return true;
+            }
+            FirstEvent::Unknown => return true,
+            FirstEvent::Inferred(kind) => {
+                let event = (kind, path.clone());
+                if !earlier.any(|it| it.inferred.contains(&event)) && self.coverage.inferred.insert(event) {
+                    let acl = tree.get(path).filter(|_| kind != EventKind::Deleted).map(|it| it.acl.clone());
+                    self.found.push(FoundEvent { id: None, kind, path: path.clone(), acl });
+                }
+            }
+            FirstEvent::Recorded(position, kind, zxid) => {
+                let id = EventId { zxid, ordinal: history.ordinal(position), kind };
+                if !earlier.any(|it| it.contains(id, path)) && self.coverage.one_shot.insert(id) {
+                    let acl = history.acl_of_event(position, kind).cloned();
+                    self.found.push(FoundEvent { id: Some(id), kind, path: path.clone(), acl });
+                }
+            }
         }
-    }
-
-    /// Whether the client could read the znode at the time of the change, by the ACL of that time.
-    pub(super) fn is_readable(&self, position: ChangePosition, kind: EventKind) -> bool {
-        self.history.acls(position).is_none_or(|acls| {
-            let acl = if kind == EventKind::ChildrenChanged { &acls.parent } else { &acls.own };
-            self.permission.permits(acl, Permissions::READ)
-        })
+        false
     }
 }

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::hash::BuildHasher;
 
 use foldhash::fast::RandomState;
-use hashbrown::HashMap;
 use proto::path::ancestors;
 use proto::{ZnodePath, Zxid, limits};
 use smallvec::SmallVec;
@@ -149,42 +148,26 @@ impl Chunks {
         }
     }
 
-    /// The number of changes before this one in its transaction.
-    pub(super) fn ordinal(&self, position: ChangePosition) -> u64 {
-        let zxid = self.at(position).zxid;
-        let (mut low, mut high) = (self.first, position);
+    /// The position of the first change of this transaction, or of the next one that has changes.
+    pub(super) fn position_of(&self, zxid: Zxid) -> ChangePosition {
+        let (mut low, mut high) = (self.first, self.next);
         while low < high {
             let middle = low.midpoint(high);
             (low, high) = if self.at(middle).zxid < zxid { (middle + 1, high) } else { (low, middle) };
         }
-        position - low
+        low
     }
 
-    /// Changes of these paths and their descendants, for each path after its zxid, oldest first.
-    pub(super) fn subtree_changes<'a>(
-        &'a self,
-        roots: &'a HashMap<ZnodePath, Zxid, RandomState>,
-    ) -> impl Iterator<Item = (ChangePosition, &'a StoredChange)> {
-        // With this many paths, reading a chunk is faster than testing its filter for each.
-        let all = roots.len() > CHUNK_CHANGES as usize || roots.contains_key("/");
-        let searched = roots.keys().filter(|_| !all);
-        let hashes: Vec<PathHash> = searched.map(|root| PathHash(self.hasher.hash_one(&**root))).collect();
-        let oldest = roots.values().min().copied();
-        let is_old = move |stored: &StoredChange| oldest.is_none_or(|oldest| stored.zxid <= oldest);
-        let skipped = self.chunks.partition_point(|chunk| chunk.changes.last().is_some_and(is_old));
-        let chunks = self.chunks.iter().enumerate().skip(skipped);
-        chunks
-            .filter(move |(_, chunk)| all || hashes.iter().any(|&root| chunk.filter.may_contain(root)))
-            .flat_map(|(number, chunk)| {
-                let position = (self.first / CHUNK_CHANGES + number as u64) * CHUNK_CHANGES;
-                (position..).zip(&chunk.changes)
-            })
-            .filter(move |(position, stored)| *position >= self.first && !is_old(stored))
-            .filter(move |(_, stored)| {
-                let path = &*stored.path;
-                let is_missed = |root: &str| roots.get(root).is_some_and(|since| stored.zxid > *since);
-                std::iter::once(path).chain(ancestors(path)).any(is_missed)
-            })
+    /// The hash of a path for [`Self::skip`].
+    pub(super) fn hash(&self, path: &str) -> PathHash {
+        PathHash(self.hasher.hash_one(path))
+    }
+
+    /// The start of the next chunk, if one begins at `position` that has no change at or below any
+    /// of these paths.
+    pub(super) fn skip(&self, position: ChangePosition, roots: &[PathHash]) -> Option<ChangePosition> {
+        let may_match = || roots.iter().any(|root| self.chunk(position).filter.may_contain(*root));
+        (position.is_multiple_of(CHUNK_CHANGES) && !may_match()).then_some(position + CHUNK_CHANGES)
     }
 
     /// The changes of `root` and its descendants up to a zxid and before a position, newest first.

@@ -6,6 +6,7 @@
 
 mod acl_references;
 mod chunks;
+mod forward;
 mod path_filter;
 
 use foldhash::fast::RandomState;
@@ -20,6 +21,7 @@ use acl_references::AclReferences;
 use chunks::{Chunks, Distance};
 
 pub(crate) use chunks::{ChangePosition, StoredChange};
+pub(crate) use forward::FILTERED_ROOTS_MAX;
 
 /// Estimated memory of a change besides its path: its slot in the history, and one in the table of
 /// deleted paths.
@@ -94,9 +96,12 @@ pub(crate) struct History {
     dropped: Vec<Zxid>,
 }
 
+/// The deletions among the changes that the history has just dropped, oldest first.
+pub(crate) type DroppedDeletions = SmallVec<[(ZnodePath, Zxid); 1]>;
+
 /// One of the two chains of a path.
 #[derive(Clone, Copy, Debug)]
-enum Chain {
+pub(crate) enum Chain {
     /// Changes of the znode itself.
     Own,
     /// Created and deleted children.
@@ -125,18 +130,18 @@ impl History {
     }
 
     /// Sets the limits, and drops the oldest transactions that exceed them.
-    pub(crate) fn set_limits(&mut self, tree: &mut Tree, limits: HistoryLimits) {
+    pub(crate) fn set_limits(&mut self, tree: &mut Tree, limits: HistoryLimits) -> DroppedDeletions {
         self.limits = limits;
-        self.prune(tree);
+        self.prune(tree)
     }
 
     /// Adds the changes of a transaction, and drops the oldest transactions that exceed the limits.
-    pub(crate) fn record(&mut self, tree: &mut Tree, zxid: Zxid, changes: &[Change]) {
+    pub(crate) fn record(&mut self, tree: &mut Tree, zxid: Zxid, changes: &[Change]) -> DroppedDeletions {
         let mut cache = AclCheckCache::default();
         for change in changes {
             self.push(tree, zxid, HistoryChange::of(change, &mut cache));
         }
-        self.prune(tree);
+        self.prune(tree)
     }
 
     /// Adds the content of a record. Records must be ordered by zxid.
@@ -172,14 +177,6 @@ impl History {
         self.chain(tree.last_changes(path).children, Chain::Children, path, since)
     }
 
-    /// Changes of these paths and their descendants, for each path after its zxid, oldest first.
-    pub(crate) fn subtree_changes<'a>(
-        &'a self,
-        roots: &'a HashMap<ZnodePath, Zxid, RandomState>,
-    ) -> impl Iterator<Item = (ChangePosition, &'a StoredChange)> {
-        self.chunks.subtree_changes(roots)
-    }
-
     /// One portion of a search for the changes of a subtree, newest first, and where it continues.
     pub(crate) fn search(
         &self,
@@ -195,12 +192,6 @@ impl History {
     /// ACLs that restrict who may receive the event of this change; `None` if everyone may.
     pub(crate) fn acls(&self, position: ChangePosition) -> Option<&ChangeAcls> {
         self.chunks.acls(position)
-    }
-
-    /// The number of changes before this one in its transaction. Unlike the position, it is the
-    /// same after a snapshot.
-    pub(crate) fn ordinal(&self, position: ChangePosition) -> u64 {
-        self.chunks.ordinal(position)
     }
 
     /// The history as records, in order.
@@ -281,7 +272,8 @@ impl History {
     }
 
     /// Drops the oldest transactions until the rest is within the limits.
-    fn prune(&mut self, tree: &mut Tree) {
+    fn prune(&mut self, tree: &mut Tree) -> DroppedDeletions {
+        let mut deletions = DroppedDeletions::new();
         while self.len() > self.limits.changes || self.bytes > self.limits.bytes {
             let oldest = self.chunks.at(self.chunks.first()).zxid;
             if self.chunks.first() < self.taken_until {
@@ -289,16 +281,18 @@ impl History {
             }
             self.pruned_to = oldest;
             while self.len() > 0 && self.chunks.at(self.chunks.first()).zxid == oldest {
-                self.drop_oldest(tree);
+                self.drop_oldest(tree, &mut deletions);
             }
         }
+        deletions
     }
 
-    fn drop_oldest(&mut self, tree: &mut Tree) {
+    fn drop_oldest(&mut self, tree: &mut Tree, deletions: &mut DroppedDeletions) {
         let position = self.chunks.first();
         let stored = self.chunks.at(position);
         if stored.kind == ChangeKind::Deleted {
             tree.forget_deleted(&stored.path, position as u32);
+            deletions.push((stored.path.clone(), stored.zxid));
         }
         self.bytes -= change_bytes(&stored.path);
         if let Some(acls) = self.chunks.acls(position) {

@@ -52,6 +52,11 @@ fn create_if_not_exists(txn: &mut Txn<'_>, request: &Create) -> Result<Reply, Co
     }
     match create::create(txn, request) {
         Err(Code::NodeExists) => ZnodePath::parse(&request.path).map(Reply::Path),
+        // ClickHouse sends it for all ancestors of its znodes, in place of `exists`.
+        Err(Code::NoAuth) if txn.features.readers_may_ensure_znodes => {
+            let znode = txn.tree.get(&request.path).ok_or(Code::NoAuth)?;
+            txn.permissions.require(&znode.acl, Permissions::READ).map(|()| Reply::Path(znode.path.clone()))
+        }
         result => result,
     }
 }

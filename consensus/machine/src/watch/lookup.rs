@@ -2,9 +2,16 @@
 
 use proto::SessionId;
 
-use super::{ArmedWatch, Watches};
+use super::{ArmedWatch, Mode, Watches};
+use crate::command::WatchKind;
 
 impl Watches {
+    /// The watch of a session that has this path and kind.
+    pub(crate) fn armed(&self, session: SessionId, path: &str, kind: WatchKind) -> Option<ArmedWatch> {
+        let watch = self.find(session, path, Mode::of(kind))?.watch();
+        (watch.kind == kind && self.sessions.contains_key(&session)).then_some(watch)
+    }
+
     /// The number of a session's watches.
     pub(crate) fn count_of(&self, session: SessionId) -> usize {
         self.sessions.get(&session).map_or(0, |of_session| of_session.watches)

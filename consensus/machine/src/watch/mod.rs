@@ -213,6 +213,17 @@ impl Watches {
         }
     }
 
+    /// Notes a deletion at the persistent watches of its znode whose clients may lack the event.
+    pub(crate) fn note_deletion(&mut self, path: &ZnodePath, zxid: Zxid, lacks: impl Fn(SessionId) -> bool) {
+        let watches = self.at(path, SessionId::from_wire(i64::MIN));
+        let behind = watches.filter(|(id, it)| !it.kind.is_one_shot() && it.set_at < zxid && lacks(*id));
+        for (session, watch) in behind.collect::<Vec<_>>() {
+            let watch = ArmedWatch { missed_deletion: Some(zxid), ..watch };
+            self.paths.get_or_default(path).insert(PackedWatch::new(session, watch));
+            self.changed.insert((session, path.clone()));
+        }
+    }
+
     /// Removes all watches and tombstones of a session that has ended.
     pub(crate) fn remove_session(&mut self, session: SessionId) {
         let tombstones = self.tombstones.remove_session(session);

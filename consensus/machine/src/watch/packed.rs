@@ -40,7 +40,7 @@ impl Mode {
 pub(super) struct PackedWatch {
     session: SessionId,
     set_at: Zxid,
-    /// Valid only if `event` is set.
+    /// The zxid of `event`. Without one, it is that of the missed deletion, or zero.
     fired_at: Zxid,
     event: Option<EventKind>,
     kind: WatchKind,
@@ -48,14 +48,15 @@ pub(super) struct PackedWatch {
 
 impl PackedWatch {
     pub(super) fn new(session: SessionId, watch: ArmedWatch) -> Self {
-        let ArmedWatch { kind, set_at, fired } = watch;
-        let fired_at = fired.map_or(Zxid::ZERO, |fired| fired.zxid);
+        let ArmedWatch { kind, set_at, fired, missed_deletion } = watch;
+        let fired_at = fired.map(|fired| fired.zxid).or(missed_deletion).unwrap_or(Zxid::ZERO);
         Self { session, set_at, fired_at, event: fired.map(|fired| fired.kind), kind }
     }
 
     pub(super) fn watch(&self) -> ArmedWatch {
         let fired = self.event.map(|kind| FiredEvent { zxid: self.fired_at, kind });
-        ArmedWatch { kind: self.kind, set_at: self.set_at, fired }
+        let missed_deletion = Some(self.fired_at).filter(|zxid| fired.is_none() && *zxid != Zxid::ZERO);
+        ArmedWatch { kind: self.kind, set_at: self.set_at, fired, missed_deletion }
     }
 
     pub(super) fn session(&self) -> SessionId {
@@ -81,7 +82,8 @@ mod tests {
     fn packed_watch_unpacks_unchanged() {
         let fired = FiredEvent { zxid: Zxid::new(7), kind: EventKind::Deleted };
         for fired in [None, Some(fired)] {
-            let watch = ArmedWatch { kind: WatchKind::Exist, set_at: Zxid::new(3), fired };
+            let watch =
+                ArmedWatch { kind: WatchKind::Exist, set_at: Zxid::new(3), fired, missed_deletion: None };
             assert_eq!(PackedWatch::new(SessionId::from_wire(1), watch).watch(), watch);
         }
     }

@@ -246,7 +246,8 @@ mod tests {
     fn ended_sessions_are_never_the_majority_and_keep_no_path_alive() {
         let (mut watches, session) = (PathWatches::default(), SessionId::from_wire);
         for (id, mode) in (0..1_000).flat_map(|id| MODES[..2].iter().map(move |mode| (id, mode))) {
-            let watch = ArmedWatch { kind: mode.kind(), set_at: Zxid::ZERO, fired: None };
+            let watch =
+                ArmedWatch { kind: mode.kind(), set_at: Zxid::ZERO, fired: None, missed_deletion: None };
             watches.insert(PackedWatch::new(session(id), watch));
         }
         for ended in 0..999 {
@@ -268,7 +269,8 @@ mod tests {
             let session = SessionId::from_wire(rng.random_range(-200..200));
             let (mode, zxid) = (MODES[rng.random_range(0..4)], Zxid::new(step));
             if rng.random_bool(if step % 10_000 < 2_000 { 0.8 } else { 0.01 }) {
-                let watch = ArmedWatch { kind: mode.kind(), set_at: zxid, fired: None };
+                let watch =
+                    ArmedWatch { kind: mode.kind(), set_at: zxid, fired: None, missed_deletion: None };
                 let replaced = watches.insert(PackedWatch::new(session, watch));
                 assert_eq!(replaced.map(|it| it.watch()), model.insert((session, mode), watch));
             } else if rng.random_bool(0.7) {

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use machine::{
-    Action, CatchUp, Change, ChangeKind, Command, ConnectionId, DeliveredEvents, EntryFlags, HistoryLimits,
-    Identities, Machine, Operation, Outcome, WatchChange, WatchKind,
+    Action, Change, ChangeKind, Command, ConnectionId, DeliveredEvents, EntryFlags, EventSearch,
+    FeatureLevel, HistoryLimits, Identities, Machine, Operation, Outcome, Recipient, WatchChange, WatchKind,
 };
 use proto::path::ancestors;
 use proto::request::{Create, SetWatches, Write};
@@ -18,6 +18,8 @@ use proto::{
 };
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+
+use crate::replay::{CatchUp, recipient, step};
 
 /// Several chunks of changes, but fewer than the workload produces.
 const HISTORY_LIMITS: HistoryLimits = HistoryLimits { changes: 700, bytes: u64::MAX };
@@ -74,8 +76,6 @@ fn replicated_watches_receive_all_missed_events() {
 /// A multi may cause equal events, of which a one-shot watch receives only the first.
 #[test]
 fn persistent_watch_in_a_later_list_receives_all_events_after_the_one_shot_event() {
-    let address = Text::from_static("10.0.0.1");
-    let identities = Identities { address: &address, authenticated: &[] };
     let root = vec![Text::from_static("/")];
     let mut equal_events = 0;
     for seed in 0..500 {
@@ -86,11 +86,18 @@ fn persistent_watch_in_a_later_list_receives_all_events_after_the_one_shot_event
         workload.apply(Write::Multi(creates));
         let one_shot = SetWatches { child: root.clone(), ..none.clone() };
         let persistent = SetWatches { persistent: root.clone(), ..none };
-        let all = workload.machine.catch_up(&persistent, identities, &mut DeliveredEvents::default()).events;
+        let all = CatchUp::of_list(
+            &workload.machine,
+            workload.recipient(),
+            &persistent,
+            &mut DeliveredEvents::default(),
+        )
+        .events;
 
         let mut delivered = DeliveredEvents::default();
-        let received = [&one_shot, &persistent, &one_shot, &persistent]
-            .map(|watches| workload.machine.catch_up(watches, identities, &mut delivered).events);
+        let received = [&one_shot, &persistent, &one_shot, &persistent].map(|watches| {
+            CatchUp::of_list(&workload.machine, workload.recipient(), watches, &mut delivered).events
+        });
 
         assert_eq!(received.concat(), all, "seed {seed}");
         equal_events += usize::from(all.len() == 2);
@@ -98,11 +105,9 @@ fn persistent_watch_in_a_later_list_receives_all_events_after_the_one_shot_event
     assert!(equal_events > 0, "no multi changed the children of the root twice");
 }
 
-/// The one-shot watch receives an event that the persistent watch may not receive.
+/// The first creation uses the one-shot watch up, without an event.
 #[test]
 fn unreadable_event_does_not_hide_an_equal_readable_one() {
-    let address = Text::from_static("10.0.0.1");
-    let identities = Identities { address: &address, authenticated: &[] };
     let mut workload = RandomWorkload::new(0);
     let none = SetWatches { relative_zxid: workload.machine.last_zxid(), ..SetWatches::default() };
     let path = Text::from_static("/a");
@@ -115,10 +120,75 @@ fn unreadable_event_does_not_hide_an_equal_readable_one() {
     let persistent = SetWatches { persistent: vec![path], ..none };
 
     let mut delivered = DeliveredEvents::default();
-    let received = [&one_shot, &persistent, &one_shot, &persistent]
-        .map(|watches| workload.machine.catch_up(watches, identities, &mut delivered).events.len());
+    let received = [&one_shot, &persistent, &one_shot, &persistent].map(|watches| {
+        CatchUp::of_list(&workload.machine, workload.recipient(), watches, &mut delivered).events.len()
+    });
 
-    assert_eq!(received, [1, 1, 0, 0]);
+    assert_eq!(received, [0, 1, 0, 0]);
+}
+
+/// The history is tiny, and moves on between the steps of the replay.
+#[test]
+fn replay_invents_nothing_and_reports_each_loss() {
+    let (mut whole, mut lossy, mut inferred_deletions) = (0, 0, 0);
+    for seed in 0..3_000 {
+        let mut workload = RandomWorkload::new(seed);
+        workload.machine.set_history_limits(HistoryLimits { changes: 8 << (seed % 4), ..HISTORY_LIMITS });
+        for to in (1..).map_while(FeatureLevel::from_number) {
+            workload.machine.apply(&Command {
+                time: 1,
+                flags: EntryFlags::default(),
+                action: Action::RaiseFeatureLevel { to },
+            });
+        }
+        (0..40).for_each(|_| workload.write());
+        let (path, since) = (workload.path(), workload.machine.last_zxid());
+        let kind = if workload.rng.random() { WatchKind::Persistent } else { WatchKind::Recursive };
+        workload.unreported.push(WatchChange { path: path.clone(), kind, zxid: since, is_set: true });
+        workload.update_watches();
+        (0..150).for_each(|_| workload.write());
+        let owed = workload.events_since(since, &path, |event| match kind {
+            WatchKind::Persistent => event.path == path,
+            _ => event.kind != EventKind::ChildrenChanged,
+        });
+        let until = workload.machine.last_zxid();
+
+        let mut delivered = DeliveredEvents::default();
+        let mut search = EventSearch::new(&workload.machine, workload.recipient(), &mut delivered);
+        search.add_replicated(&|_, _| Some(since));
+        let (mut replay, mut events) = (search.finish(), Vec::new());
+        while !replay.is_finished() {
+            events.extend(step(&mut replay, &workload.machine, 40));
+            (0..seed % 3 * 8).for_each(|_| workload.write());
+        }
+
+        for event in &events {
+            let is_it = |it: &Event| {
+                (it.kind, &it.path) == (event.kind, &event.path) && event.zxid.or(it.zxid) == it.zxid
+            };
+            assert!(owed.iter().any(is_it), "seed {seed}: {event:?} is invented");
+        }
+        assert!(events.iter().filter_map(|event| event.zxid).is_sorted(), "seed {seed}");
+        let is_own = |event: &Event| event.path == path && event.kind != EventKind::ChildrenChanged;
+        let live = workload.events_since(until, &path, is_own);
+        let ends_deleted = |all: &[Event]| {
+            all.iter().chain(&live).rfind(|it| is_own(it)).map(|it| it.kind == EventKind::Deleted)
+        };
+        assert_eq!(ends_deleted(&events), ends_deleted(&owed), "seed {seed}: {events:?}, not {owed:?}");
+        if replay.possible_loss().is_none() {
+            assert_eq!(events, owed, "seed {seed}");
+            whole += 1;
+        } else {
+            assert!(
+                !owed.is_empty() || workload.machine.last_zxid() > until,
+                "seed {seed}: nothing can be lost"
+            );
+            lossy += 1;
+        }
+        inferred_deletions +=
+            events.iter().filter(|it| it.zxid.is_none() && it.kind == EventKind::Deleted).count();
+    }
+    assert!(whole > 300 && lossy > 300 && inferred_deletions > 100, "{whole} {lossy} {inferred_deletions}");
 }
 
 fn create(path: Text, acl: Acl) -> Write {
@@ -165,6 +235,10 @@ impl RandomWorkload {
             unreported: Vec::new(),
             updates: 0,
         }
+    }
+
+    fn recipient(&self) -> Recipient {
+        recipient(self.session, Identities { address: &Text::from_static("10.0.0.1"), authenticated: &[] })
     }
 
     fn write(&mut self) {
@@ -267,14 +341,8 @@ impl RandomWorkload {
         self.update_watches();
         let last = self.machine.last_zxid().get();
         let seen = Zxid::new(last.saturating_sub(self.rng.random_range(0..300)));
-        let address = Text::from_static("10.0.0.1");
-        let identities = Identities { address: &address, authenticated: &[] };
-        let CatchUp { events, waiting, .. } = self.machine.missed_events(
-            self.session,
-            |_, _| Some(seen),
-            identities,
-            &mut DeliveredEvents::default(),
-        );
+        let CatchUp { events, waiting, .. } =
+            CatchUp::of_session(&self.machine, self.recipient(), seen, &mut DeliveredEvents::default());
         assert!(events.is_sorted_by_key(|event| event.zxid), "{events:?}");
         let mut missed_events = 0;
         // Only the last answer that the client has received counts for each path and mode.
@@ -327,10 +395,8 @@ impl RandomWorkload {
     }
 
     fn check(&mut self, watches: &SetWatches, expected: &[Event]) {
-        let address = Text::from_static("10.0.0.1");
-        let identities = Identities { address: &address, authenticated: &[] };
         let CatchUp { events, waiting, .. } =
-            self.machine.catch_up(watches, identities, &mut DeliveredEvents::default());
+            CatchUp::of_list(&self.machine, self.recipient(), watches, &mut DeliveredEvents::default());
         self.events_missed += events.len();
         self.waiting += waiting.data.len() + waiting.exist.len() + waiting.child.len();
         let pruned_to = self.machine.records().find_map(|record| match record {
@@ -344,8 +410,7 @@ impl RandomWorkload {
         for event in &events {
             match event.zxid {
                 Some(_) => assert!(self.events(event.zxid).contains(event), "{event:?} never happened"),
-                // A deletion may be reported for a znode that never existed. Nothing else may be
-                // invented.
+                // Below feature level 3, a deletion may be reported for a znode that never existed.
                 None if event.kind == EventKind::Deleted => {}
                 None => {
                     let mut past = self.log.iter().filter(|(zxid, _)| *zxid > watches.relative_zxid);

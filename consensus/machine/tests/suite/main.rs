@@ -6,5 +6,6 @@ mod catch_up;
 mod client;
 mod determinism;
 mod keeper_limits;
+mod replay;
 mod restore;
 mod trace;

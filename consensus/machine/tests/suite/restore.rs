@@ -213,7 +213,8 @@ fn invalid_watch_is_rejected() {
     );
     let unknown = SessionId::opened(MemberId::new(1), Zxid::new(2));
     let unknown_session = |records: &mut Vec<Record>| {
-        let watch = ArmedWatch { kind: WatchKind::Child, set_at: Zxid::ZERO, fired: None };
+        let watch =
+            ArmedWatch { kind: WatchKind::Child, set_at: Zxid::ZERO, fired: None, missed_deletion: None };
         records.push(Record::Watch(WatchRecord {
             session: unknown,
             path: path("/b"),

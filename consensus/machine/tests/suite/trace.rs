@@ -37,6 +37,7 @@
 //! > s1 watch at=3 data=/a    reports watches that the client has set; attachment= number= seen=
 //! > s1 unwatch at=3 child=/d reports watches that the client has removed; attachment= number=
 //! > s1 missed since=3        prints the missed events of the session's replicated watches
+//! > s1 idle                  confirms that the client has received all events so far
 //! > watches                  prints the replicated watches and tombstones of all sessions
 //! > room 5                   limits the watches of a session; bytes=1000, and for tombstones
 //!                            removed=2 removed-bytes=1000
@@ -69,7 +70,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use machine::{
-    Action, Applied, CatchUp, ChangeKind, Command, ConnectionId, DeliveredEvents, EntryFlags, FeatureLevel,
+    Action, Applied, ChangeKind, Command, ConnectionId, DeliveredEvents, EntryFlags, FeatureLevel,
     HistoryLimits, Identities, Machine, Operation, Outcome, OverQuota, PASSWORD_BYTES, Quota, QuotaLimit,
     QuotaLimits, Reconfiguration, Record, RecordKey, StateStats, UpdateId, WatchChange, WatchKind,
     WatchLimits, WatchTombstone,
@@ -79,6 +80,8 @@ use proto::{
     Acl, ArcSlice, Attachment, ClusterId, Code, Id, MemberId, OpCode, Permissions, Reply, Seq, SessionId,
     Stat, Text, Version, ZnodePath, Zxid,
 };
+
+use crate::replay::{CatchUp, recipient};
 
 /// The first level whose scripts `UPDATE_GOLDENFILES=1` may change.
 const FIRST_UNRELEASED_LEVEL: u32 = 3;
@@ -340,15 +343,23 @@ impl Runner {
                     self.apply(Action::UpdateWatches { session, attachment, number, changes, seen });
                 self.format_outcome(name, &applied, full)
             }
+            "idle" => {
+                let session = client.session.ok_or("the client has no session")?;
+                let applied = self.apply(Action::ConfirmEvents {
+                    id: 0,
+                    received: vec![(session, self.machine.last_zxid())],
+                });
+                self.format_outcome(name, &applied, full)
+            }
             "missed" => {
                 let session = client.session.ok_or("the client has no session")?;
                 client.delivered = Rc::default();
                 let seen = Zxid::new(words.number("since")?.unwrap_or(0));
                 let identities = Identities { address: &client.address, authenticated: &client.identities };
-                let missed = self.machine.missed_events(
-                    session,
-                    |_, _| Some(seen),
-                    identities,
+                let missed = CatchUp::of_session(
+                    &self.machine,
+                    recipient(session, identities),
+                    seen,
                     &mut client.delivered.borrow_mut(),
                 );
                 format_catch_up(&missed)
@@ -476,6 +487,7 @@ impl Runner {
             Outcome::Duplicate => "repeat".to_owned(),
             Outcome::OutOfOrder => "gap".to_owned(),
             Outcome::ZnodeExpired => "reaped".to_owned(),
+            Outcome::EventsConfirmed => "confirmed".to_owned(),
             Outcome::FeatureLevelRaised => "feature level raised".to_owned(),
             Outcome::Obsolete => "outlived".to_owned(),
             Outcome::ReconfigStarted { .. } => "the leader is to see to it".to_owned(),
@@ -496,7 +508,13 @@ impl Runner {
 
     fn catch_up(&self, watches: &SetWatches, client: &Client) -> String {
         let identities = Identities { address: &client.address, authenticated: &client.identities };
-        format_catch_up(&self.machine.catch_up(watches, identities, &mut client.delivered.borrow_mut()))
+        let recipient = recipient(client.session.unwrap_or(SessionId::NONE), identities);
+        format_catch_up(&CatchUp::of_list(
+            &self.machine,
+            recipient,
+            watches,
+            &mut client.delivered.borrow_mut(),
+        ))
     }
 
     fn quotas(&self) -> String {

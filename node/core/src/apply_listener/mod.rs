@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use consensus::{LogLimiter, Measurement};
 use machine::{Action, Applied, Command, Machine, Outcome};
-use proto::{Attachment, Code};
+use proto::Attachment;
 
 use crate::audit::AuditLog;
 use crate::metrics::Metrics;
@@ -34,8 +34,6 @@ pub(crate) struct ApplyListener {
     pub(crate) recent_writers: Arc<RecentWriters>,
     /// Learns whether the leader rejects writes for lack of disk space.
     pub(crate) full_disks: Arc<FullDisks>,
-    /// The error that clients receive for a write beyond a limit.
-    pub(crate) limit_error: Code,
     /// The audit log, if it is enabled.
     pub audit: Option<Arc<AuditLog>>,
     /// Logs exceeded quotas.
@@ -89,20 +87,16 @@ impl ApplyListener {
         match &applied.outcome {
             Outcome::Answered { session, attachment, seq, result } => {
                 self.recent_writers.record(*session, zxid);
-                let translated = match &command.action {
-                    Action::Write { operation, .. } => operation
-                        .write
-                        .as_ref()
-                        .and_then(|write| limit_error::translate(self.limit_error, write, result)),
+                let write = match &command.action {
+                    Action::Write { operation, .. } => operation.write.as_ref(),
                     _ => None,
                 };
-                let waiting = self.registry.write_applied(
-                    *session,
-                    *attachment,
-                    *seq,
-                    zxid,
-                    translated.as_ref().unwrap_or(result),
-                );
+                let result_with = |code| {
+                    write
+                        .and_then(|it| limit_error::translate(code, it, result))
+                        .unwrap_or_else(|| result.clone())
+                };
+                let waiting = self.registry.write_applied(*session, *attachment, *seq, zxid, result_with);
                 if let (Some((reads, mailbox)), Action::Write { identities, .. }) = (waiting, &command.action)
                 {
                     self.answer_reads(machine, *session, identities, &reads, &mailbox);
@@ -146,6 +140,7 @@ impl ApplyListener {
             Outcome::Duplicate
             | Outcome::OutOfOrder
             | Outcome::Obsolete
+            | Outcome::EventsConfirmed
             | Outcome::ZnodeExpired
             | Outcome::MemberListSet
             | Outcome::ClusterIdSet

@@ -26,7 +26,6 @@ impl Fixture {
             registry: Arc::new(Registry::new(ME, BOOT)),
             recent_writers: Arc::default(),
             full_disks: Arc::default(),
-            limit_error: Code::SystemError,
             recorder: Arc::default(),
             audit: None,
             quota_log: QuotaLog::default(),
@@ -116,13 +115,17 @@ fn take(mailbox: &Mailbox) -> (Vec<Delivery>, Option<CloseReason>) {
 }
 
 /// Returns the zxid, type and path of each event.
-fn events(delivery: &Delivery) -> Vec<(i64, i32, String)> {
+fn events(machine: &Machine, delivery: &Delivery) -> Vec<(i64, i32, String)> {
     let Delivery::MissedEvents(events) = delivery else { panic!("expected missed events, got {delivery:?}") };
-    let fields = |event: &proto::Event| {
-        let zxid = event.zxid.map_or(-1, |zxid| zxid.get().cast_signed());
-        (zxid, event.kind.to_wire(), event.path.to_string())
-    };
-    events.iter().map(fields).collect()
+    let mut found = Vec::new();
+    events.replay.clone().step(machine, usize::MAX, &mut |event| {
+        found.push((
+            event.id.map_or(-1, |id| id.zxid.to_wire()),
+            event.kind.to_wire(),
+            event.path.to_owned(),
+        ));
+    });
+    found
 }
 
 #[test]
@@ -179,7 +182,10 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
         (before + 7, 1, "/parent/one"),
         (before + 7, 4, "/parent"),
     ];
-    assert_eq!(events(&deliveries[0]), expected.map(|(zxid, kind, path)| (zxid, kind, path.to_owned())));
+    assert_eq!(
+        events(&fixture.machine, &deliveries[0]),
+        expected.map(|(zxid, kind, path)| (zxid, kind, path.to_owned()))
+    );
     let next_seq = fixture.machine.session(session).unwrap().next_seq;
     assert_eq!(deliveries[1..], [Delivery::SnapshotInstalled { next_seq }]);
 

@@ -20,6 +20,7 @@
 //! and an event for many watchers.
 
 mod account;
+mod bulk_lane;
 mod pool;
 mod shared_chunks;
 mod turns;
@@ -27,6 +28,7 @@ mod turns;
 use std::sync::Arc;
 
 pub(crate) use account::Account;
+pub(crate) use bulk_lane::{BulkLane, BulkTurn};
 pub(crate) use pool::{Charge, Pool};
 use proto::limits::{CLIENT_POOL_BYTES_MAX, CLIENT_POOL_BYTES_MIN, CLIENT_POOL_DIVISOR};
 pub(crate) use shared_chunks::SharedCharge;
@@ -42,6 +44,8 @@ pub struct ClientBudget {
     pub events: Arc<Pool>,
     /// The records with which a catch-up sends no event twice.
     pub(crate) catch_ups: Arc<Pool>,
+    /// The CPU time for long work.
+    pub(crate) bulk_lane: BulkLane,
 }
 
 impl ClientBudget {
@@ -54,7 +58,13 @@ impl ClientBudget {
     /// Creates pools of this size. That for requests is twice as large.
     pub(crate) fn with_pool_bytes(bytes: usize) -> Self {
         let pool = |limit| Arc::new(Pool::new(limit));
-        Self { requests: pool(2 * bytes), replies: pool(bytes), events: pool(bytes), catch_ups: pool(bytes) }
+        Self {
+            requests: pool(2 * bytes),
+            replies: pool(bytes),
+            events: pool(bytes),
+            catch_ups: pool(bytes),
+            bulk_lane: BulkLane::default(),
+        }
     }
 
     /// The bytes that all pools count at present.

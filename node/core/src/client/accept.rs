@@ -23,6 +23,7 @@ use crate::auth;
 use crate::budget::Account;
 use crate::context::ServerContext;
 use crate::session::mailbox::{CloseReason, Mailbox};
+use crate::throttle::limit_error;
 
 /// A connection before its first request.
 pub(super) struct IncomingConnection {
@@ -49,7 +50,7 @@ pub(super) async fn serve_client(
     let dialect =
         if incoming.is_keeper { Box::pin(keeper_dialect(context)).await } else { Dialect::ZooKeeper };
     // Boxed, because the memory of the handshake is then freed for the rest of the connection.
-    let connected = Box::pin(connect(context, &mut stream, incoming, &mut inbox)).await;
+    let connected = Box::pin(connect(context, &mut stream, incoming, dialect, &mut inbox)).await;
     let end = match connected {
         Ok(client) => Connection::new(context, dialect, client).serve(&mut stream, inbox).await,
         Err(end) => {
@@ -68,6 +69,7 @@ async fn connect(
     context: &ServerContext,
     stream: &mut impl ClientStream,
     IncomingConnection { peer, uses_tls, identities: tls_identities, connect_deadline, .. }: &IncomingConnection,
+    dialect: Dialect,
     inbox: &mut Inbox,
 ) -> Result<ConnectedClient, ConnectionEnd> {
     let (request, request_bytes) = tokio::select! {
@@ -94,7 +96,8 @@ async fn connect(
     if stream.is_closed_by_client() {
         return Err(ConnectionEnd::ClientDisconnected);
     }
-    let mailbox = Arc::new(Mailbox::new(&context.budget));
+    let limit_error = limit_error::of_port(dialect, context.config.limit_error);
+    let mailbox = Arc::new(Mailbox::new(&context.budget, limit_error));
     let slot = context.registry.add_connection(mailbox.clone(), request.read_only == Some(true));
     let address = Text::from(peer.ip().to_string());
     let mut taken = VecDeque::new();
@@ -152,7 +155,7 @@ async fn connect(
     );
     traffic.begin_record(session.session, session.attachment, *peer, zxid);
     traffic.set_users(&identities);
-    let client = ClientState::new(context, &session, address, identities, watcher, catch_up);
+    let client = ClientState::new(context, &session, address, identities, watcher, catch_up, limit_error);
     let is_new = !names_session;
     traffic.other_packet_sent();
     traffic.session_opened(session.session, session.timeout_ms, is_new.then(|| (arrived.elapsed(), zxid)));

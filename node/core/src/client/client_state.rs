@@ -57,6 +57,7 @@ impl ClientState {
         identities: Vec<Id>,
         watcher: Watcher,
         catch_up: CatchUpState,
+        limit_error: Code,
     ) -> Self {
         Self {
             session: session.session,
@@ -73,7 +74,7 @@ impl ClientState {
             catch_up,
             metrics: context.metrics.clone(),
             recorder: context.recorder.clone(),
-            limit_error: context.config.limit_error,
+            limit_error,
             limit_log: context.client_limit_log.clone(),
             new_watches: Vec::new(),
             // The first watch checks the memory limit.

@@ -90,7 +90,10 @@ impl ConnectionEnd {
 
     /// Returns whether the member has ended the connection to free its memory.
     pub(super) const fn is_slow_client(&self) -> bool {
-        matches!(self, Self::ClosedByServer(CloseReason::SlowReader | CloseReason::Stalled))
+        matches!(
+            self,
+            Self::ClosedByServer(CloseReason::SlowReader | CloseReason::Stalled | CloseReason::BeyondHistory)
+        )
     }
 }
 

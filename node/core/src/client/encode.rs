@@ -1,9 +1,8 @@
 //! Encodes deliveries into frames.
-use std::collections::VecDeque;
 use std::time::Instant;
 
-use bytes::{Buf, Bytes};
-use proto::{Event, jute};
+use bytes::Bytes;
+use proto::jute;
 
 use super::connection::Outbox;
 use super::pipeline::Pipeline;
@@ -14,18 +13,6 @@ use crate::stats::{ConnectionTraffic, RequestInfo};
 /// bug of the server, and the client must not receive the wrong reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OutOfOrder;
-
-/// Encodes missed events until the outbox is full, and leaves the rest in `events`.
-pub(super) fn write_events(out: &mut Outbox, events: &mut VecDeque<Event>, traffic: &mut ConnectionTraffic) {
-    let (length_before, count_before) = (out.remaining(), events.len());
-    while out.space() > 0
-        && let Some(event) = events.pop_front()
-    {
-        out.push_event(&event);
-        traffic.event_encoded(event.zxid.unwrap_or_default(), event.kind, &event.path, true);
-    }
-    traffic.events_sent(count_before - events.len(), out.remaining() - length_before);
-}
 
 /// Adds the frame of a live event.
 pub(super) fn write_event(out: &mut Outbox, frame: &Bytes, traffic: &mut ConnectionTraffic) {
@@ -60,6 +47,7 @@ pub(super) fn write_delivery(
         Delivery::Connected(_)
         | Delivery::ConnectRejected
         | Delivery::MissedEvents(_)
+        | Delivery::ListReply { .. }
         | Delivery::Events(_)
         | Delivery::InterleavedReply { .. }
         | Delivery::ReconfigStarted

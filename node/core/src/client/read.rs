@@ -10,7 +10,7 @@ use proto::request::{List, Read};
 use proto::{Code, Reply, Stat, Xid, Zxid};
 
 use super::authenticate::{add_credentials, continue_sasl};
-use super::catch_up::{catch_up_before_reply, restore_watches};
+use super::catch_up::{catch_up_after_login, catch_up_before_reply, restore_watches};
 use super::client_state::ClientState;
 use super::pipeline::{LocalRequest, RequestInfo};
 use crate::auth::{self, AuthError};
@@ -89,8 +89,9 @@ pub(super) fn answer(
             Ok(answer)
         }
         LocalRequest::SetWatches(watches) => {
-            zxid = restore_watches(machine, client, info.arrived.op, &watches, out)?;
-            Ok(Reply::Empty)
+            let zxid = restore_watches(machine, client, info.arrived.op, &watches, out)?;
+            out.push(Delivery::ListReply { xid, zxid });
+            return outcome;
         }
         LocalRequest::AddWatch { path, recursive } => {
             client.add_watch(&path, persistent_kind(recursive)).map(|()| Reply::NoError)
@@ -124,10 +125,11 @@ pub(super) fn answer(
             Err(code)
         }
     };
+    out.push(Delivery::Reply { xid, zxid, result });
     if is_login {
         traffic.set_users(&client.identities);
+        catch_up_after_login(machine, client, out);
     }
-    out.push(Delivery::Reply { xid, zxid, result });
     outcome
 }
 

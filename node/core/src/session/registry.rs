@@ -216,11 +216,14 @@ impl Registry {
         attachment: Attachment,
         seq: Seq,
         zxid: Zxid,
-        result: &Result<Reply, Code>,
+        result_with_limit_error: impl FnOnce(Code) -> Result<Reply, Code>,
     ) -> Option<(WaitingReads, Arc<Mailbox>)> {
         let state = self.state.lock();
         let mailbox = &state.attached_session(session, attachment)?.mailbox;
-        Some((mailbox.push_write_reply(seq, zxid, result.clone())?, mailbox.clone()))
+        Some((
+            mailbox.push_write_reply(seq, zxid, result_with_limit_error(mailbox.limit_error))?,
+            mailbox.clone(),
+        ))
     }
 
     /// Records the end of a session: closed by write `seq` of its client, or expired.
@@ -394,7 +397,7 @@ mod tests {
     fn session_is_attached_to_the_connection_that_requested_it() {
         let (registry, mailbox, slot) = registry_with_connection();
         registry.session_attached(slot.id(), response(1));
-        registry.write_applied(SESSION, Attachment::new(1), Seq::new(1), Zxid::new(5), &Ok(Reply::Empty));
+        registry.write_applied(SESSION, Attachment::new(1), Seq::new(1), Zxid::new(5), |_| Ok(Reply::Empty));
         let written = Delivery::WriteReply { seq: Seq::new(1), zxid: Zxid::new(5), result: Ok(Reply::Empty) };
         assert_eq!(take(&mailbox), (vec![Delivery::Connected(response(1)), written], None));
         assert_eq!(registry.attached().len(), 1);
@@ -421,7 +424,7 @@ mod tests {
         registry.session_attached(next.id(), response(2));
         assert_eq!(take(&first).1, Some(CloseReason::SessionMoved));
         drop(slot);
-        registry.write_applied(SESSION, Attachment::new(1), Seq::new(1), Zxid::new(5), &Ok(Reply::Empty));
+        registry.write_applied(SESSION, Attachment::new(1), Seq::new(1), Zxid::new(5), |_| Ok(Reply::Empty));
         assert_eq!(take(&second), (vec![Delivery::Connected(response(2))], None));
         registry.session_attached(ConnectionId { member: MemberId::new(2), boot: 1, number: 1 }, response(3));
         assert_eq!(take(&second).1, Some(CloseReason::SessionMoved));

@@ -2,10 +2,19 @@
 //!
 //! The state machine rejects such a write with `ThrottledOp` (-127), and that outcome is permanent.
 //! But ZooKeeper sends this code only if its operator asks for throttling, and older clients crash
-//! at it. So the reply has the code of `corral.limitError`.
+//! at it. So the reply has the code of the client's port.
 
-use proto::request::Write;
+use proto::request::{Dialect, Write};
 use proto::{Code, Reply};
+
+/// The code for a port. `configured` is `corral.limitError`.
+pub(crate) const fn of_port(dialect: Dialect, configured: Code) -> Code {
+    match dialect {
+        Dialect::ZooKeeper => configured,
+        // ClickHouse retries after it, whereas Curator would give up its leadership.
+        Dialect::Keeper { .. } => Code::OperationTimeout,
+    }
+}
 
 /// The reply with `code` to a write that is rejected as a whole.
 pub(crate) fn reject(code: Code, write: &Write) -> Result<Reply, Code> {

@@ -10,7 +10,6 @@ use proto::limits::{
     PENDING_WATCH_CHANGES_BYTES_MAX, PENDING_WATCH_CHANGES_MAX, WATCH_CHANGES_PER_UPDATE_MAX,
     WATCH_UPDATE_BYTES_MAX,
 };
-use proto::request::SetWatches;
 use proto::{ZnodePath, Zxid};
 
 /// A watch update to propose.
@@ -155,17 +154,6 @@ impl WatchReplicator {
     pub(crate) fn is_full(&self) -> bool {
         self.pending_changes() >= PENDING_WATCH_CHANGES_MAX || self.bytes >= PENDING_WATCH_CHANGES_BYTES_MAX
     }
-}
-
-/// Returns the lists of a `setWatches` request, each with its kind of watch.
-pub(crate) const fn watch_lists(watches: &SetWatches) -> [(WatchKind, &Vec<proto::Text>); 5] {
-    [
-        (WatchKind::Data, &watches.data),
-        (WatchKind::Exist, &watches.exist),
-        (WatchKind::Child, &watches.child),
-        (WatchKind::Persistent, &watches.persistent),
-        (WatchKind::Recursive, &watches.recursive),
-    ]
 }
 
 #[cfg(test)]

@@ -110,6 +110,8 @@ struct WatchedPaths {
     bytes: u64,
     /// The most that `bytes` has been.
     peak_bytes: u64,
+    /// Whether it has ever had a persistent or recursive watch.
+    is_listener: bool,
 }
 
 impl WatchedPaths {
@@ -172,6 +174,7 @@ impl Table {
         }
         if is_new {
             self.bytes += self.paths_mut(id).insert(path);
+            self.paths_mut(id).is_listener |= matches!(kind, Kind::Persistent | Kind::Recursive);
         }
         is_new
     }
@@ -192,6 +195,11 @@ impl Table {
     /// Returns the most [`unshared_bytes`] that a connection has had.
     pub(super) fn peak_bytes(&self, id: WatcherId) -> u64 {
         self.paths.get(id as usize).map_or(0, |paths| paths.peak_bytes)
+    }
+
+    /// Returns whether a connection has ever had a persistent or recursive watch.
+    pub(super) fn is_listener(&self, id: WatcherId) -> bool {
+        self.paths.get(id as usize).is_some_and(|paths| paths.is_listener)
     }
 
     /// Returns all watches of a connection, in no particular order.

@@ -3,6 +3,7 @@
 //! ZooKeeper goes on writing during a snapshot, which thus contains parts of later transactions.
 //! Replay still gives the exact state: each effect assigns absolute values and ignores a missing
 //! znode. A create or delete removes a whole subtree, whose creation then follows again.
+mod deletions;
 #[cfg(test)]
 pub(crate) mod tests;
 mod znode;
@@ -15,6 +16,7 @@ use machine::RecordKey;
 use proto::{Acl, ArcSlice, SessionId, ZnodePath, Zxid};
 
 use crate::txn::{Effect, Txn};
+use deletions::RecentDeletions;
 pub(crate) use znode::Znode;
 
 /// The state of a ZooKeeper server.
@@ -35,6 +37,7 @@ pub struct Mirror {
     acls: HashSet<ArcSlice<Acl>>,
     last_zxid: Zxid,
     verification: Verification,
+    deletions: RecentDeletions,
 }
 
 /// The result of comparing the digest of the tree with that in ZooKeeper's transactions.
@@ -52,7 +55,7 @@ pub enum Verification {
 impl Mirror {
     /// A state without znodes, to be filled from the snapshot with this zxid.
     pub(crate) fn at(last_zxid: Zxid) -> Self {
-        Self { last_zxid, ..Self::default() }
+        Self { last_zxid, deletions: RecentDeletions::since(last_zxid), ..Self::default() }
     }
 
     /// The state of a new server.
@@ -192,6 +195,7 @@ impl Mirror {
         let Some(parent) = path.parent() else { return };
         self.update(parent, |parent| parent.pzxid = parent.pzxid.max(zxid));
         self.remove_subtree(path);
+        self.deletions.push(path.clone(), zxid);
     }
 
     fn remove_subtree(&mut self, root: &ZnodePath) {

@@ -2,12 +2,16 @@
 //!
 //! ZooKeeper sends no missed events to persistent watches, so these tests always run Corral.
 
+mod beyond_history;
 mod delivery;
+mod permissions;
+mod streaming;
 mod watch_lists;
 
 use harness::connection::ConnectRequest;
 use harness::op::flags::PERSISTENT;
-use harness::watches::Watch;
+use harness::tree::pipeline;
+use harness::watches::{ReconnectBehavior, Watch};
 use harness::{ConnectResponse, Connection, Ensemble, EnsembleOptions, Op, ServerKind};
 
 fn start(config_line: &str) -> Ensemble {
@@ -20,6 +24,20 @@ fn create(ensemble: &Ensemble, paths: &[&str]) {
     for path in paths {
         assert_eq!(writer.call(&Op::create(path, b"", PERSISTENT)).err, 0, "{path}");
     }
+}
+
+/// Changes a znode a thousand times in each of so many transactions.
+fn churn(ensemble: &Ensemble, path: &str, thousands: usize) {
+    let multi = Op::multi(&vec![Op::set_data(path, b"", -1); 1_000]);
+    let mut writer = ensemble.open(1);
+    for some in vec![multi; thousands].chunks(4) {
+        assert!(pipeline(&mut writer, some).unwrap().iter().all(|reply| reply.multi_errors()[0] == 0));
+    }
+}
+
+/// A `setWatches2` request with these watches.
+fn list(client: &Client, watches: &[(Watch, &str)]) -> Op {
+    ReconnectBehavior::SetWatches2.request(client.last_zxid, watches.iter().copied()).unwrap()
 }
 
 /// A client that takes its last zxid neither from events nor from the replies to pings.

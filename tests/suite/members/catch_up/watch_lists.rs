@@ -1,17 +1,12 @@
 //! Tests that the complete list of a reconnected client replaces its replicated watches.
 
-use harness::watches::{ReconnectBehavior, Watch};
+use harness::watches::Watch;
 use harness::{Ensemble, Op};
 
-use super::{Client, create, start};
+use super::{Client, create, list, start};
 
 const TIMEOUT_MS: i32 = 30_000;
 const NONE: [&str; 0] = [];
-
-/// A `setWatches2` request with these watches.
-fn list(client: &Client, watches: &[(Watch, &str)]) -> Op {
-    ReconnectBehavior::SetWatches2.request(client.last_zxid, watches.iter().copied()).unwrap()
-}
 
 /// The paths of as many watches as libraries put into one request.
 fn full_request(name: &str) -> Vec<String> {

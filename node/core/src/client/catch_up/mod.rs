@@ -17,27 +17,29 @@
 //! the replicated watches: see [`watch_list`]. Late watches that a list covers need no step of
 //! their own. [`DeliveredEvents`] prevents that an event is sent twice.
 //!
-//! Each step runs under one read lock on the replica: it computes the events, puts the watches that
-//! remain into the watch table, and fills the mailbox. So the next transaction finds these watches,
-//! and its events follow.
+//! Each step runs under one read lock on the replica: it puts the watches that remain into the
+//! watch table, and a [`Replay`](machine::Replay) up to the present zxid into the mailbox. So the
+//! next transaction finds these watches, and its events follow. The connection reads the replay
+//! from the history later, in steps. A login after the list causes one more ([`late_login`]).
 
+mod late_login;
 mod watch_list;
 
 use std::ops::ControlFlow;
 
 use consensus::Consensus;
-use machine::{CatchUp, DeliveredEvents, Identities, Machine, WatchKind};
+use late_login::LateLogin;
+use machine::{DeliveredEvents, EventSearch, Machine, WatchKind};
 use proto::limits::{CATCH_UP_DELIVERED_BYTES_MAX, CONNECTION_WATCH_BYTES_MIN};
 use proto::request::SetWatches;
-use proto::{Event, ZnodePath, Zxid};
+use proto::{ZnodePath, Zxid};
 use watch_list::{ListedKinds, WatchList};
 
 use super::client_state::ClientState;
 use crate::budget::Account;
 use crate::metrics::CatchUpCause;
-use crate::recorder::connections::NoticeKind;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
-use crate::watch::{unshared_bytes, watch_lists};
+use crate::watch::{Watcher, unshared_bytes};
 
 /// Why missed events are due.
 #[derive(Debug)]
@@ -82,6 +84,8 @@ pub(super) struct CatchUpState {
     /// of the session may have in flight.
     late_watches: Vec<SetWatches>,
     listed_kinds: ListedKinds,
+    /// Whether an ACL has held back a missed event.
+    has_withheld_event: bool,
     /// The estimated memory of the watches in the client's lists.
     listed_bytes: u64,
     /// That of its replicated watches, when a list first met the memory limit.
@@ -101,7 +105,7 @@ enum Phase {
     /// It has sent nothing but logins.
     LoggingIn,
     /// It has sent nothing but logins and these watches.
-    Listing(Box<WatchList>),
+    Listing(Box<WatchList>, LateLogin),
     /// It has sent another request, or its session is new.
     Done,
 }
@@ -122,6 +126,7 @@ impl CatchUpState {
             infers_delivery,
             late_watches: Vec::new(),
             listed_kinds: ListedKinds::None,
+            has_withheld_event: false,
             listed_bytes: 0,
             granted_bytes: None,
             delivered: DeliveredEvents::default(),
@@ -149,9 +154,20 @@ impl CatchUpState {
     pub(super) fn is_complete(&self) -> bool {
         match &self.phase {
             Phase::LoggingIn => false,
-            Phase::Listing(list) => !list.may_continue(),
+            Phase::Listing(list, _) => !list.may_continue(),
             Phase::Done => true,
         }
+    }
+
+    /// Records that an ACL has held back a missed event.
+    pub(super) const fn event_withheld(&mut self) {
+        self.has_withheld_event = true;
+    }
+
+    /// Returns the zxid for the reply to a list whose events reach up to `zxid`. If the connection
+    /// broke before a late login, the client would take its withheld events as seen.
+    pub(super) fn zxid_of_list_reply(&self, zxid: Zxid) -> Zxid {
+        if self.has_withheld_event && self.has_reconnected { zxid.min(self.client_zxid) } else { zxid }
     }
 
     /// Records that the client has set a new watch. From now on it may list this watch too, at the
@@ -190,12 +206,28 @@ pub(super) fn catch_up_before_reply(machine: &Machine, client: &mut ClientState,
     }
     match std::mem::replace(&mut client.catch_up.phase, Phase::Done) {
         Phase::LoggingIn => {
-            out.extend(Delivery::missed_events(events_of_known_watches(machine, client, None)));
+            let seen = (client.catch_up.client_zxid, received_zxid(machine, client));
+            let mut search =
+                EventSearch::new(machine, client.watcher.recipient(), &mut client.catch_up.delivered);
+            add_known_watches(&mut search, &client.watcher, seen, None);
+            out.extend(client.watcher.begin(search.finish(), CatchUpCause::Attach));
         }
-        Phase::Listing(list) => remove_unlisted_watches(machine, client, &list),
+        Phase::Listing(list, _) => {
+            remove_unlisted_watches(machine, client, &list);
+            update_account(client);
+        }
         Phase::Done => {}
     }
     send_events_of_late_watches(machine, client, out);
+}
+
+/// Sends the events of listed watches that the client may see only since this login.
+pub(super) fn catch_up_after_login(machine: &Machine, client: &mut ClientState, out: &mut Vec<Delivery>) {
+    if let Phase::Listing(_, late_login) = &mut client.catch_up.phase
+        && let Some(replay) = late_login.replay(machine, client.watcher.recipient())
+    {
+        out.extend(Delivery::missed_events(replay, Some(CatchUpCause::SetWatches)));
+    }
 }
 
 /// Sends the missed events for a `setWatches` or `setWatches2` request, and runs both steps if they
@@ -219,42 +251,38 @@ pub(super) fn restore_watches(
     if kinds == ListedKinds::All {
         client.watcher.expect_late_watches(false);
     }
-    let mut events = Vec::new();
-    match &mut client.catch_up.phase {
-        Phase::LoggingIn => {
-            // A watch whose event the client has seen is over, whatever the list says.
-            let seen = client.catch_up.client_zxid;
-            let known = machine.watches_of(client.session, None);
-            let known = known.filter(|(_, watch)| watch.fired.is_none_or(|event| event.zxid > seen));
-            let list = WatchList::begin(known.map(|(path, watch)| (path, watch.kind)), kinds, watches);
-            events = events_of_known_watches(machine, client, Some(&list));
-            client.catch_up.phase = Phase::Listing(Box::new(list));
-        }
-        Phase::Listing(list) => list.extend(kinds, watches),
-        Phase::Done => {}
+    let (seen, received) = (client.catch_up.client_zxid, received_zxid(machine, client));
+    let ClientState { session, catch_up: state, watcher, watch_replicator, metrics, .. } = client;
+    let first_list = matches!(state.phase, Phase::LoggingIn).then(|| {
+        // A watch whose event the client has seen is over, whatever the list says.
+        let known = machine.watches_of(*session, None);
+        let known = known.filter(|(_, watch)| watch.fired.is_none_or(|event| event.zxid > seen));
+        WatchList::begin(known.map(|(path, watch)| (path, watch.kind)), kinds, watches)
+    });
+    let mut search = EventSearch::new(machine, watcher.recipient(), state.delivered_to(watches));
+    let mut cause = CatchUpCause::SetWatches;
+    if first_list.is_some() && machine.watch_count_of(*session) > 0 {
+        add_known_watches(&mut search, watcher, (seen, received), first_list.as_ref());
+        cause = CatchUpCause::Attach;
     }
-
     // The request may contain watches that were never replicated, and their events may be older.
-    let received = received_zxid(machine, client);
-    let identities = Identities { address: &client.address, authenticated: &client.identities };
-    let delivered = client.catch_up.delivered_to(watches);
-    let caught_up = machine.catch_up_after(watches, received, identities, delivered);
-    record(machine, client, &caught_up, CatchUpCause::SetWatches, watches.relative_zxid.max(received));
-    events.extend(caught_up.events);
-    events.sort_by_key(|event| event.zxid);
-    out.extend(Delivery::missed_events(events));
-
     let zxid = machine.last_zxid();
-    let ClientState { watcher, watch_replicator, metrics, .. } = client;
-    watcher.register_all(&caught_up.waiting, |path, kind| {
+    watcher.register_all(&search.add_listed(watches, received), |path, kind| {
         metrics.watches.armed_of(kind).inc();
         watch_replicator.record(path, kind, zxid, true);
     });
+    out.extend(watcher.begin(search.finish(), cause));
+
+    if let Some(list) = first_list {
+        state.phase = Phase::Listing(Box::new(list), LateLogin::new(watcher.recipient().identities));
+    } else if let Phase::Listing(list, _) = &mut state.phase {
+        list.extend(kinds, watches);
+    }
+    if let Phase::Listing(_, late_login) = &mut state.phase {
+        late_login.keep(watches, received);
+    }
     send_events_of_late_watches(machine, client, out);
-    let state = &mut client.catch_up;
-    let recorded =
-        state.delivered.bytes() + state.delivered_to_old_watches.as_ref().map_or(0, DeliveredEvents::bytes);
-    state.account.set(recorded.saturating_sub(client.watcher.bytes() as usize));
+    update_account(client);
     // The client takes the zxid of a reply as seen. If the connection broke now, the client would
     // send its remaining lists with this zxid, and would lose the events that those watches missed
     // before it. So the reply does not exceed the zxid that the client named.
@@ -267,7 +295,7 @@ pub(super) fn restore_watches(
 /// granted.
 fn may_restore(machine: &Machine, client: &mut ClientState, watches: &SetWatches) -> bool {
     let state = &mut client.catch_up;
-    let listed = watch_lists(watches).into_iter().flat_map(|(_, paths)| paths);
+    let listed = WatchKind::lists(watches).into_iter().flat_map(|(_, paths)| paths);
     state.listed_bytes += listed.map(|path| unshared_bytes(path)).sum::<u64>();
     // Computed once, because the listed watches are replicated too.
     let granted = || machine.watches_of(client.session, None).map(|(path, _)| unshared_bytes(path)).sum();
@@ -282,29 +310,21 @@ fn received_zxid(machine: &Machine, client: &ClientState) -> Zxid {
     session.map_or(Zxid::ZERO, |session| session.received)
 }
 
-/// Runs step 1: returns the missed events of the replicated watches, except for those that `list`
-/// holds back.
-fn events_of_known_watches(
-    machine: &Machine,
-    client: &mut ClientState,
+/// Runs step 1: adds the replicated watches, except for those that `list` holds back.
+fn add_known_watches(
+    search: &mut EventSearch<'_>,
+    watcher: &Watcher,
+    (client_zxid, received): (Zxid, Zxid),
     list: Option<&WatchList>,
-) -> Vec<Event> {
-    let client_zxid = client.catch_up.client_zxid;
-    let received = client_zxid.max(received_zxid(machine, client));
+) {
     let seen = |path: &ZnodePath, kind: WatchKind| match list {
         Some(list) if list.holds_back(path, kind) => None,
         Some(list) if list.proves_waiting(path, kind) => Some(client_zxid),
-        _ => Some(received),
+        _ => Some(received.max(client_zxid)),
     };
-    let identities = Identities { address: &client.address, authenticated: &client.identities };
-    let caught_up = machine.missed_events(client.session, seen, identities, &mut client.catch_up.delivered);
-    record(machine, client, &caught_up, CatchUpCause::Attach, received);
     // These watches are replicated already.
-    client.watcher.register_all(&caught_up.waiting, |_, _| {});
-    client
-        .watcher
-        .expect_replacements(caught_up.events.iter().map(|event| unshared_bytes(&event.path)).sum());
-    caught_up.events
+    watcher.register_all(&search.add_replicated(&seen), |_, _| {});
+    watcher.expect_replacements(search.fired().map(|path| unshared_bytes(path)).sum());
 }
 
 /// Removes the watches that the client's list lacks, here and on all members.
@@ -334,34 +354,17 @@ fn send_events_of_late_watches(machine: &Machine, client: &mut ClientState, out:
             }
             ListedKinds::All => continue,
         }
-        let identities = Identities { address: &client.address, authenticated: &client.identities };
-        let delivered = state.delivered_to_old_watches();
-        // Other watches, or the same ones set again, have fired since the reconnect.
-        for event in client.watcher.sent_events() {
-            delivered.insert(event);
-        }
-        let caught_up = machine.missed_by_late_watches(client.session, &late, identities, delivered);
-        record(machine, client, &caught_up, CatchUpCause::Late, late.relative_zxid);
-        out.extend(Delivery::missed_events(caught_up.events));
-        client.watcher.register_all(&caught_up.waiting, |_, _| {});
+        let mut search =
+            EventSearch::new(machine, client.watcher.recipient(), state.delivered_to_old_watches());
+        client.watcher.register_all(&search.add_late(&late), |_, _| {});
+        out.extend(client.watcher.begin(search.finish(), CatchUpCause::Late));
     }
 }
 
-/// Records the events of a step as sent, and counts them.
-fn record(machine: &Machine, client: &ClientState, caught_up: &CatchUp, cause: CatchUpCause, since: Zxid) {
-    client.watcher.record_sent(&caught_up.first_ids);
-    let metrics = &client.metrics.watches;
-    metrics.replayed(cause).inc_by(caught_up.events.len() as u64);
-    if !caught_up.is_complete {
-        metrics.incomplete_catch_ups.inc();
-        let until = machine.history_pruned_to();
-        client.recorder.notice(client.session, NoticeKind::IncompleteCatchUp { since, until });
-    }
-    // An ensemble has no history of ZooKeeper or of a backup, whose zxids are of an earlier epoch.
-    if !caught_up.is_complete && since.get() >> 32 == machine.last_zxid().get() >> 32 {
-        tracing::warn!(
-            session = %client.session, %since,
-            "history does not cover all missed events: persistent watches receive only those visible in the tree"
-        );
-    }
+fn update_account(client: &mut ClientState) {
+    let state = &mut client.catch_up;
+    let kept = if let Phase::Listing(_, late_login) = &state.phase { late_login.bytes } else { 0 };
+    let recorded =
+        state.delivered.bytes() + state.delivered_to_old_watches.as_ref().map_or(0, DeliveredEvents::bytes);
+    state.account.set((kept + recorded).saturating_sub(client.watcher.bytes() as usize));
 }

@@ -18,8 +18,6 @@ use proto::limits::FULL_WATCH_LIST_BYTES;
 use proto::request::SetWatches;
 use proto::{OpCode, ZnodePath};
 
-use crate::watch::watch_lists;
-
 /// The kinds of watches for which a client's requests speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ListedKinds {
@@ -38,7 +36,7 @@ impl ListedKinds {
     }
 
     fn contains(self, kind: WatchKind) -> bool {
-        self == Self::All || self == Self::OneShot && is_one_shot(kind)
+        self == Self::All || self == Self::OneShot && kind.is_one_shot()
     }
 }
 
@@ -84,7 +82,7 @@ impl WatchList {
 
     /// Adds a request.
     pub(super) fn extend(&mut self, kinds: ListedKinds, request: &SetWatches) {
-        let lists = watch_lists(request);
+        let lists = WatchKind::lists(request);
         for (kind, paths) in lists {
             for path in paths.iter().filter_map(|path| ZnodePath::parse(path).ok()) {
                 let was_unlisted = self.unlisted.remove(&(path, slot(kind)));
@@ -109,7 +107,7 @@ impl WatchList {
     /// Returns whether the list proves that the event of a replicated watch has not arrived. A
     /// client forgets a one-shot watch when it receives the event.
     pub(super) fn proves_waiting(&self, path: &ZnodePath, kind: WatchKind) -> bool {
-        is_one_shot(kind) && !self.is_unlisted(path, kind)
+        kind.is_one_shot() && !self.is_unlisted(path, kind)
     }
 
     /// Returns the replicated watches that the client does not have, if the list ends here.
@@ -130,10 +128,6 @@ impl WatchList {
 /// Returns whether these paths fill a request. Each path follows four bytes with its length.
 fn is_full<'a>(paths: impl Iterator<Item = &'a str>) -> bool {
     paths.map(|path| 4 + path.len()).sum::<usize>() >= FULL_WATCH_LIST_BYTES
-}
-
-const fn is_one_shot(kind: WatchKind) -> bool {
-    matches!(kind, WatchKind::Data | WatchKind::Exist | WatchKind::Child)
 }
 
 /// A session has a data watch or an exist watch at a path, and its client may list the other kind.

@@ -1,9 +1,9 @@
 //! Encodes the deliveries of the mailbox, and applies the notices among them.
 use bytes::Buf;
-use proto::Xid;
 use proto::jute::reply::read_zxid;
 use proto::limits::CLOSE_TIMEOUT;
 use proto::request::Dialect;
+use proto::{Reply, Xid};
 use tokio::time::Instant;
 
 use super::{Connection, EndTurn};
@@ -38,12 +38,20 @@ impl Connection<'_> {
             let Some(delivery) = self.taken.pop_front() else { break };
             match delivery {
                 Delivery::MissedEvents(mut events) => {
-                    self.delivery_ack.event_encoded();
-                    encode::write_events(&mut self.outbox, &mut events, &mut self.traffic);
-                    if !events.is_empty() {
-                        self.taken.push_front(Delivery::MissedEvents(events));
+                    if self.replay(&mut events, may_answer)? {
+                        continue;
                     }
+                    self.taken.push_front(Delivery::MissedEvents(events));
+                    break;
+                }
+                Delivery::ListReply { xid, zxid } => {
+                    let zxid = self.client.catch_up.zxid_of_list_reply(zxid);
+                    self.taken.push_front(Delivery::Reply { xid, zxid, result: Ok(Reply::Empty) });
                     continue;
+                }
+                Delivery::Reply { xid: Xid::PING, zxid, .. } => {
+                    self.delivery_ack.reply_encoded(zxid);
+                    self.confirm_idleness();
                 }
                 Delivery::Events(events) => {
                     self.encode_events(events);

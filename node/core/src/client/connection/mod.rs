@@ -8,6 +8,7 @@ mod deliveries;
 mod inbox;
 mod outbox;
 mod progress;
+mod replay;
 mod reply_turn;
 mod requests;
 mod session_end;
@@ -43,6 +44,7 @@ use super::session_lease::{Lease, SessionLease};
 use super::stream::ClientStream;
 use super::wait::{ReadIndexFuture, completed, sleep_until_some, write_or_flush};
 use crate::auth::SaslExchange;
+use crate::budget::BulkTurn;
 use crate::context::ServerContext;
 use crate::session::ConnectionSlot;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
@@ -106,6 +108,8 @@ pub(super) struct Connection<'a> {
     replies: Vec<Delivery>,
     /// When the client last counted as alive.
     touched_at: Instant,
+    /// When the socket last took data, or a replay began.
+    written_at: Instant,
     progress: Progress,
     outbox: Outbox,
     /// Whether the stream may buffer data that it took from the outbox: see
@@ -115,6 +119,9 @@ pub(super) struct Connection<'a> {
     /// The check of a SASL token. It holds the client's exchange meanwhile.
     token_check: Option<BoxFuture<'a, (SaslExchange, SaslOutcome)>>,
     end_turn: EndTurn,
+    /// The connection's place in the queue for long work, and its turn during the next pass.
+    next_bulk_turn: Option<BoxFuture<'a, BulkTurn<'a>>>,
+    bulk_turn: Option<BulkTurn<'a>>,
     /// The deadline for sending the last deliveries before the server closes the connection.
     close_deadline: Option<Instant>,
     /// Whether the connection has begun to send its last deliveries.
@@ -157,12 +164,15 @@ impl<'a> Connection<'a> {
             taken,
             replies: Vec::new(),
             touched_at: Instant::now(),
+            written_at: Instant::now(),
             progress: Progress::default(),
             outbox: Outbox::new(&context.budget.replies, outbox),
             needs_flush: false,
             read_index: None,
             token_check: None,
             end_turn: EndTurn::None,
+            next_bulk_turn: None,
+            bulk_turn: None,
             close_deadline: None,
             is_ending: false,
             delivery_ack,
@@ -187,6 +197,7 @@ impl<'a> Connection<'a> {
                 Err(end) => break end,
             }
         };
+        (self.next_bulk_turn, self.bulk_turn) = (None, None);
         self.context.consensus.disconnected(self.client.session, self.attachment);
         self.outbox.clear();
         self.traffic.set_end(end.cause(), end.to_string());
@@ -228,6 +239,7 @@ impl<'a> Connection<'a> {
         tokio::pin!(timer);
         loop {
             let pass = self.advance(inbox, shutdown.is_cancelled() || self.mailbox.is_asked_to_leave())?;
+            self.bulk_turn = None;
             // The kernel would keep the replies to a stalled client for minutes.
             let closes = self.close_deadline.is_some() && !self.progress.is_stalled(pass.now);
             if !self.is_ending && (pass.is_shutting_down || closes) {
@@ -260,6 +272,8 @@ impl<'a> Connection<'a> {
                 () = request_turn => {}
                 () = reply_turn => {}
                 read = reader.read_buf(&mut inbox.buffer), if pass.reads => self.on_read(read?, inbox)?,
+                // After the read, so that a client which catches up is still heard.
+                turn = completed(&mut self.next_bulk_turn) => self.bulk_turn = Some(turn),
                 () = std::future::ready(()), if pass.has_more_work => {}
                 // After the read, so that data which arrived while the server was not reading
                 // counts as a sign of life.

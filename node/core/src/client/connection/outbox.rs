@@ -85,8 +85,8 @@ impl Outbox {
     }
 
     /// Adds a missed event.
-    pub(in crate::client) fn push_event(&mut self, event: &proto::Event) {
-        jute::reply::write_event(&mut self.buffer, event.zxid, event.kind, &event.path);
+    pub(in crate::client) fn push_event(&mut self, event: machine::MissedEvent<'_>) {
+        jute::reply::write_event(&mut self.buffer, event.id.map(|id| id.zxid), event.kind, event.path);
     }
 
     /// Chooses the [`Self::space`] for the next pass, by the room in the pool.

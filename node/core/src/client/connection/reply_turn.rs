@@ -7,8 +7,8 @@ use crate::budget::Account;
 use crate::client::client_state::ClientState;
 use crate::client::pipeline::LocalRequest;
 
-/// Returns whether missed events may be computed now. They count as one of the largest replies,
-/// because only their computation shows how many they are.
+/// Returns whether a catch-up may begin now. It counts as one of the largest replies, because its
+/// memory follows the number of watches, which only the search shows.
 pub(super) fn may_catch_up(account: &mut Account) -> bool {
     account.take_turn(REQUEST_BYTES_MAX)
 }

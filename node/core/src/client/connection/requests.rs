@@ -155,11 +155,11 @@ impl Connection<'_> {
 
     /// Rejects the next request without the log, if it is a write that adds data.
     fn reject_new_data(&mut self) {
-        let ServerContext { config, consensus, full_disks, metrics, .. } = self.context;
+        let ServerContext { consensus, full_disks, metrics, .. } = self.context;
         let is_rejected = self.pipeline.reject_write_with(|op, body| {
             let write = request::read_write(op, body.clone()).ok()?;
             let is_rejected = consensus.read(|machine| adds_data(machine, &write));
-            is_rejected.then(|| limit_error::reject(config.limit_error, &write))
+            is_rejected.then(|| limit_error::reject(self.mailbox.limit_error, &write))
         });
         metrics.writes_rejected.inc_by(is_rejected.into());
         if is_rejected && full_disks.take_probe() {

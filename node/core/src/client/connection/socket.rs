@@ -37,6 +37,7 @@ impl Connection<'_> {
         let sent_bytes = unsent_bytes - self.outbox.remaining();
         self.progress.add(sent_bytes);
         let now = Instant::now();
+        self.written_at = now;
         self.delivery_ack.sent(now.into_std(), sent_bytes, self.is_all_sent());
         if self.is_all_sent() {
             self.traffic.all_sent();

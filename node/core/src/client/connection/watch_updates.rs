@@ -26,6 +26,28 @@ impl Connection<'_> {
         }
     }
 
+    /// Tells all members that the client has missed nothing up to its last reply, before the
+    /// history moves on too far. Only a client that pings needs this, because the others take the
+    /// zxids of their replies.
+    pub(super) fn confirm_idleness(&mut self) {
+        if self.is_local || self.delivery_ack.has_unconfirmed_events() {
+            return;
+        }
+        let (session, zxid) = (self.client.session, self.delivery_ack.last_reply());
+        let (is_due, level) = self.context.consensus.read(|machine| {
+            let due_at = machine.confirmation_due_at().min(zxid);
+            (machine.session(session).is_some_and(|it| it.received < due_at), machine.feature_level())
+        });
+        if !is_due || !self.client.watcher.is_listener() {
+            return;
+        }
+        if level.has_event_confirmations() {
+            self.context.idle_listeners.add(session, zxid);
+        } else {
+            self.client.watch_replicator.events_received(zxid);
+        }
+    }
+
     /// Applies the notices of the mailbox. Returns whether a removal has waited for them.
     pub(super) fn on_watch_notices(&mut self, notices: Vec<WatchNotice>) -> bool {
         let (replicator, mut has_changes) = (&mut self.client.watch_replicator, false);

@@ -33,6 +33,9 @@ pub enum CloseReason {
     /// The client needs its missed events while a snapshot replaces the history.
     #[error("a snapshot is being installed, so missed events cannot be sent now")]
     NoHistory,
+    /// The client's next events have left the history while it was connected.
+    #[error("client or member has fallen too far behind: the history no longer has the next events")]
+    BeyondHistory,
     /// The client reconnected with more watches than the memory limit allows.
     #[error(
         "memory limit for watches exceeded: the client's watches cannot be restored. Raise `corral.memoryMaxMiB`"

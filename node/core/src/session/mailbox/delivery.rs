@@ -1,11 +1,12 @@
 //! Defines what a mailbox carries to its connection.
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use machine::WatchKind;
+use machine::{Replay, WatchKind};
 use proto::request::{Read, SetWatches, WatcherType};
-use proto::{Attachment, Code, Event, Reply, Seq, SessionId, Text, Xid, Zxid};
+use proto::{Attachment, Code, Reply, Seq, SessionId, Text, Xid, Zxid};
 
+use super::MissedEvents;
+use crate::metrics::CatchUpCause;
 use crate::session::event_block::Events;
 
 /// A message to the client, or a notice to the connection's own task.
@@ -17,9 +18,15 @@ pub enum Delivery {
     ConnectRejected,
     /// Watch events. All connections that receive an event share its frame.
     Events(Events),
-    /// The events that a client missed. They are encoded only when they are sent, because many
-    /// clients may have missed many events at the same time.
-    MissedEvents(VecDeque<Event>),
+    /// The events that a client has missed.
+    MissedEvents(Box<MissedEvents>),
+    /// The reply to a list of watches.
+    ListReply {
+        /// The client's number of the request.
+        xid: Xid,
+        /// The zxid up to which the missed events before it reach.
+        zxid: Zxid,
+    },
     /// The reply to a request that this member answered without the log.
     Reply {
         /// The client's number of the request.
@@ -64,17 +71,16 @@ impl Delivery {
         match self {
             Self::Reply { result: Ok(reply), .. }
             | Self::InterleavedReply { result: Some(Ok(reply)), .. } => reply.estimated_bytes(),
-            Self::Reply { .. } => size_of::<Self>(),
-            Self::MissedEvents(events) => {
-                events.iter().map(|event| size_of_val(event) + event.path.len()).sum()
-            }
+            Self::Reply { .. } | Self::ListReply { .. } => size_of::<Self>(),
+            Self::MissedEvents(events) => events.replay.bytes(),
             _ => 0,
         }
     }
 
-    /// Packs missed events into one delivery. Returns `None` if there are none.
-    pub(crate) fn missed_events(events: Vec<Event>) -> Option<Self> {
-        (!events.is_empty()).then(|| Self::MissedEvents(events.into()))
+    /// Packs a replay. Returns `None` if it certainly has no events.
+    pub(crate) fn missed_events(replay: Replay, cause: Option<CatchUpCause>) -> Option<Self> {
+        (!replay.is_finished())
+            .then(|| Self::MissedEvents(Box::new(MissedEvents { replay, cause, has_begun: false })))
     }
 }
 

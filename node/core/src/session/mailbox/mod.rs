@@ -5,14 +5,18 @@
 //! meanwhile, so the order of the queue is the order of the replicated states.
 mod close_reason;
 mod delivery;
+mod missed_events;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use close_reason::CloseReason;
 pub(crate) use delivery::{ConnectResponse, Delivery, Interleaved, WaitingReads, WatchNotice, WatcherId};
+use machine::{EventId, Replay, ReplayScope};
+pub(crate) use missed_events::MissedEvents;
 use parking_lot::{Mutex, MutexGuard};
-use proto::limits::MAILBOX_EVENTS_MAX;
+use proto::limits::{CATCH_UP_LIVE_EVENTS_MAX, MAILBOX_EVENTS_MAX};
 use proto::{Code, Reply, Seq, Zxid};
 use tokio::sync::Notify;
 
@@ -33,6 +37,8 @@ pub struct Mailbox {
     state: Mutex<State>,
     wakeup: Notify,
     is_asked_to_leave: AtomicBool,
+    /// The error that this connection's port has for a request beyond a limit.
+    pub(crate) limit_error: Code,
 }
 
 #[derive(Debug)]
@@ -65,13 +71,13 @@ struct Backlog {
 #[cfg(test)]
 impl Default for Mailbox {
     fn default() -> Self {
-        Self::new(&ClientBudget::default())
+        Self::new(&ClientBudget::default(), Code::SystemError)
     }
 }
 
 impl Mailbox {
     /// Creates an empty mailbox that counts in this budget.
-    pub fn new(budget: &ClientBudget) -> Self {
+    pub fn new(budget: &ClientBudget, limit_error: Code) -> Self {
         let state = State {
             queue: VecDeque::new(),
             queued: Backlog::default(),
@@ -83,12 +89,39 @@ impl Mailbox {
             waiting_reads: VecDeque::new(),
             last_write: None,
         };
-        Self { state: Mutex::new(state), wakeup: Notify::new(), is_asked_to_leave: AtomicBool::new(false) }
+        Self {
+            state: Mutex::new(state),
+            wakeup: Notify::new(),
+            is_asked_to_leave: AtomicBool::new(false),
+            limit_error,
+        }
     }
 
     /// Enqueues a live event and wakes the connection.
     pub(crate) fn push_event(&self, event: &StoredEvent) {
         self.push_and_unlock(self.state.lock(), |state| state.push_event(event));
+    }
+
+    /// Enqueues a live event of a watch that is still catching up, as a place in the history. So a
+    /// long catch-up cannot overflow the mailbox. Returns false while few events wait.
+    pub(crate) fn defer_event(&self, scope: Arc<ReplayScope>, event: EventId) -> bool {
+        let mut state = self.state.lock();
+        if state.closed.is_some()
+            || !(CATCH_UP_LIVE_EVENTS_MAX..MAILBOX_EVENTS_MAX).contains(&state.queued.events)
+        {
+            return false;
+        }
+        if let Some(Delivery::MissedEvents(last)) = state.queue.back_mut()
+            && last.cause.is_none()
+            && Arc::ptr_eq(last.replay.scope(), &scope)
+        {
+            last.replay.extend_to(event);
+        } else {
+            state.queue.extend(Delivery::missed_events(Replay::of_event(scope, event), None));
+            state.queued.reference_bytes += size_of::<MissedEvents>();
+            state.update_accounts();
+        }
+        true
     }
 
     /// Enqueues one delivery and wakes the connection.
@@ -375,7 +408,7 @@ mod tests {
     fn overdrawn_pool_closes_the_slow_reader_and_not_the_quick_one() {
         let budget = ClientBudget::with_pool_bytes(1 << 20);
         let mut blocks = EventBlocks::new(budget.events.clone());
-        let [quick, slow] = [(); 2].map(|()| Mailbox::new(&budget));
+        let [quick, slow] = [(); 2].map(|()| Mailbox::new(&budget, Code::SystemError));
         for _ in 0..1_000 {
             let event = blocks.store(vec![1; 10_000].into());
             quick.push_event(&event);

@@ -48,7 +48,7 @@ impl WatcherInApply<'_> {
         let (id, kinds) = (self.waiting.watcher, kinds_of(watcher_type));
         let is_found = kinds.iter().any(|kind| state.table.has(id, path, (*kind).into()));
         for &kind in kinds.iter().filter(|_| remove) {
-            let is_removed = state.table.remove(id, path, kind.into());
+            let is_removed = state.remove(id, path, kind);
             if is_removed || self.waiting.has_reconnected {
                 self.mailbox.notify(WatchNotice::Removed(path.clone(), kind, self.zxid));
             }

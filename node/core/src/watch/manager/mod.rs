@@ -1,12 +1,14 @@
 //! Registers watches, and sends events to the connections that watch a changed path.
 mod in_apply;
 mod memory_limit;
+mod replays;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::BytesMut;
 use machine::{
-    AclCheckCache, Change, ChangeKind, DeliveredEvents, EventId, Identities, Machine, WatchKind, is_readable,
+    AclCheckCache, Change, ChangeKind, EventId, Identities, ImportedDeletions, ReplayScope, WatchKind,
+    is_readable,
 };
 use parking_lot::Mutex;
 use proto::limits::{CLIENT_WATCHES_DIVISOR, SENT_EVENTS_DIVISOR};
@@ -14,15 +16,14 @@ use proto::request::{SetWatches, WatcherType};
 use proto::{Acl, ArcSlice, EventKind, Id, Permissions, SessionId, Text, Zxid, jute};
 
 use super::kinds::kinds_of;
-use super::replicate::watch_lists;
 use super::sent_events::{SentEvents, SentEventsMemory};
-use super::table::{Kind, Side, Table};
+use super::table::{Side, Table};
 use crate::budget::Pool;
-use crate::metrics::{CatchUpCause, Metrics};
+use crate::metrics::Metrics;
 use crate::recorder::Recorder;
 use crate::recorder::connections::{NoticeKind, path_hash};
 use crate::session::event_block::EventBlocks;
-use crate::session::mailbox::{Delivery, Mailbox, WatcherId};
+use crate::session::mailbox::{Mailbox, WatcherId};
 
 /// Watches that are removed under one lock when a connection closes. A client with a million
 /// watches must not delay the apply of writes.
@@ -35,6 +36,7 @@ pub struct WatchManager {
     /// The memory limit for them, in bytes.
     bytes_max: Option<u64>,
     metrics: Arc<Metrics>,
+    imported: Arc<ImportedDeletions>,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +66,9 @@ struct WatcherState {
     identities: Arc<[Id]>,
     last_trigger: u64,
     sent: SentEvents,
+    /// The watches whose missed events are on their way. They are all in the table, and the
+    /// identities are still those of the replay.
+    replaying: Weak<ReplayScope>,
 }
 
 /// A connection's place in the watch table. Its watches are removed when it is dropped.
@@ -81,6 +86,7 @@ impl WatchManager {
         events: Arc<Pool>,
         metrics: Arc<Metrics>,
         recorder: Arc<Recorder>,
+        imported: ImportedDeletions,
     ) -> Self {
         let bytes_max = state_bytes_max.map(|max| max / CLIENT_WATCHES_DIVISOR);
         let sent_memory =
@@ -90,6 +96,7 @@ impl WatchManager {
             state: Mutex::new(State { blocks, sent_memory, recorder, ..State::default() }),
             bytes_max,
             metrics,
+            imported: Arc::new(imported),
         }
     }
 
@@ -108,6 +115,7 @@ impl WatchManager {
             identities,
             last_trigger: 0,
             sent: SentEvents::default(),
+            replaying: Weak::new(),
         });
         let mut state = self.state.lock();
         let id = match state.free_ids.pop() {
@@ -159,39 +167,6 @@ impl WatchManager {
         }
     }
 
-    /// Sends the events that a snapshot skipped, and keeps the watches that they did not trigger.
-    /// The caller holds the write lock on the replica.
-    pub(crate) fn snapshot_installed(&self, old: &Machine, new: &Machine) {
-        let mut state = self.state.lock();
-        let State { table, watchers, sent_memory, recorder, .. } = &mut *state;
-        for (id, watcher) in (0..).zip(watchers.iter_mut()) {
-            let Some(watcher) = watcher else { continue };
-            let watches_before = watches_of(table, id, old);
-            let identities = Identities { address: &watcher.address, authenticated: &watcher.identities };
-            let caught_up = new.catch_up(&watches_before, identities, &mut DeliveredEvents::default());
-            for (kind, paths) in watch_lists(&watches_before) {
-                for path in paths {
-                    table.remove(id, path, kind.into());
-                }
-            }
-            for (kind, paths) in watch_lists(&caught_up.waiting) {
-                for path in paths {
-                    table.add(id, path, kind.into());
-                }
-            }
-            self.metrics.watches.replayed(CatchUpCause::Snapshot).inc_by(caught_up.events.len() as u64);
-            self.metrics.watches.incomplete_catch_ups.inc_by(u64::from(!caught_up.is_complete));
-            if !caught_up.is_complete {
-                let (since, until) = (old.last_zxid(), new.last_zxid());
-                recorder.notice(watcher.session, NoticeKind::IncompleteCatchUp { since, until });
-            }
-            watcher.sent.record(&caught_up.first_ids, sent_memory);
-            if let Some(delivery) = Delivery::missed_events(caught_up.events) {
-                watcher.mailbox.push(delivery);
-            }
-        }
-    }
-
     /// Returns the number of entries in both tables, which is ZooKeeper's `zk_watch_count`.
     pub fn len(&self) -> usize {
         self.state.lock().table.len()
@@ -199,6 +174,18 @@ impl WatchManager {
 }
 
 impl State {
+    /// Removes a watch. Returns whether the connection had it.
+    fn remove(&mut self, id: WatcherId, path: &str, kind: WatchKind) -> bool {
+        let is_removed = self.table.remove(id, path, kind.into());
+        if is_removed
+            && !kind.is_one_shot()
+            && let Some(watcher) = &mut self.watchers[id as usize]
+        {
+            watcher.replaying = Weak::new();
+        }
+        is_removed
+    }
+
     /// Triggers the watches of one change, as `docs/protocol.md`, "Transactions and events" defines
     /// it. Returns the number of events for the znode itself and for its parent's children.
     fn trigger_change(
@@ -252,8 +239,11 @@ impl State {
                 || acl_checks
                     .get_or_check(acl, Some(id), || machine::permits(acl, identities, Permissions::READ))
             {
-                let frame = frame.get_or_insert_with(|| blocks.store(encode_event(zxid, kind, path)));
-                watcher.mailbox.push_event(frame);
+                let replaying = watcher.replaying.upgrade().filter(|scope| scope.covers(event, path));
+                if !replaying.is_some_and(|scope| watcher.mailbox.defer_event(scope, event)) {
+                    let frame = frame.get_or_insert_with(|| blocks.store(encode_event(zxid, kind, path)));
+                    watcher.mailbox.push_event(frame);
+                }
                 watcher.sent.record(&[event], sent_memory);
                 sent += 1;
             } else {
@@ -268,24 +258,6 @@ fn encode_event(zxid: Zxid, kind: EventKind, path: &str) -> bytes::Bytes {
     let mut out = BytesMut::with_capacity(jute::reply::EVENT_BYTES + path.len());
     jute::reply::write_event(&mut out, Some(zxid), kind, path);
     out.freeze()
-}
-
-/// Lists the watches of one connection, as its client would list them after a reconnect.
-fn watches_of(table: &Table, id: WatcherId, machine: &Machine) -> SetWatches {
-    let mut watches = SetWatches { relative_zxid: machine.last_zxid(), ..SetWatches::default() };
-    for (path, kind) in table.watches_of(id) {
-        let list = match kind {
-            // A data watch that has not been triggered waits for a change of the znode, or for its
-            // creation.
-            Kind::Data if machine.contains(path) => &mut watches.data,
-            Kind::Data => &mut watches.exist,
-            Kind::Child => &mut watches.child,
-            Kind::Persistent => &mut watches.persistent,
-            Kind::Recursive => &mut watches.recursive,
-        };
-        list.push(Text::from(path));
-    }
-    watches
 }
 
 impl Watcher {
@@ -313,7 +285,7 @@ impl Watcher {
     /// not registered.
     pub(crate) fn register_all(&self, waiting: &SetWatches, mut new: impl FnMut(&str, WatchKind)) {
         let mut state = self.manager.state.lock();
-        for (kind, paths) in watch_lists(waiting) {
+        for (kind, paths) in WatchKind::lists(waiting) {
             for path in paths {
                 if state.table.add(self.id, path, kind.into()) {
                     new(path, kind);
@@ -325,23 +297,26 @@ impl Watcher {
     /// Returns which of the requested kinds of watch this connection has on exactly this path.
     /// Removes them if `remove` is set.
     pub(crate) fn find(&self, path: &str, watcher_type: WatcherType, remove: bool) -> Vec<WatchKind> {
-        let table = &mut self.manager.state.lock().table;
+        let mut state = self.manager.state.lock();
         let mut found = kinds_of(watcher_type).to_vec();
         found.retain(|&kind| {
-            let kind = kind.into();
-            if remove { table.remove(self.id, path, kind) } else { table.has(self.id, path, kind) }
+            if remove {
+                state.remove(self.id, path, kind)
+            } else {
+                state.table.has(self.id, path, kind.into())
+            }
         });
         found
     }
 
     /// Removes a watch. Returns whether this connection had it.
     pub(crate) fn remove(&self, path: &str, kind: WatchKind) -> bool {
-        self.manager.state.lock().table.remove(self.id, path, kind.into())
+        self.manager.state.lock().remove(self.id, path, kind)
     }
 
     /// Updates the identities of the connection. Later events are checked against them.
     pub(crate) fn set_identities(&self, identities: Arc<[Id]>) {
-        self.with_state(|watcher, _| watcher.identities = identities);
+        self.with_state(|watcher, _| (watcher.identities, watcher.replaying) = (identities, Weak::new()));
     }
 
     /// Begins to remember the events of this connection, or forgets them: see [`SentEvents`].

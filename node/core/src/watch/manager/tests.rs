@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use proto::{ArcSlice, ZnodePath};
 
 use super::*;
+use crate::session::mailbox::Delivery;
 
 struct Fixture {
     watches: Arc<WatchManager>,
@@ -367,8 +368,13 @@ fn watches_are_removed_in_several_steps() {
 #[test]
 fn watches_stay_within_the_memory_limit() {
     // 64 KiB for all connections, and half of it for one. Each watch takes 128 bytes plus its path.
-    let watches =
-        Arc::new(WatchManager::new(Some(256 << 10), Arc::default(), Arc::default(), Arc::default()));
+    let watches = Arc::new(WatchManager::new(
+        Some(256 << 10),
+        Arc::default(),
+        Arc::default(),
+        Arc::default(),
+        ImportedDeletions::default(),
+    ));
     let add_watcher =
         || watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));
     let path = |watcher: &Watcher, n: usize| format!("/{}{n:01022}", watcher.id);
@@ -400,8 +406,13 @@ fn watches_stay_within_the_memory_limit() {
 #[test]
 fn records_of_sent_events_count_in_the_memory_limit() {
     // 64 KiB for watches, and a quarter of that for the records.
-    let watches =
-        Arc::new(WatchManager::new(Some(256 << 10), Arc::default(), Arc::default(), Arc::default()));
+    let watches = Arc::new(WatchManager::new(
+        Some(256 << 10),
+        Arc::default(),
+        Arc::default(),
+        Arc::default(),
+        ImportedDeletions::default(),
+    ));
     let events = [EventId { zxid: Zxid::new(1), ordinal: 0, kind: EventKind::Created }; 512];
     let watchers = [(); 3].map(|()| {
         let watcher = watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));

@@ -1,0 +1,180 @@
+//! Infers the events of persistent watches for transactions that the history no longer has.
+//!
+//! A zxid in the tree proves a creation or a write. But a missing znode may never have existed, so
+//! a deletion needs a witness: the replicated watch, or the member that followed ZooKeeper.
+
+use std::collections::VecDeque;
+
+use proto::limits::CATCH_UP_ZNODES_MAX;
+use proto::path::ancestors;
+use proto::{EventKind, ZnodePath, Zxid};
+
+use super::recipient::{FoundEvent, Recipient};
+use super::watched_paths::WatchedPaths;
+use crate::Machine;
+use crate::command::WatchKind;
+use crate::history::Chain;
+use crate::outcome::ChangeKind;
+use crate::tree::Tree;
+use crate::znode::Znode;
+
+/// The inference for the transactions after `since` and up to `until`.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Gap {
+    pub(super) since: Zxid,
+    pub(super) until: Zxid,
+    /// The events that are ready, each with the zxid that proves it.
+    pub(super) found: VecDeque<(Zxid, FoundEvent)>,
+    /// Whether a watched znode may have changed in these transactions.
+    pub(super) may_hide_events: bool,
+    /// The roots of the subtrees that are still to be compared.
+    roots: VecDeque<ZnodePath>,
+    /// The last compared znode of the first subtree.
+    compared: Option<ZnodePath>,
+    znodes_left: usize,
+}
+
+impl Gap {
+    /// Infers the events of the watched znodes themselves. The client has received those from the
+    /// history up to `sent`.
+    pub(super) fn new(
+        machine: &Machine,
+        recipient: &Recipient,
+        watches: &WatchedPaths,
+        (since, until): (Zxid, Zxid),
+        sent: Zxid,
+    ) -> Self {
+        let mut gap = Self {
+            since,
+            until,
+            found: VecDeque::new(),
+            may_hide_events: false,
+            roots: VecDeque::new(),
+            compared: None,
+            znodes_left: CATCH_UP_ZNODES_MAX,
+        };
+        let mut paths: Vec<_> = watches.iter().filter(|(_, since)| *since < until).collect();
+        paths.sort_unstable();
+        paths.dedup_by_key(|(path, _)| *path);
+        for (path, watched_since) in paths {
+            let Some(znode) = gap.infer_deletion(machine, recipient, path, watched_since.max(since), sent)
+            else {
+                continue;
+            };
+            let is_walked = |path: &str| watches.covers_recursively(until, path);
+            if !is_walked(path) {
+                gap.compare(watches, znode);
+            } else if !path.parent().is_some_and(is_walked) {
+                gap.roots.push_back(path.clone());
+            }
+        }
+        gap
+    }
+
+    /// Compares one more znode of the watched subtrees. Returns false if none is left.
+    pub(super) fn compare_next(&mut self, tree: &Tree, watches: &WatchedPaths) -> bool {
+        let Some(root) = self.roots.front() else { return false };
+        let next = self.compared.as_ref().map_or_else(|| tree.get(root), |last| successor(tree, root, last));
+        // The subtree was deleted before its turn.
+        self.may_hide_events |= next.is_none() && self.compared.is_none();
+        self.compared = next.map(|znode| znode.path.clone());
+        match next {
+            None => drop(self.roots.pop_front()),
+            Some(_) if self.znodes_left == 0 => {
+                self.may_hide_events = true;
+                self.roots.clear();
+            }
+            Some(znode) => {
+                self.znodes_left -= 1;
+                self.compare(watches, znode);
+            }
+        }
+        true
+    }
+
+    fn compare(&mut self, watches: &WatchedPaths, znode: &Znode) {
+        let is_new = |zxid, kind| self.since < zxid && watches.covers(zxid, kind, &znode.path);
+        let is_missed = |&(zxid, kind): &(Zxid, EventKind)| zxid <= self.until && is_new(zxid, kind);
+        let own = [(znode.czxid, EventKind::Created), (znode.mzxid, EventKind::DataChanged)];
+        let children = (znode.pzxid() != znode.czxid).then(|| (znode.pzxid(), EventKind::ChildrenChanged));
+        for (zxid, kind) in own.into_iter().find(is_missed).into_iter().chain(children.filter(is_missed)) {
+            let acl = Some(znode.acl.clone());
+            self.found.push_back((zxid, FoundEvent { id: None, kind, path: znode.path.clone(), acl }));
+        }
+        // A stat has only the last change of each kind.
+        self.may_hide_events |= is_new(znode.newest_zxid(), EventKind::DataChanged);
+    }
+
+    /// Infers the deletion of a watched znode. Returns the znode if it has existed ever since the
+    /// end of the gap.
+    fn infer_deletion<'a>(
+        &mut self,
+        machine: &'a Machine,
+        recipient: &Recipient,
+        path: &ZnodePath,
+        since: Zxid,
+        sent: Zxid,
+    ) -> Option<&'a Znode> {
+        let Machine { tree, history, .. } = machine;
+        let znode = tree.get(path);
+        let first = history.first_change(tree, Chain::Own, path, self.until);
+        let was_missing = first.map_or(znode.is_none(), |(_, change)| change.kind == ChangeKind::Created);
+        let evidence = deletion_since(machine, recipient, path, since);
+        let deletion = match evidence {
+            Deletion::At(zxid) => Some(zxid).filter(|zxid| *zxid <= self.until),
+            // Without any witness, a superfluous event is better than a missing one.
+            Deletion::Unknown if !machine.features().remembers_deletions => {
+                (was_missing && since >= recipient.imported.until).then_some(self.until)
+            }
+            Deletion::Unknown | Deletion::None => None,
+        };
+        // The last event of a znode that exists must not be "deleted".
+        let is_outdated = znode.is_some_and(|znode| self.until < znode.czxid && znode.czxid <= sent);
+        if let Some(zxid) = deletion.filter(|_| !is_outdated) {
+            let event = FoundEvent { id: None, kind: EventKind::Deleted, path: path.clone(), acl: None };
+            self.found.push_back((zxid, event));
+        }
+        let lasting = znode.filter(|znode| znode.czxid <= self.until);
+        self.may_hide_events |= lasting.is_none() && !(was_missing && evidence == Deletion::None);
+        lasting
+    }
+}
+
+/// What is known about the deletions of a znode that the history lacks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Deletion {
+    /// This was the last one.
+    At(Zxid),
+    None,
+    Unknown,
+}
+
+fn deletion_since(machine: &Machine, recipient: &Recipient, path: &ZnodePath, since: Zxid) -> Deletion {
+    let imported = &recipient.imported;
+    let kinds = [WatchKind::Persistent, WatchKind::Recursive].into_iter();
+    let mut watches = kinds.filter_map(|kind| machine.watches.armed(recipient.session, path, kind));
+    let deletions = watches.clone().filter_map(|watch| watch.missed_deletion);
+    if let Some(last) = deletions.chain(imported.paths.get(path).copied()).max().filter(|last| *last > since)
+    {
+        return Deletion::At(last);
+    }
+    let was_watched = machine.features().remembers_deletions && watches.any(|watch| watch.set_at <= since);
+    let was_followed = imported.since <= since && machine.history.pruned_to() <= imported.until;
+    let ancestor = ancestors(path).find_map(|ancestor| machine.tree.get(ancestor));
+    if was_watched || was_followed || ancestor.is_some_and(|ancestor| ancestor.pzxid() <= since) {
+        Deletion::None
+    } else {
+        Deletion::Unknown
+    }
+}
+
+/// The znode after `last` in a walk through a subtree, parents first. `last` need not exist.
+fn successor<'a>(tree: &'a Tree, root: &str, last: &str) -> Option<&'a Znode> {
+    let next_sibling = |path: &str| {
+        let mut siblings = tree.get(proto::path::parent(path)?)?.children_from(path);
+        siblings.find(|sibling| sibling.as_str() != path)
+    };
+    let mut below_root = std::iter::once(last).chain(ancestors(last)).take_while(|path| *path != root);
+    let first_child = tree.get(last).and_then(|znode| znode.children().next());
+    tree.get(first_child.or_else(|| below_root.find_map(next_sibling))?)
+}

@@ -1,0 +1,105 @@
+//! Describes the client of a replay, and decides which events it may see.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto::{Acl, ArcSlice, EventKind, Id, Permissions, SessionId, Text, ZnodePath, Zxid};
+
+use super::EventId;
+use crate::acl::PermissionCheck;
+use crate::command::Identities;
+
+/// The client that has missed events.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Recipient {
+    /// Its session.
+    pub session: SessionId,
+    /// Its IP address.
+    pub address: Text,
+    /// The identities that it has proved.
+    pub identities: Arc<[Id]>,
+    /// Its identities before a login. If set, it receives only the events that these were denied.
+    pub identities_before: Option<Arc<[Id]>>,
+    /// What it may have missed at ZooKeeper.
+    pub imported: Arc<ImportedDeletions>,
+}
+
+/// The last deletions of the ZooKeeper ensemble that this one has replaced. Each member has seen
+/// its own stretch of them, so they are not part of the replicated state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct ImportedDeletions {
+    /// All deletions after this zxid are known.
+    pub since: Zxid,
+    /// They are known up to this zxid, which is mostly the first one of this ensemble.
+    pub until: Zxid,
+    /// The last deletion at each path.
+    pub paths: BTreeMap<ZnodePath, Zxid>,
+}
+
+/// One event of a replay.
+#[derive(Clone, Copy, Debug)]
+pub struct MissedEvent<'a> {
+    /// `None` if the event was inferred.
+    pub id: Option<EventId>,
+    /// What has happened.
+    pub kind: EventKind,
+    /// The znode.
+    pub path: &'a str,
+    /// Whether the event must not be sent, because the client may not read the znode.
+    pub is_withheld: bool,
+}
+
+/// An event that was found before its turn.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct FoundEvent {
+    pub(super) id: Option<EventId>,
+    pub(super) kind: EventKind,
+    pub(super) path: ZnodePath,
+    /// `None` if everybody may see it. So it is for an inferred deletion, whose ACL is gone, and
+    /// which `exists` would show to any client.
+    pub(super) acl: Option<ArcSlice<Acl>>,
+}
+
+/// Takes the events of one step, and counts its work in the bytes that it could have sent.
+pub(super) struct Output<'a> {
+    permission: PermissionCheck<'a>,
+    permission_before: Option<PermissionCheck<'a>>,
+    send: &'a mut dyn FnMut(MissedEvent<'_>),
+    bytes_left: usize,
+}
+
+impl<'a> Output<'a> {
+    pub(super) fn new(
+        recipient: &'a Recipient,
+        bytes: usize,
+        send: &'a mut dyn FnMut(MissedEvent<'_>),
+    ) -> Self {
+        let check =
+            |authenticated| PermissionCheck::new(Identities { address: &recipient.address, authenticated });
+        let permission_before = recipient.identities_before.as_deref().map(check);
+        Self { permission: check(&recipient.identities), permission_before, send, bytes_left: bytes }
+    }
+
+    pub(super) const fn has_room(&self) -> bool {
+        self.bytes_left > 0
+    }
+
+    pub(super) const fn spend(&mut self, bytes: usize) {
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+    }
+
+    pub(super) fn send(
+        &mut self,
+        id: Option<EventId>,
+        kind: EventKind,
+        path: &str,
+        acl: Option<&ArcSlice<Acl>>,
+    ) {
+        self.spend(proto::jute::reply::EVENT_BYTES + path.len());
+        let may_read =
+            |check: &PermissionCheck<'_>| acl.is_none_or(|acl| check.permits(acl, Permissions::READ));
+        if !self.permission_before.as_ref().is_some_and(may_read) {
+            (self.send)(MissedEvent { id, kind, path, is_withheld: !may_read(&self.permission) });
+        }
+    }
+}

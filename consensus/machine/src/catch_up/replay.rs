@@ -1,0 +1,274 @@
+//! Walks the history in bounded steps, and yields the missed events in their order.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use proto::limits::SENT_EVENTS_REMEMBERED_MAX;
+use proto::{EventKind, ZnodePath, Zxid};
+
+use super::delivered::{Coverage, ENTRY_BYTES, EventId};
+use super::gap::Gap;
+use super::recipient::{FoundEvent, MissedEvent, Output, Recipient};
+use crate::Machine;
+use crate::history::{FILTERED_ROOTS_MAX, History};
+
+/// The work of reading a change or skipping a chunk, as bytes of a step.
+const CHANGE_COST: usize = 8;
+/// The work of comparing a znode.
+const ZNODE_COST: usize = 64;
+
+/// A cursor over the missed events of some watches. Its memory follows the number of watches, and
+/// not that of the events. It names its place by zxid, so it outlasts a snapshot.
+///
+/// Inferred events come first, and those from the history follow. If the history drops changes
+/// before the cursor has reached them, their events are inferred at the end.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Replay {
+    scope: Arc<ReplayScope>,
+    /// What other replays of the connection send.
+    earlier: Vec<Arc<Coverage>>,
+    /// The events of one-shot watches, in order.
+    found: VecDeque<FoundEvent>,
+    /// The watched paths that may have changes ahead; just too many for a filter if there are more.
+    roots: Vec<ZnodePath>,
+    /// The events from `next` up to `last` are still to come.
+    next: EventId,
+    last: EventId,
+    gap: Option<Gap>,
+    /// The transactions in which the history has dropped changes ahead of the cursor.
+    overtaken: Option<(Zxid, Zxid)>,
+    possible_loss: Option<(Zxid, Zxid)>,
+    /// See [`Self::skip`].
+    sent: BTreeSet<EventId>,
+    /// The znodes with an event that was not among `sent`.
+    rewound: BTreeSet<Box<str>>,
+}
+
+/// The client of a replay, and its persistent watches.
+#[derive(Debug, PartialEq)]
+pub struct ReplayScope {
+    recipient: Recipient,
+    coverage: Arc<Coverage>,
+}
+
+impl ReplayScope {
+    /// Whether one of the watches receives this event.
+    pub fn covers(&self, event: EventId, path: &str) -> bool {
+        self.coverage.watches.covers(event.zxid, event.kind, path)
+    }
+}
+
+impl Replay {
+    pub(super) fn new(
+        machine: &Machine,
+        recipient: Recipient,
+        coverage: Arc<Coverage>,
+        earlier: Vec<Arc<Coverage>>,
+        found: VecDeque<FoundEvent>,
+    ) -> Self {
+        let Machine { tree, history, .. } = machine;
+        let (watches, pruned_to, zxid) = (&coverage.watches, history.pruned_to(), machine.last_zxid());
+        let since = watches.iter().map(|(_, since)| since).fold(zxid, Zxid::min);
+        let gap =
+            (since < pruned_to).then(|| Gap::new(machine, &recipient, watches, (since, pruned_to), since));
+        let changed = watches.persistent.iter().filter(|(path, since)| {
+            let own = history.znode_changes(tree, path, **since);
+            own.chain(history.children_changes(tree, path, **since)).next().is_some()
+        });
+        let roots = changed.chain(&watches.recursive).filter(|_| since < zxid);
+        let roots = roots.take(FILTERED_ROOTS_MAX + 1).map(|(path, _)| path.clone()).collect();
+        let last = EventId { zxid, ordinal: u32::MAX, kind: EventKind::ChildrenChanged };
+        let next = EventId::first_after(since.max(pruned_to));
+        Self {
+            earlier,
+            found,
+            roots,
+            next,
+            gap,
+            ..Self::of_event(Arc::new(ReplayScope { recipient, coverage }), last)
+        }
+    }
+
+    /// A replay of one event, for the watches of another replay.
+    pub fn of_event(scope: Arc<ReplayScope>, event: EventId) -> Self {
+        let roots = scope.coverage.watches.iter().take(FILTERED_ROOTS_MAX + 1);
+        Self {
+            roots: roots.map(|(path, _)| path.clone()).collect(),
+            scope,
+            earlier: Vec::new(),
+            found: VecDeque::new(),
+            next: event,
+            last: event,
+            gap: None,
+            overtaken: None,
+            possible_loss: None,
+            sent: BTreeSet::new(),
+            rewound: BTreeSet::new(),
+        }
+    }
+
+    /// Moves the end of a replay from [`Self::of_event`] to a later event.
+    pub const fn extend_to(&mut self, event: EventId) {
+        self.last = event;
+    }
+
+    /// Its client and its watches.
+    pub const fn scope(&self) -> &Arc<ReplayScope> {
+        &self.scope
+    }
+
+    /// Leaves out events that the client has received in other ways, unless an older event of their
+    /// znode is sent. Otherwise the last word on a znode that exists again could be "deleted".
+    pub fn skip(&mut self, sent: Vec<EventId>) {
+        self.sent.extend(sent);
+    }
+
+    /// Whether no step is left.
+    pub fn is_finished(&self) -> bool {
+        self.found.is_empty() && self.roots.is_empty() && self.gap.is_none()
+    }
+
+    /// Whether the next events of persistent watches are older than the history.
+    pub fn lacks_history(&self, machine: &Machine) -> bool {
+        self.gap.is_some() || (!self.roots.is_empty() && self.next.zxid <= machine.history.pruned_to())
+    }
+
+    /// The zxids after and up to which persistent watches may have lost events. `None` at the end
+    /// proves that they have lost none.
+    pub const fn possible_loss(&self) -> Option<(Zxid, Zxid)> {
+        self.possible_loss
+    }
+
+    /// Estimated memory in bytes.
+    pub fn bytes(&self) -> usize {
+        let paths = self.found.iter().map(|event| &event.path);
+        let paths = paths.chain(self.scope.coverage.watches.iter().map(|(path, _)| path));
+        size_of::<Self>() + paths.map(|path| ENTRY_BYTES + path.len()).sum::<usize>()
+    }
+
+    /// Yields the next events, whose frames take about `bytes`, or fewer if the search for them is
+    /// as much work. The state must [have its history](Machine::has_history).
+    pub fn step(&mut self, machine: &Machine, bytes: usize, send: &mut dyn FnMut(MissedEvent<'_>)) {
+        let scope = self.scope.clone();
+        let out = &mut Output::new(&scope.recipient, bytes, send);
+        self.send_found(None, out);
+        self.infer(machine, out);
+        if out.has_room() && !self.roots.is_empty() && self.read_history(&machine.history, out) {
+            self.roots.clear();
+            let gap =
+                |lost| Gap::new(machine, &scope.recipient, &scope.coverage.watches, lost, self.last.zxid);
+            self.gap = self.overtaken.map(gap);
+        }
+        if self.roots.is_empty() {
+            self.send_found(Some(self.last), out);
+        }
+    }
+
+    /// Sends the events of one-shot watches before `end`, or only the inferred ones.
+    fn send_found(&mut self, end: Option<EventId>, out: &mut Output<'_>) {
+        while out.has_room()
+            && let Some(event) = self.found.pop_front_if(|event| event.id.is_none() || event.id < end)
+        {
+            if event.id.is_none_or(|id| self.is_needed(id, &event.path)) {
+                out.send(event.id, event.kind, &event.path, event.acl.as_ref());
+            }
+        }
+    }
+
+    fn infer(&mut self, machine: &Machine, out: &mut Output<'_>) {
+        // The events of the gap must be the last ones if the history was read before it.
+        if self.overtaken.is_some() && self.roots.is_empty() {
+            self.send_found(Some(self.last), out);
+        }
+        while out.has_room()
+            && let Some(gap) = &mut self.gap
+        {
+            out.spend(ZNODE_COST);
+            if let Some((zxid, FoundEvent { kind, path, acl, .. })) = gap.found.pop_front() {
+                let event = (kind, path.clone());
+                // The event of a one-shot watch came before any deletion that was inferred here.
+                let has_fired = |it: &Coverage| {
+                    kind != EventKind::Created && self.overtaken.is_none() && it.inferred.contains(&event)
+                };
+                let is_covered = |it: &Arc<Coverage>| has_fired(it) || it.watches.covers(zxid, kind, &path);
+                if !has_fired(&self.scope.coverage) && !self.earlier.iter().any(is_covered) {
+                    out.send(None, kind, &path, acl.as_ref());
+                }
+            } else if !gap.compare_next(&machine.tree, &self.scope.coverage.watches) {
+                if gap.may_hide_events {
+                    self.possible_loss.get_or_insert((gap.since, gap.until)).1 = gap.until;
+                }
+                self.gap = None;
+            }
+        }
+    }
+
+    /// Returns whether the cursor has reached its end.
+    fn read_history(&mut self, history: &History, out: &mut Output<'_>) -> bool {
+        let pruned_to = history.pruned_to();
+        if self.next.zxid <= pruned_to {
+            let since = self.overtaken.map_or(Zxid::new(self.next.zxid.get() - 1), |(since, _)| since);
+            self.overtaken = Some((since, pruned_to.min(self.last.zxid)));
+            self.next = EventId::first_after(pruned_to);
+        }
+        let filter = history.filter(self.roots.iter().map(ZnodePath::as_str));
+        let mut position = history.position_of(self.next.zxid) + u64::from(self.next.ordinal);
+        let mut previous: Option<EventId> = None;
+        while let Some(change) = history.get(position).filter(|change| change.zxid <= self.last.zxid) {
+            if out.has_room()
+                && let Some(next_chunk) = history.skip_chunk(position, &filter)
+            {
+                out.spend(CHANGE_COST);
+                (position, previous) = (next_chunk, None);
+                continue;
+            }
+            let ordinal = match previous {
+                Some(previous) if previous.zxid == change.zxid => previous.ordinal + 1,
+                Some(_) => 0,
+                None => history.ordinal(position),
+            };
+            let first = EventId { zxid: change.zxid, ordinal, kind: change.kind.event() };
+            if first > self.last {
+                break;
+            }
+            self.next = self.next.max(first);
+            self.send_found(Some(first), out);
+            if !out.has_room() {
+                return false;
+            }
+            out.spend(CHANGE_COST + change.path.len() / 8);
+            for (kind, path) in change.events() {
+                let id = EventId { kind, ..first };
+                if self.is_due(id, path) && self.is_needed(id, path) {
+                    out.send(Some(id), kind, path, history.acl_of_event(position, kind));
+                }
+            }
+            (position, previous) = (position + 1, Some(first));
+        }
+        true
+    }
+
+    /// Whether a watch of this replay receives the event. A one-shot watch is used up by it.
+    fn is_due(&mut self, id: EventId, path: &str) -> bool {
+        self.found.pop_front_if(|event| event.id == Some(id)).is_some()
+            || ((self.next..=self.last).contains(&id)
+                && self.scope.covers(id, path)
+                && !self.earlier.iter().any(|earlier| earlier.contains(id, path)))
+    }
+
+    /// Applies [`Self::skip`].
+    fn is_needed(&mut self, id: EventId, path: &str) -> bool {
+        if self.sent.is_empty() || self.rewound.len() > SENT_EVENTS_REMEMBERED_MAX {
+            return true;
+        }
+        let is_new = !self.sent.contains(&id);
+        // These all say the same, so their order does not matter.
+        if id.kind == EventKind::ChildrenChanged {
+            return is_new;
+        }
+        if is_new {
+            self.rewound.insert(path.into());
+        }
+        self.rewound.contains(path)
+    }
+}

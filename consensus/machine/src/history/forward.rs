@@ -1,0 +1,101 @@
+//! Reads the history from older to newer changes.
+
+use proto::{Acl, ArcSlice, EventKind, Zxid};
+
+use super::path_filter::PathHash;
+use super::{Chain, ChangePosition, History, StoredChange, parent_with_changed_children};
+use crate::tree::Tree;
+
+/// With more paths than these, reading a chunk is faster than testing its filter for each.
+pub(crate) const FILTERED_ROOTS_MAX: usize = 64;
+
+/// The changes of a path up to which following their chain is always the fastest search.
+const SHORT_CHAIN: usize = 32;
+
+/// The subtrees that a reader wants; `None` for all.
+pub(crate) struct SubtreeFilter(Option<Vec<PathHash>>);
+
+impl History {
+    /// The position of the first change of this transaction, or of the next one that has changes.
+    pub(crate) fn position_of(&self, zxid: Zxid) -> ChangePosition {
+        self.chunks.position_of(zxid)
+    }
+
+    /// The change at a position; `None` after the newest one.
+    pub(crate) fn get(&self, position: ChangePosition) -> Option<&StoredChange> {
+        (position < self.chunks.next()).then(|| self.chunks.at(position))
+    }
+
+    /// The number of changes before this one in its transaction. Unlike the position, it is the
+    /// same after a snapshot.
+    pub(crate) fn ordinal(&self, position: ChangePosition) -> u32 {
+        u32::try_from(position - self.position_of(self.chunks.at(position).zxid)).unwrap_or(u32::MAX)
+    }
+
+    /// The ACL that decides who may receive an event of this change; `None` if everybody may.
+    pub(crate) fn acl_of_event(&self, position: ChangePosition, kind: EventKind) -> Option<&ArcSlice<Acl>> {
+        self.acls(position)
+            .map(|acls| if kind == EventKind::ChildrenChanged { &acls.parent } else { &acls.own })
+    }
+
+    /// The filter for the subtrees at these paths.
+    pub(crate) fn filter<'a>(&self, roots: impl ExactSizeIterator<Item = &'a str>) -> SubtreeFilter {
+        SubtreeFilter(
+            (roots.len() <= FILTERED_ROOTS_MAX).then(|| roots.map(|it| self.chunks.hash(it)).collect()),
+        )
+    }
+
+    /// A later position, if the filter rules out all changes from `position` until there.
+    pub(crate) fn skip_chunk(
+        &self,
+        position: ChangePosition,
+        filter: &SubtreeFilter,
+    ) -> Option<ChangePosition> {
+        self.chunks.skip(position, filter.0.as_deref()?)
+    }
+
+    /// The oldest change of a chain after `since`.
+    ///
+    /// The chain leads backwards, and is long for a busy znode. But then a reader from `since` on
+    /// soon meets it. So both searches take turns.
+    pub(crate) fn first_change(
+        &self,
+        tree: &Tree,
+        chain: Chain,
+        path: &str,
+        since: Zxid,
+    ) -> Option<(ChangePosition, &StoredChange)> {
+        let links = tree.last_changes(path);
+        let mut backwards = self.chain([links.own, links.children][chain as usize], chain, path, since);
+        let (mut oldest, _) = backwards.by_ref().take(SHORT_CHAIN).last()?;
+        let mut forwards = None;
+        for (older, _) in backwards {
+            let (position, hash) =
+                forwards.get_or_insert_with(|| (self.position_of(since.next()), self.chunks.hash(path)));
+            if self.chunks.at(*position).is_of(chain, path) {
+                oldest = *position;
+                break;
+            }
+            *position = self.chunks.skip(*position, &[*hash]).unwrap_or(*position + 1);
+            oldest = older;
+        }
+        Some((oldest, self.chunks.at(oldest)))
+    }
+
+    /// The zxid after which the changes fill this fraction of the history's limits.
+    pub(crate) fn zxid_before_last(&self, divisor: u64) -> Zxid {
+        let by_bytes = self.limits.bytes / (self.bytes / self.len().max(1) as u64).max(1);
+        let newer = by_bytes.min(self.limits.changes as u64) / divisor;
+        let position = self.chunks.next().checked_sub(newer + 1).filter(|it| *it >= self.chunks.first());
+        position.map_or(self.pruned_to, |position| self.chunks.at(position).zxid)
+    }
+}
+
+impl StoredChange {
+    /// The event of the znode, and that of its parent if the children have changed.
+    pub(crate) fn events(&self) -> impl Iterator<Item = (EventKind, &str)> {
+        let parent = parent_with_changed_children(self.kind, &self.path);
+        let own = std::iter::once((self.kind.event(), self.path.as_str()));
+        own.chain(parent.map(|parent| (EventKind::ChildrenChanged, parent)))
+    }
+}

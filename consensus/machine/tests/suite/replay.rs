@@ -1,0 +1,61 @@
+//! Runs a catch-up to its end, for the other tests.
+
+use std::sync::Arc;
+
+use machine::{DeliveredEvents, EventSearch, Identities, Machine, Recipient, Replay};
+use proto::request::SetWatches;
+use proto::{Event, SessionId, ZnodePath, Zxid};
+
+/// What a returning client receives.
+pub(crate) struct CatchUp {
+    pub(crate) events: Vec<Event>,
+    pub(crate) waiting: SetWatches,
+    pub(crate) is_complete: bool,
+}
+
+pub(crate) fn recipient(session: SessionId, identities: Identities<'_>) -> Recipient {
+    let (address, identities) = (identities.address.clone(), identities.authenticated.into());
+    Recipient { session, address, identities, identities_before: None, imported: Arc::default() }
+}
+
+/// The events that the client receives in one step.
+pub(crate) fn step(replay: &mut Replay, machine: &Machine, bytes: usize) -> Vec<Event> {
+    let mut events = Vec::new();
+    replay.step(machine, bytes, &mut |event| {
+        let (zxid, path) = (event.id.map(|id| id.zxid), ZnodePath::parse(event.path).expect("a legal path"));
+        events.extend((!event.is_withheld).then_some(Event { zxid, kind: event.kind, path }));
+    });
+    events
+}
+
+impl CatchUp {
+    pub(crate) fn of_list(
+        machine: &Machine,
+        client: Recipient,
+        list: &SetWatches,
+        delivered: &mut DeliveredEvents,
+    ) -> Self {
+        let mut search = EventSearch::new(machine, client, delivered);
+        Self::run(machine, search.add_listed(list, Zxid::ZERO), search.finish())
+    }
+
+    pub(crate) fn of_session(
+        machine: &Machine,
+        client: Recipient,
+        seen: Zxid,
+        delivered: &mut DeliveredEvents,
+    ) -> Self {
+        let mut search = EventSearch::new(machine, client, delivered);
+        Self::run(machine, search.add_replicated(&|_, _| Some(seen)), search.finish())
+    }
+
+    /// Also checks that the size of the steps does not matter.
+    fn run(machine: &Machine, waiting: SetWatches, mut replay: Replay) -> Self {
+        let (at_once, mut events) = (step(&mut replay.clone(), machine, usize::MAX), Vec::new());
+        while !replay.is_finished() {
+            events.extend(step(&mut replay, machine, 1));
+        }
+        assert_eq!(events, at_once);
+        Self { events, waiting, is_complete: replay.possible_loss().is_none() }
+    }
+}

@@ -1,0 +1,52 @@
+//! Keeps a client's list of watches, in case its login follows the list.
+//!
+//! The events of a list are due before its reply, and the ACLs hold some back. A library that logs
+//! in only afterwards must not lose these, so the search runs again with its new identities.
+
+use std::sync::Arc;
+
+use machine::{DeliveredEvents, EventSearch, Machine, Recipient, Replay, WatchKind};
+use proto::limits::CATCH_UP_DELIVERED_BYTES_MAX;
+use proto::request::SetWatches;
+use proto::{Id, Text, Zxid};
+
+/// The requests of a list, until the client sends something other than lists and logins.
+#[derive(Debug)]
+pub(super) struct LateLogin {
+    /// Each with the zxid up to which its persistent watches had received their events.
+    requests: Vec<(SetWatches, Zxid)>,
+    /// The identities for which their events were sent.
+    identities: Arc<[Id]>,
+    /// Their estimated memory.
+    pub(super) bytes: usize,
+}
+
+impl LateLogin {
+    pub(super) const fn new(identities: Arc<[Id]>) -> Self {
+        Self { requests: Vec::new(), identities, bytes: 0 }
+    }
+
+    pub(super) fn keep(&mut self, request: &SetWatches, received: Zxid) {
+        if self.bytes < CATCH_UP_DELIVERED_BYTES_MAX {
+            let paths = WatchKind::lists(request).into_iter().flat_map(|(_, paths)| paths);
+            self.bytes +=
+                size_of::<SetWatches>() + paths.map(|path| size_of::<Text>() + path.len()).sum::<usize>();
+            self.requests.push((request.clone(), received));
+        }
+    }
+
+    /// Returns the events, missed or live, that only the client's new identities may see.
+    pub(super) fn replay(&mut self, machine: &Machine, mut recipient: Recipient) -> Option<Replay> {
+        if recipient.identities == self.identities {
+            return None;
+        }
+        recipient.identities_before =
+            Some(std::mem::replace(&mut self.identities, recipient.identities.clone()));
+        let mut delivered = DeliveredEvents::default();
+        let mut search = EventSearch::new(machine, recipient, &mut delivered);
+        for (request, received) in &self.requests {
+            search.add_listed(request, *received);
+        }
+        Some(search.finish())
+    }
+}

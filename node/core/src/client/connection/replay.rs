@@ -1,0 +1,112 @@
+//! Streams missed events from the history, as fast as the client reads them.
+
+use bytes::Buf;
+use machine::{Machine, MissedEvent};
+use proto::{Reply, Xid, Zxid};
+use tokio::time::Instant;
+
+use super::Connection;
+use crate::client::close::ConnectionEnd;
+use crate::metrics::CatchUpCause;
+use crate::recorder::connections::{NoticeKind, path_hash};
+use crate::session::mailbox::{CloseReason, MissedEvents};
+
+/// The first step of a replay needs no turn, and is a whole step divided by this.
+const FIRST_STEP_DIVISOR: usize = 8;
+
+/// A client gives up after two thirds of its timeout without a message.
+const MESSAGES_PER_TIMEOUT_MIN: u32 = 3;
+
+impl Connection<'_> {
+    /// Takes the next step of a replay if it has its turn, or else asks for one. Returns whether
+    /// the replay is finished.
+    pub(super) fn replay(
+        &mut self,
+        missed: &mut MissedEvents,
+        may_answer: bool,
+    ) -> Result<bool, ConnectionEnd> {
+        let context = self.context;
+        let lane = &context.budget.bulk_lane;
+        if !missed.has_begun || self.bulk_turn.is_some() {
+            let bytes = lane.step_bytes.div_ceil(if missed.has_begun { 1 } else { FIRST_STEP_DIVISOR });
+            context
+                .consensus
+                .read(|machine| self.step(machine, missed, bytes))
+                .map_err(ConnectionEnd::ClosedByServer)?;
+            self.bulk_turn = None;
+        }
+        if missed.replay.is_finished() {
+            return Ok(true);
+        }
+        if self.is_all_sent() {
+            self.next_bulk_turn.get_or_insert_with(|| Box::pin(lane.turn()));
+            // A long search may find nothing, while the replies to pings wait behind it.
+            if may_answer && Instant::now() >= self.written_at + self.timeout / MESSAGES_PER_TIMEOUT_MIN {
+                self.outbox.push_reply(Xid::PING, self.delivery_ack.last_reply(), &Ok(Reply::Empty));
+            }
+        }
+        Ok(false)
+    }
+
+    fn step(
+        &mut self,
+        machine: &Machine,
+        missed: &mut MissedEvents,
+        bytes: usize,
+    ) -> Result<(), CloseReason> {
+        if !machine.has_history() {
+            return Err(CloseReason::NoHistory);
+        }
+        if missed.are_live() && missed.replay.lacks_history(machine) {
+            return Err(CloseReason::BeyondHistory);
+        }
+        let Self { client, outbox, traffic, .. } = self;
+        if !std::mem::replace(&mut missed.has_begun, true) {
+            self.written_at = Instant::now();
+            if missed.cause == Some(CatchUpCause::Late) {
+                // Other watches, or the same ones set again, have fired since the reconnect.
+                missed.replay.skip(client.watcher.sent_events());
+            }
+        }
+        let (bytes_before, mut count, mut ids) = (outbox.remaining(), 0, Vec::new());
+        missed.replay.step(machine, bytes.min(outbox.space()), &mut |event: MissedEvent<'_>| {
+            let zxid = event.id.map_or(Zxid::ZERO, |id| id.zxid);
+            if event.is_withheld {
+                client.catch_up.event_withheld();
+                client
+                    .recorder
+                    .notice(client.session, NoticeKind::Withheld { zxid, path_hash: path_hash(event.path) });
+            } else {
+                outbox.push_event(event);
+                traffic.event_encoded(zxid, event.kind, event.path, missed.cause.is_some());
+                ids.extend(event.id);
+                count += 1;
+            }
+        });
+        if count > 0 {
+            traffic.events_sent(count, outbox.remaining() - bytes_before);
+            self.delivery_ack.event_encoded();
+        }
+        if let Some(cause) = missed.cause {
+            client.watcher.record_sent(&ids);
+            client.metrics.watches.replayed(cause).inc_by(count as u64);
+        }
+        if let Some((since, until)) = missed.replay.possible_loss().filter(|_| missed.replay.is_finished()) {
+            self.report_possible_loss(machine, since, until);
+        }
+        Ok(())
+    }
+
+    fn report_possible_loss(&self, machine: &Machine, since: Zxid, until: Zxid) {
+        let session = self.client.session;
+        self.context.metrics.watches.incomplete_catch_ups.inc();
+        self.context.recorder.notice(session, NoticeKind::IncompleteCatchUp { since, until });
+        // An ensemble has no history of ZooKeeper, whose zxids are of an earlier epoch.
+        if since.get() >> 32 == machine.last_zxid().get() >> 32 {
+            tracing::warn!(
+                %session, %since,
+                "history does not cover all missed events: persistent watches receive only those visible in the tree"
+            );
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Holds the place of missed events in a mailbox, until the connection reads them from the history.
+
+use machine::Replay;
+
+use crate::metrics::CatchUpCause;
+
+/// Any number of events, in constant memory.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MissedEvents {
+    pub(crate) replay: Replay,
+    /// `None` for live events that wait behind missed ones.
+    pub(crate) cause: Option<CatchUpCause>,
+    /// Whether the connection has taken a step.
+    pub(crate) has_begun: bool,
+}
+
+impl MissedEvents {
+    /// Whether the client was connected when the events happened. It then expects no gap, and does
+    /// not read its znodes again as after a reconnect.
+    pub(crate) const fn are_live(&self) -> bool {
+        matches!(self.cause, None | Some(CatchUpCause::Snapshot))
+    }
+}

@@ -1,0 +1,45 @@
+//! Replicates the progress of listeners that have no events.
+//!
+//! A returning client's events begin after the last zxid that it is known to have received. Without
+//! events that zxid would stand still, and leave the history while the client is connected. Having
+//! missed nothing is progress too, and all idle listeners of a member share one transaction for it.
+
+use std::collections::BTreeMap;
+
+use consensus::{Consensus, Proposal};
+use parking_lot::Mutex;
+use proto::limits::{IDLE_LISTENER_INTERVAL, IDLE_LISTENERS_PER_TRANSACTION_MAX};
+use proto::{SessionId, Zxid};
+use tokio::sync::Notify;
+
+/// The progress that this member has not proposed yet.
+#[derive(Debug, Default)]
+pub(crate) struct IdleListeners {
+    received: Mutex<BTreeMap<SessionId, Zxid>>,
+    added: Notify,
+}
+
+impl IdleListeners {
+    /// Records that a client has received all events up to `zxid`.
+    pub(crate) fn add(&self, session: SessionId, zxid: Zxid) {
+        self.received.lock().insert(session, zxid);
+        self.added.notify_one();
+    }
+
+    /// Proposes the progress, for ever. `boot` identifies this run of the member.
+    pub(crate) async fn run(&self, consensus: &Consensus, boot: u64) {
+        for round in 0.. {
+            while self.received.lock().is_empty() {
+                self.added.notified().await;
+            }
+            tokio::time::sleep(IDLE_LISTENER_INTERVAL).await;
+            let mut waiting = self.received.lock();
+            let received =
+                std::iter::from_fn(|| waiting.pop_first()).take(IDLE_LISTENERS_PER_TRANSACTION_MAX);
+            consensus.propose(Proposal::ConfirmEvents {
+                id: boot.wrapping_add(round),
+                received: received.collect(),
+            });
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Joins the replays of missed events with the table of live watches.
+
+use std::sync::Arc;
+
+use machine::{DeliveredEvents, EventSearch, ImportedDeletions, Machine, Recipient, Replay, WatchKind};
+use proto::Text;
+use proto::request::SetWatches;
+
+use super::{State, WatchManager, Watcher, WatcherState};
+use crate::metrics::CatchUpCause;
+use crate::session::mailbox::{Delivery, WatcherId};
+use crate::watch::table::{Kind, Table};
+
+impl WatchManager {
+    /// Sends the events that a snapshot skipped, and keeps the watches that they did not trigger.
+    /// The caller holds the write lock on the replica.
+    pub(crate) fn snapshot_installed(&self, old: &Machine, new: &Machine) {
+        let State { table, watchers, .. } = &mut *self.state.lock();
+        for (id, watcher) in (0..).zip(watchers) {
+            let Some(watcher) = watcher else { continue };
+            let before = watches_of(table, id, old);
+            let mut delivered = DeliveredEvents::default();
+            let mut search = EventSearch::new(new, watcher.recipient(&self.imported), &mut delivered);
+            let waiting = search.add_listed(&before, old.last_zxid());
+            for (kind, paths) in WatchKind::lists(&before) {
+                paths.iter().for_each(|path| _ = table.remove(id, path, kind.into()));
+            }
+            for (kind, paths) in WatchKind::lists(&waiting) {
+                paths.iter().for_each(|path| _ = table.add(id, path, kind.into()));
+            }
+            if let Some(delivery) = watcher.begin(search.finish(), CatchUpCause::Snapshot) {
+                watcher.mailbox.push(delivery);
+            }
+        }
+    }
+}
+
+impl Watcher {
+    /// Describes the client for a search of its missed events.
+    pub(crate) fn recipient(&self) -> Recipient {
+        self.with_state(|watcher, _| watcher.recipient(&self.manager.imported))
+            .expect("it stays until the drop")
+    }
+
+    /// Returns the delivery for a replay whose watches are registered.
+    pub(crate) fn begin(&self, replay: Replay, cause: CatchUpCause) -> Option<Delivery> {
+        self.with_state(|watcher, _| watcher.begin(replay, cause))?
+    }
+
+    /// Returns whether the connection has ever had a persistent or recursive watch.
+    pub(crate) fn is_listener(&self) -> bool {
+        self.manager.state.lock().table.is_listener(self.id)
+    }
+}
+
+impl WatcherState {
+    fn recipient(&self, imported: &Arc<ImportedDeletions>) -> Recipient {
+        Recipient {
+            session: self.session,
+            address: self.address.clone(),
+            identities: self.identities.clone(),
+            identities_before: None,
+            imported: imported.clone(),
+        }
+    }
+
+    fn begin(&mut self, replay: Replay, cause: CatchUpCause) -> Option<Delivery> {
+        // The first replay has all replicated watches, and later ones have only the rest.
+        if self.replaying.strong_count() == 0 {
+            self.replaying = Arc::downgrade(replay.scope());
+        }
+        Delivery::missed_events(replay, Some(cause))
+    }
+}
+
+/// Lists the watches of one connection, as its client would list them after a reconnect.
+fn watches_of(table: &Table, id: WatcherId, machine: &Machine) -> SetWatches {
+    let mut watches = SetWatches { relative_zxid: machine.last_zxid(), ..SetWatches::default() };
+    for (path, kind) in table.watches_of(id) {
+        let list = match kind {
+            // A data watch that has not been triggered waits for a change of the znode, or for its
+            // creation.
+            Kind::Data if machine.contains(path) => &mut watches.data,
+            Kind::Data => &mut watches.exist,
+            Kind::Child => &mut watches.child,
+            Kind::Persistent => &mut watches.persistent,
+            Kind::Recursive => &mut watches.recursive,
+        };
+        list.push(Text::from(path));
+    }
+    watches
+}

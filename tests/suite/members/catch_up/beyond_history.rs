@@ -1,0 +1,61 @@
+//! Tests listeners while more changes pass than the history holds.
+
+use std::time::{Duration, Instant};
+
+use harness::watches::Watch;
+use harness::{Op, wait};
+
+use super::{Client, churn, create, list, start};
+
+const TIMEOUT_MS: i32 = 600_000;
+const LINES: &str = "maxSessionTimeout=600000\nmaxClientCnxns=0";
+const LOSSES: &str = "zk_corral_catch_ups_not_whole";
+const ENTRIES: &str = "zk_proposal_count";
+const NONE: [&str; 0] = [];
+
+#[test]
+fn listeners_hear_of_true_deletions_only_and_idle_ones_stay_within_the_history() {
+    let mut ensemble = start(LINES);
+    create(&ensemble, &["/busy", "/gone", "/quiet"]);
+    let watches = ["/quiet", "/never", "/gone"].map(|path| [(Watch::Persistent, path)]);
+    let [mut idle, mut unconcerned, mut concerned] =
+        watches.map(|it| Client::watching(&ensemble, TIMEOUT_MS, &it));
+    assert_eq!(ensemble.open(1).call(&Op::delete("/gone")).err, 0);
+    for _ in 0..11 {
+        churn(&ensemble, "/busy", 100);
+        assert_eq!(idle.ping(), NONE);
+    }
+    // The stat of this znode can no longer show that it had no earlier change.
+    create(&ensemble, &["/quiet/child"]);
+    ensemble.kill(1);
+    ensemble.start_all();
+
+    let check = |client: &mut Client, watch, expected: &[&str], losses| {
+        client.reconnect(&ensemble);
+        assert_eq!(client.call(&list(client, watch)), expected);
+        assert_eq!(ensemble.metric(1, LOSSES), losses, "{expected:?}");
+    };
+    check(&mut idle, &watches[0], &["/quiet"], 0);
+    check(&mut unconcerned, &watches[1], &[], 0);
+    check(&mut concerned, &watches[2], &["/gone"], 1);
+}
+
+#[test]
+fn idle_listeners_share_their_entries_and_cost_none_without_changes() {
+    let ensemble = start(LINES);
+    create(&ensemble, &["/busy"]);
+    let watch = [(Watch::Recursive, "/quiet")];
+    let mut clients: Vec<_> = (0..200).map(|_| Client::watching(&ensemble, TIMEOUT_MS, &watch)).collect();
+    let mut ping_all = || clients.iter_mut().for_each(|client| assert_eq!(client.ping(), NONE));
+    churn(&ensemble, "/busy", 70);
+
+    let (before, start) = (ensemble.metric(1, ENTRIES), Instant::now());
+    wait::until("the listeners caused an entry, and then none", || {
+        let entries = ensemble.metric(1, ENTRIES);
+        ping_all();
+        std::thread::sleep(Duration::from_secs(2));
+        (entries > before && ensemble.metric(1, ENTRIES) == entries).then_some(())
+    });
+    let entries = ensemble.metric(1, ENTRIES) - before;
+    assert!(entries.unsigned_abs() <= start.elapsed().as_secs(), "{entries} entries");
+}

@@ -1,0 +1,105 @@
+//! Tests that long catch-ups are whole, and take no memory for their events.
+
+use std::time::Duration;
+
+use harness::watches::Watch;
+use harness::{Ensemble, Op, Packet};
+
+use super::{Client, churn, create, list, start};
+
+const TIMEOUT_MS: i32 = 600_000;
+const BUSY: [(Watch, &str); 1] = [(Watch::Recursive, "/busy")];
+
+/// Starts a member with listeners that have reconnected, and sent nothing since.
+fn start_with_absent(listeners: usize) -> (Ensemble, Vec<Client>) {
+    let ensemble = start(&format!("maxSessionTimeout={TIMEOUT_MS}\nmaxClientCnxns=0"));
+    create(&ensemble, &["/busy"]);
+    let mut clients: Vec<_> =
+        (0..listeners).map(|_| Client::watching(&ensemble, TIMEOUT_MS, &BUSY)).collect();
+    clients.iter_mut().for_each(|client| client.reconnect(&ensemble));
+    (ensemble, clients)
+}
+
+/// Receives so many thousand events, which must come transaction by transaction.
+#[track_caller]
+fn expect_thousands(client: &mut Client, thousands: usize) {
+    let mut last = 0;
+    for index in 0..thousands * 1_000 {
+        let Packet::Event { zxid, .. } = client.connection.receive().unwrap() else {
+            panic!("only {index} events")
+        };
+        assert!(
+            if index % 1_000 == 0 { zxid > last } else { zxid == last },
+            "event {index}: {zxid} after {last}"
+        );
+        last = zxid;
+    }
+}
+
+fn send_list(client: &mut Client) {
+    client.connection.send(&list(client, &BUSY)).unwrap();
+}
+
+#[test]
+fn listener_receives_900_000_missed_events_although_it_disconnects_among_them() {
+    let (ensemble, mut clients) = start_with_absent(1);
+    let client = &mut clients[0];
+    churn(&ensemble, "/busy", 900);
+    send_list(client);
+    expect_thousands(client, 10);
+
+    client.reconnect(&ensemble);
+    send_list(client);
+    expect_thousands(client, 900);
+    client.connection.expect_reply();
+    assert_eq!(ensemble.metric(1, "zk_corral_catch_ups_not_whole"), 0);
+}
+
+#[test]
+fn catch_up_joins_more_live_events_than_a_mailbox_holds() {
+    let (ensemble, mut clients) = start_with_absent(1);
+    let client = &mut clients[0];
+    churn(&ensemble, "/busy", 300);
+    send_list(client);
+    expect_thousands(client, 1);
+    churn(&ensemble, "/busy", 200);
+
+    expect_thousands(client, 299);
+    client.connection.expect_reply();
+    expect_thousands(client, 200);
+    create(&ensemble, &["/busy/live"]);
+    assert_eq!(client.ping(), ["/busy/live"]);
+}
+
+#[test]
+fn returning_listeners_take_no_memory_for_their_events() {
+    let (ensemble, mut clients) = start_with_absent(100);
+    churn(&ensemble, "/busy", 200);
+    let before = ensemble.memory_mib(1);
+    clients.iter_mut().for_each(send_list);
+    clients.iter_mut().for_each(|client| expect_thousands(client, 1));
+
+    let grown = ensemble.memory_mib(1).saturating_sub(before);
+    assert!(grown < 40, "{grown} MiB");
+    let sent = ensemble.metric(1, "zk_packets_sent");
+    assert!(sent < 100 * 100_000, "{sent} events were prepared for clients that do not read");
+    assert_eq!(ensemble.metric(1, "zk_corral_slow_clients_closed"), 0);
+}
+
+#[test]
+fn slow_listener_keeps_its_session_through_its_catch_up() {
+    let ensemble = start("maxSessionTimeout=8000");
+    create(&ensemble, &["/busy"]);
+    churn(&ensemble, "/busy", 200);
+    let mut client = Client { last_zxid: 1, ..Client::watching(&ensemble, 8_000, &[]) };
+    client.reconnect(&ensemble);
+    send_list(&mut client);
+    client.connection.expect_event();
+    for _ in 0..200 {
+        expect_thousands(&mut client, 1);
+        client.connection.send(&Op::ping()).unwrap();
+        std::thread::sleep(Duration::from_millis(80));
+    }
+    assert!((0..=200).all(|_| client.connection.expect_reply().err == 0));
+    client.replicate_watches();
+}

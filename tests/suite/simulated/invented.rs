@@ -1,0 +1,54 @@
+//! Checks that each event reports a change that has happened, also beyond the history.
+
+use std::collections::BTreeMap;
+
+use harness::watch_checker::history::{Change, ChangeKind, Observation, ReconnectBehavior, SessionLog};
+use harness::watch_checker::paths::Paths;
+use proto::EventKind;
+
+/// Returns the first event without a change that its client could have missed. Inferred deletions
+/// count only for clients that have seen the zxid `promised_from`.
+pub(crate) fn first_invented(
+    paths: &Paths,
+    changes: &[Change],
+    log: &SessionLog,
+    promised_from: i64,
+) -> Option<String> {
+    let (mut seen, mut first_watch, mut one_shots) = (0, i64::MAX, BTreeMap::new());
+    for observation in &log.observations {
+        match *observation {
+            Observation::Connected { last_zxid, .. } => seen = last_zxid,
+            Observation::SettingWatch(watch, path) => {
+                first_watch = first_watch.min(seen);
+                // A member may replicate the watch, with its event, several connections later.
+                if watch.is_one_shot() {
+                    one_shots.entry(path).or_insert(seen);
+                }
+            }
+            Observation::EventReceived { zxid, kind, path, .. } => {
+                let lists_all = log.reconnect_behavior == ReconnectBehavior::SetWatches2;
+                let since =
+                    if lists_all { one_shots.get(&path).copied().unwrap_or(seen) } else { first_watch };
+                let causes = |change: &&Change| match kind {
+                    EventKind::ChildrenChanged => {
+                        change.kind != ChangeKind::DataChanged && paths.parent(change.path) == Some(path)
+                    }
+                    _ => change.kind.event() == kind && change.path == path,
+                };
+                let is_true = changes
+                    .iter()
+                    .filter(causes)
+                    .any(|it| if zxid > 0 { it.zxid == zxid } else { it.zxid > since });
+                if !is_true && (zxid > 0 || kind != EventKind::Deleted || seen >= promised_from) {
+                    return Some(format!(
+                        "{:#x}: event `{kind} {}` after {since:#x} is invented",
+                        log.session,
+                        paths.name(path)
+                    ));
+                }
+            }
+            _ => {}
+        }
+    }
+    None
+}
