@@ -48,7 +48,7 @@ pub(super) fn expand(mut value: &str, flags: &JavaFlags) -> Option<String> {
     while let Some((before, rest)) = value.split_once("${")
         && let Some((name, after)) = rest.split_once('}')
     {
-        expanded.extend([before, flags.get(name)?]);
+        expanded.extend([before, &flags.get(name)?]);
         value = after;
     }
     Some(expanded + value)

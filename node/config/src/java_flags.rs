@@ -1,10 +1,11 @@
 //! Collects the `-Dname=value` flags that ZooKeeper's start scripts would pass to Java.
+use std::collections::HashSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, SettingLocation};
 use super::host::HostEnvironment;
-use super::properties::{Property, parse_java_flags};
+use super::properties::{JAVA_VARIABLES, Property, parse_java_flag, parse_java_flags};
 use super::settings::{Note, NoteKind, Settings};
 use super::shell_file::{self, Statement, UNKNOWN, Variables};
 use super::{keys, read_error};
@@ -19,7 +20,15 @@ const DEBIAN_FOLDERS: [&str; 2] = ["/etc/zookeeper/conf", "/etc/corral/zookeeper
 
 /// Variables with flags: Java's own, Debian's, Kafka's and ZooKeeper's. A later one takes
 /// precedence.
-const VARIABLES: [&str; 5] = ["JAVA_TOOL_OPTIONS", "JAVA_OPTS", "KAFKA_OPTS", "SERVER_JVMFLAGS", "JVMFLAGS"];
+const VARIABLES: [&str; 7] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "JAVA_OPTS",
+    "KAFKA_OPTS",
+    "SERVER_JVMFLAGS",
+    "JVMFLAGS",
+    "_JAVA_OPTIONS",
+];
 
 /// The variable that ZooKeeper's script turns into `datadir.autocreate=false`.
 pub(super) const AUTOCREATE_DISABLE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
@@ -69,7 +78,30 @@ impl JavaFlags {
             }
             flags.properties.extend(parse_java_flags(value, name));
         }
+        flags.name_unread_variables(&variables);
         Ok(Self { variables, ..flags })
+    }
+
+    /// The flags of a running Java process.
+    pub(super) fn of_process(variables: Variables, arguments: &[&str]) -> Self {
+        let [first, second, last] = JAVA_VARIABLES
+            .map(|name| variables.get(name).map(|flags| parse_java_flags(flags, name)).unwrap_or_default());
+        let given = arguments.iter().filter_map(|word| parse_java_flag(word, SettingLocation::Unspecified));
+        Self { properties: [first, second, given.collect(), last].concat(), notes: Vec::new(), variables }
+    }
+
+    /// Warns of flags that other start scripts may pass to Java, such as Kafka's `EXTRA_ARGS`.
+    fn name_unread_variables(&mut self, variables: &Variables) {
+        let read: HashSet<&str> = self.properties.iter().map(|flag| flag.key.as_str()).collect();
+        for (name, value) in variables.iter().filter(|(name, _)| !name.contains("CLIENT")) {
+            let mut keys =
+                value.split_whitespace().filter_map(|word| Some(word.strip_prefix("-D")?.split_once('=')?.0));
+            if let Some(key) = keys.find(|key| !read.contains(key) && keys::has_effect(key)) {
+                let text =
+                    format!("`-D{key}` is not read from this variable: move it to JVMFLAGS if it is meant");
+                self.notes.push(Note::new(NoteKind::Warning, name, text));
+            }
+        }
     }
 
     /// The value of a variable of the environment or of the scripts. Warns if it is unknown.
@@ -82,9 +114,17 @@ impl JavaFlags {
         Some(value)
     }
 
-    /// The value of a system property.
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.properties.iter().rfind(|flag| flag.key == name).map(|flag| flag.value.as_str())
+    /// The value of a system property, unless only a shell can compute it.
+    pub(super) fn get(&self, name: &str) -> Option<String> {
+        let given = self.properties.iter().rfind(|flag| flag.key == name).map(|flag| flag.value.clone());
+        let predefined = || match name {
+            "/" | "file.separator" => Some("/".to_owned()),
+            "user.dir" => Some(std::env::current_dir().ok()?.display().to_string()),
+            "user.home" => self.variables.get("HOME").cloned(),
+            "user.name" => self.variables.get("USER").cloned(),
+            _ => None,
+        };
+        given.or_else(predefined).filter(|value| !value.contains(UNKNOWN))
     }
 
     fn check(&mut self, statement: &Statement, at: &SettingLocation) -> Result<(), ConfigError> {

@@ -10,7 +10,7 @@
 //!    image.
 //! 2. `properties` parses the text, and remembers the line of each key for messages. `java_flags`
 //!    adds the `-D` flags of the environment and of scripts such as `java.env` (`shell_file`). The
-//!    file takes precedence over the flags.
+//!    file takes precedence over the flags (`sources`).
 //! 3. `settings` looks each key up in the table of `keys`, which says whether it is supported,
 //!    ignored or rejected. It keeps the supported keys, and gives typed access to their values.
 //! 4. `validate` builds the [`Config`]. It leaves each larger topic to a file of that name, such as
@@ -38,6 +38,8 @@ pub mod rewrite;
 mod security;
 mod settings;
 mod shell_file;
+mod sources;
+mod spelling;
 mod throttle;
 mod validate;
 pub mod version;
@@ -56,7 +58,6 @@ pub use error::{ConfigError, SettingLocation};
 pub use host::{HostEnvironment, LocalHost};
 use java_flags::JavaFlags;
 pub use kerberos::KerberosConfig;
-use properties::Property;
 pub use proto::server_line::{ClientAddress, PeerAddress, ServerLine, with_brackets};
 use proto::{Code, MemberId};
 pub use security::admin::AdminSecurity;
@@ -64,8 +65,8 @@ pub use security::audit::AuditConfig;
 pub use security::clients::ClientTlsConfig;
 pub use security::peers::{PeerSecurity, RolloutStage};
 pub use security::tls::{ClientAuth, KeyStoreConfig, TlsConfig};
-use settings::Settings;
 pub use settings::{Note, NoteKind};
+pub use spelling::{LenientSetting, is_true_for_zookeeper};
 pub use throttle::{ConnectionThrottleConfig, LargeRequestLimit, RequestThrottleConfig, ThrottleConfig};
 pub use whitelist::Whitelist;
 pub use zookeeper::{ClientLogin, ZooKeeperConfig};
@@ -102,36 +103,12 @@ fn load_text(
     host: &dyn HostEnvironment,
 ) -> Result<LoadedConfig, ConfigError> {
     let mut notes = std::mem::take(&mut flags.notes);
-    let has_prefix = |property: &Property| keys::unprefixed(&property.key) != property.key;
-    // ZooKeeper adds the prefix to the keys of the file, and expects it in the flags.
-    let (prefixed, lines): (Vec<_>, Vec<_>) =
-        properties::parse(text, file)?.into_iter().partition(has_prefix);
-    let mut settings = Settings::from_properties(lines)?;
-    let prefixed = prefixed.into_iter().filter(|line| !keys::resembles_server_line(&line.key));
-    let prefixed = prefixed.filter(|line| accept_misplaced(line, &mut notes));
-    settings.add_defaults(Settings::from_properties(prefixed)?);
-    let known_flags = flags.properties.iter().filter(|flag| match flag.key.as_str() {
-        key if keys::resembles_server_line(key) => false,
-        key if keys::opens_access(key) => accept_misplaced(flag, &mut notes),
-        key => has_prefix(flag) || keys::look_up(key).is_some(),
-    });
-    settings.add_defaults(Settings::from_properties(known_flags.cloned())?);
+    let mut settings = sources::merge(properties::parse(text, file)?, &mut flags, &mut notes)?;
     let mut config = validate::validate(&mut settings, &flags, host)?;
     (config.text, config.file) = (properties::redact_passwords(text), Some(file.to_owned()));
+    config.lenient = settings.lenient.take();
     notes.extend(settings.into_notes());
     Ok(LoadedConfig { config, notes })
-}
-
-/// Decides whether a key counts that ZooKeeper ignores because of its prefix. Ignoring all of them
-/// would turn off a protection that an operator of Corral has configured in this way.
-fn accept_misplaced(Property { key, location, .. }: &Property, notes: &mut Vec<Note>) -> bool {
-    let is_accepted = !keys::opens_access(keys::unprefixed(key));
-    let effect = if is_accepted { "used, although ZooKeeper ignores it" } else { "ignored, as by ZooKeeper" };
-    if keys::has_effect(key) {
-        let text = format!("{location}{effect}: the prefix `zookeeper.` belongs in flags, not in the file");
-        notes.push(Note::new(NoteKind::Warning, key, text));
-    }
-    is_accepted
 }
 
 /// The configuration of a member. Each part is moved to the component that needs it.
@@ -141,6 +118,8 @@ pub struct Config {
     pub text: String,
     /// That file; `None` if the text comes from the variables of a container.
     pub file: Option<PathBuf>,
+    /// The settings that ZooKeeper would ignore as they are written.
+    pub lenient: Vec<LenientSetting>,
     /// This member's id from `myid`, which names one of the `server.N` lines. 0 for a standalone
     /// server without `myid`.
     pub member: MemberId,

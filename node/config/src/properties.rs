@@ -55,22 +55,47 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<Vec<Property>, ConfigErro
     Ok(properties)
 }
 
-/// The properties among Java flags: `-Xmx1g -Dzookeeper.skipACL=yes` contains one. Words may be
-/// quoted as in a shell. With unbalanced quotes, the words are split at blanks.
+/// The variables that Java reads itself. All others reach it through a script.
+pub(super) const JAVA_VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
+
+/// The properties among the flags in a variable: `-Xmx1g -Dzookeeper.skipACL=yes` contains one.
 pub(super) fn parse_java_flags(flags: &str, variable: &'static str) -> Vec<Property> {
-    let words = shlex::split(flags).unwrap_or_else(|| flags.split_whitespace().map(str::to_owned).collect());
+    let words =
+        if JAVA_VARIABLES.contains(&variable) { split_as_java(flags) } else { split_as_script(flags) };
+    words.iter().filter_map(|word| parse_java_flag(word, SettingLocation::Variable(variable))).collect()
+}
+
+/// The property that one argument of Java defines.
+pub(super) fn parse_java_flag(word: &str, location: SettingLocation) -> Option<Property> {
+    let definition = word.strip_prefix("-D")?;
+    let (key, value) = definition.split_once('=').unwrap_or((definition, ""));
+    Some(Property { key: key.to_owned(), value: value.to_owned(), location })
+}
+
+/// A script splits at white space, and leaves quotes and backslashes in the words. They count as in
+/// a shell only where Java would take a part of a quoted flag for its main class, and not start.
+fn split_as_script(flags: &str) -> Vec<String> {
+    let words: Vec<String> = flags.split_ascii_whitespace().map(str::to_owned).collect();
+    let is_torn = |(index, word): (usize, &String)| {
+        !word.starts_with('-')
+            && (word.contains(['"', '\'']) || index > 0 && words[index - 1].ends_with('\\'))
+    };
+    words.iter().enumerate().any(is_torn).then(|| shlex::split(flags)).flatten().unwrap_or(words)
+}
+
+/// Java knows both kinds of quotes, but no backslash.
+fn split_as_java(flags: &str) -> Vec<String> {
+    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+    for c in flags.chars() {
+        match quote {
+            Some(open) if c == open => quote = None,
+            None if c == '"' || c == '\'' => quote = Some(c),
+            None if c.is_ascii_whitespace() => words.push(std::mem::take(&mut word)),
+            _ => word.push(c),
+        }
+    }
+    words.push(word);
     words
-        .iter()
-        .filter_map(|flag| flag.strip_prefix("-D"))
-        .map(|definition| {
-            let (key, value) = definition.split_once('=').unwrap_or((definition, ""));
-            Property {
-                key: key.to_owned(),
-                value: value.to_owned(),
-                location: SettingLocation::Variable(variable),
-            }
-        })
-        .collect()
 }
 
 /// Replaces passwords and password digests by `***`, and comments that may contain one.

@@ -5,9 +5,11 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
+use super::Secret;
 use super::error::{ConfigError, SettingLocation};
 use super::keys::{self, KeySupport};
 use super::properties::Property;
+use super::spelling::{LenientSetting, is_true_for_zookeeper};
 
 /// A hint for the operator that is not an error.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -44,6 +46,8 @@ pub(super) struct Settings {
     values: BTreeMap<String, Property>,
     /// Reading a value may add one.
     notes: RefCell<Vec<Note>>,
+    /// The booleans that were read, and that ZooKeeper would read otherwise.
+    pub(super) lenient: RefCell<Vec<LenientSetting>>,
 }
 
 impl Settings {
@@ -185,6 +189,21 @@ impl Settings {
     /// # Errors
     /// A [strict](keys::is_strict) key, or one that protects the peer port, has another value.
     pub(super) fn flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
+        let is_on = self.read_flag(key)?;
+        if let Some((is_on, text)) = is_on.zip(self.text(key))
+            && !key.starts_with("corral.")
+            && key != "skipACL"
+            && is_on != is_true_for_zookeeper(key, text)
+        {
+            let reason = format!("ZooKeeper takes `{text}` for `{}`", !is_on);
+            self.warn(key, &format!("it counts as `{is_on}`, although {reason}"));
+            let (value, reason) = (Secret(is_on.to_string()), format!("{}{reason}", self.location(key)));
+            self.lenient.borrow_mut().push(LenientSetting { key: key.to_owned(), value, reason });
+        }
+        Ok(is_on)
+    }
+
+    fn read_flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
         match self.text(key).map(str::to_ascii_lowercase).as_deref() {
             None if self.values.contains_key(key) => {
                 self.warn(key, "the value is empty, and neither `true` nor `false`: the default is used");

@@ -8,6 +8,9 @@ use proto::limits::SHELL_EXPANSION_BYTES_MAX;
 /// Stands for text that only a shell can compute, such as the output of a command.
 pub(super) const UNKNOWN: char = '\u{fffd}';
 
+/// Earlier assignments of one statement in which a variable is looked up.
+const LIST_WORDS_MAX: usize = 16;
+
 /// Variables by name.
 pub(super) type Variables = BTreeMap<String, String>;
 
@@ -47,7 +50,10 @@ pub(super) fn apply(
             Some("fi" | "esac" | "done" | "}") => depth = depth.saturating_sub(1),
             Some(_) => depth += usize::from(words.iter().any(|word| word == "{" || word.ends_with("(){"))),
         }
-        let is_export = command == Some("export");
+        if command == Some("unset") && depth == 0 {
+            words[1..].iter().for_each(|name| drop(variables.remove(name)));
+        }
+        let is_export = matches!(command, Some("export" | "declare" | "readonly" | "typeset"));
         let is_applied = depth == 0 && (is_export || words.iter().all(|word| assignment(word).is_some()));
         for (name, appends, value) in words.iter().filter_map(|word| assignment(word)) {
             let variable = variables.entry(name.to_owned()).or_default();
@@ -102,7 +108,7 @@ impl Lexer<'_> {
         while let Some(c) = self.next() {
             match c {
                 '"' => is_quoted = !is_quoted,
-                '$' => word += &self.expand(variables)?,
+                '$' if self.begins_expansion(is_quoted) => word += &self.expand(variables, &words)?,
                 '`' => word.push(self.until('`', '`').map(|_| UNKNOWN)?),
                 '\\' => match self.next() {
                     Some('\n') | None => {}
@@ -113,7 +119,7 @@ impl Lexer<'_> {
                 '\'' => word += &self.until('\'', '\'')?,
                 '#' if word.is_empty() => while self.chars.next_if(|c| *c != '\n').is_some() {},
                 '\n' | ';' => break,
-                _ if c.is_whitespace() => words.push(std::mem::take(&mut word)),
+                _ if c.is_whitespace() => words.extend((!word.is_empty()).then(|| std::mem::take(&mut word))),
                 _ => word.push(c),
             }
         }
@@ -122,21 +128,35 @@ impl Lexer<'_> {
         if is_quoted { Err("unterminated quote") } else { Ok(words) }
     }
 
-    /// Expands what follows a `$`: `NAME`, `{NAME}` or `{NAME:-default}`.
-    fn expand(&mut self, variables: &Variables) -> Result<String, &'static str> {
+    /// Whether the `$` that was just read is more than a character.
+    fn begins_expansion(&mut self, is_quoted: bool) -> bool {
+        let special = if is_quoted { "({@*#?$!-" } else { "({@*#?$!-'\"" };
+        self.chars.peek().is_some_and(|c| is_name_character(*c) || special.contains(*c))
+    }
+
+    /// Expands what follows a `$`: `NAME`, `{NAME}` or `{NAME:-default}`. `words` precede it in its
+    /// statement.
+    fn expand(&mut self, variables: &Variables, words: &[String]) -> Result<String, &'static str> {
         let expression: String = match self.chars.next_if(|c| "({".contains(*c)) {
             Some('(') => return self.until('(', ')').map(|_| UNKNOWN.into()),
             Some(_) => self.until('{', '}')?,
             None => std::iter::from_fn(|| self.chars.next_if(|c| is_name_character(*c))).collect(),
         };
         let (name, default) = expression.split_once(":-").unwrap_or((&expression, ""));
-        let value = match variables.get(name).filter(|value| !value.is_empty()) {
-            Some(value) => value.clone(),
-            None if is_name(name) => {
-                default.replace(['"', '\''], "").replace(['$', '`'], &UNKNOWN.to_string())
-            }
-            None => UNKNOWN.into(),
-        };
+        // In `A=1 B=$A`, the first assignment is done by now, but not after `export`.
+        let is_list = words.first().is_some_and(|first| assignment(first).is_some());
+        let earlier = words.iter().rev().take(LIST_WORDS_MAX).filter_map(|word| assignment(word));
+        let earlier =
+            earlier.filter(|(target, ..)| is_list && *target == name).map(|(.., value)| value).next();
+        let value =
+            match earlier.or(variables.get(name).map(String::as_str)).filter(|value| !value.is_empty()) {
+                Some(value) => value.to_owned(),
+                // A digit names an argument of the script.
+                None if is_name(name) && !name.starts_with(|c: char| c.is_ascii_digit()) => {
+                    default.replace(['"', '\''], "").replace(['$', '`'], &UNKNOWN.to_string())
+                }
+                None => UNKNOWN.into(),
+            };
         self.expanded_bytes += value.len();
         if self.expanded_bytes > SHELL_EXPANSION_BYTES_MAX {
             Err("the variables are too large")

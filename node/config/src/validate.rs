@@ -114,6 +114,7 @@ pub(super) fn validate(
         audit: security::audit::validate(settings, flags, host, &data_dir)?,
         pid_file: flags.variable("ZOOPIDFILE", settings).map(Into::into),
         session,
+        lenient: Vec::new(),
         migrate_from: settings.text("corral.migrateFrom").map(Into::into),
         zookeeper_passwords: zookeeper_passwords(settings)?,
         clients: clients(settings)?,
@@ -326,6 +327,12 @@ fn metrics(settings: &Settings) -> Result<Option<ListenAddress>, ConfigError> {
     let port = settings.number("metricsProvider.httpPort", 0..=u16::MAX)?.unwrap_or(7000);
     let Some(class) = settings.text("metricsProvider.className") else { return Ok(None) };
     match class.rsplit('.').next() {
+        Some("PrometheusMetricsProvider") if settings.text("metricsProvider.httpsPort").is_some() => {
+            let has_plain_port = settings.text("metricsProvider.httpPort").is_some();
+            let text = "this port stays closed: for metrics by TLS, use `/metrics` of the AdminServer with `admin.forceHttps`";
+            settings.warn("metricsProvider.httpsPort", text);
+            Ok(has_plain_port.then_some(ListenAddress { host, port }))
+        }
         Some("PrometheusMetricsProvider") => Ok(Some(ListenAddress { host, port })),
         Some("DefaultMetricsProvider" | "NullMetricsProvider") => Ok(None),
         _ => {

@@ -9,8 +9,9 @@ use super::java_flags::JavaFlags;
 use super::properties::{self, Property};
 use super::security::tls;
 use super::settings::Settings;
+use super::spelling::{LenientSetting, fault_of_flag, fault_of_line, is_bare_flag};
 use super::{
-    ClientAuth, ConfigError, HostEnvironment, Secret, ServerLine, TlsConfig, jaas, keys, read_error,
+    ClientAuth, Config, ConfigError, HostEnvironment, Secret, ServerLine, TlsConfig, jaas, keys, read_error,
 };
 
 /// The configuration of a ZooKeeper server.
@@ -22,15 +23,17 @@ pub struct ZooKeeperConfig {
     pub log_dir: PathBuf,
     /// The server lines by id; empty for a single server.
     pub servers: BTreeMap<u64, ServerLine>,
+    /// In any spelling, because an operator may add to a copy of the file what Corral needs.
     properties: BTreeMap<String, Property>,
+    lines: Vec<Property>,
     flags: JavaFlags,
 }
 
 /// How clients log in at a ZooKeeper server. It offers only one mechanism.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientLogin {
-    /// DIGEST-MD5.
-    Passwords,
+    /// DIGEST-MD5, with these users. A `${…}` in a password is not replaced.
+    Passwords(BTreeMap<String, Secret>),
     /// GSSAPI, with this principal. A `${…}` in it is not replaced.
     Kerberos(String),
     /// The JAAS file cannot be read here.
@@ -54,7 +57,12 @@ impl ZooKeeperConfig {
                 read(&file.with_file_name(named.file_name().unwrap_or_default())).or(Err(error))
             })?);
         }
-        let all = flags.properties.iter().cloned().chain(lines).filter(|property| !property.value.is_empty());
+        let all = flags
+            .properties
+            .iter()
+            .cloned()
+            .chain(lines.clone())
+            .filter(|property| !property.value.is_empty());
         let properties: BTreeMap<_, _> =
             all.map(|property| (keys::unprefixed(&property.key).to_owned(), property)).collect();
         let mut servers = BTreeMap::new();
@@ -74,8 +82,38 @@ impl ZooKeeperConfig {
             data_dir,
             servers,
             properties,
+            lines,
             flags,
         })
+    }
+
+    /// Replaces the flags from the scripts by those of the server's running process.
+    pub fn set_process(&mut self, variables: BTreeMap<String, String>, arguments: &[&str]) {
+        self.flags = JavaFlags::of_process(variables, arguments);
+    }
+
+    /// The settings that ZooKeeper reads, without prefix.
+    pub fn effective(&self) -> BTreeMap<&str, &str> {
+        let flags = self.flags.properties.iter().filter(|flag| fault_of_flag(&flag.key).is_none());
+        let lines = self.lines.iter().filter(|line| fault_of_line(&line.key).is_none());
+        let all =
+            flags.chain(lines).map(|property| (keys::unprefixed(&property.key), property.value.as_str()));
+        let mut settings: BTreeMap<_, _> = all.collect();
+        settings.retain(|_, value| !value.is_empty());
+        settings
+    }
+
+    /// The lines that `new` shares with this file, and that ZooKeeper would need as flags.
+    pub fn ignored_lines_in(&self, new: &Config) -> Vec<LenientSetting> {
+        let own = properties::parse(&new.text, Path::new("")).unwrap_or_default();
+        let is_shared =
+            |line: &&Property| own.iter().any(|it| (&it.key, &it.value) == (&line.key, &line.value));
+        let ignored = self.lines.iter().filter(|line| is_bare_flag(&line.key) && keys::has_effect(&line.key));
+        let setting = |Property { key, value, location }: &Property| {
+            let reason = format!("{location}{}", fault_of_line(key)?);
+            Some(LenientSetting { key: key.clone(), value: Secret(value.clone()), reason })
+        };
+        ignored.filter(is_shared).filter_map(setting).collect()
     }
 
     /// The value of a key.
@@ -96,6 +134,15 @@ impl ZooKeeperConfig {
     /// The client port of servers whose line has none.
     pub fn client_port(&self) -> Option<u16> {
         self.text("clientPort").or(self.text("secureClientPort"))?.parse().ok()
+    }
+
+    /// The ports in its file, of all servers.
+    pub fn ports(&self) -> Vec<u16> {
+        let values = self.entries().filter(|(key, _)| key.starts_with("server.") || key.ends_with("Port"));
+        values
+            .flat_map(|(_, value)| value.split([':', ';', '|']))
+            .flat_map(|part| part.trim().parse())
+            .collect()
     }
 
     /// The silence after which a member gives up its leader: `syncLimit` ticks.
@@ -122,11 +169,16 @@ impl ZooKeeperConfig {
         let Some(sections) = host.read(&file).ok().and_then(|text| jaas::parse(&text, &file).ok()) else {
             return Some(ClientLogin::Unreadable);
         };
-        let kerberos = sections.get(section)?.iter().find(|module| module.is_kerberos());
+        let modules = sections.get(section)?;
+        let options = modules.iter().flat_map(|module| &module.options);
+        let users = options.filter_map(|(name, value)| {
+            Some((name.strip_prefix("user_")?.to_owned(), Secret(value.clone())))
+        });
+        let kerberos = modules.iter().find(|module| module.is_kerberos());
         let principal = kerberos.and_then(|module| module.option("principal"));
-        Some(
-            principal.map_or(ClientLogin::Passwords, |principal| ClientLogin::Kerberos(principal.to_owned())),
-        )
+        Some(principal.map_or(ClientLogin::Passwords(users.collect()), |principal| {
+            ClientLogin::Kerberos(principal.to_owned())
+        }))
     }
 
     /// User and password for the leader; `None` if it requires no SASL.

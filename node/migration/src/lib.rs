@@ -46,7 +46,6 @@ mod record;
 mod report;
 mod retirement;
 mod review;
-mod sasl_review;
 mod start;
 mod supervision;
 

@@ -70,6 +70,7 @@ case $1 in
     "the authority has expired") usual && openssl x509 -in ca.pem -signkey ca.key -days -1 -out old.pem && mv old.pem ca.pem ;;
     "TRUSTED CERTIFICATE in the trust store") usual && openssl x509 -in ca.pem -addtrust clientAuth -out t.pem && mv t.pem ca.pem ;;
     "keytool: RSA, JKS") keytool_store store.jks JKS -keyalg RSA ;;
+    "keytool: expired, in the trust store") keytool_store store.jks JKS -keyalg RSA -startdate -400d ;;
     "keytool: EC, JKS") keytool_store store.jks JKS -keyalg EC ;;
     "keytool: EC, PKCS#12") keytool_store store.p12 PKCS12 -keyalg EC ;;
     "keytool: P-521, PKCS#12") keytool_store store.p12 PKCS12 -keyalg EC -groupname secp521r1 ;;

@@ -191,3 +191,68 @@ fn rare_keys_of_zookeeper_are_known() {
         assert!(keys::look_up(key).is_some(), "{key}");
     }
 }
+
+#[test]
+fn spelling_that_zookeeper_ignores_gives_a_warning() {
+    let jaas = ("/jaas.conf", "Server { a.B required user_bob=x; };");
+    for (line, flag, is_lenient) in [
+        ("kerberos.removeHostFromPrincipal=True", "", true),
+        ("kerberos.removeHostFromPrincipal=true", "", false),
+        ("zookeeper.kerberos.removeRealmFromPrincipal=true", "", true),
+        ("enforceQuota=yes", "", true),
+        ("enforceQuota=True", "", false),
+        ("", "-Dkerberos.removeHostFromPrincipal=true", true),
+        ("", "-Dzookeeper.kerberos.removeHostFromPrincipal=true", false),
+        ("", "-Dzookeeper.maxClientCnxns=5", true),
+        ("", "-Dzookeeper.jute.maxbuffer=77", true),
+        ("", "-Djute.maxbuffer=\"77\"", true),
+        ("", "-Djute.maxbuffer=77", false),
+    ] {
+        let (file, flags) =
+            (format!("{STANDALONE}{line}"), format!("-Djava.security.auth.login.config=/jaas.conf {flag}"));
+        let loaded =
+            load(Path::new("zoo.cfg"), &FakeHost(&[("zoo.cfg", &file), ("JVMFLAGS", &flags), jaas])).unwrap();
+        let is_warned = loaded.notes.iter().any(|note| note.text.contains("although ZooKeeper"));
+        assert_eq!((is_warned, loaded.config.lenient.len()), (is_lenient, is_lenient.into()), "{line}{flag}");
+    }
+}
+
+#[test]
+fn flags_of_any_variable_count_or_are_named() {
+    for variable in ["_JAVA_OPTIONS", "JDK_JAVA_OPTIONS"] {
+        check_with(
+            STANDALONE,
+            &[("./java.env", &format!("export {variable}=-Djute.maxbuffer=77"))],
+            "frame_bytes: 77",
+        );
+    }
+    check_with(STANDALONE, &[("EXTRA_ARGS", "-name a -Djute.maxbuffer=77")], "note on EXTRA_ARGS");
+}
+
+#[test]
+fn jaas_file_has_the_properties_of_java_but_not_the_output_of_commands() {
+    let with = |password: &str| {
+        let script = "JVMFLAGS=\"-Djava.security.auth.login.config=/jaas.conf -Dhost=$(hostname)\"";
+        let jaas = format!("Server {{ a.B required user_bob=\"{password}\"; }};");
+        let host = [("zoo.cfg", STANDALONE), ("./java.env", script), ("/jaas.conf", &jaas)];
+        load(Path::new("zoo.cfg"), &FakeHost(&host))
+            .map(|it| it.config.auth.sasl.unwrap().users["bob"].0.clone())
+    };
+    assert_eq!(
+        with("${user.dir}${/}a").unwrap(),
+        std::env::current_dir().unwrap().join("a").to_str().unwrap()
+    );
+    assert!(with("${host}").unwrap_err().to_string().contains("without a value"));
+}
+
+#[test]
+fn metrics_for_tls_only_open_no_plain_port() {
+    let file = format!(
+        "{STANDALONE}metricsProvider.className=PrometheusMetricsProvider\nmetricsProvider.httpsPort=1\n"
+    );
+    for (line, port) in [("", None), ("metricsProvider.httpPort=2", Some(2))] {
+        let loaded = load(Path::new("zoo.cfg"), &FakeHost(&[("zoo.cfg", &format!("{file}{line}"))])).unwrap();
+        assert_eq!(loaded.config.metrics.map(|it| it.port), port);
+        assert!(loaded.notes.iter().any(|note| note.key == "metricsProvider.httpsPort"));
+    }
+}

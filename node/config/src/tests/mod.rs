@@ -64,6 +64,7 @@ pub(super) fn describe(loaded: Result<LoadedConfig, ConfigError>) -> String {
         text: _,
         file: _,
         migrate_from: _,
+        lenient: _,
         zookeeper_passwords: _,
         metrics_total_suffix,
         recorder_bytes: _,

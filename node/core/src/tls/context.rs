@@ -71,6 +71,14 @@ impl TlsContext {
         self.acceptor.verifier.as_ref().map(|verifier| &verifier.trust)
     }
 
+    /// Whether the member's own certificate is self-signed and in the trust store, as in
+    /// ZooKeeper's guide. Java and the other members then ignore its dates.
+    pub(super) fn is_self_trusted(&self) -> bool {
+        let own = &self.chain[0];
+        own.issuer_name_hash() == own.subject_name_hash()
+            && self.trust().is_some_and(|trust| trust.anchors.contains(own))
+    }
+
     /// The names in the member's own certificate.
     pub(super) fn names(&self) -> CertificateNames {
         CertificateNames::of(&self.chain, self.trust())

@@ -38,7 +38,11 @@ impl Expiry {
     pub(super) fn warn(&mut self, port: &str, now: SystemTime) {
         match self.next_warning(now) {
             Some(0) => {
-                tracing::error!(port, "certificate has expired: new connections fail until it is renewed");
+                tracing::error!(
+                    port,
+                    "certificate has expired: new connections fail until it is renewed, unless the caller has this \
+                     very certificate in its trust store"
+                );
             }
             Some(days) => tracing::warn!(port, "certificate expires within {days} days: renew the key store"),
             None => {}

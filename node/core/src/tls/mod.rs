@@ -28,6 +28,7 @@ mod handshake_queue;
 mod key_store;
 mod names;
 mod reload;
+pub mod review;
 mod revocation;
 mod self_check;
 mod signatures;

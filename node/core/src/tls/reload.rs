@@ -19,7 +19,9 @@ use tokio::task::spawn_blocking;
 
 use super::acceptor::Acceptor;
 use super::context::TlsContext;
+use super::review::name_of;
 use super::self_check::{Audience, Defect, defects, risky_change};
+use super::trust::check_dates;
 use super::{Connector, key_store};
 use crate::metrics::{CertificateStatus, Metrics};
 
@@ -51,6 +53,7 @@ impl ReloadingTls {
         let context =
             TlsContext::load(config).with_context(|| format!("cannot configure TLS for the {port} port"))?;
         let found = defects(&context, &audience, UnixTime::now());
+        warn_of_expired_anchors(port, &context);
         let (context, waiting, are_files_faulty) =
             (Mutex::new(context), Mutex::default(), AtomicBool::default());
         let tls =
@@ -89,14 +92,11 @@ impl ReloadingTls {
         metrics.certificates.lock().extend(status.map(|status| (self.port, status)));
     }
 
-    /// Fails if the files were found faulty. The log has the reason.
+    /// Fails if the files are faulty.
     pub fn check(&self) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            !self.are_files_faulty.load(Relaxed),
-            "the certificate files of the {} port are faulty",
-            self.port
-        );
-        Ok(())
+        let found = defects(&self.context.lock(), &self.audience, UnixTime::now());
+        let Some(Defect { reason, .. }) = found.first() else { return Ok(()) };
+        anyhow::bail!("the certificate files of the {} port are faulty: {reason}", self.port)
     }
 
     fn reload_if_changed(&self) {
@@ -121,6 +121,7 @@ impl ReloadingTls {
         if let Some(reason) = risky_change(&present, &next) {
             tracing::warn!(port = self.port, reason, "callers may reject the new certificate");
         }
+        warn_of_expired_anchors(self.port, &next);
         *present = next;
         tracing::info!(port = self.port, "certificates reloaded");
         self.report_loaded(&found);
@@ -147,6 +148,20 @@ impl ReloadingTls {
 impl fmt::Debug for ReloadingTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.config.fmt(f)
+    }
+}
+
+fn warn_of_expired_anchors(port: &str, context: &TlsContext) {
+    let anchors = context.trust().into_iter().flat_map(|trust| &trust.anchors);
+    let mut expired = anchors.filter(|anchor| check_dates(anchor, UnixTime::now()).is_err());
+    if let Some(first) = expired.next() {
+        let (subject, count) = (name_of(first), expired.count() + 1);
+        tracing::warn!(
+            port,
+            subject,
+            count,
+            "trusted certificates are outside their dates: they still count, as in Java"
+        );
     }
 }
 

@@ -49,7 +49,10 @@ pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) 
     let is_anchor = trust.is_some_and(|trust| trust.anchors.contains(own));
     let purpose =
         |purpose| (Check::Purpose(purpose), rejected(check_purpose(own, purpose)).filter(|_| !is_anchor));
-    let mut results = vec![(Check::Dates, rejected(check_dates(own, now))), purpose(Purpose::Server)];
+    let mut results = vec![
+        (Check::Dates, rejected(check_dates(own, now)).filter(|_| !context.is_self_trusted())),
+        purpose(Purpose::Server),
+    ];
     if let Some(trust) = trust {
         let authorities: Vec<_> = trust.anchors.iter().chain(&context.chain[1..]).collect();
         results.push((Check::Lists, trust.lists.mismatch(&authorities)));

@@ -81,6 +81,11 @@ pub(super) fn supported_schemes() -> Vec<SignatureScheme> {
     SCHEMES.map(Scheme::id).into()
 }
 
+/// Whether the other side may have this key.
+pub(super) fn is_supported<T: HasPublic + HasParams>(key: &PKeyRef<T>) -> bool {
+    SCHEMES.iter().any(|scheme| scheme.fits(key))
+}
+
 /// Verifies that the owner of `certificate` has signed `message`.
 pub(super) fn verify(
     version: Version,
@@ -91,7 +96,7 @@ pub(super) fn verify(
     let key = X509::from_der(certificate)
         .and_then(|it| it.public_key())
         .map_err(|_| CertificateError::BadEncoding)?;
-    if !SCHEMES.iter().any(|scheme| scheme.fits(&key)) {
+    if !is_supported(&key) {
         return Err(other_error(format!(
             "its key is {}; supported are {SUPPORTED_KEYS}",
             describe_key(&key)

@@ -6,7 +6,7 @@
 //! * Every certificate in the trust store is a trust anchor, also an intermediate one.
 //! * The dates of an anchor do not count.
 //! * Only the first certificate has a purpose, and `anyExtendedKeyUsage` allows every one.
-//! * A certificate that is in the trust store itself needs no issuer and no purpose.
+//! * A certificate that is in the trust store itself needs no issuer, purpose or valid dates.
 use std::sync::Arc;
 
 use openssl::asn1::{Asn1Time, Asn1TimeRef};
@@ -61,12 +61,11 @@ impl TrustStore {
         now: UnixTime,
     ) -> Result<(), CertificateError> {
         let own = chain.first().ok_or(CertificateError::BadEncoding)?;
-        check_dates(own, now)?;
         let validated = self.path(chain).and_then(|path| {
             for (certificate, issuer) in path.iter().zip(&path[1..]) {
-                check_dates(certificate, now)?;
                 self.lists.check(certificate, issuer)?;
             }
+            path[..path.len() - 1].iter().try_for_each(|certificate| check_dates(certificate, now))?;
             purpose.map_or(Ok(()), |purpose| check_purpose(own, purpose))
         });
         match validated {

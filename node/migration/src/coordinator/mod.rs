@@ -111,6 +111,9 @@ impl Coordinator {
         let failures = std::mem::take(&mut answers.failures);
         answers = self.survey().await?;
         let mut findings = check::findings(&answers.survey, options.are_clients_prepared);
+        findings.extend(
+            stop::old_hosts(&answers, |_| true).err().map(|it| FindingKind::Change.with(format!("{it:#}"))),
+        );
         findings.extend(failures.iter().map(|line| FindingKind::Change.with(line)));
         for report in answers.survey.reports.values() {
             self.say(&format!("member {}", report.member), &report.summary());

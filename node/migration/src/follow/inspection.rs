@@ -10,7 +10,7 @@ use tokio::net::lookup_host;
 use super::process_flags;
 use crate::old_servers::{ANSWER_WAIT, ServerState};
 use crate::record::OldServer;
-use crate::review::{Finding, FindingKind, review_settings};
+use crate::review::{Finding, FindingKind, review_files, review_settings, review_start};
 
 /// The releases whose formats and protocol are known.
 const KNOWN_VERSIONS: [&str; 6] = ["3.4.", "3.5.", "3.6.", "3.7.", "3.8.", "3.9."];
@@ -23,13 +23,16 @@ pub(super) async fn inspect(
     file: &ZooKeeperConfig,
     new: &Config,
 ) -> Vec<Finding> {
-    let flags = process_flags::find(file);
-    let known =
-        flags.iter().flatten().map(|(key, value)| (key.as_str(), value.as_str())).chain(file.entries());
-    let known: BTreeMap<&str, &str> = known.collect();
+    let process = process_flags::find(file);
+    let old = process.as_ref().unwrap_or(file);
+    let known = old.effective();
     let of_servers = join_all(servers.iter().map(|(id, server)| inspect_server(*id, server, &known, new)));
     let mut findings = of_servers.await.concat();
-    findings.extend(flags.is_none().then(|| {
+    let addresses = servers.values().flat_map(|server| &server.addresses);
+    let ports = addresses.filter_map(|address| address.rsplit(':').next()?.parse().ok());
+    findings.extend(review_start(new, &ports.chain(old.ports()).chain(file.ports()).collect::<Vec<_>>()));
+    findings.extend(review_files(old, new));
+    findings.extend(process.is_none().then(|| {
         FindingKind::Note.with(
             "the Java flags of ZooKeeper's process were not seen: compare its JAAS file, `skipACL`, `superDigest` \
              and `jute.maxbuffer` yourself",

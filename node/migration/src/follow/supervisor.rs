@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use consensus::offline::NewMember;
 use machine::{Machine, MachineDraft};
 use node_config::ListenAddress;
+use node_core::imported_deletions;
 use node_server::server::Server;
 use parking_lot::Mutex;
 use proto::ClusterId;
@@ -22,7 +23,7 @@ use super::takeover_search::Sighting;
 use super::{inspection, takeover_search};
 use crate::record::{Consent, MigrationRecord, Origin};
 use crate::report::{Phase, Report, Request};
-use crate::review::{FindingKind, check_digest, describe, feature_level, review_state};
+use crate::review::{FindingKind, describe, feature_level, review_state};
 use crate::start::Process;
 
 /// Pause between two steps, and between two barriers while the member is armed.
@@ -163,16 +164,21 @@ impl Supervisor<'_> {
             // An armed member must not be kept from its barriers.
             Request::Check { .. } | Request::Switch { .. } if self.attempt.is_some() => {}
             Request::Check { ignores_digest } => {
-                if let Err(reason) = self.review(progress, is_copying, ignores_digest || self.ignores_digest)
+                let ignores_digest = ignores_digest || self.ignores_digest;
+                self.status.report.findings.clear();
+                // The same steps as for a switch, but the attempt is dropped.
+                let reviewed = self.review(progress, is_copying);
+                if let Err(reason) =
+                    reviewed.and_then(|()| Attempt::begin(progress, ignores_digest, self.process.runtime))
                 {
-                    self.status.report.findings = vec![FindingKind::Change.with(reason.to_string())];
+                    self.status.report.findings.push(FindingKind::Change.with(reason.to_string()));
                 }
             }
             Request::Switch { ignores_digest } => {
                 let ignores_digest = ignores_digest || self.ignores_digest;
                 // Whatever is on disk by now does not lengthen the pause for clients.
                 member.flush()?;
-                let reviewed = self.review(progress, is_copying, ignores_digest);
+                let reviewed = self.review(progress, is_copying);
                 match reviewed.and_then(|()| Attempt::begin(progress, ignores_digest, self.process.runtime)) {
                     Ok(attempt) => {
                         self.process.update(|record| record.consent = Consent::Given)?;
@@ -192,7 +198,7 @@ impl Supervisor<'_> {
     }
 
     /// Renews the findings. The tree may have changed for days since it was copied.
-    fn review(&mut self, progress: &Progress, is_copying: bool, ignores_digest: bool) -> Result<()> {
+    fn review(&mut self, progress: &Progress, is_copying: bool) -> Result<()> {
         let old = self.old.as_ref().context("this member does not follow: set `corral.migrateFrom`")?;
         let mirror =
             progress.mirror.as_ref().filter(|_| !is_copying).context("the tree is not copied yet")?;
@@ -200,12 +206,8 @@ impl Supervisor<'_> {
         let Process { config, runtime, .. } = self.process;
         let of_servers =
             inspection::inspect(&progress.servers, progress.publishes_client_ports, &old.config, config);
-        let mut findings =
+        self.status.report.findings =
             [runtime.block_on(of_servers), review_state(mirror, &old.config, config)?].concat();
-        findings.extend(
-            check_digest(mirror, ignores_digest).err().map(|it| FindingKind::Change.with(it.to_string())),
-        );
-        self.status.report.findings = findings;
         Ok(())
     }
 
@@ -247,6 +249,16 @@ impl Supervisor<'_> {
         let now = UNIX_EPOCH + Duration::from_millis(consensus::wall().try_into().unwrap_or_default());
         let (at, process) = (humantime::format_rfc3339_seconds(now).to_string(), &mut self.process);
         progress.has_ended = true;
+        // A member that joins may lack the last transactions, but its deletions are still true.
+        if let Some(mirror) = &progress.mirror {
+            let until = match outcome {
+                Outcome::TakeOver => {
+                    mirror.first_zxid(progress.connection.as_ref().map_or(0, |it| it.epoch))?
+                }
+                Outcome::Join(_) => mirror.last_zxid(),
+            };
+            imported_deletions::write(&process.config.consensus.data_dir, &mirror.deletions(until))?;
+        }
         let state = if let Outcome::Join(cluster) = *outcome {
             process.update(|record| record.set_origin(Origin { cluster: cluster.get(), zxid: None, at }))?;
             member.join(cluster)?;

@@ -77,6 +77,11 @@ pub(super) const METRICS: Topic = Topic {
              [Prometheus](monitoring.md#prometheus)",
         ),
         row(&["metricsProvider.httpHost"], "`0.0.0.0`", "address at which that port listens"),
+        row(
+            &["metricsProvider.httpsPort"],
+            "none",
+            "not opened, with a warning. If it is set, the plain port has no default and stays closed",
+        ),
         row(&["metricsProvider.httpPort"], "7000", "number of that port"),
         row(
             &["corral.metricsTotalSuffix"],

@@ -1,15 +1,32 @@
 //! Finds what would differ for clients after a member has taken over ZooKeeper's state.
+mod logins;
+mod sasl;
+mod start;
+mod tls;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
-use machine::FeatureLevel;
-use node_config::{Config, RolloutStage, ZooKeeperConfig};
+use machine::{EntryFlags, FeatureLevel};
+use node_config::{Config, RolloutStage, ZooKeeperConfig, is_true_for_zookeeper};
 use node_core::auth::TicketChecker;
 use serde::{Deserialize, Serialize};
 use zookeeper_data::convert::Requirements;
 use zookeeper_data::{Mirror, Verification};
 
-use super::sasl_review::review_sasl;
+pub(super) use start::review_start;
+
+/// The settings that a server of ZooKeeper reads, without prefix.
+type Settings<'a> = BTreeMap<&'a str, &'a str>;
+
+fn is_on(settings: &Settings, key: &str) -> bool {
+    settings.get(key).is_some_and(|value| is_true_for_zookeeper(key, value))
+}
+
+/// The advice to give Corral a value of ZooKeeper.
+fn set(key: &str, value: &dyn std::fmt::Display, consequence: &str) -> Finding {
+    FindingKind::Change.with(format!("set `{key}={value}` as in ZooKeeper: {consequence}"))
+}
 
 /// One result of a review.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -83,11 +100,11 @@ pub(super) fn review_state(mirror: &Mirror, old: &ZooKeeperConfig, new: &Config)
 /// Compares the settings of a server of ZooKeeper with those of a member.
 pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> Vec<Finding> {
     let old = |key: &str| settings.get(key).copied();
-    let number = |key| old(key)?.parse::<u128>().ok();
-    let is_on = |key| old(key).is_some_and(|value| value.eq_ignore_ascii_case("true") || value == "yes");
-    let set = |key: &str, value: &dyn std::fmt::Display, consequence: &str| {
-        FindingKind::Change.with(format!("set `{key}={value}` as in ZooKeeper: {consequence}"))
+    let number = |key| match old(key)?.to_ascii_lowercase().strip_prefix("0x") {
+        Some(hex) => u128::from_str_radix(hex, 16).ok(),
+        None => old(key)?.parse().ok(),
     };
+    let is_on = |key| is_on(settings, key);
     let mut findings = Vec::new();
 
     let tick = number("tickTime").unwrap_or(3_000);
@@ -104,12 +121,18 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
     if own != 0 && (per_address == 0 || per_address > own) {
         findings.push(set("maxClientCnxns", &per_address, "some clients may be turned away"));
     }
-    if let Some(bytes) =
-        number("jute.maxbuffer").filter(|bytes| *bytes.min(&(32 << 20)) > new.clients.frame_bytes as u128)
-    {
+    let total = number("maxCnxns").unwrap_or(0);
+    if new.clients.total != 0 && (total == 0 || total > new.clients.total as u128) {
+        findings.push(set("maxCnxns", &total, "some clients may be turned away"));
+    }
+    let bytes = number("jute.maxbuffer").unwrap_or(0xf_ffff);
+    if bytes.min(32 << 20) > new.clients.frame_bytes as u128 {
         findings.push(set("jute.maxbuffer", &bytes, "large writes will fail"));
     }
-    let super_digest = "DigestAuthenticationProvider.superDigest";
+    let has = |flag| new.consensus.entry_flags.contains(flag);
+    if has(EntryFlags::QUOTA_ENFORCED) && !is_on("enforceQuota") {
+        findings.push(set("enforceQuota", &false, "writes beyond a quota will fail"));
+    }
     for (key, is_missing, consequence) in [
         ("skipACL", is_on("skipACL") && !new.auth.skip_acl, "ACLs will be enforced"),
         (
@@ -123,17 +146,25 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
             "read-only clients need it",
         ),
         (
-            "sessionRequireClientSASLAuth",
-            is_on("sessionRequireClientSASLAuth") && new.auth.required_schemes.is_empty(),
-            "clients without a login will be served",
+            "clientPort",
+            number("clientPort").is_some() && new.client_listen.is_none(),
+            "clients without TLS need it",
+        ),
+        (
+            "client.portUnification",
+            is_on("client.portUnification") && !new.tls.as_ref().is_some_and(|it| it.unified),
+            "TLS clients use the plain port",
+        ),
+        (
+            "extendedTypesEnabled",
+            is_on("extendedTypesEnabled") && has(EntryFlags::EXTENDED_TYPES_DISABLED),
+            "TTL znodes cannot be created",
         ),
     ] {
         findings.extend(old(key).filter(|_| is_missing).map(|value| set(key, &value, consequence)));
     }
-    if old(super_digest).is_some() && new.auth.super_digest.is_none() {
-        findings.push(set(super_digest, &"…", "there will be no super user"));
-    }
-    findings.extend(review_sasl(settings, new));
+    findings.extend(logins::review_logins(settings, &new.auth));
+    findings.extend(sasl::review_sasl(settings, new));
 
     let notes = [
         (is_on("localSessionsEnabled"), "local sessions are in no log, and will end"),
@@ -151,6 +182,20 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
         notes.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| FindingKind::Note.with(text)),
     );
     findings
+}
+
+/// Compares the files of a server of ZooKeeper with those of a member: spellings and stores.
+pub(super) fn review_files(old: &ZooKeeperConfig, new: &Config) -> Vec<Finding> {
+    let (settings, shared) = (old.effective(), old.ignored_lines_in(new));
+    let lenient = new.lenient.iter().chain(&shared).filter(|it| !it.key.starts_with("corral."));
+    let spellings =
+        lenient.filter(|it| settings.get(it.key.as_str()) != Some(&it.value.0.as_str())).map(|it| {
+            FindingKind::Change.with(format!(
+            "`{}` will take effect, although ZooKeeper ignores it ({}): remove it, or correct it for both",
+            it.key, it.reason
+        ))
+        });
+    spellings.chain(new.tls.iter().flat_map(|tls| tls::review_tls(&settings, tls))).collect()
 }
 
 /// The settings of both ensembles that decide whether a state can be taken over.
@@ -220,6 +265,12 @@ mod tests {
             ("tickTime=1000 minSessionTimeout=4000 maxSessionTimeout=40000", ""),
             ("tickTime=3000", "minSessionTimeout=6000 maxSessionTimeout=60000"),
             ("maxClientCnxns=0 jute.maxbuffer=4000000", "maxClientCnxns=0 jute.maxbuffer=4000000"),
+            ("skipACL=true jute.maxbuffer=0x400000", "jute.maxbuffer=4194304"),
+            ("enforce.auth.enabled=true enforce.auth.schemes=ip", "enforce.auth.schemes=ip"),
+            (
+                "DigestAuthenticationProvider.digestAlg=SHA-256",
+                "DigestAuthenticationProvider.digestAlg=SHA-256",
+            ),
             ("skipACL=yes secureClientPort=2281", "skipACL=yes secureClientPort=2281"),
         ] {
             let lines = ["tickTime=2000"].into_iter().chain(lines.split(' '));

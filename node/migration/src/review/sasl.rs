@@ -1,12 +1,11 @@
 //! Finds what would keep SASL clients from logging in after a switch, or would change their names.
-use std::collections::BTreeMap;
 
-use node_config::{AuthToLocal, ClientLogin, Config, KerberosConfig, LocalHost, SaslConfig, ZooKeeperConfig};
+use node_config::{
+    AuthToLocal, ClientLogin, Config, KerberosConfig, LocalHost, SaslConfig, Secret, ZooKeeperConfig,
+};
 
-use super::review::Finding;
-use super::review::FindingKind::{Change, Note};
-
-type Settings<'a> = BTreeMap<&'a str, &'a str>;
+use super::FindingKind::{Change, Note};
+use super::{Finding, Settings, is_on};
 
 /// Compares the settings of a server of ZooKeeper with those of a member.
 pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
@@ -34,10 +33,6 @@ pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
     findings
 }
 
-fn is_on(settings: &Settings, key: &str) -> bool {
-    settings.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
-}
-
 fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
     match (old, &new.kerberos) {
         (ClientLogin::Unreadable, _) => {
@@ -45,10 +40,16 @@ fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
                 "ZooKeeper's JAAS file cannot be read here: compare its users or its principal yourself",
             ))
         }
-        (ClientLogin::Passwords, _) => new.users.is_empty().then(|| {
-            Change
-                .with("add the `user_…` of ZooKeeper's JAAS file to Corral's: clients log in with passwords")
-        }),
+        (ClientLogin::Passwords(users), _) => {
+            // That of `super` may come from a flag.
+            let is_computed = |user: &str, password: &Secret| password.0.contains("${") || user == "super";
+            let is_kept = |user: &str, old: &Secret| {
+                new.users.get(user).is_some_and(|own| own == old || is_computed(user, old))
+            };
+            users.iter().find(|(user, password)| !is_kept(user, password)).map(|(user, _)| {
+Change.with(format!("add the `user_…` of ZooKeeper's JAAS file to Corral's: {user:?} cannot log in with its password"))
+})
+        }
         (ClientLogin::Kerberos(_), None) => {
             Some(Change.with(
                 "add a `Krb5LoginModule` with a keytab to Corral's JAAS file: clients log in by Kerberos",
@@ -87,12 +88,15 @@ fn review_names(old: &Settings, new: &SaslConfig) -> Vec<Finding> {
     let differences = [
         (HOST, is_on(old, HOST) != new.strip_host),
         (REALM, is_on(old, REALM) != new.strip_realm),
+        ("letAnySaslUserDoX", old.get("letAnySaslUserDoX").copied() != new.any_user.as_deref()),
         (RULES, rules.as_ref() != Ok(&new.auth_to_local)),
         ("java.security.krb5.conf", lacks("java.security.krb5.conf")),
         ("java.security.krb5.realm", lacks("java.security.krb5.realm")),
     ];
     let names = differences.into_iter().filter(|(_, differs)| *differs).map(|(key, _)| match old.get(key) {
-        Some(value) => {
+        Some(_) if [HOST, REALM].contains(&key) => {
+Change.with(format!("set `{key}={}` as in ZooKeeper: users may get other names in ACLs", is_on(old, key))) }
+Some(value) => {
             Change.with(format!("set `{key}={value}` as in ZooKeeper: users may get other names in ACLs"))
         }
         None => Change.with(format!(

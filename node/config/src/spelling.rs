@@ -1,0 +1,86 @@
+//! Knows where and how ZooKeeper reads each key.
+//!
+//! Corral accepts more spellings. A line that ZooKeeper has ignored for years would then take
+//! effect at a migration, and could give users other names or lock them out.
+
+use super::{Secret, keys};
+
+/// The keys that ZooKeeper reads only from its file, or their beginnings.
+const FILE_KEYS: [&str; 26] = [
+    "autopurge.",
+    "clientPort",
+    "dataDir",
+    "dataLogDir",
+    "dynamicConfigFile",
+    "group.",
+    "initLimit",
+    "localSessions",
+    "maxClientCnxns",
+    "maxSessionTimeout",
+    "metricsProvider.",
+    "minSessionTimeout",
+    "oraclePath",
+    "peerType",
+    "portUnification",
+    "quorum.auth.",
+    "quorumListenOnAllIPs",
+    "reconfigEnabled",
+    "secureClientPort",
+    "server.",
+    "sslQuorum",
+    "standaloneEnabled",
+    "syncEnabled",
+    "syncLimit",
+    "tickTime",
+    "weight.",
+];
+
+/// The beginnings of the system properties that have no prefix, and so can only be flags.
+const BARE_FLAGS: [&str; 4] = ["java.", "jute.", "readonlymode.", "znode.container."];
+
+/// A setting that counts for Corral, and that ZooKeeper would ignore as it is written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LenientSetting {
+    /// The key, without prefix.
+    pub key: String,
+    /// The value that Corral uses.
+    pub value: Secret,
+    /// Where it stands, and what ZooKeeper needs instead.
+    pub reason: String,
+}
+
+/// Whether ZooKeeper takes this key, without prefix, only as a flag. Corral documents it for
+/// `zoo.cfg` too.
+pub(super) fn is_bare_flag(key: &str) -> bool {
+    BARE_FLAGS.iter().any(|start| key.starts_with(start))
+}
+
+/// Why ZooKeeper ignores a line of its file with this key.
+pub(super) fn fault_of_line(written: &str) -> Option<&'static str> {
+    match keys::unprefixed(written) {
+        key if is_bare_flag(key) => Some("it reads this key only from a flag"),
+        key => (key != written).then_some("the prefix `zookeeper.` belongs in flags, not in the file"),
+    }
+}
+
+/// Why ZooKeeper ignores a flag with this key.
+pub(super) fn fault_of_flag(written: &str) -> Option<&'static str> {
+    match keys::unprefixed(written) {
+        key if key.starts_with("corral.") => None,
+        key if FILE_KEYS.iter().any(|start| key.starts_with(start)) => {
+            Some("it reads this key only from the file")
+        }
+        key if is_bare_flag(key) => (key != written).then_some("this flag has no prefix `zookeeper.`"),
+        key => (key == written).then_some("this flag needs the prefix `zookeeper.`"),
+    }
+}
+
+/// Whether ZooKeeper takes this value of a boolean for true.
+pub fn is_true_for_zookeeper(key: &str, value: &str) -> bool {
+    match key {
+        "skipACL" => value == "yes",
+        "admin.enableServer" => value != "false",
+        "kerberos.removeHostFromPrincipal" | "kerberos.removeRealmFromPrincipal" => value == "true",
+        _ => value.eq_ignore_ascii_case("true"),
+    }
+}

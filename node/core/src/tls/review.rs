@@ -1,0 +1,74 @@
+//! Finds the clients that Java has accepted and this member would reject, as far as stores show it.
+
+use anyhow::Result;
+use node_config::{KeyStoreConfig, TlsConfig};
+use openssl::nid::Nid;
+use openssl::x509::X509;
+use rustls_pki_types::UnixTime;
+
+use super::context::TlsContext;
+use super::revocation::RevocationLists;
+use super::signatures::{describe_key, is_supported};
+use super::trust::TrustStore;
+use super::{key_store, subject};
+
+/// Names the weak keys and signatures that the certificates of clients have, or probably have.
+///
+/// # Errors
+/// A store cannot be read.
+pub fn weaknesses(config: &TlsConfig) -> Result<Vec<String>> {
+    let context = TlsContext::load(config)?;
+    let Some(trust) = context.trust() else { return Ok(Vec::new()) };
+    let mut found = Vec::new();
+    for certificate in trust.anchors.iter().chain(&context.chain) {
+        let (name, key) = (name_of(certificate), certificate.public_key()?);
+        let signature = certificate.signature_algorithm().object().nid().signature_algorithms();
+        if !is_supported(&key) {
+            found.push(format!(
+                "{name} has a weak key ({}), so its clients will be rejected: replace it",
+                describe_key(&key)
+            ));
+        } else if signature.is_some_and(|it| [Nid::SHA1, Nid::MD5].contains(&it.digest)) {
+            found.push(format!(
+                "{name} has a weak signature, and clients with such a signature by an authority will be rejected: \
+                 renew their certificates with SHA-256, or add --force if they have it"
+            ));
+        }
+    }
+    Ok(found)
+}
+
+/// Names the certificates of the `old` trust store that the member does not trust.
+///
+/// # Errors
+/// A store cannot be read.
+pub fn lost_anchors(config: &TlsConfig, old: &KeyStoreConfig) -> Result<Vec<String>> {
+    let context = TlsContext::load(config)?;
+    let Some(trust) = context.trust() else { return Ok(Vec::new()) };
+    let is_lost = |anchor: &&X509| trust.validate(&[(*anchor).clone()], None, UnixTime::now()).is_err();
+    Ok(key_store::certificates(old)?.iter().filter(is_lost).map(name_of).collect())
+}
+
+/// Whether clients that trust the server with the `old` stores will trust the member, if their own
+/// trust stores are like that of the server.
+///
+/// # Errors
+/// A store cannot be read.
+pub fn keeps_issuer(
+    config: &TlsConfig,
+    old_keys: &KeyStoreConfig,
+    old_trust: Option<&KeyStoreConfig>,
+) -> Result<bool> {
+    let (new, old) = (key_store::identity(&config.key_store)?.chain, key_store::identity(old_keys)?.chain);
+    let anchors = old_trust.map(key_store::certificates).transpose()?.unwrap_or_default();
+    let trust = TrustStore::new([anchors, old[1..].to_vec()].concat(), RevocationLists::load(&[])?)?;
+    let is_trusted = |chain| trust.validate(chain, None, UnixTime::now()).is_ok();
+    let is_issued = new[0].issuer_name_hash() != new[0].subject_name_hash();
+    let has_same_issuer = is_issued && new[0].issuer_name_hash() == old[0].issuer_name_hash();
+    Ok(new == old || if is_trusted(&old) { is_trusted(&new) } else { has_same_issuer })
+}
+
+/// The subject in quotes, for messages.
+pub(super) fn name_of(certificate: &X509) -> String {
+    format!("{:?}", certificate.to_der().ok().and_then(|der| subject(&der)).unwrap_or_default())
+}

@@ -1,0 +1,75 @@
+//! Compares who must log in, by which schemes, and who is the super user.
+
+use std::collections::BTreeSet;
+
+use node_config::AuthConfig;
+
+use super::FindingKind::Change;
+use super::{Finding, Settings, is_on, set};
+
+/// The classes of providers that Corral has, without `AuthenticationProvider`.
+const PROVIDERS: [&str; 5] = ["SASL", "X509", "Ensemble", "IP", "Digest"];
+
+pub(super) fn review_logins(old: &Settings, new: &AuthConfig) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(review_requirement(old, new));
+    let key = "DigestAuthenticationProvider.enabled";
+    if !old.contains_key(key) || is_on(old, key) {
+        let name = old.get("DigestAuthenticationProvider.digestAlg").unwrap_or(&"SHA1");
+        if new.digest.is_none() {
+            findings.push(set(key, &true, "clients cannot log in by `digest`"));
+        } else if name.parse().ok() != new.digest {
+            findings.push(set(
+                "DigestAuthenticationProvider.digestAlg",
+                name,
+                "passwords will not fit their ACLs",
+            ));
+        }
+    }
+    for (key, own) in [
+        ("DigestAuthenticationProvider.superDigest", &new.super_digest),
+        ("X509AuthenticationProvider.superUser", &new.x509_super),
+    ] {
+        if old.get(key).is_some_and(|value| Some(*value) != own.as_deref()) {
+            findings.push(set(key, &"…", "ACLs will bind the super user"));
+        }
+    }
+    if is_on(old, "allowSaslFailedClients") && new.sasl.as_ref().is_some_and(|sasl| !sasl.failed_may_stay) {
+        findings.push(set("allowSaslFailedClients", &true, "clients whose login fails will be disconnected"));
+    }
+    for (key, class) in old.iter().filter(|(key, _)| key.starts_with("authProvider.")) {
+        match class.rsplit('.').next().and_then(|name| name.strip_suffix("AuthenticationProvider")) {
+            Some("SASL") if !new.sasl_acls => findings.push(set(key, class, "new ACLs cannot name `sasl`")),
+            Some("X509") if !new.x509_acls => findings.push(set(key, class, "new ACLs cannot name `x509`")),
+            Some("Ensemble") if new.ensemble.is_none() => {
+                findings.push(set(key, class, "clients that name their ensemble will be disconnected"));
+            }
+            Some(name) if PROVIDERS.contains(&name) => {}
+            _ => findings.push(Change.with(format!(
+                "Corral cannot run the class {class:?} of `{key}`: move its clients to another scheme"
+            ))),
+        }
+    }
+    findings
+}
+
+fn review_requirement(old: &Settings, new: &AuthConfig) -> Option<Finding> {
+    const SASL: &str = "sessionRequireClientSASLAuth";
+    let listed = old.get("enforce.auth.schemes").filter(|_| is_on(old, "enforce.auth.enabled"));
+    let list = if is_on(old, SASL) { Some(&"sasl") } else { listed };
+    let schemes: BTreeSet<&str> = list.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect();
+    if schemes == new.required_schemes.iter().map(String::as_str).collect() {
+        return None;
+    }
+    let consequence = if new.required_schemes.is_empty() {
+        "clients without a login will be served"
+    } else {
+        "other logins will count"
+    };
+    Some(match list {
+        Some(_) if is_on(old, SASL) => set(SASL, &true, consequence),
+        Some(list) => set("enforce.auth.schemes", list, &format!("without it and `enforce.auth.enabled`, {consequence}")),
+        None => Change.with(format!(
+            "remove `{SASL}` and `enforce.auth.enabled` until after the switch: ZooKeeper serves clients without a login"
+        )),
+    })
+}

@@ -1,0 +1,44 @@
+//! Tries now what the member will do when it starts after the switch.
+
+use std::io::ErrorKind;
+use std::net::TcpListener;
+
+use node_config::{Config, with_brackets};
+use node_server::server::Server;
+
+use super::Finding;
+use super::FindingKind::{Change, Note};
+
+/// Opens the member's files and ports. `old_ports` are free only after the switch.
+pub(crate) fn review_start(new: &Config, old_ports: &[u16]) -> Vec<Finding> {
+    let mut findings =
+        Vec::from_iter(Server::check(new).err().map(|error| Change.with(format!("{error:#}"))));
+    let clients = new.client_listen.iter().chain(new.tls.iter().flat_map(|tls| &tls.listen));
+    let clients = clients.flat_map(|listen| {
+        let ports = [listen.port].into_iter().chain(new.keeper_port);
+        ports.map(|port| format!("{}:{port}", with_brackets(&listen.host)))
+    });
+    for address in clients.chain(new.consensus.listen.clone()) {
+        let is_old = old_ports.iter().any(|port| address.ends_with(&format!(":{port}")));
+        if let Err(error) = TcpListener::bind(&address)
+            && !(is_old && error.kind() == ErrorKind::AddrInUse)
+        {
+            findings.push(Change.with(format!(
+                "the member cannot listen on {address} ({error}): free it, or choose another port"
+            )));
+        }
+    }
+    if new.admin.is_none() {
+        findings.push(Note.with(
+            "with `admin.enableServer=false`, `corral status` and `corral backup` will not work: remove that line \
+             from Corral's file",
+        ));
+    }
+    if new.auth.sasl.as_ref().is_some_and(|sasl| sasl.kerberos.is_some()) {
+        findings.push(Note.with(
+            "the clients' tickets cannot be seen: one that has passed a middle realm needs `[capaths]` in the \
+             member's krb5.conf",
+        ));
+    }
+    findings
+}

@@ -1,0 +1,68 @@
+//! Compares the TLS of ZooKeeper's client port with that of a member.
+
+use node_config::{ClientAuth, ClientTlsConfig, KeyStoreConfig, Secret};
+use node_core::tls::review::{keeps_issuer, lost_anchors, weaknesses};
+
+use super::FindingKind::{Change, Note};
+use super::{Finding, Settings, is_on, set};
+
+pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig) -> Vec<Finding> {
+    if !old.contains_key("secureClientPort") && !old.contains_key("ssl.keyStore.location") {
+        return Vec::new();
+    }
+    // The check of the start names the member's own unreadable stores.
+    let mut findings: Vec<_> =
+        weaknesses(&new.tls).into_iter().flatten().map(|text| Change.with(text)).collect();
+    findings.push(Note.with(
+        "the clients' own certificates and settings cannot be seen: each needs TLS 1.2 or 1.3 with GCM or \
+         ChaCha20, no RSA key below 2,048 bits, and no signature with SHA-1",
+    ));
+    let asks =
+        old.get("ssl.clientAuth").map_or_else(|| "need".to_owned(), |value| value.to_ascii_lowercase());
+    let own = match new.tls.client_auth {
+        ClientAuth::None => "none",
+        ClientAuth::Want => "want",
+        ClientAuth::Need => "need",
+    };
+    if asks != own {
+        findings.push(set("ssl.clientAuth", &asks, "other clients will be admitted, or have other names"));
+    }
+    if new.checks_names && !is_on(old, "ssl.clientHostnameVerification") {
+        findings.push(set("ssl.clientHostnameVerification", &false, "certificates must name their hosts"));
+    }
+    let protocols = old.get("ssl.enabledProtocols").unwrap_or(&"TLSv1.2,TLSv1.3");
+    if !new.tls.tls12 && protocols.contains("TLSv1.2") || !new.tls.tls13 && *protocols == "TLSv1.3" {
+        findings.push(set("ssl.enabledProtocols", protocols, "clients may have no other version"));
+    }
+    findings.extend(compare_stores(old, new).unwrap_or_else(|error| {
+        vec![Note.with(format!(
+            "ZooKeeper's stores cannot be compared ({error:#}): compare their authorities yourself"
+        ))]
+    }));
+    findings
+}
+
+fn compare_stores(old: &Settings, new: &ClientTlsConfig) -> anyhow::Result<Vec<Finding>> {
+    let store = |name: &str| {
+        let value = |part: &str| old.get(format!("ssl.{name}.{part}").as_str()).copied();
+        let password = Secret(value("password").unwrap_or_default().to_owned());
+        Some(KeyStoreConfig {
+            file: value("location")?.into(),
+            password,
+            password_file: value("passwordPath").map(Into::into),
+        })
+    };
+    let (keys, trusted) =
+        (store("keyStore").ok_or_else(|| anyhow::anyhow!("its file names none"))?, store("trustStore"));
+    let lost = trusted.as_ref().map(|old| lost_anchors(&new.tls, old)).transpose()?.unwrap_or_default();
+    let mut findings: Vec<_> = lost
+        .iter()
+        .map(|name| Change.with(format!("add {name} to the trust store: ZooKeeper accepts its clients")))
+        .collect();
+    if !keeps_issuer(&new.tls, &keys, trusted.as_ref())? {
+        findings.push(Change.with(
+            "the key store has another issuer than ZooKeeper's: use the old one, or add --force if all clients trust both",
+        ));
+    }
+    Ok(findings)
+}

@@ -1,0 +1,31 @@
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.util.concurrent.CountDownLatch;
+import org.apache.zookeeper.CreateMode;
+import org.apache.zookeeper.ZooDefs.Ids;
+import org.apache.zookeeper.ZooKeeper;
+
+/** Connects to the server in each line of input, writes there, and prints its own names. */
+public class WhoAmI {
+    public static void main(String[] arguments) throws Exception {
+        var input = new BufferedReader(new InputStreamReader(System.in));
+        for (String server; (server = input.readLine()) != null; ) {
+            var connected = new CountDownLatch(1);
+            var client = new ZooKeeper(server, 30_000, event -> connected.countDown());
+            connected.await();
+            String password = System.getProperty("digest");
+            if (password != null) {
+                client.addAuthInfo("digest", password.getBytes());
+            }
+            var names = client.whoAmI().stream().map(it -> it.getAuthScheme() + ":" + it.getUser())
+                .filter(name -> !name.startsWith("ip:")).sorted().toList();
+            if (client.exists("/own", false) == null) {
+                var acl = names.isEmpty() ? Ids.OPEN_ACL_UNSAFE : Ids.CREATOR_ALL_ACL;
+                client.create("/own", null, acl, CreateMode.PERSISTENT);
+            }
+            client.setData("/own", new byte[Integer.getInteger("bytes", 1)], -1);
+            client.close();
+            System.out.println(names);
+        }
+    }
+}
