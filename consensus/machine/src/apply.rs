@@ -17,7 +17,7 @@ use crate::session::{Admission, Session, Sessions};
 use crate::tree::Tree;
 use crate::txn::{Txn, delete_ephemerals, delete_if_expired, reconfig};
 use crate::watch::{ArmedWatch, SetResult, UpdateId, Watches};
-use crate::{catch_up, config_znode};
+use crate::{config_znode, one_shot};
 
 /// The replicated state.
 ///
@@ -343,7 +343,7 @@ impl Machine {
             }
             // The watch may have fired between the answer to the client and this update.
             let fired = (zxid < self.globals.last_zxid)
-                .then(|| catch_up::first_event(&self.tree, &self.history, path, change.kind, zxid))
+                .then(|| one_shot::first_event(&self.tree, &self.history, path, change.kind, zxid))
                 .flatten();
             let watch = ArmedWatch { kind: change.kind, set_at: zxid, fired, missed_deletion: None };
             let result = self.watches.set_watch(id, path, watch, update);
@@ -386,8 +386,7 @@ impl Machine {
     /// Ends a live session, and deletes its watches and ephemeral znodes.
     fn close_session(&mut self, id: SessionId, seq: Option<Seq>) -> (Outcome, Effects) {
         let Some(ended) = self.sessions.remove(id) else { return (Outcome::Obsolete, Effects::default()) };
-        let first_watches = self.watches.of_session(id).take(proto::limits::ENDED_SESSION_PATHS_MAX);
-        let first_watches = first_watches.map(|(path, watch)| (path.clone(), watch)).collect();
+        let first_watches = self.telling_watches(id);
         let watches = self.watches.count_of(id);
         // First, so that the session's own watches do not fire for its ephemeral znodes.
         self.watches.remove_session(id);

@@ -1,6 +1,7 @@
 //! Reads the state for operators, regardless of ACLs. Each query can be made in portions, so that
 //! the caller releases the lock between them.
 
+use proto::limits::ENDED_SESSION_PATHS_MAX;
 use proto::{SessionId, Stat, ZnodePath, Zxid};
 
 use crate::apply::Machine;
@@ -79,6 +80,21 @@ impl Machine {
     /// The ephemeral znodes of a session whose path is at least `first`, ordered by path.
     pub fn ephemerals_from(&self, session: SessionId, first: &str) -> impl Iterator<Item = &ZnodePath> {
         self.tree.ephemerals_from(session, first)
+    }
+
+    /// The few watches that are recorded at the end of a session, ordered by path. Those that may
+    /// have an event for its client are preferred.
+    pub(crate) fn telling_watches(&self, session: SessionId) -> Vec<(ZnodePath, ArmedWatch)> {
+        let is_telling = |watch: &ArmedWatch| watch.fired.is_some() || !watch.kind.is_one_shot();
+        let part = |wanted| {
+            self.watches
+                .of_session(session)
+                .enumerate()
+                .filter(move |(_, (_, watch))| is_telling(watch) == wanted)
+        };
+        let mut chosen = Vec::from_iter(part(true).chain(part(false)).take(ENDED_SESSION_PATHS_MAX));
+        chosen.sort_unstable_by_key(|(place, _)| *place);
+        chosen.into_iter().map(|(_, (path, watch))| (path.clone(), watch)).collect()
     }
 
     /// The number of the replicated watches of a session.

@@ -49,6 +49,7 @@ mod incremental_map;
 mod incremental_table;
 mod inspect;
 mod level;
+mod one_shot;
 pub mod outcome;
 mod query;
 mod quota;
@@ -65,7 +66,7 @@ mod znode;
 use proto::request::Read;
 use proto::{Attachment, ClusterId, Code, Permissions, Reply, SessionId, Text, ZnodePath, Zxid};
 
-pub use acl::{ANY_SASL_USER, AclCheckCache, is_readable, permits};
+pub use acl::{ANY_SASL_USER, AclCheckCache, is_readable, memory_bytes as acl_bytes, permits};
 pub use apply::Machine;
 pub use catch_up::{
     DeliveredEvents, EventId, EventSearch, ImportedDeletions, MissedEvent, Recipient, Replay, ReplayScope,
@@ -88,7 +89,7 @@ pub use quota::{QUOTAS, QuotaLimit, QuotaLimits};
 pub use records::{GlobalsRecord, Record, RecordKey, RestoreError, ZnodeRecord};
 pub use session::Session;
 pub use stats::StateStats;
-pub use tree::memory_size::ZNODE_BYTES;
+pub use tree::memory_size::{INDEXED_BYTES, PARENT_BYTES, ZNODE_BYTES};
 pub use watch::{ArmedWatch, FiredEvent, UpdateId, WatchLimits, WatchRecord, WatchTombstone};
 pub use znode::ZnodeKind;
 

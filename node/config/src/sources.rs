@@ -63,7 +63,7 @@ fn accept(
         notes.push(Note::new(
             NoteKind::Warning,
             key,
-            format!("{location}used, although ZooKeeper ignores it: {fault}"),
+            format!("{location}accepted, although ZooKeeper ignores it: {fault}"),
         ));
         let (key, value) = (keys::unprefixed(key).to_owned(), Secret(value.clone()));
         misspelt.push(LenientSetting { key, value, reason: format!("{location}{fault}") });

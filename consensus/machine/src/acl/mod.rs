@@ -189,7 +189,7 @@ impl AclCache {
 
 /// Estimated memory of an ACL. Uses constants instead of `size_of`, because members of all releases
 /// must reach the memory limit at the same write.
-pub(crate) fn memory_bytes(list: &[Acl]) -> u64 {
+pub fn memory_bytes(list: &[Acl]) -> u64 {
     let entry_bytes = |entry: &Acl| ENTRY_BYTES + (entry.id.scheme.len() + entry.id.id.len()) as u64;
     ACL_BYTES + list.iter().map(entry_bytes).sum::<u64>()
 }

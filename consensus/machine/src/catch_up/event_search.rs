@@ -8,12 +8,12 @@ use proto::request::SetWatches;
 use proto::{EventKind, Text, ZnodePath, Zxid};
 
 use super::delivered::{Coverage, DeliveredEvents, EventId};
-use super::one_shot::{FirstEvent, FirstEventSearch};
 use super::recipient::{FoundEvent, Recipient};
 use super::replay::Replay;
 use super::watched_paths::add_since;
 use crate::Machine;
 use crate::command::WatchKind;
+use crate::one_shot::{FirstEvent, FirstEventSearch};
 use crate::watch::ArmedWatch;
 
 /// The watches whose missed events a client receives in one order.
@@ -96,6 +96,11 @@ impl<'a> EventSearch<'a> {
     /// The paths of the one-shot watches that have fired, of those added so far.
     pub fn fired(&self) -> impl Iterator<Item = &ZnodePath> {
         self.found.iter().map(|event| &event.path)
+    }
+
+    /// Whether the watches so far can have no event.
+    pub fn is_empty(&self) -> bool {
+        self.coverage.len() == 0
     }
 
     /// Returns the replay up to the present state, and records it as delivered.

@@ -4,7 +4,7 @@
 //! work has two parts:
 //!
 //! 1. An [`EventSearch`] takes the watches, under one lock. It finds the event of each one-shot
-//!    watch ([`one_shot`]), and tells the caller which watches still wait. Its time and its memory
+//!    watch (`one_shot`), and tells the caller which watches still wait. Its time and its memory
 //!    follow the number of watches.
 //! 2. It ends with a [`Replay`], which is a cursor into the history. Each step of the cursor does a
 //!    bounded amount of work, and the state may change between two steps.
@@ -19,13 +19,11 @@
 mod delivered;
 mod event_search;
 mod gap;
-mod one_shot;
 mod recipient;
 mod replay;
 mod watched_paths;
 
 pub use delivered::{DeliveredEvents, EventId};
 pub use event_search::EventSearch;
-pub(crate) use one_shot::first_event;
 pub use recipient::{ImportedDeletions, MissedEvent, Recipient};
 pub use replay::{Replay, ReplayScope};

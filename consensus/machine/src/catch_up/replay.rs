@@ -188,8 +188,11 @@ impl Replay {
                 let event = (kind, path.clone());
                 // The event of a one-shot watch came before any deletion that was inferred here.
                 let is_recreated = kind == EventKind::Created && self.rewound.contains(path.as_str());
-if kind == EventKind::Deleted { self.rewound.insert(path.as_str().into()); }
-let has_fired = |it: &Coverage| { !is_recreated && self.overtaken.is_none() && it.inferred.contains(&event) };
+                if kind == EventKind::Deleted {
+                    self.rewound.insert(path.as_str().into());
+                }
+                let has_fired =
+                    |it: &Coverage| !is_recreated && self.overtaken.is_none() && it.inferred.contains(&event);
                 let is_covered = |it: &Arc<Coverage>| has_fired(it) || it.watches.covers(zxid, kind, &path);
                 if !has_fired(&self.scope.coverage) && !self.earlier.iter().any(is_covered) {
                     out.send(None, kind, &path, acl.as_ref());

@@ -18,11 +18,11 @@ pub const ZNODE_BYTES: u64 = 192;
 
 /// Additional memory of an ephemeral, container or TTL znode: its boxed uncommon fields, and its
 /// slot in the secondary index.
-const INDEXED_BYTES: u64 = 192;
+pub const INDEXED_BYTES: u64 = 192;
 
 /// Additional memory of a znode with children: its boxed uncommon fields, and the first leaf of its
 /// set of children.
-const PARENT_BYTES: u64 = 160;
+pub const PARENT_BYTES: u64 = 160;
 
 impl Tree {
     /// Estimated memory of all znodes and their ACLs, in bytes.

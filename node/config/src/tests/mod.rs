@@ -618,7 +618,7 @@ fn read_only_mode_allows_isro() {
 fn file_takes_precedence_over_java_flags() {
     let flags = ("JVMFLAGS", "-Xmx1g -Dcom.sun.management.jmxremote -Dzookeeper.skipACL=yes -DtickTime=1000");
     let text = read(&format!("{STANDALONE}tickTime=500"), &[flags]);
-    assert!(!text.contains("note on"), "{text}");
+    assert!(text.matches("note on").count() == 1 && text.contains("only from the file"), "{text}");
     assert!(text.contains("tick: 500ms\n"), "{text}");
     assert!(text.contains("no ACLs"), "{text}");
 }

@@ -61,7 +61,7 @@ impl Selection<'_> {
     unsafe fn copy_entries(&self) -> Result<usize, Error> {
         let Self { gss, context, principal, file, copy } = *self;
         let (mut cursor, mut entry, mut count) = (null_mut(), KeytabEntry::default(), 0);
-        // SAFETY: Cursor and entry are used only after the calls that fill them, and are freed once.
+        // SAFETY: Cursor and entry are used only after the calls that fill them, and freed once.
         unsafe {
             gss.check((gss.0.krb5_kt_start_seq_get)(context, file, &mut cursor))?;
             while (gss.0.krb5_kt_next_entry)(context, file, &mut entry, &mut cursor) == 0 {

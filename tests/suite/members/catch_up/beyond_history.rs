@@ -9,8 +9,8 @@ use super::{Client, churn, create, list, start};
 
 const TIMEOUT_MS: i32 = 600_000;
 const LINES: &str = "maxSessionTimeout=600000\nmaxClientCnxns=0";
-const LOSSES: &str = "zk_corral_catch_ups_not_whole";
-const ENTRIES: &str = "zk_proposal_count";
+const LOSSES: &str = "corral_catch_ups_not_whole";
+const ENTRIES: &str = "proposal_count";
 const NONE: [&str; 0] = [];
 
 #[test]

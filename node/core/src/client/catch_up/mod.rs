@@ -263,7 +263,7 @@ pub(super) fn restore_watches(
     let mut cause = CatchUpCause::SetWatches;
     if first_list.is_some() && machine.watch_count_of(*session) > 0 {
         add_known_watches(&mut search, watcher, (seen, received), first_list.as_ref());
-        cause = CatchUpCause::Attach;
+        cause = if search.is_empty() { cause } else { CatchUpCause::Attach };
     }
     // The request may contain watches that were never replicated, and their events may be older.
     let zxid = machine.last_zxid();

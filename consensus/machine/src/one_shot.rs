@@ -10,7 +10,7 @@ use crate::watch::{ArmedWatch, FiredEvent};
 
 /// The first event of a one-shot watch.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum FirstEvent {
+pub(crate) enum FirstEvent {
     /// Nothing has happened.
     Waiting,
     /// Only the client's list can tell whether something has happened.
@@ -38,16 +38,16 @@ pub(crate) fn first_event(
 }
 
 /// A search for the first events after `since`.
-pub(super) struct FirstEventSearch<'a> {
-    pub(super) tree: &'a Tree,
-    pub(super) history: &'a History,
-    pub(super) since: Zxid,
+pub(crate) struct FirstEventSearch<'a> {
+    pub(crate) tree: &'a Tree,
+    pub(crate) history: &'a History,
+    pub(crate) since: Zxid,
 }
 
 impl FirstEventSearch<'_> {
     /// The first event of a watch that was waiting at `since`. Its kind proves whether the znode
     /// existed then.
-    pub(super) fn first_of(&self, path: &str, kind: WatchKind) -> FirstEvent {
+    pub(crate) fn first_of(&self, path: &str, kind: WatchKind) -> FirstEvent {
         if !kind.is_one_shot() {
             return FirstEvent::Waiting;
         }
@@ -67,7 +67,7 @@ impl FirstEventSearch<'_> {
     /// The first event of a replicated watch. The client may have set the watch several times at
     /// this path, and may have seen neither the event nor the reply of the last time. So the first
     /// event that the client has not seen counts, not the first one since the watch was set last.
-    pub(super) fn first_of_replicated(&self, path: &str, watch: &ArmedWatch) -> FirstEvent {
+    pub(crate) fn first_of_replicated(&self, path: &str, watch: &ArmedWatch) -> FirstEvent {
         let pruned_to = self.history.pruned_to();
         match watch.fired {
             Some(fired) if fired.zxid <= pruned_to => FirstEvent::Inferred(fired.kind),
