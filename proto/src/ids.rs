@@ -71,6 +71,19 @@ impl SessionId {
         Self(((top << 56) | (number & 0x00ff_ffff_ffff_ffff)).cast_signed())
     }
 
+    /// A number that grows with the opening of sessions: the id without its member.
+    pub const fn opening_order(self) -> u64 {
+        self.0.cast_unsigned() & 0x00ff_ffff_ffff_ffff
+    }
+
+    /// Whether the session was opened after the transaction with this zxid and time. It is
+    /// meaningless for a session from ZooKeeper.
+    pub fn is_opened_after(self, zxid: Zxid, time: i64) -> bool {
+        let has_time = self.opening_order() >= 1 << 52;
+        self.opening_order()
+            > Self::opened_at(MemberId::new(1), zxid, if has_time { time } else { 0 }).opening_order()
+    }
+
     /// Creates the id of a read-only session, which only one member knows.
     ///
     /// The top byte is 0, which no other session of Corral has. `time` distinguishes the periods

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use crate::Acl;
 use crate::jute::write::Writer;
 use crate::jute::{acl, frame};
-use crate::request::{ConnectRequest, CreateMode, Lifetime, OpCode};
+use crate::request::{ConnectRequest, CreateMode, Lifetime, OpCode, ZnodeCounters};
 
 /// Bytes of the xid and the opcode before a body, which `jute.maxbuffer` counts too.
 pub const REQUEST_HEADER_BYTES: usize = 8;
@@ -59,6 +59,23 @@ impl Op {
 
     fn new(op: OpCode, body: impl FnOnce(&mut BytesMut)) -> Self {
         Self::raw(op.to_wire(), body)
+    }
+
+    /// Raises the versions and the sequence counter of one znode.
+    pub fn raise_counters(ZnodeCounters { path, version, aversion, sequence }: &ZnodeCounters) -> Self {
+        Self::new(OpCode::RaiseCounters, |body| {
+            body.count(1);
+            body.text(path);
+            [version, aversion, sequence].into_iter().for_each(|number| body.int(*number));
+        })
+    }
+
+    /// Joins requests of [`Self::raise_counters`] into one.
+    pub fn raise_all_counters(requests: &[Self]) -> Self {
+        Self::new(OpCode::RaiseCounters, |body| {
+            body.count(requests.len());
+            requests.iter().for_each(|it| body.extend_from_slice(&it.body[size_of::<i32>()..]));
+        })
     }
 
     /// `create`: the reply has the path.

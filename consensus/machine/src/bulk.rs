@@ -57,6 +57,7 @@ impl Machine {
             Write::Multi(writes) => {
                 capped_sum(writes.iter().map(|write| self.items_of_write(session, write)))
             }
+            Write::RaiseCounters(all) => all.len(),
             Write::CloseSession => self.items_of_session_end(session),
             // Only a walk through the subtree could count its watches.
             Write::Keeper(KeeperWrite::RemoveRecursive { path, .. }) => {

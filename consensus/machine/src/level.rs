@@ -54,6 +54,11 @@ impl FeatureLevel {
         self.features().has_event_confirmations
     }
 
+    /// Whether the log may contain [`proto::OpCode::RaiseCounters`].
+    pub fn raises_counters(self) -> bool {
+        self.features().raises_counters
+    }
+
     /// The rules of this level.
     pub(crate) fn features(self) -> &'static Features {
         &LEVELS[self.0 as usize]
@@ -82,6 +87,8 @@ pub(crate) struct Features {
     pub(crate) remembers_deletions: bool,
     /// Whether Keeper's `createIfNotExists` of an existing znode needs only the right to read it.
     pub(crate) readers_may_ensure_znodes: bool,
+    /// Whether administrators can raise the versions and the sequence counter of a znode.
+    pub(crate) raises_counters: bool,
 }
 
 const LEVEL_0: Features = Features {
@@ -91,6 +98,7 @@ const LEVEL_0: Features = Features {
     has_event_confirmations: false,
     remembers_deletions: false,
     readers_may_ensure_znodes: false,
+    raises_counters: false,
 };
 const LEVEL_1: Features = Features { member_id_min: 0, ..LEVEL_0 };
 const LEVEL_2: Features = Features { has_keeper_writes: true, ..LEVEL_1 };
@@ -99,6 +107,7 @@ const LEVEL_3: Features = Features {
     has_event_confirmations: true,
     remembers_deletions: true,
     readers_may_ensure_znodes: true,
+    raises_counters: true,
     ..LEVEL_2
 };
 
@@ -119,6 +128,7 @@ mod tests {
             has_event_confirmations: false,
             remembers_deletions: false,
             readers_may_ensure_znodes: false,
+            raises_counters: false,
         };
         assert_eq!(LEVELS[0], first);
         assert_eq!(LEVELS[1], Features { member_id_min: 0, ..first });

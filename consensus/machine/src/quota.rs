@@ -133,7 +133,7 @@ pub struct QuotaLimits {
 
 impl QuotaLimits {
     /// Parses a limits znode. Invalid text means no limits.
-    pub(crate) fn parse(data: Option<&[u8]>) -> Self {
+    pub fn parse(data: Option<&[u8]>) -> Self {
         let Some(track) = StatsTrack::parse(data) else { return Self::default() };
         let limit = |hard: &str, soft: i64| {
             let hard = track.other(hard).filter(|max| *max > -1).map(|max| QuotaLimit { max, hard: true });

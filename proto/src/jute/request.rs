@@ -4,7 +4,9 @@ use bytes::Bytes;
 
 use super::read::{Malformed, Reader};
 use super::{acl, keeper, multi};
-use crate::request::{Auth, Create, OpCode, Read, Reconfig, Request, SetWatches, WatcherType, Write};
+use crate::request::{
+    Auth, Create, OpCode, Read, Reconfig, Request, SetWatches, WatcherType, Write, ZnodeCounters,
+};
 use crate::{Text, Version, Xid, Zxid};
 
 /// Reads the header of a request: xid and opcode, which may be unknown. Returns the body too.
@@ -102,6 +104,7 @@ pub fn read_body(op: i32, body: Bytes) -> Result<Request, Malformed> {
         | OpCode::RemoveRecursive
         | OpCode::CheckStat
         | OpCode::ListWithDetails
+        | OpCode::RaiseCounters
         | OpCode::KeeperMulti => Request::Unsupported(op),
     })
 }
@@ -125,6 +128,17 @@ pub fn read_write(op: OpCode, body: Bytes) -> Result<Write, Malformed> {
             version: reader.long()?,
         })),
         OpCode::CloseSession => Ok(Write::CloseSession),
+        OpCode::RaiseCounters => {
+            let read = |r: &mut Reader| {
+                Ok(ZnodeCounters {
+                    path: r.text()?,
+                    version: r.int()?,
+                    aversion: r.int()?,
+                    sequence: r.int()?,
+                })
+            };
+            Ok(Write::RaiseCounters(reader.vector(read)?.ok_or(Malformed)?))
+        }
         // ZooKeeper validates these paths before it uses them. So a null path fails as an invalid
         // one; only in a multi is it malformed.
         OpCode::SetData | OpCode::SetAcl => {

@@ -1,12 +1,14 @@
 //! Defines the requests of clients.
 
 mod keeper;
+mod own;
 
 use bytes::Bytes;
 
 use crate::{Acl, Code, SessionId, Text, Version, Zxid};
 
 pub use keeper::{Details, Dialect, KeeperWrite, List};
+pub use own::{SERVER_FACTS, ServerFacts, ZnodeCounters};
 
 /// The operations of `docs/protocol.md`, "Opcodes". The values are those of the client protocol.
 #[repr(i32)]
@@ -48,6 +50,8 @@ pub enum OpCode {
     RemoveRecursive = 503,
     CheckStat = 504,
     ListWithDetails = 506,
+    /// Corral's own, from feature level 3 on.
+    RaiseCounters = 7001,
     /// A multi in Keeper's dialect. Only the log has this number. A client sends [`Self::Multi`],
     /// in which Keeper's operations must stay malformed for ZooKeeper's clients.
     KeeperMulti = -14,
@@ -91,7 +95,7 @@ impl OpCode {
         })
     }
 
-    /// As [`Self::from_wire`], but also with the operations of Keeper's dialect.
+    /// As [`Self::from_wire`], but also with the operations of Keeper and of Corral.
     pub const fn from_any_dialect(number: i32) -> Option<Self> {
         Some(match number {
             500 => Self::FilteredList,
@@ -100,6 +104,7 @@ impl OpCode {
             503 => Self::RemoveRecursive,
             504 => Self::CheckStat,
             506 => Self::ListWithDetails,
+            7001 => Self::RaiseCounters,
             -14 => Self::KeeperMulti,
             _ => return Self::from_wire(number),
         })
@@ -234,6 +239,8 @@ pub enum Write {
     CloseSession,
     /// Only in Keeper's dialect.
     Keeper(KeeperWrite),
+    /// Raises versions and sequence counters. Not valid in a multi.
+    RaiseCounters(Vec<ZnodeCounters>),
 }
 
 impl Write {

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
 use foldhash::fast::RandomState;
+use proto::request::ZnodeCounters;
 use proto::{Acl, ArcSlice, Id, Permissions, SessionId, Stat, ZnodePath, Zxid};
 
 use crate::acl::AclCache;
@@ -252,6 +253,18 @@ impl Tree {
     pub(crate) fn set_acl(&mut self, path: &ZnodePath, acl: ArcSlice<Acl>) -> (SavedAcl, Stat) {
         let aversion = next_version(self.expect(path).aversion());
         self.put_acl(path, SavedAcl { acl, aversion })
+    }
+
+    /// Raises those numbers of a znode that are lower, if it exists.
+    pub(crate) fn raise_counters(&mut self, least: &ZnodeCounters) {
+        let Some(znode) = self.get_mut(&least.path) else { return };
+        // A number that has overflowed is negative, and stays.
+        let raised = |now: i32, least: i32| if now < 0 { now } else { now.max(least) };
+        znode.version = raised(znode.version, least.version);
+        znode.set_aversion(raised(znode.aversion(), least.aversion));
+        znode.set_child_changes(znode.pzxid(), raised(znode.children_created(), least.sequence));
+        let path = znode.path.clone();
+        self.changed.insert(path);
     }
 
     fn insert(&mut self, znode: Box<Znode>) {

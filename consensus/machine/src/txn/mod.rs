@@ -10,6 +10,7 @@ mod enforce_quota;
 mod keeper;
 mod memory_limit;
 mod multi;
+mod raise_counters;
 mod reconfig;
 mod set_acl;
 mod set_data;
@@ -98,6 +99,7 @@ impl<'a> Txn<'a> {
     fn perform_any(&mut self, write: &Write) -> Result<Reply, Code> {
         match write {
             Write::Multi(operations) => multi::multi(self, operations),
+            Write::RaiseCounters(all) => raise_counters::raise_counters(self, all),
             // These two involve more than the tree, so [`Machine::apply`](crate::Machine::apply)
             // performs them.
             Write::CloseSession | Write::Reconfig(_) => Err(Code::MarshallingError),
@@ -116,7 +118,9 @@ impl<'a> Txn<'a> {
             Write::SetAcl { path, acl, version } => set_acl::set_acl(self, path, acl.as_deref(), *version),
             Write::Check { path, version } => check::check(self, path, *version),
             Write::Keeper(write) => keeper::perform(self, write),
-            Write::Multi(_) | Write::Reconfig(_) | Write::CloseSession => Err(Code::MarshallingError),
+            Write::Multi(_) | Write::Reconfig(_) | Write::RaiseCounters(_) | Write::CloseSession => {
+                Err(Code::MarshallingError)
+            }
         }
     }
 

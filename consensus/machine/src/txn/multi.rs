@@ -45,6 +45,10 @@ fn result_opcode(operation: &Write) -> Option<OpCode> {
         Write::Keeper(KeeperWrite::CheckStat { .. }) => Some(OpCode::CheckStat),
         Write::Keeper(KeeperWrite::CreateIfNotExists(_)) => Some(OpCode::CreateIfNotExists),
         Write::Keeper(KeeperWrite::RemoveRecursive { .. }) => Some(OpCode::RemoveRecursive),
-        Write::SetAcl { .. } | Write::Multi(_) | Write::Reconfig(_) | Write::CloseSession => None,
+        Write::SetAcl { .. }
+        | Write::Multi(_)
+        | Write::Reconfig(_)
+        | Write::RaiseCounters(_)
+        | Write::CloseSession => None,
     }
 }

@@ -637,6 +637,14 @@ fn write(verb: &str, words: &mut Words) -> Fallible<Write> {
             });
             Write::Keeper(KeeperWrite::CheckStat { path: words.next()?.into(), version, stat })
         }
+        "raise" => {
+            let mut number = |name| words.number(name).map(Option::unwrap_or_default);
+            let (version, aversion, sequence) =
+                (number("dversion")?, number("aversion")?, number("sequence")?);
+            let counters =
+                |path: &str| proto::request::ZnodeCounters { path: path.into(), version, aversion, sequence };
+            Write::RaiseCounters(words.next()?.split(',').map(counters).collect())
+        }
         "delete" => Write::Delete { path: words.next()?.into(), version },
         "set" => Write::SetData { path: words.next()?.into(), data: words.data(), version },
         "setacl" => Write::SetAcl { path: words.next()?.into(), acl, version },

@@ -79,6 +79,10 @@ pub(super) fn of_request<'a>(action: &'a Action, outcome: &'a Outcome) -> Vec<Au
                 .zip(results)
                 .filter_map(|(write, (_, result))| of_write(write, result.as_ref().ok()))
                 .collect(),
+            (Write::RaiseCounters(all), _) => all
+                .iter()
+                .map(|it| AuditEvent::new("raiseCounters", result.is_ok().into()).at(&it.path))
+                .collect(),
             _ => Vec::from_iter(of_write(write, result.as_ref().ok())),
         },
         Action::FinishReconfig { .. } => vec![reconfig(result.is_ok().into())],
@@ -113,6 +117,7 @@ fn of_write<'a>(write: &'a Write, reply: Option<&'a Reply>) -> Option<AuditEvent
         Write::Multi(_) => AuditEvent::new("multiOperation", AuditResult::Failure),
         Write::Check { .. }
         | Write::Keeper(KeeperWrite::CheckNotExists { .. } | KeeperWrite::CheckStat { .. })
+        | Write::RaiseCounters(_)
         | Write::CloseSession => return None,
     })
 }

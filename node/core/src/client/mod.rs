@@ -60,6 +60,7 @@ mod encode;
 mod handshake;
 mod keeper_port;
 mod listener;
+mod own_requests;
 mod pipeline;
 mod read;
 mod refusal_log;

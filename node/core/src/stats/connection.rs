@@ -408,6 +408,7 @@ const fn operation(op: OpCode) -> Option<(&'static str, Kind)> {
         | OpCode::CreateIfNotExists => ("CREA", Kind::Update),
         OpCode::Delete | OpCode::RemoveRecursive => ("DELE", Kind::Update),
         OpCode::SetData => ("SETD", Kind::Update),
+        OpCode::RaiseCounters => ("RAIS", Kind::Update),
         OpCode::SetAcl => ("SETA", Kind::Update),
         OpCode::Check | OpCode::CheckNotExists | OpCode::CheckStat => ("CHEC", Kind::Update),
         OpCode::Multi | OpCode::KeeperMulti => ("MULT", Kind::Update),

@@ -143,6 +143,10 @@ fn write_json(write: &Write) -> Value {
         Write::Keeper(KeeperWrite::RemoveRecursive { path, znodes_max }) => {
             json!({ "op": "remove-recursive", "path": path.to_string(), "limit": znodes_max })
         }
+        Write::RaiseCounters(all) => {
+            let parts = all.iter().map(|it| json!({ "op": "raise-counters", "path": it.path.to_string(), "version": it.version, "aversion": it.aversion, "sequence": it.sequence }));
+            json!({ "op": "multi", "parts": Vec::from_iter(parts) })
+        }
         Write::Reconfig(_) => json!({ "op": "reconfig" }),
         Write::Multi(parts) => {
             json!({ "op": "multi", "parts": parts.iter().map(write_json).collect::<Vec<_>>() })

@@ -14,6 +14,7 @@ use super::{Connection, Inbox, Next, reply_turn};
 use crate::client::authenticate::check_sasl_token;
 use crate::client::catch_up::{Due, catch_up};
 use crate::client::close::ConnectionEnd;
+use crate::client::own_requests;
 use crate::client::pipeline::{LocalRequest, Step};
 use crate::client::read::{answer, interleaved};
 use crate::client::wait::read_index;
@@ -62,7 +63,7 @@ impl Connection<'_> {
             self.traffic.packet_received(bytes);
             let (xid, op, body) =
                 request::read_header(frame).map_err(|Malformed| ConnectionEnd::MalformedHeader)?;
-            let request = self.dialect.read_body(op, body).map_err(|Malformed| Code::MarshallingError);
+            let request = own_requests::read_body(self.context, self.dialect, op, body);
             self.permits.large_request_received();
             self.pipeline.push(xid, request, bytes, stats::RequestInfo { arrived: now, op });
             // Only Keeper's port reads such a frame.

@@ -1,0 +1,32 @@
+//! Defines what Corral's own commands ask of a server (`docs/protocol.md`, "Corral's extensions").
+use serde::{Deserialize, Serialize};
+
+use crate::Text;
+
+/// The path at which `getData` returns [`ServerFacts`]. Other servers have no such znode.
+pub const SERVER_FACTS: &str = "/zookeeper/corral-facts";
+
+/// What a command must know about a server before it changes many znodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServerFacts {
+    /// Whether it performs [`OpCode::RaiseCounters`](super::OpCode::RaiseCounters).
+    pub raises_counters: bool,
+    /// Whether hard quotas reject writes; `None` if the server does not tell.
+    pub enforces_quotas: Option<bool>,
+    /// The bytes that the state may still grow; `None` without a limit.
+    pub memory_left: Option<u64>,
+}
+
+/// The least values for the numbers of a znode that only grow.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ZnodeCounters {
+    /// The znode.
+    pub path: Text,
+    /// The version of its data.
+    pub version: i32,
+    /// The version of its ACL.
+    pub aversion: i32,
+    /// The number of its next sequential child.
+    pub sequence: i32,
+}
