@@ -15,6 +15,7 @@ use crate::auth::TicketChecker;
 use crate::budget::ClientBudget;
 use crate::metrics::Metrics;
 use crate::recorder::Recorder;
+use crate::recorder::series::{HandOver, MemberEvent, MemberEventKind};
 use crate::serving::Serving;
 use crate::session::Registry;
 use crate::session::drain::Drain;
@@ -94,6 +95,19 @@ impl ServerContext {
             sleep(LEVEL_CHECK_INTERVAL).await;
         }
         is_reached()
+    }
+
+    /// Hands the lead to a successor, and records why.
+    ///
+    /// # Errors
+    /// Why the member keeps the lead.
+    pub async fn hand_over(
+        &self,
+        successor: proto::MemberId,
+        cause: HandOver,
+    ) -> Result<(), consensus::TransferRefusal> {
+        let event = MemberEvent { time: consensus::wall(), kind: MemberEventKind::HandsOver(cause) };
+        self.consensus.transfer_leadership_to(successor).await.map(|()| self.recorder.add_member_event(event))
     }
 
     /// Waits until the member accepts sessions. Returns false if the ensemble has had no leader for

@@ -88,6 +88,9 @@ Exit codes:
         /// List those that have ended, newest first
         #[arg(long)]
         ended: bool,
+        /// List only those that have expired
+        #[arg(long, conflicts_with = "user")]
+        expired: bool,
         /// Continue a list where it has ended
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
@@ -211,13 +214,14 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
             (options, url("top", &[("by", Some(by)), ("window", Some(window)), ("depth", Some(depth))]))
         }
         AskCommand::Locks { after, options } => (options, url("locks", &[("after", after.as_ref())])),
-        AskCommand::Sessions { address, member, user, ended, after, options } => {
+        AskCommand::Sessions { address, member, user, ended, expired, after, options } => {
             let filters = [
                 ("address", address),
                 ("member", member),
                 ("user", user),
                 ("after", after),
-                ("ended", &Some(ended.to_string())),
+                ("ended", &Some((*ended || *expired).to_string())),
+                ("expired", &expired.then(|| true.to_string())),
             ];
             (options, url("sessions", &filters.map(|(name, value)| (name, value.as_ref()))))
         }

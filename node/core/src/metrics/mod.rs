@@ -15,6 +15,7 @@
 //! on request, such as the number of znodes.
 
 mod distribution;
+pub mod process;
 mod quota_errors;
 mod round_trips;
 mod sample;

@@ -132,6 +132,19 @@ pub enum MemberEventKind {
     DiskLow,
     /// The leader has begun to reject writes that add data.
     RejectsWrites,
+    /// It has given up the lead on purpose.
+    HandsOver(HandOver),
+}
+
+/// Why a leader has given up the lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HandOver {
+    /// An operator has named a successor.
+    Asked,
+    /// It is drained.
+    Drained,
+    /// It is stopped.
+    Stopped,
 }
 
 /// The last hour of this member.

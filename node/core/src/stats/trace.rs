@@ -141,7 +141,8 @@ impl ConnectionTraffic {
     pub(super) fn sample_read(&mut self, path: &str) {
         // The count begins at the connection's number, so short connections are sampled too.
         self.reads += 1;
-        if self.reads.is_multiple_of(READS_PER_SAMPLE) {
+        // Multiples of the golden ratio spread evenly, and share no period with a client's loop.
+        if self.reads.wrapping_mul(0x9e37_79b9_7f4a_7c15) < u64::MAX / READS_PER_SAMPLE {
             self.stats
                 .recorder
                 .connections()

@@ -15,6 +15,9 @@ use crate::{Inquiry, Parameters, Rejection};
 /// Rows of a page, unless the question names a number.
 const ROWS: usize = 30;
 
+/// The members change their leader within this many milliseconds of a planned move.
+const HAND_OVER_MS: u64 = 500;
+
 /// Answers `corral explain elections`.
 pub(crate) fn elections(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, Rejection> {
     let limit = if given.get("limit").is_some() { given.limit()? } else { ROWS };
@@ -29,6 +32,15 @@ pub(crate) fn elections(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Ans
     events.retain(
         |(_, event)| !matches!(event.kind, MemberEventKind::Leader { term, .. } if !terms.insert(term)),
     );
+    let moves = Vec::from_iter(
+        events
+            .iter()
+            .filter(|(_, it)| matches!(it.kind, MemberEventKind::HandsOver(_)))
+            .map(|(_, it)| it.time),
+    );
+    events.retain(|(_, it)| {
+        it.kind != MemberEventKind::LeaderLost || moves.iter().all(|at| at.abs_diff(it.time) > HAND_OVER_MS)
+    });
     events.sort_by_key(|(_, event)| Reverse(event.time));
 
     let mut answer = Answer::new("Elections", &["explain", "elections"]);
@@ -65,6 +77,7 @@ pub(crate) fn own_elections(context: &ServerContext, before: Millis, count: usiz
             event.kind,
             MemberEventKind::Leader { .. }
                 | MemberEventKind::Started
+                | MemberEventKind::HandsOver(_)
                 | MemberEventKind::LeaderLost
                 | MemberEventKind::Stalled { .. }
         );

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use consensus::InspectError;
 pub(super) use elections::{elections, own_elections};
-use node_core::recorder::series::{MemberEventKind, WriteStage};
+use node_core::recorder::series::{HandOver, MemberEventKind, WriteStage};
 pub(super) use plots::{MemberSeries, plots};
 use proto::MemberId;
 use proto::limits::MEMBER_EVENTS_SHOWN;
@@ -130,6 +130,8 @@ fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
         WritesVerdict::Rejected(_) => {
             add("writes are rejected", sentence, "`corral explain writes` says what to do.");
         }
+        // It is over, and the list of members shows what it has left.
+        WritesVerdict::Slow(_, writes::Cause::Election) => {}
         WritesVerdict::Slow(..) => {
             add("writes are slow", sentence, "`corral explain writes` shows the stages of a write.");
         }
@@ -137,7 +139,11 @@ fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
     }
     if ask.viewer.is_operator && ask.is_current {
         add("a lock is stuck", tree::stuck_locks(ask), "`corral explain lock PATH` shows a lock.");
-        add("a client may keep stale data", session::stale_clients(ask), session::STALE_CLIENT_ADVICE);
+        add(
+            "a client may keep stale data",
+            session::stale_clients(ask, TROUBLES_SHOWN),
+            session::STALE_CLIENT_ADVICE,
+        );
     }
     troubles
 }
@@ -184,8 +190,18 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
     ]
 }
 
-/// Adds the stages of a write, the round trips between all pairs, and the events of the members.
+/// Adds the processes, the stages of a write, all round trips, and the events of the members.
 fn add_details(answer: &mut Answer, roster: &Roster) {
+    let rows = roster.states.iter().map(|(id, state)| {
+        let cpu_ms = state.process_cpu_seconds.map(|it| (it * 1_000.0) as i64);
+        let times = [state.uptime_ms, cpu_ms].map(|it| it.map(Cell::millis).into());
+        let sizes =
+            [state.process_bytes, Some(state.memory), state.memory_max].map(|it| it.map(Cell::Bytes).into());
+        [Cell::count(id.get())].into_iter().chain(times).chain(sizes).collect()
+    });
+    let columns =
+        ["member", "uptime_ms", "cpu_time_ms", "process_memory_bytes", "state_bytes", "state_limit_bytes"];
+    answer.add_table("processes", &columns, rows.collect());
     writes::add_stages(answer, roster);
     answer.blocks.push(Block::Links(vec![("Why are writes slow?".to_owned(), Link::to("explain/writes"))]));
     let targets: Vec<String> = roster.members.keys().map(|id| format!("to_{id}_ms")).collect();
@@ -218,6 +234,15 @@ pub(super) fn describe_event(member: MemberId, kind: MemberEventKind) -> String 
         }
         MemberEventKind::Leader { leader, term } => {
             format!("found member {leader} as the leader of term {term}")
+        }
+        MemberEventKind::HandsOver(HandOver::Asked) => {
+            "handed over the lead, because an operator asked for it".to_owned()
+        }
+        MemberEventKind::HandsOver(HandOver::Drained) => {
+            "handed over the lead, because it was drained".to_owned()
+        }
+        MemberEventKind::HandsOver(HandOver::Stopped) => {
+            "gave up the lead, because it was stopped".to_owned()
         }
         MemberEventKind::LeaderLost => "lost its leader".to_owned(),
         MemberEventKind::SnapshotInstalled => "received a snapshot".to_owned(),

@@ -2,7 +2,8 @@
 use consensus::Role;
 use node_config::version;
 use node_core::context::ServerContext;
-use node_core::recorder::series::{MemberEvent, Second, WriteStage};
+use node_core::metrics::process;
+use node_core::recorder::series::{MemberEvent, MemberEventKind, Second, WriteStage};
 use node_core::serving::Serving;
 use node_core::stuck_work::{self, WorkKind};
 use proto::limits::MEMBER_EVENTS_SHOWN;
@@ -21,6 +22,11 @@ pub(crate) struct MemberState {
     pub(super) client_port: Option<u16>,
     pub(super) leader: Option<MemberId>,
     pub(super) term: u64,
+    /// Whether its leader has replaced another one within [`RECENT_SECONDS`].
+    pub(super) has_new_leader: bool,
+    pub(super) uptime_ms: Option<i64>,
+    pub(super) process_bytes: Option<u64>,
+    pub(super) process_cpu_seconds: Option<f64>,
     /// On the leader: the members that do not respond.
     pub(super) silent: Vec<MemberId>,
     pub(super) serves_writes: bool,
@@ -79,7 +85,13 @@ impl MemberState {
         let certificates: Vec<_> = metrics.certificates.lock().values().copied().collect();
         let series = context.recorder.series();
         let seconds: Vec<Second> = series.seconds.iter().copied().collect();
-        let events = series.events.iter().rev().take(MEMBER_EVENTS_SHOWN).copied().collect();
+        let recently = consensus::wall() - 1_000 * (RECENT_SECONDS as i64 + 1);
+        let leaders = series.events.iter().filter(|it| matches!(it.kind, MemberEventKind::Leader { .. }));
+        let has_new_leader = leaders.skip(1).any(|it| it.time >= recently);
+        // An older release could not read a state with these.
+        let events =
+            series.events.iter().rev().filter(|it| !matches!(it.kind, MemberEventKind::HandsOver(_)));
+        let events = events.take(MEMBER_EVENTS_SHOWN).copied().collect();
         drop(series);
         let (earlier, recent) = seconds.split_at(seconds.len().saturating_sub(RECENT_SECONDS));
         let role = match status.role {
@@ -98,6 +110,10 @@ impl MemberState {
                 .map(|it| it.port),
             leader: status.leader,
             term: status.term,
+            has_new_leader,
+            uptime_ms: Some(context.started.elapsed().as_millis() as i64),
+            process_bytes: Some(process::resident_bytes()),
+            process_cpu_seconds: Some(process::cpu_seconds()),
             silent: status.silent.iter().copied().collect(),
             serves_writes: *context.serving.borrow() == Serving::ReadWrite && status.recovered,
             is_lagging: status.lagging,

@@ -12,7 +12,7 @@ use super::facts::Facts;
 use super::rules::EventVerdict;
 use crate::Inquiry;
 use crate::inspect::Question;
-use crate::session::{EndFilter, opening_zxid};
+use crate::session::EndFilter;
 
 /// Sessions of an address that get a verdict. Each costs a question to all members.
 const SESSIONS_MAX: usize = 10;
@@ -43,7 +43,7 @@ pub(super) fn sessions_of(ask: &mut Inquiry<'_>, address: &str, path: &ZnodePath
         }
     }
     watching.extend(ask.gather::<Vec<SessionId>>(&Question::Watchers(path.clone())).into_values().flatten());
-    ids.sort_by_key(|id| Reverse((watching.contains(id), opening_zxid(*id), *id)));
+    ids.sort_by_key(|id| Reverse((watching.contains(id), id.opening_order(), *id)));
     ids.dedup();
     ask.is_partial |= ids.get(SESSIONS_MAX).is_some_and(|id| watching.contains(id));
     ids.truncate(SESSIONS_MAX);
@@ -64,19 +64,32 @@ pub(crate) fn recent_watchers(recorder: &Recorder, path: &ZnodePath) -> Vec<Sess
 /// the event.
 pub(super) fn choose(judged: &[(&Facts<'_>, EventVerdict<'_>)]) -> usize {
     let watchers = || judged.iter().enumerate().filter(|(_, (facts, _))| !facts.spans.is_empty());
-    // An ended session is no client of its own if that client had left, or has a new session.
+    let change = judged.first().and_then(|(facts, _)| facts.history.changes.first());
+    let came_late = |facts: &Facts<'_>, verdict: &EventVerdict<'_>| {
+        matches!(verdict, EventVerdict::OpenedLater(_) | EventVerdict::WatchTooLate(_))
+            || change
+                .is_some_and(|it| it.time.is_some_and(|time| facts.story.id.is_opened_after(it.zxid, time)))
+    };
+    // An expired session stands for its client until a new session watches again.
     let is_over = |facts: &Facts<'_>| {
         facts.story.end().is_some_and(|(at, end)| {
-            !end.is_expiry || watchers().any(|(_, (other, _))| opening_zxid(other.story.id) > at.zxid)
+            let mut successors =
+                watchers().filter(|(_, (other, _))| other.story.id.is_opened_after(at.zxid, at.time));
+            let was_replaced = change.is_none_or(|it| at.zxid <= it.zxid)
+                && successors.any(|(_, (other, verdict))| !came_late(other, verdict));
+            !end.is_expiry || was_replaced
         })
     };
-    let concern = |verdict: &EventVerdict<'_>| match verdict {
-        EventVerdict::Sent(..) | EventVerdict::SentByInference(_) => 1,
+    let concern = |facts: &Facts<'_>, verdict: &EventVerdict<'_>| match verdict {
         EventVerdict::OpenedLater(_) | EventVerdict::NothingChanged => 0,
+        EventVerdict::Unknown(_) if came_late(facts, verdict) => 0,
+        EventVerdict::Sent(..) | EventVerdict::SentByInference(_) => 1,
         EventVerdict::Unknown(_) => 2,
-        _ => 3,
+        EventVerdict::WatchTooLate(_) => 3,
+        EventVerdict::SessionEnded(Some(_)) | EventVerdict::Unheard(_) => 5,
+        _ => 4,
     };
     let worst = watchers()
-        .max_by_key(|(place, (facts, verdict))| (!is_over(facts), concern(verdict), Reverse(*place)));
+        .max_by_key(|(place, (facts, verdict))| (!is_over(facts), concern(facts, verdict), Reverse(*place)));
     worst.map_or(0, |(place, _)| place)
 }

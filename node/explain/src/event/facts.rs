@@ -1,10 +1,10 @@
 //! Collects what is known about a session and a path, and says what that covers.
-use machine::{ChangeKind, FoundChange, Machine, Millis};
+use machine::{ChangeKind, FoundChange, Identities, Machine, Millis};
 use node_core::recorder::Moment;
 use node_core::recorder::sessions::KnownWatch;
-use proto::limits::{LOCK_CHILDREN_MAX, TESTIMONY_RECORDS_MAX};
+use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX, TESTIMONY_RECORDS_MAX};
 use proto::path::ancestors;
-use proto::{Attachment, EventKind, Stat, ZnodePath, Zxid};
+use proto::{Attachment, EventKind, Permissions, Stat, ZnodePath, Zxid};
 
 use super::watches::{self, WatchSpan};
 use crate::inquiry::Replica;
@@ -34,6 +34,8 @@ pub(crate) struct PathHistory {
     pub(super) deeper: Option<FoundChange>,
     /// The znode as it is now.
     pub(super) stat: Option<Stat>,
+    /// Whether it exists, and no ACL has ever kept its events from a client.
+    pub(super) was_always_public: bool,
 }
 
 /// A change as watches at one path see it.
@@ -67,6 +69,9 @@ impl PathHistory {
     /// than any of these changes.
     pub(crate) fn find(replica: &impl Replica, path: &ZnodePath, until: Option<Zxid>) -> Self {
         let stat = replica.with_state(|machine| machine.stat_at(path));
+        let anybody = Identities { address: &proto::Text::new(), authenticated: &[] };
+        let was_always_public = stat.is_some_and(|it| it.aversion == 0)
+            && replica.with_state(|machine| machine.permits_all(path, anybody, Permissions::READ));
         let (mut changes, mut deeper) = (Vec::new(), None);
         search_history(replica, path, until, |change| {
             let (event, child) = match change.kind {
@@ -92,14 +97,40 @@ impl PathHistory {
         let since = cut.unwrap_or_else(|| replica.with_state(Machine::history_pruned_to));
         if let Some(stat) = stat.filter(|_| changes.is_empty()) {
             changes.extend(last_changes(&stat).filter(|it| it.zxid <= since.min(until.unwrap_or(since))));
+            for change in &mut changes {
+                change.is_restricted = !was_always_public;
+                change.time =
+                    change.time.or_else(|| replica.with_state(|it| creation_time(it, path, change.zxid)));
+            }
         }
-        Self { path: path.clone(), until, changes, since, deeper, stat }
+        Self { path: path.clone(), until, changes, since, deeper, stat, was_always_public }
+    }
+
+    /// Adds the deletion of a missing znode, which only the archive still has.
+    pub(super) fn add_deletion(&mut self, at: Moment) {
+        if self.stat.is_none() && self.changes.is_empty() && self.until.is_none_or(|until| at.zxid <= until) {
+            let (zxid, time) = (at.zxid, Some(at.time));
+            self.changes.push(PathChange {
+                zxid,
+                time,
+                event: EventKind::Deleted,
+                child: None,
+                is_restricted: true,
+            });
+        }
     }
 
     /// The changes of one transaction.
     pub(super) fn at(&self, zxid: Zxid) -> impl Iterator<Item = &PathChange> + Clone {
         self.changes.iter().skip_while(move |it| it.zxid > zxid).take_while(move |it| it.zxid == zxid)
     }
+}
+
+/// The time of a transaction, if it has created one of the first children of a znode.
+fn creation_time(machine: &Machine, parent: &str, zxid: Zxid) -> Option<Millis> {
+    let mut stats =
+        machine.children_from(parent, "").take(ITEMS_PER_LOCK_MAX).filter_map(|it| machine.stat_at(it));
+    stats.find(|it| it.czxid == zxid.to_wire()).map(|it| it.ctime)
 }
 
 /// The changes of the last transaction that a stat shows. A built-in znode may have none.

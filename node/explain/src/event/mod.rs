@@ -6,6 +6,7 @@
 //! it. If the question names an [`address`], each of its sessions is judged.
 
 mod address;
+mod expiry;
 pub(super) mod facts;
 pub(super) mod rules;
 mod watches;
@@ -42,7 +43,10 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
         Form { method: "GET", target: Link::to("explain/event"), fields, button: "Explain".to_owned() };
     let mut answer =
         Answer { controls: vec![Block::Form(form)], ..Answer::new("Why did this client get no event?", &[]) };
-    let (Some(_), Some(client)) = (given.get("path"), given.get("session")) else { return Ok(answer) };
+    let (Some(_), Some(client)) = (given.get("path"), given.get("session")) else {
+        answer.blocks.push(other_questions());
+        return Ok(answer);
+    };
     let (path, until) = (given.path()?, last_zxid(ask, given)?);
     let ids = match session_id(client) {
         Ok(id) => vec![id],
@@ -50,7 +54,12 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
     };
 
     let mut history = PathHistory::find(ask, &path, until);
-    let authors = KnownAuthors::gather(ask, recent(&history).map(|it| it.zxid).collect(), None);
+    let authors = KnownAuthors::gather(
+        ask,
+        recent(&history).map(|it| it.zxid).collect(),
+        history.changes.is_empty().then(|| path.clone()),
+    );
+    authors.last_deletion().into_iter().for_each(|at| history.add_deletion(at));
     for change in &mut history.changes {
         change.time = authors.get(change.zxid).map(|it| it.at.time).or(change.time);
     }
@@ -82,9 +91,24 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
     Ok(answer)
 }
 
+/// Links to the pages at which the other questions are asked.
+fn other_questions() -> Block {
+    let links = [
+        ("Why did a session expire?", Link::to("sessions").with("expired", true)),
+        ("Who holds a lock?", Link::to("locks")),
+        (
+            "Who changed or deleted a znode?",
+            Link::to("explain/znode").with("path", "/").with("recursive", true),
+        ),
+        ("Why are writes slow?", Link::to("explain/writes")),
+        ("Who has led?", Link::to("explain/elections")),
+    ];
+    Block::Links(links.map(|(text, link)| (text.to_owned(), link)).into())
+}
+
 /// Words a verdict, with the change and with what the client did after an expiry.
 fn conclude(
-    ask: &Inquiry<'_>,
+    ask: &mut Inquiry<'_>,
     facts: &Facts<'_>,
     verdict: &EventVerdict<'_>,
     authors: &KnownAuthors,
@@ -102,7 +126,8 @@ fn conclude(
         };
         Evidence::recorded(*time, format!("{what} at zxid {zxid}{by}.")).about(session)
     });
-    let has_lost_watch = matches!(verdict, EventVerdict::SessionEnded(_)) && !facts.spans.is_empty();
+    let has_lost_watch = matches!(verdict, EventVerdict::SessionEnded(_) | EventVerdict::Unheard(_))
+        && !facts.spans.is_empty();
     let expiry = facts.story.end().filter(|(_, end)| end.is_expiry && has_lost_watch);
     let later = expiry.and_then(|(at, end)| successors(ask, at, end, Some(path)));
     wording::describe(facts, verdict).because(change.into_iter().chain(later))

@@ -14,6 +14,7 @@ use node_core::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent, 
 use node_core::recorder::sessions::SessionEventKind;
 use proto::{Attachment, MemberId, Zxid};
 
+use super::expiry::{had_left, unheard};
 use super::facts::{Coverage, Facts, PathChange};
 use super::watches::{WatchSpan, WatchState};
 
@@ -32,6 +33,8 @@ pub(crate) enum EventVerdict<'a> {
     Waiting(&'a WatchSpan, WaitReason),
     /// With the watch, if the session ended only after the change.
     SessionEnded(Option<&'a WatchSpan>),
+    /// A socket took the event, but its client was silent from this time until the expiry.
+    Unheard(Millis),
     OpenedLater(Moment),
     WatchTooLate(&'a WatchSpan),
     WatchUsedUp {
@@ -67,6 +70,8 @@ pub(crate) enum WaitReason {
 pub(crate) enum Doubt<'a> {
     CurrentState,
     Session,
+    /// A sign of life of the client after its event was sent.
+    Arrival,
     /// The changes before the history.
     History,
     /// The earlier watches of the session.
@@ -87,7 +92,7 @@ impl EventVerdict<'_> {
             Self::Sent(..) | Self::SentByInference(_) => "sent",
             Self::Withheld(_) => "withheld",
             Self::Waiting(..) => "waiting",
-            Self::SessionEnded(_) => "session_ended",
+            Self::SessionEnded(_) | Self::Unheard(_) => "session_ended",
             Self::OpenedLater(_) | Self::WatchTooLate(_) => "watch_too_late",
             Self::WatchUsedUp { .. } => "watch_used_up",
             Self::WatchRemoved(_) | Self::WatchGivenUp(_) => "watch_removed",
@@ -166,9 +171,41 @@ pub(super) fn judge_change<'a>(facts: &'a Facts<'_>, change: &PathChange) -> Eve
     if states.iter().any(|(_, state)| *state == WatchState::Uncertain) {
         return EventVerdict::Unknown(Doubt::History);
     }
+    if let Some(verdict) = states.iter().find_map(|(span, state)| inherited(facts, change, span, *state)) {
+        return verdict;
+    }
     // The watch that was set last gives the reason, because the records lose it last.
     let last = states.into_iter().max_by_key(|(span, _)| span.last_request);
     judge_not_due(facts, change, last, later.first().copied())
+}
+
+/// A client cannot set a watch again before it has its event. So until then, later changes have the
+/// verdict of that event.
+fn inherited<'a>(
+    facts: &'a Facts<'_>,
+    change: &PathChange,
+    span: &'a WatchSpan,
+    state: WatchState,
+) -> Option<EventVerdict<'a>> {
+    let WatchState::UsedUp(fired) = state else { return None };
+    // The table keeps a fired watch until its event is confirmed.
+    if confirmation(facts, fired).is_some() || facts.knows_table && span.fired_in_table != Some(Some(fired)) {
+        return None;
+    }
+    let before_history = PathChange {
+        zxid: fired,
+        time: None,
+        is_restricted: !facts.history.was_always_public,
+        ..change.clone()
+    };
+    let first = facts.history.at(fired).next().unwrap_or(&before_history);
+    match recorded(facts, fired).unwrap_or_else(|| judge_due(facts, first, span)) {
+        verdict @ (EventVerdict::SessionEnded(_)
+        | EventVerdict::Unheard(_)
+        | EventVerdict::Waiting(..)
+        | EventVerdict::Unknown(_)) => Some(verdict),
+        _ => None,
+    }
 }
 
 /// Says why no event was due. `last` is the last watch before the change that would have reported
@@ -231,7 +268,8 @@ fn judge_due<'a>(facts: &'a Facts<'_>, change: &PathChange, span: &'a WatchSpan)
     match has_moved_without(facts, span) {
         Some(true) => return EventVerdict::PossiblyLost,
         // A catch-up may have lacked a change that has left the history.
-        Some(false) if zxid > facts.history.since => {}
+        Some(false)
+            if zxid > facts.history.since || facts.attachment_at(zxid) == facts.last_attachment().0 => {}
         _ => return unknown,
     }
     // A list at a reconnect gives up the watches that it lacks, together with their events. But if
@@ -239,11 +277,16 @@ fn judge_due<'a>(facts: &'a Facts<'_>, change: &PathChange, span: &'a WatchSpan)
     let is_renewal = |it: &WatchSpan| it.set_at >= zxid && it.removal == span.removal;
     let was_given_up = !facts.spans.iter().any(is_renewal)
         && span.removal.as_ref().is_some_and(|it| u64::from(it.order.0) > facts.attachment_at(zxid).get());
-    let is_restricted = facts.history.at(zxid).any(|it| it.is_restricted);
+    let is_restricted = change.is_restricted || facts.history.at(zxid).any(|it| it.is_restricted);
+    if had_left(facts, change.time) && facts.attachment_at(zxid) == facts.last_attachment().0 {
+        return EventVerdict::SessionEnded(Some(span));
+    }
     if !coverage.is_complete() {
         let is_overtaken = confirmation(facts, zxid).is_some() || coverage.lost_until.is_none();
         return match is_overtaken {
-            true if !is_restricted && !was_given_up => EventVerdict::SentByInference(span),
+            true if !is_restricted && !was_given_up => {
+                unheard(facts, zxid, change.time).unwrap_or(EventVerdict::SentByInference(span))
+            }
             false if had_member_failed(facts, change, coverage) => {
                 EventVerdict::Waiting(span, WaitReason::MemberFailed)
             }
@@ -258,7 +301,7 @@ fn judge_due<'a>(facts: &'a Facts<'_>, change: &PathChange, span: &'a WatchSpan)
         _ if story.end().is_some() => EventVerdict::SessionEnded(Some(span)),
         None => EventVerdict::Waiting(span, WaitReason::Disconnected),
         Some(open) if !open.is_caught_up => EventVerdict::Waiting(span, WaitReason::NoRequestYet),
-        // A catch-up withholds events without a notice.
+        // The catch-up of an older release withholds events without a notice.
         Some(open) if open.unsent_events == 0 && is_restricted => EventVerdict::Withheld(None),
         Some(_) => EventVerdict::Waiting(span, WaitReason::Queued),
     }
@@ -292,11 +335,9 @@ fn recorded<'a>(facts: &'a Facts<'_>, zxid: Zxid) -> Option<EventVerdict<'a>> {
     let (story, path_hash) = (&facts.story, path_hash(&facts.history.path));
     let sent = story.connections.iter().rev().find_map(|(member, connection)| {
         let mut sent = connection.events.iter().rev().skip(connection.unsent_events);
-        Some(EventVerdict::Sent(
-            *member,
-            connection,
-            sent.find(|it| it.zxid == zxid && it.path_hash == path_hash)?,
-        ))
+        let event = sent.find(|it| it.zxid == zxid && it.path_hash == path_hash)?;
+        let doubt = unheard(facts, zxid, Some(event.time)).filter(|_| event.time > connection.last_packet);
+        Some(doubt.unwrap_or(EventVerdict::Sent(*member, connection, event)))
     });
     let withheld = withholding(facts, zxid).filter(|_| !may_have_been_sent_later(facts, zxid));
     sent.or(withheld.map(|record| EventVerdict::Withheld(Some(record))))

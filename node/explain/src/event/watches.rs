@@ -79,7 +79,7 @@ pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[Know
 }
 
 /// Whether a watch of this kind ends with its first event.
-const fn is_one_shot(kind: WatchKind) -> bool {
+pub(super) const fn is_one_shot(kind: WatchKind) -> bool {
     matches!(kind, WatchKind::Data | WatchKind::Exist | WatchKind::Child)
 }
 

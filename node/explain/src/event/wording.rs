@@ -57,6 +57,11 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
                 .because(timeline(story).into_iter().chain(span.map(WatchSpan::evidence)))
                 .advise(format!("Watches end with their session. `corral explain session {}` says why it ended.", story.id))
         }
+        EventVerdict::Unheard(since) => {
+            warns(format!("The session expired: its client was not heard after {}, so the event has probably not reached it.", format::time(since)))
+                .because(timeline(story))
+                .advise(format!("A socket accepts events also while the network is down. `corral explain session {}` says more.", story.id))
+        }
         EventVerdict::OpenedLater(at) => warns(format!("The session was opened after the change at zxid {zxid}."))
             .because([Evidence::recorded(at.time, format!("The session was opened at zxid {}.", at.zxid))])
             .advise(TOO_LATE),
@@ -120,6 +125,14 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
     let watches = facts.spans.iter().rev().take(3).map(WatchSpan::evidence).chain(deeper);
     match doubt {
         Doubt::CurrentState => Conclusion::old_state(),
+        Doubt::Arrival if !story.is_current => Conclusion::old_state(),
+        Doubt::Arrival => {
+            let fate = if story.end().is_some() { "expired" } else { "ended" };
+            let lack = format!(
+                "a member sent the event, but the session {fate}, and no record shows that its client was still there"
+            );
+            Conclusion::unknown(lack).because(timeline(story))
+        }
         Doubt::Session => Conclusion::unknown(format_args!(
             "session {} does not exist, and no member remembers its end",
             story.id

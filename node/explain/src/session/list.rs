@@ -8,11 +8,14 @@ use proto::limits::{ENDING_ITEMS_MAX, PAGE_ROWS_MAX};
 use proto::{MemberId, SessionId};
 use serde::{Deserialize, Serialize};
 
-use super::EndFilter;
+use super::{EndFilter, Story, verdict};
 use crate::answer::{Answer, Block, Cell, Form, Link, Tone};
 use crate::inspect::Question;
 use crate::parameters::client_address;
 use crate::{Inquiry, Parameters, Rejection, session_id};
+
+/// Ended sessions of a page that get a cause and a user. Each costs a question to all members.
+const EXPLAINED_ROWS: usize = 30;
 
 /// Some open connections, and the time that their sessions have left.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -88,23 +91,28 @@ impl OpenConnections {
 pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, Rejection> {
     let address = given.get("address").map(client_address).transpose()?;
     let member = given.number("member", 0..=i64::MAX)?.map(|id| MemberId::new(id.cast_unsigned()));
-    let (is_ended, limit) = (given.flag("ended")?, given.limit()?);
+    let only_expiries = given.flag("expired")?;
+    let (is_ended, limit) = (only_expiries || given.flag("ended")?, given.limit()?);
     let mut answer = Answer::new("Sessions", &["sessions"]);
     for name in ["address", "member", "user"] {
         answer
             .command
             .extend(given.get(name).into_iter().flat_map(|value| [format!("--{name}"), value.to_owned()]));
     }
-    answer.command.extend(is_ended.then(|| "--ended".to_owned()));
-    let link = Link::to("sessions").keeping(given, &["address", "member", "user"]).with("ended", is_ended);
-    let kinds = [("Live", false), ("Ended", true)]
-        .map(|(name, ended)| (name.to_owned(), link.clone().with("ended", ended)));
+    answer.command.extend(is_ended.then(|| if only_expiries { "--expired" } else { "--ended" }.to_owned()));
+    let of_kind = |link: Link, ended: bool, expired: bool| {
+        if expired { link.with("expired", true) } else { link.with("ended", ended) }
+    };
+    let filtered = Link::to("sessions").keeping(given, &["address", "member", "user"]);
+    let kinds = [("Live", false, false), ("Ended", true, false), ("Expired", true, true)]
+        .map(|(name, ended, expired)| (name.to_owned(), of_kind(filtered.clone(), ended, expired)));
+    let link = of_kind(filtered, is_ended, only_expiries);
     let field = |name, label| (name, label, given.get(name).unwrap_or_default().to_owned());
     let mut fields = vec![field("address", "Address"), field("member", "Member")];
     fields.extend((!is_ended).then(|| field("user", "User")));
     let filter = Form {
         method: "GET",
-        target: Link::to("sessions").with("ended", is_ended),
+        target: of_kind(Link::to("sessions"), is_ended, only_expiries),
         fields,
         button: "Filter".to_owned(),
     };
@@ -116,10 +124,11 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
         }
         let before = given.zxid("after")?;
         let ends =
-            EndFilter { address, member, before, count: limit + 1, ..EndFilter::default() }.gather(ask);
+            EndFilter { address, member, before, only_expiries, count: limit + 1, times: None }.gather(ask);
         answer.next = (ends.len() > limit).then(|| link.with("after", ends[limit - 1].at.zxid));
         let ends = ends.iter().take(limit).filter_map(|it| Some((it.at, it.session, it.end()?)));
-        let rows = ends.map(|(at, id, end)| {
+        let rows = ends.enumerate().map(|(place, (at, id, end))| {
+            let story = (place < EXPLAINED_ROWS).then(|| Story::gather(ask, id, None));
             let how = if end.is_expiry {
                 Cell::State("expired", Tone::Warning)
             } else {
@@ -135,11 +144,21 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
                 member,
                 watches,
                 ephemerals,
+                story
+                    .as_ref()
+                    .filter(|_| end.is_expiry)
+                    .map(|it| Cell::text(verdict::judge(it).name()))
+                    .into(),
+                story
+                    .as_ref()
+                    .and_then(|it| it.connections.last())
+                    .map(|(_, it)| Cell::text(&it.users))
+                    .into(),
             ]
         });
         answer.add_table(
             "sessions",
-            &["session", "state", "time", "address", "member", "watches", "ephemerals"],
+            &["session", "state", "time", "address", "member", "watches", "ephemerals", "cause", "user"],
             rows.collect(),
         );
         return Ok(answer);

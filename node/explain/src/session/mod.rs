@@ -18,9 +18,7 @@ use node_core::recorder::connections::{SentEvent, path_hash};
 use node_core::recorder::sessions::{KnownWatch, SessionEnd};
 use proto::limits::{PAGE_ROWS, PAGE_ROWS_MAX};
 use proto::{EventKind, SessionId};
-pub(super) use stale::{
-    STALE_CLIENT_ADVICE, find_stale_clients, opening_zxid, stale_clients, still_stale, successors,
-};
+pub(super) use stale::{STALE_CLIENT_ADVICE, find_stale_clients, stale_clients, still_stale, successors};
 pub(super) use story::{Story, occasion, testify};
 pub(super) use wording::timeline;
 

@@ -1,5 +1,11 @@
-//! Finds clients that probably keep stale data: their session expired with watches, and the new
-//! session of their address lacks these watches. It is a hint, because addresses may be shared.
+//! Finds clients that keep stale data, because their watches have ended with their session.
+//!
+//! Programs share addresses, and a program may no longer need a watch. So a client counts as stale
+//! only if all of this holds:
+//!
+//! * A znode that it watched has changed since it was last heard.
+//! * Its address has soon opened a session with the same timeout and the same login.
+//! * The new sessions of that address watch none of its paths.
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -7,11 +13,12 @@ use machine::{Machine, Millis, WatchKind};
 use node_core::context::ServerContext;
 use node_core::recorder::Moment;
 use node_core::recorder::archive::{Record, StaleClient};
-use node_core::recorder::sessions::{SessionEnd, SessionEvent};
+use node_core::recorder::sessions::{KnownWatch, SessionEnd, SessionEvent};
 use proto::limits::STALE_CLIENT_DELAY;
 use proto::path::ancestors;
 use proto::{SessionId, ZnodePath, Zxid};
 
+use super::{OpenConnections, Story};
 use crate::Inquiry;
 use crate::answer::{Evidence, format};
 use crate::inspect::Question;
@@ -23,8 +30,8 @@ pub(crate) const STALE_CLIENT_ADVICE: &str =
 /// Expiries that one search judges, and later sessions that it looks at for each.
 const SESSIONS_MAX: usize = 64;
 
-/// Judges the sessions that have expired in a span of time. It must be recent, because only the
-/// ring of this member says when the later sessions were opened.
+/// Finds the sessions that have expired in a span of time, and whose watches no later session has.
+/// The span must be recent, because only the ring of this member says when those were opened.
 pub(crate) fn find_stale_clients(context: &ServerContext, times: Range<Millis>) -> Vec<StaleClient> {
     let records = context.recorder.applied_records();
     let events = &records.sessions.events;
@@ -42,11 +49,11 @@ pub(crate) fn find_stale_clients(context: &ServerContext, times: Range<Millis>) 
     });
     let mut clients: Vec<_> = candidates.collect();
     drop(records);
-    clients.retain_mut(|client| check(context, client).is_some());
+    clients.retain_mut(|client| !lost_watches(context, client).is_empty());
     clients
 }
 
-/// The archived clients that still lack a watch, each with its expiry and the path of that watch.
+/// The archived clients that have missed a change, each with its expiry and the changed path.
 pub(crate) fn still_stale(context: &ServerContext) -> Vec<(SessionEvent, ZnodePath)> {
     let clients = context.recorder.archive.search(usize::MAX, |record| match record {
         Record::StaleClient(client) => Some(StaleClient::clone(client)),
@@ -54,41 +61,54 @@ pub(crate) fn still_stale(context: &ServerContext) -> Vec<(SessionEvent, ZnodePa
     });
     let stale = clients
         .into_iter()
-        .filter_map(|mut client| check(context, &mut client).map(|path| (client.end, path)));
+        .filter_map(|mut client| missed_change(context, &mut client).map(|path| (client.end, path)));
     stale.take(SESSIONS_MAX).collect()
 }
 
-/// The stale clients that any member knows, newest first.
-pub(crate) fn stale_clients(ask: &mut Inquiry<'_>) -> Vec<Evidence> {
-    let answers = ask.gather::<Vec<(SessionEvent, ZnodePath)>>(&Question::StaleClients);
-    let clients: BTreeMap<Zxid, _> = answers.into_values().flatten().map(|it| (it.0.at.zxid, it)).collect();
-    let describe = |(event, lacking): (SessionEvent, ZnodePath)| {
+/// Some of the stale clients that any member knows, newest first.
+pub(crate) fn stale_clients(ask: &mut Inquiry<'_>, count: usize) -> Vec<Evidence> {
+    let describe = |(event, changed): (SessionEvent, ZnodePath)| {
         let (address, id) = (&event.end()?.address, event.session);
         let text = format!(
-            "The client at {address} probably keeps stale data: session {id} expired, and no later session watches {lacking}."
+            "The client at {address} probably keeps stale data: session {id} expired, {changed} has changed, and no later session watches it."
         );
         Some(Evidence::inferred(event.at.time, text).about(id))
     };
-    clients.into_values().rev().filter_map(describe).collect()
+    suspects(ask)
+        .into_values()
+        .rev()
+        .filter(|(event, _)| has_returned(ask, event))
+        .filter_map(describe)
+        .take(count)
+        .collect()
 }
 
 /// Names the live sessions that the address of an ended one has opened since, and says whether they
 /// watch `path`, or else what that one watched.
 pub(crate) fn successors(
-    ask: &Inquiry<'_>,
+    ask: &mut Inquiry<'_>,
     at: Moment,
     end: &SessionEnd,
     path: Option<&ZnodePath>,
 ) -> Option<Evidence> {
-    let mut later: Vec<SessionId> = ask.read(|machine| {
-        let of_address = machine.sessions().filter(|it| *it.address == *end.address).map(|it| it.id);
-        of_address.filter(|id| (at.zxid..=machine.last_zxid()).contains(&opening_zxid(*id))).collect()
-    });
-    later.sort_unstable_by_key(|id| opening_zxid(*id));
+    let later = later_sessions(ask, at, end);
     let (first, count) =
         (*later.first().filter(|_| ask.is_current)?, format::counted(later.len(), "live session"));
-    let watches = match (later.len() <= SESSIONS_MAX).then(|| lacking_watch(ask.context, end, &later, path)) {
-        Some(Some(path)) => format!(" None of them watches {path}, so the client probably keeps stale data."),
+    let lacking = |machine: &Machine| {
+        let mut paths = path
+            .map_or_else(|| Vec::from_iter(lasting_watches(machine, end).map(|it| &it.path)), |it| vec![it])
+            .into_iter();
+        paths.find(|path| !is_watched(machine, path, &later)).cloned()
+    };
+    let watches = match (later.len() <= SESSIONS_MAX).then(|| ask.read(lacking)) {
+        Some(Some(path))
+            if suspects(ask).get(&at.zxid).is_some_and(|(event, _)| has_returned(ask, event)) =>
+        {
+            format!(" None of them watches {path}, so the client probably keeps stale data.")
+        }
+        Some(Some(path)) => format!(
+            " None of them watches {path}. If one is the same client and needs that znode, it may keep stale data."
+        ),
         Some(None) => path.map(|path| format!(" One of them watches {path}.")).unwrap_or_default(),
         None => String::new(),
     };
@@ -96,41 +116,97 @@ pub(crate) fn successors(
     Some(Evidence::inferred(None, text).about(first))
 }
 
-/// The zxid that opened a session: its id without the first byte. For a session that came from
-/// ZooKeeper it is meaningless, so only hints use it.
-pub(crate) fn opening_zxid(id: SessionId) -> Zxid {
-    Zxid::new(id.to_wire().cast_unsigned() << 8 >> 8)
+/// The path of a lost watch whose znode has changed since its client was last heard.
+fn missed_change(context: &ServerContext, client: &mut StaleClient) -> Option<ZnodePath> {
+    let lost = lost_watches(context, client);
+    let (at, end) = (client.end.at, client.end.end()?);
+    let has_changed = |watch: &KnownWatch| {
+        let Some(stat) = context.consensus.read(|machine| machine.stat_at(&watch.path)) else { return false };
+        let is_written =
+            stat.mzxid > watch.set_at.to_wire() && stat.mtime > at.time - Millis::from(end.timeout_ms);
+        let has_other_children = stat.pzxid > at.zxid.to_wire();
+        match (watch.fired, watch.kind) {
+            (Some(fired), _) => fired > end.received,
+            (None, WatchKind::Data | WatchKind::Exist) => is_written,
+            (None, WatchKind::Child) => has_other_children,
+            (None, WatchKind::Persistent | WatchKind::Recursive) => is_written || has_other_children,
+        }
+    };
+    lost.into_iter().find(has_changed).map(|watch| watch.path)
 }
 
-/// Drops the successors that have ended, and returns a path that the others should watch.
-fn check(context: &ServerContext, client: &mut StaleClient) -> Option<ZnodePath> {
+/// The answers of all members to [`still_stale`], by the zxid of the expiry.
+fn suspects(ask: &mut Inquiry<'_>) -> BTreeMap<Zxid, (SessionEvent, ZnodePath)> {
+    let answers = ask.gather::<Vec<(SessionEvent, ZnodePath)>>(&Question::StaleClients);
+    answers.into_values().flatten().map(|it| (it.0.at.zxid, it)).collect()
+}
+
+/// Whether a connected session has the address, the timeout and the login of an expired one. Only
+/// the member of a connection knows its login.
+fn has_returned(ask: &mut Inquiry<'_>, event: &SessionEvent) -> bool {
+    let Some(end) = event.end() else { return false };
+    let mut later = later_sessions(ask, event.at, end);
+    later.retain(|id| ask.read(|machine| has_timeout_of(machine, *id, end)));
+    let (story, open) =
+        (Story::gather(ask, event.session, None), OpenConnections::gather(ask, later.clone(), None));
+    let mut logins = later.iter().filter_map(|id| open.of_session(*id)).map(|it| &it.users);
+    // If the old member has died with its record, only a client without a login is recognized.
+    logins.any(|users| users == story.connections.last().map_or("", |(_, old)| &old.users))
+}
+
+/// The live sessions that the address of an ended one has opened since, oldest first.
+fn later_sessions(ask: &Inquiry<'_>, at: Moment, end: &SessionEnd) -> Vec<SessionId> {
+    let mut later: Vec<SessionId> = ask.read(|machine| {
+        let of_address = machine.sessions().filter(|it| *it.address == *end.address).map(|it| it.id);
+        // An id from ZooKeeper looks like one from the future.
+        of_address
+            .filter(|id| {
+                id.is_opened_after(at.zxid, at.time)
+                    && !id.is_opened_after(machine.last_zxid(), machine.clock())
+            })
+            .collect()
+    });
+    later.sort_unstable_by_key(|id| id.opening_order());
+    later
+}
+
+/// Drops the successors that have ended. Returns the watches of the old session, if one of the
+/// others is like it and none has taken them up.
+fn lost_watches(context: &ServerContext, client: &mut StaleClient) -> Vec<KnownWatch> {
     client.successors.retain(|id| context.consensus.read(|machine| machine.session(*id).is_some()));
-    let end = client.end.end().filter(|_| (1..=SESSIONS_MAX).contains(&client.successors.len()))?;
-    lacking_watch(context, end, &client.successors, None)
+    let later = &client.successors;
+    let Some(end) = client.end.end().filter(|_| later.len() <= SESSIONS_MAX) else { return Vec::new() };
+    context.consensus.read(|machine| {
+        // Of a session with many watches only some are known, and the others may have returned.
+        let is_alike = |id: &SessionId| {
+            has_timeout_of(machine, *id, end)
+                && (end.watches == end.first_watches.len() || machine.watch_count_of(*id) == 0)
+        };
+        let are_lost = later.iter().any(is_alike)
+            && !end.first_watches.iter().any(|it| is_watched(machine, &it.path, later));
+        lasting_watches(machine, end).filter(|_| are_lost).cloned().collect()
+    })
 }
 
-/// A path that the ended session watched, if the later ones watch none of its paths.
-fn lacking_watch(
-    context: &ServerContext,
-    end: &SessionEnd,
-    later: &[SessionId],
-    only: Option<&ZnodePath>,
-) -> Option<ZnodePath> {
-    let is_watched = |machine: &Machine, path: &ZnodePath, id: SessionId| {
+/// The watches that a returning client needs again. A waiter for a lock has watched a znode that is
+/// gone now, or that belongs to another session.
+fn lasting_watches<'a>(machine: &Machine, end: &'a SessionEnd) -> impl Iterator<Item = &'a KnownWatch> {
+    let is_lasting = |watch: &&KnownWatch| {
+        machine.stat_at(&watch.path).map_or(watch.kind == WatchKind::Exist, |it| it.ephemeral_owner == 0)
+    };
+    end.first_watches.iter().filter(is_lasting)
+}
+
+fn has_timeout_of(machine: &Machine, id: SessionId, end: &SessionEnd) -> bool {
+    machine.session(id).is_some_and(|it| it.timeout_ms == end.timeout_ms)
+}
+
+fn is_watched(machine: &Machine, path: &ZnodePath, sessions: &[SessionId]) -> bool {
+    sessions.iter().any(|&id| {
         let kinds = |path| {
             machine.watchers_at(path, id).take_while(move |(other, _)| *other == id).map(|(_, it)| it.kind)
         };
         kinds(path).next().is_some()
             || ancestors(path).any(|up| kinds(up).any(|kind| kind == WatchKind::Recursive))
-    };
-    context.consensus.read(|machine| {
-        // The waiter for a lock has watched a znode that is gone now.
-        let waiting = end
-            .first_watches
-            .iter()
-            .filter(|it| it.fired.is_none() && (it.kind == WatchKind::Exist || machine.contains(&it.path)));
-        let paths: Vec<_> = only.map_or_else(|| waiting.map(|it| &it.path).collect(), |only| vec![only]);
-        let has_any = paths.iter().any(|path| later.iter().any(|id| is_watched(machine, path, *id)));
-        paths.first().filter(|_| !has_any).map(|path| (*path).clone())
     })
 }

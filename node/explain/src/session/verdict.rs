@@ -43,6 +43,8 @@ pub(crate) enum Cause<'a> {
     /// The client returned this many milliseconds after the expiry.
     ReturnedTooLate(Millis),
     NeverReturned,
+    /// The session came from ZooKeeper, and its client did not.
+    NeverMigrated,
 }
 
 /// How the member of a session has failed. Durations are milliseconds.
@@ -83,7 +85,7 @@ impl SessionVerdict<'_> {
                 Cause::Refused(..) => "refused",
                 Cause::ClosedByMember(_) => "closed_by_member",
                 Cause::ReturnedTooLate(_) => "returned_too_late",
-                Cause::NeverReturned => "never_returned",
+                Cause::NeverReturned | Cause::NeverMigrated => "never_returned",
             },
             Self::Expired(.., Err(_)) | Self::Unseen(_) | Self::Forgotten | Self::OldState => "unknown",
         }
@@ -110,6 +112,9 @@ pub(crate) fn judge(story: &Story) -> SessionVerdict<'_> {
 fn find_cause<'a>(story: &'a Story, at: Moment, end: &'a SessionEnd) -> Result<Cause<'a>, Doubt> {
     if let Some(operator) = operator(story, end) {
         return Ok(Cause::Operator(operator));
+    }
+    if end.member.get() == 0 && end.boot == Some(0) {
+        return Ok(Cause::NeverMigrated);
     }
     let timeout = Millis::from(end.timeout_ms);
     let last = story.connection(end.attachment).map(|(_, record)| record);

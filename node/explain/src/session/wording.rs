@@ -84,7 +84,7 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
         Cause::MemberFailed(Outage::Leaderless(millis)) => failed("had not reached the leader", millis),
         Cause::MemberFailed(Outage::Restarted) => (
             format!("its member {member} had restarted, and its client did not return in time"),
-            OTHER_MEMBERS,
+            "The client may have ended before the restart, which has erased that record. Otherwise give it the addresses of all members.",
         ),
         Cause::MemberFailed(Outage::Unreported) => (
             format!("its client was active, but member {member} did not report that to the leader"),
@@ -110,7 +110,11 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
         ),
         Cause::NeverReturned => (
             "its client disconnected and never returned".to_owned(),
-            "Its process has probably ended without closing the session. Read its log.",
+            "Its process may have ended. Or its network has failed, and its library has opened a new session, as Curator does.",
+        ),
+        Cause::NeverMigrated => (
+            "it came from ZooKeeper, and its client did not connect to Corral in time".to_owned(),
+            "Check that the client runs, and that it reaches the members at the addresses of its connect string.",
         ),
     }
 }

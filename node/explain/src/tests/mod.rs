@@ -70,6 +70,13 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
             let (verdict, fewer) = (ask(&whole, &question), ask(&partial, &question));
             let is_true = match &question {
                 _ if verdict == "unknown" => true,
+                // A socket takes events also while its client is cut off.
+                Question::Event(..)
+                    if verdict == "session_ended"
+                        && !["connected", "disconnected", "closed"].contains(&whole.fate) =>
+                {
+                    true
+                }
                 Question::Event(path, Some(zxid)) => (verdict == "sent") == whole.was_sent(path, *zxid),
                 Question::Event(..) => true,
                 Question::Session => verdict == whole.fate,

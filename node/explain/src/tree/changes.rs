@@ -78,6 +78,11 @@ impl KnownAuthors {
         let all = self.transactions.iter().chain(self.rare_changes.iter().map(|(it, _)| it));
         all.filter(|it| it.at.zxid == zxid).max_by_key(|it| it.author.is_some())
     }
+
+    /// The last known deletion of the path.
+    pub(crate) fn last_deletion(&self) -> Option<node_core::recorder::Moment> {
+        self.rare_changes.iter().filter(|(_, is_deletion)| *is_deletion).map(|(it, _)| it.at).max()
+    }
 }
 
 /// Whether a path is that of a descendant of `root`.

@@ -2,6 +2,7 @@
 use std::path::Path;
 
 use node_config::Config;
+use node_core::metrics::process;
 use rustix::process::{Resource, getrlimit, getuid};
 use rustix::system::{sysinfo, uname};
 
@@ -69,8 +70,8 @@ impl HostStats {
             working_directory: std::env::current_dir()
                 .map(|path| path.display().to_string())
                 .unwrap_or_default(),
-            cpu_seconds: cpu_seconds(&std::fs::read_to_string("/proc/self/stat").unwrap_or_default()),
-            memory_bytes: resident_bytes(&std::fs::read_to_string("/proc/self/status").unwrap_or_default()),
+            cpu_seconds: process::cpu_seconds(),
+            memory_bytes: process::resident_bytes(),
             memory_free_bytes: memory.freeram.saturating_mul(unit),
             memory_max_bytes: memory.totalram.saturating_mul(unit),
         }
@@ -103,33 +104,9 @@ fn java_arch(machine: &str) -> &str {
     if machine == "x86_64" { "amd64" } else { machine }
 }
 
-/// The value of the line `VmRSS:   1234 kB` in `/proc/self/status`.
-fn resident_bytes(status: &str) -> u64 {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kilobytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok());
-    kilobytes.unwrap_or(0) * 1024
-}
-
-/// The sum of the fields `utime` and `stime` of `/proc/self/stat`, in seconds. The kernel reports
-/// 100 ticks per second.
-fn cpu_seconds(stat: &str) -> f64 {
-    // The process name is in parentheses before these fields, and may contain blanks and
-    // parentheses.
-    let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
-    let ticks = |field: usize| fields.split(' ').nth(field).and_then(|ticks| ticks.parse::<u32>().ok());
-    (f64::from(ticks(11).unwrap_or(0)) + f64::from(ticks(12).unwrap_or(0))) / 100.0
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn parses_cpu_time() {
-        let stat = "42 (a (b) c) S 1 42 42 0 -1 4194560 100 0 0 0 150 50 0 0 20 0 9 0";
-        assert!((cpu_seconds(stat) - 2.0).abs() < 1e-9);
-        assert_eq!(cpu_seconds(""), 0.0);
-    }
 
     #[test]
     fn directory_size_is_the_sum_of_its_files() {
@@ -147,11 +124,5 @@ mod tests {
         let accounts = "root:x:0:0:root:/root:/bin/sh\nzookeeper:x:1000:1000::/:/bin/false\n";
         assert_eq!(user_name(1000, accounts).as_deref(), Some("zookeeper"));
         assert_eq!(user_name(7, accounts), None);
-    }
-
-    #[test]
-    fn parses_resident_memory() {
-        assert_eq!(resident_bytes("VmPeak:\t  900 kB\nVmRSS:\t    12 kB\n"), 12 * 1024);
-        assert_eq!(resident_bytes(""), 0);
     }
 }

@@ -8,6 +8,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use node_core::context::ServerContext;
+use node_core::recorder::series::HandOver;
 use node_core::serving::Serving;
 use node_core::session::drain::Whereabouts;
 use node_core::session::mailbox::CloseReason;
@@ -244,7 +245,7 @@ async fn pass_leadership_on(context: &ServerContext) {
         voters.rotate_left(first);
         for voter in voters {
             if leader::obstacle(context, voter).await.is_none()
-                && context.consensus.transfer_leadership_to(voter).await.is_ok()
+                && context.hand_over(voter, HandOver::Drained).await.is_ok()
             {
                 break;
             }

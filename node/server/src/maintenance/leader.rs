@@ -4,6 +4,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use consensus::{InspectError, Status, SyncScope};
 use node_core::context::ServerContext;
+use node_core::recorder::series::HandOver;
 use proto::MemberId;
 use tokio::time::timeout;
 
@@ -92,5 +93,5 @@ pub(super) async fn own_obstacle(context: &ServerContext) -> Option<String> {
 /// Transfers the leadership of this member. Returns the reason if it refuses.
 pub(super) async fn transfer(context: &ServerContext, successor: MemberId, operator: &str) -> Option<String> {
     tracing::info!(%successor, operator, "asked to transfer the leadership");
-    context.consensus.transfer_leadership_to(successor).await.err().map(|refusal| refusal.to_string())
+    context.hand_over(successor, HandOver::Asked).await.err().map(|refusal| refusal.to_string())
 }

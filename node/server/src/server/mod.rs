@@ -34,6 +34,7 @@ use node_core::auth::TicketChecker;
 use node_core::builder::ServerBuilder;
 use node_core::client::ClientListener;
 use node_core::context::ServerContext;
+use node_core::recorder::series::{HandOver, MemberEventKind};
 use node_core::serving::Serving;
 use node_core::session::mailbox::CloseReason;
 use node_core::stuck_work;
@@ -186,6 +187,9 @@ impl Server {
     /// connections, completes requests in flight within [`SHUTDOWN_TIMEOUT`], closes connections
     /// after their last reply, and stops consensus.
     pub async fn shutdown(&self) {
+        if self.context.consensus.status().borrow().role == consensus::Role::Leader {
+            self.context.recorder.member_event(MemberEventKind::HandsOver(HandOver::Stopped));
+        }
         // The transfer comes first, while all clients are still served: they see a pause of a few
         // round trips.
         self.context.consensus.transfer_leadership().await;

@@ -1,6 +1,7 @@
 //! Causes each verdict with a client, and finds it with the commands of an operator.
 
 mod access;
+mod clients;
 mod commands;
 mod events;
 mod members;

@@ -3,7 +3,7 @@ use harness::connection::ConnectRequest;
 use harness::op::flags::EPHEMERAL;
 use harness::{Connection, Op, wait};
 
-use super::{SHORT_MS, TIMEOUT_MS, assert_says, create, open, start, succeed};
+use super::{SHORT_MS, TIMEOUT_MS, assert_says, open, start, succeed};
 
 #[test]
 fn each_end_of_a_session_has_its_verdict() {
@@ -108,25 +108,4 @@ fn expiry_names_the_limit_that_refused_the_client() {
             .contains("members refused connections from its address (maxClientCnxns")
             .then_some(())
     });
-}
-
-#[test]
-fn client_that_does_not_watch_again_after_an_expiry_is_reported() {
-    let ensemble = start(1, &[]);
-    let (mut client, id, _) = open(&ensemble, 1, SHORT_MS);
-    succeed(
-        &mut client,
-        &[create("/config"), Op::get_data("/config", true), create("/replicates-the-watch")],
-    );
-    ensemble.wait_for_verdict(1, &["explain", "session", &id], "silent");
-    let (mut successor, ..) = open(&ensemble, 1, 600_000);
-    ensemble.wait_for_metric(1, "corral_stale_clients", 1);
-    let is_reported = || ensemble.ask(1, &["status"]).to_string().contains("probably keeps stale data");
-    assert!(is_reported());
-    assert_says(
-        &ensemble.ask(1, &["status"]),
-        &["the members are healthy, but", "a client may keep stale data"],
-    );
-    succeed(&mut successor, &[Op::get_data("/config", true), create("/replicates-it-too")]);
-    assert!(!is_reported());
 }

@@ -29,7 +29,7 @@ const UNUSUAL: f32 = 3.0;
 
 /// A stage can be the cause if it takes this part of a write's time. A write waits for the stage in
 /// progress and then for its own, and perhaps on two members.
-const STAGE_SHARE_MIN: f32 = 1.0 / 6.0;
+const STAGE_SHARE_MIN: f32 = 1.0 / 5.0;
 
 /// A follower can be the cause if its own delay is this part of a write's time.
 const FOLLOWER_SHARE_MIN: f32 = 1.0 / 8.0;
@@ -63,6 +63,8 @@ pub(super) enum Cause<'a> {
     /// The second member waits for a CPU.
     Starved(Reporter<'a>, Reporter<'a>),
     Queue(Reporter<'a>),
+    /// Some writes have waited for a new leader.
+    Election,
 }
 
 impl WritesVerdict<'_> {
@@ -77,6 +79,7 @@ impl WritesVerdict<'_> {
             Self::Slow(_, Cause::Apply(_)) => "slow_apply",
             Self::Slow(_, Cause::Starved(..)) => "starved",
             Self::Slow(_, Cause::Queue(_)) => "queued",
+            Self::Slow(_, Cause::Election) => "election",
             Self::Stuck(..) => "stuck",
             Self::Rejected(_) => "rejected",
             Self::NoLeader => "no_leader",
@@ -139,11 +142,15 @@ fn find_cause<'a>(
     // Beside a pause, a stage is the cause only if it alone makes writes slow.
     let explains =
         |micros: f32| micros > latency * STAGE_SHARE_MIN && (starved.is_none() || 2.0 * micros > SLOW_MICROS);
+    // A disk that is as quick as ever, and quick enough, is not the cause.
+    let is_sync_slow = 2.0 * sync > SLOW_MICROS
+        || sync >= UNUSUAL * needed.1.usual.stage(Sync) && needed.1.usual.stage(Sync) > 0.0;
     match starved {
-        _ if explains(sync) && sync >= round_trip.max(apply) => Cause::Disk(needed),
+        _ if explains(sync) && is_sync_slow && sync >= round_trip.max(apply) => Cause::Disk(needed),
         _ if explains(round_trip) && round_trip >= apply => Cause::Network(needed),
         _ if explains(apply) => Cause::Apply(needed),
         Some(starved) => Cause::Starved(needed, starved),
+        None if worst.has_new_leader => Cause::Election,
         None => Cause::Queue(needed),
     }
 }

@@ -131,6 +131,13 @@ fn describe_cause(
             ),
             "Check the CPU limit of its container, the load of its host, and swapping.",
         ),
+        Cause::Election => (
+            format!(
+                "Writes have taken {took} on average, because some have waited for the election of member {leader_id}."
+            ),
+            Vec::new(),
+            format!("`corral explain elections` lists it. Ask again in {RECENT_SECONDS} seconds."),
+        ),
         Cause::Queue((id, state)) => {
             let rate = Cell::Rate(roster.states.values().map(|state| state.recent.writes).sum());
             let text = format!(

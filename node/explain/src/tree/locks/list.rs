@@ -67,13 +67,15 @@ pub(crate) fn locks(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer,
     Ok(answer)
 }
 
-/// Warnings about the stuck queues in which somebody waits.
+/// Warnings about the stuck locks for which somebody waits.
 pub(crate) fn stuck_locks(ask: &mut Inquiry<'_>) -> Vec<Evidence> {
     // These warnings are extras of the overview, which is complete without them.
     let was_partial = ask.is_partial;
-    let mut locks = Survey::of(ask, false).locks;
+    let mut locks = Survey::of(ask, true).locks;
     ask.is_partial = was_partial;
-    locks.retain(|lock| lock.recipe == Recipe::Queue && lock.waiters().next().is_some());
+    locks.retain(|lock| lock.recipe != Recipe::Unknown && lock.waiters().next().is_some());
+    // Singles may be many, because registrations look like them.
+    locks.sort_by_key(|lock| lock.recipe == Recipe::Single);
     locks.truncate(ITEMS_PER_LOCK_MAX / 4);
     if locks.is_empty() {
         return Vec::new();
@@ -95,7 +97,7 @@ impl Survey {
             left -= owned.len();
             ask.is_partial |= left == 0 || owned.len() == LOCK_CHILDREN_MAX;
             for path in owned {
-                if is_queued(path.name()) {
+                if ask.read(|machine| is_queued(machine, &path)) {
                     paths.extend(path.parent().and_then(|parent| ZnodePath::parse(parent).ok()));
                 } else if has_singles && Lock::is_watched_by_others(ask, &path, id) {
                     paths.insert(path);

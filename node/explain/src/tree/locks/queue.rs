@@ -149,9 +149,16 @@ fn is_uuid(name: &str) -> bool {
     name.len() == 32 && name.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
-/// Whether an ephemeral child with this name belongs to a queue.
-pub(super) fn is_queued(name: &str) -> bool {
-    is_uuid(name) || sequence_number(name).is_some()
+/// Whether an ephemeral child belongs to a queue. Digits that its parent's counter has not given
+/// are something else, such as a time.
+pub(super) fn is_queued(machine: &Machine, path: &ZnodePath) -> bool {
+    let is_counted = |number| {
+        let parent = path.parent().and_then(|it| machine.stat_at(it));
+        parent.is_some_and(|it| {
+            number < u64::from(it.cversion.wrapping_add(it.num_children).cast_unsigned() / 2)
+        })
+    };
+    is_uuid(path.name()) || is_lock_name(path.name()) || sequence_number(path.name()).is_some_and(is_counted)
 }
 
 /// The ephemeral children of a queue, and whether all children were read.
@@ -163,7 +170,7 @@ fn read_contenders(ask: &Inquiry<'_>, parent: &ZnodePath) -> (Vec<Contender>, bo
             let children: Vec<_> = children.take(ITEMS_PER_LOCK_MAX).collect();
             after = children.get(ITEMS_PER_LOCK_MAX - 1).map(|last| last.name().to_owned());
             seen += children.len();
-            let queued = children.into_iter().filter(|child| is_queued(child.name()));
+            let queued = children.into_iter().filter(|child| is_queued(machine, child));
             found.extend(queued.filter_map(|child| Contender::at(machine, child)));
         });
     }

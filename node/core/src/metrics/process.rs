@@ -1,0 +1,47 @@
+//! Reads the memory and the CPU time of this process.
+use std::fs::read_to_string;
+
+/// Its resident memory.
+pub fn resident_bytes() -> u64 {
+    parse_memory(&read_to_string("/proc/self/status").unwrap_or_default())
+}
+
+/// Its CPU time.
+pub fn cpu_seconds() -> f64 {
+    parse_cpu_time(&read_to_string("/proc/self/stat").unwrap_or_default())
+}
+
+/// The value of the line `VmRSS:   1234 kB` in `/proc/self/status`.
+fn parse_memory(status: &str) -> u64 {
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kilobytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok());
+    kilobytes.unwrap_or(0) * 1024
+}
+
+/// The sum of the fields `utime` and `stime` of `/proc/self/stat`, in seconds. The kernel reports
+/// 100 ticks per second.
+fn parse_cpu_time(stat: &str) -> f64 {
+    // The process name is in parentheses before these fields, and may contain blanks and
+    // parentheses.
+    let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
+    let ticks = |field: usize| fields.split(' ').nth(field).and_then(|ticks| ticks.parse::<u32>().ok());
+    (f64::from(ticks(11).unwrap_or(0)) + f64::from(ticks(12).unwrap_or(0))) / 100.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_cpu_time() {
+        let stat = "42 (a (b) c) S 1 42 42 0 -1 4194560 100 0 0 0 150 50 0 0 20 0 9 0";
+        assert!((parse_cpu_time(stat) - 2.0).abs() < 1e-9);
+        assert_eq!(parse_cpu_time(""), 0.0);
+    }
+
+    #[test]
+    fn parses_resident_memory() {
+        assert_eq!(parse_memory("VmPeak:\t  900 kB\nVmRSS:\t    12 kB\n"), 12 * 1024);
+        assert_eq!(parse_memory(""), 0);
+    }
+}

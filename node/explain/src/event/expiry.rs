@@ -1,0 +1,53 @@
+//! Decides whether the client of an expired session was still there to receive an event.
+//!
+//! A watch fires, and a socket accepts its event, also when the network to the client has failed.
+use machine::Millis;
+use node_core::recorder::connections::DisconnectCause;
+use proto::Zxid;
+
+use super::facts::Facts;
+use super::rules::{Doubt, EventVerdict, confirmation};
+use super::watches::is_one_shot;
+
+/// Clients ping this often in each timeout.
+const PINGS_PER_TIMEOUT: Millis = 3;
+
+/// The verdict about an event that was sent at this time, if its client was never heard again.
+/// `None` if nothing speaks against its arrival.
+pub(super) fn unheard<'a>(
+    facts: &'a Facts<'_>,
+    zxid: Zxid,
+    time: Option<Millis>,
+) -> Option<EventVerdict<'a>> {
+    let story = &facts.story;
+    let unknown = Some(EventVerdict::Unknown(Doubt::Arrival));
+    if confirmation(facts, zxid).is_some() {
+        return None;
+    }
+    let Some((_, end)) = story.end() else {
+        return unknown.filter(|_| story.live.is_none() || !story.is_current);
+    };
+    if !end.is_expiry {
+        return None;
+    }
+    let (Some((_, last)), Some(time)) = (story.connection(end.attachment), time) else { return unknown };
+    let silence = time - last.last_packet;
+    let was_closed = last.end.as_ref().is_some_and(|it| it.cause == DisconnectCause::Client);
+    let has_missed_ping = silence > Millis::from(end.timeout_ms) / PINGS_PER_TIMEOUT;
+    // A client answers the event of a one-shot watch at once, with its next read.
+    let would_answer =
+        facts.spans.iter().any(|it| is_one_shot(it.kind) && it.fired_in_table == Some(Some(zxid)));
+    match silence {
+        ..=0 => None,
+        _ if has_missed_ping => Some(EventVerdict::Unheard(last.last_packet)),
+        _ if was_closed => None,
+        _ if would_answer => Some(EventVerdict::Unheard(last.last_packet)),
+        _ => unknown,
+    }
+}
+
+/// Whether the last connection of an ended session had ended before a time.
+pub(super) fn had_left(facts: &Facts<'_>, time: Option<Millis>) -> bool {
+    let last = facts.story.end().and_then(|(_, end)| facts.story.connection(end.attachment));
+    last.and_then(|(_, it)| it.end.as_ref()).zip(time).is_some_and(|(end, time)| end.time < time)
+}
