@@ -84,6 +84,7 @@ for purpose in "$@"; do
             need iptables command -v iptables
             ;;
         applications)
+            need clickhouse-server test -x /usr/sbin/clickhouse-server
             need postgresql compgen -G '/usr/lib/postgresql/*/bin/initdb'
             ;;
         proxies)
@@ -145,7 +146,7 @@ echo "installing ${missing[*]}" >&2
 
 # Debian starts these servers, but the tests run their own instances.
 for package in "${missing[@]}"; do
-    if [[ -d /run/systemd/system && $package =~ ^(haproxy|krb5-admin-server|krb5-kdc|nginx|postgresql|prometheus)$ ]]; then
+    if [[ -d /run/systemd/system && $package =~ ^(clickhouse-server|haproxy|krb5-admin-server|krb5-kdc|nginx|postgresql|prometheus)$ ]]; then
         "${root[@]}" systemctl disable --now --quiet "$package" >&2
     fi
 done

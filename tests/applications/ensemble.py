@@ -7,6 +7,7 @@ rule selects Corral's Keeper port, so an application keeps its configuration thr
 """
 
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -30,6 +31,8 @@ maxSessionTimeout={SESSION_SECONDS * 1000}
 corral.migrateFrom={{folder}}/zoo.cfg
 corral.zookeeperPasswords=send
 """
+
+HEALTHY = r".*(nothing is wrong|the members are healthy, but writes are slow)\."
 
 STOP_SCRIPT = 'pid=$(cat "$1"); kill $pid; while [ -e /proc/$pid ]; do sleep 0.01; done'
 
@@ -82,10 +85,18 @@ class Ensemble:
         self.route_to(member)
         _reset(connections)
 
+    def problems(self) -> str:
+        """What `corral status` finds wrong. Slow writes do not count: all processes share one host."""
+        command = [os.environ["CORRAL_BIN"], "status", "--server", f"127.0.0.1:{CLIENT_PORT}"]
+        status = _output(self._homes[0][0].command(*command))
+        return "" if re.match(HEALTHY, status) else status
+
     def start_corral(self) -> list[Member]:
         """Starts Corral beside each server of ZooKeeper, and waits until all of them follow."""
         successors = []
         for host, folder in self._homes:
+            with open(folder / "zoo.cfg", "a") as config:
+                config.write("admin.enableServer=true\n")
             successors.append(Member("corral", host, folder))
             status = host.command(os.environ["CORRAL_BIN"], "migrate", "--status", str(folder / "zoo.cfg"))
             wait_until("Corral follows", lambda command=status: _output(command).startswith("following"))

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs a package into the cache once, and prints the path of its folder.
 #
-#     install.sh solr | flink | pyspark | patroni | chdb
+#     install.sh solr | flink | pyspark | patroni | chdb | system
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -43,13 +43,15 @@ install_chdb() {
 }
 
 case ${1:-} in
+    # The system has installed these applications.
+    system) echo /usr && exit ;;
     solr) pin=apache-solr=9.10.1 ;;
     flink) pin=$(pinned apache-flink-libraries==2.) ;;
     pyspark) pin=$(pinned pyspark==4) ;;
     chdb) pin=chdb-core==26.11.1 ;;
     # A virtual environment works only with the Python that has created it.
     patroni) pin=$(cat requirements.txt && python3 --version) ;;
-    *) echo "usage: $0 solr | flink | pyspark | patroni | chdb" >&2 && exit 2 ;;
+    *) echo "usage: $0 solr | flink | pyspark | patroni | chdb | system" >&2 && exit 2 ;;
 esac
 cache=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/applications
 folder=$cache/$1

@@ -27,6 +27,9 @@ SLOW_FSYNC_MICROS = 2_000_000
 # A session that a fault has harmed expires within its timeout and one tick.
 OBSERVATION_SECONDS = SESSION_SECONDS + 2
 
+# `corral status` judges an expired session after this time.
+STALE_CLIENT_SECONDS = 66
+
 # An application works again when it has finished this many further pieces of work.
 PROGRESS_MIN = 3
 
@@ -99,6 +102,9 @@ class Trial:
         self._application.fail_over()
         self._wait_for_progress()
         self._application.check_safety()
+        if self._server == "corral":
+            time.sleep(OBSERVATION_SECONDS + STALE_CLIENT_SECONDS)
+            self._check_status()
 
     def measure(self) -> dict[str, float]:
         """The application's own figures."""
@@ -135,6 +141,12 @@ class Trial:
         time.sleep(OBSERVATION_SECONDS)
         self._wait_for_recovery(home)
         self._application.check_safety()
+        if self._server == "corral":
+            self._check_status()
+
+    def _check_status(self) -> None:
+        problems = self._ensemble.problems()
+        require(not problems, f"status reports a problem: {' '.join(problems.split())}")
 
     def _wait_for_recovery(self, home: Member) -> None:
         """Waits until all clients are at this member, and the application works."""

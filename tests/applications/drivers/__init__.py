@@ -3,6 +3,7 @@
 from application import Application
 
 from .clickhouse import ClickHouse
+from .clickhouse_server import ClickHouseServer
 from .flink import Flink
 from .hadoop import Hadoop
 from .hive import Hive
@@ -18,4 +19,5 @@ APPLICATIONS: dict[str, type[Application]] = {
     "hadoop": Hadoop,
     "hive": Hive,
     "clickhouse": ClickHouse,
+    "clickhouse-server": ClickHouseServer,
 }
