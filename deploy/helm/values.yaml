@@ -70,6 +70,7 @@ backup:
   enabled: false
   schedule: "0 * * * *"
   keep: 24
+  keepDaily: 0
   size: 20Gi
   className: ""
   authSecret: ""

@@ -208,6 +208,16 @@ groups:
             client with `corral explain session ID`. Let that client read its znodes again. Right
             after a migration, it names listeners whose znodes have changed, and there is no log line.
 
+      - alert: CorralBackupMissing
+        expr: min by (job) (corral_backup_age_seconds) > 26 * 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "No backup of {{ $labels.job }} was saved for more than a day"
+          action: >-
+            Read the log of the job that runs `corral backup`, or set one up. See "Back up" in
+            docs/operations.md.
+
   - name: corral-security
     rules:
       - alert: CorralCertificateExpiresSoon

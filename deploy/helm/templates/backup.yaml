@@ -67,6 +67,9 @@ spec:
                 - backup
                 - --server={{ join "," $servers }}
                 - --keep={{ int .Values.backup.keep }}
+                {{- with .Values.backup.keepDaily }}
+                - --keep-daily={{ int . }}
+                {{- end }}
                 - /data
               {{- with .Values.backup.authSecret }}
               env:

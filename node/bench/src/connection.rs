@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,6 +17,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Largest reply that is accepted, in bytes.
 const REPLY_BYTES_MAX: usize = 64 << 20;
+
+/// Sends a request, and returns the body of its reply or its error code.
+pub type Call<'a> = &'a mut dyn FnMut(&Op) -> io::Result<Result<Bytes, i32>>;
+
+type Login = dyn Fn(SocketAddr, Call<'_>) -> io::Result<()> + Send + Sync;
+
+static LOGIN: OnceLock<Box<Login>> = OnceLock::new();
+
+/// Lets `login` log in every connection of this process.
+pub fn log_in_with(login: impl Fn(SocketAddr, Call<'_>) -> io::Result<()> + Send + Sync + 'static) {
+    LOGIN.get_or_init(|| Box::new(login));
+}
 
 /// A message from the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +100,26 @@ fn open_session(server: SocketAddr, timeout: Duration) -> io::Result<TcpStream> 
         Ok(None) | Err(Malformed) => {
             Err(io::Error::new(ErrorKind::ConnectionRefused, "the server opened no session"))
         }
-        Ok(Some(_)) => Ok(stream),
+        Ok(Some(_)) => {
+            LOGIN
+                .get()
+                .map_or(Ok(()), |login| login(server, &mut |request| call_for_body(&mut stream, request)))?;
+            Ok(stream)
+        }
+    }
+}
+
+/// A [`Call`] on a connection that has no watches yet.
+fn call_for_body(stream: &mut TcpStream, request: &Op) -> io::Result<Result<Bytes, i32>> {
+    let (mut out, mut received) = (BytesMut::new(), BytesMut::new());
+    request.put(&mut out, 1);
+    stream.write_all(&out)?;
+    loop {
+        if let Some(packet) = frame::take(&mut received, REPLY_BYTES_MAX).map_err(io::Error::other)? {
+            let (_, code, body) = reply::read_header(packet).map_err(io::Error::other)?;
+            return Ok(if code == 0 { Ok(body) } else { Err(code) });
+        }
+        receive(stream, &mut received)?;
     }
 }
 

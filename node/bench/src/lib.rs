@@ -17,6 +17,7 @@ mod sessions;
 mod table;
 mod znodes;
 
+pub use connection::{Call, log_in_with};
 pub use mix::Mix;
 pub use options::{BenchOptions, Workload};
 pub use run::run;

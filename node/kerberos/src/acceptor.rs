@@ -28,12 +28,7 @@ pub(crate) struct Acceptor {
 impl Acceptor {
     /// Loads the library, and checks that the keytab has a key of `principal`.
     pub(crate) fn open(principal: &str) -> Result<Self, String> {
-        let gss = Gss::load().map_err(|error| {
-            format!(
-                "MIT's Kerberos library is missing ({error}): install libgssapi-krb5-2 on Debian and Ubuntu, \
-                 or krb5-libs on Red Hat"
-            )
-        })?;
+        let gss = Gss::load()?;
         let krb5_conf = env::var("KRB5_CONFIG").unwrap_or_else(|_| "/etc/krb5.conf".to_owned());
         let default_realm =
             gss.default_realm().map_err(|error| format!("{krb5_conf} cannot be used: {error}"))?;

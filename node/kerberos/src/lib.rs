@@ -6,6 +6,7 @@
 //!
 //! * [`protocol`] has the messages. It is the only part that the server uses.
 //! * `acceptor` answers them, and names the cause of each refusal.
+//! * `initiator` logs a command in, with the ticket of its user.
 //! * `gss` wraps the library's functions, and has all `unsafe` code.
 //!
 //! The process keeps nothing between two requests. The security context of a login travels to the
@@ -15,6 +16,7 @@
 mod acceptor;
 #[allow(unsafe_code)]
 mod gss;
+mod initiator;
 pub mod protocol;
 
 use std::io::{self, BufReader};
@@ -34,6 +36,11 @@ pub fn run() -> ExitCode {
             let _ = serve(&principal.to_string_lossy());
             ExitCode::SUCCESS
         }
+        [mode, service] if mode == protocol::LOG_IN => {
+            let log_in =
+                |socket| initiator::log_in(&socket, &mut BufReader::new(&socket), &service.to_string_lossy());
+            parent_socket().and_then(log_in).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+        }
         _ => {
             eprintln!(
                 "corral-kerberos checks tickets for `corral serve` of the same release, which starts it"
@@ -43,8 +50,12 @@ pub fn run() -> ExitCode {
     }
 }
 
+fn parent_socket() -> io::Result<UnixStream> {
+    io::stdin().as_fd().try_clone_to_owned().map(UnixStream::from)
+}
+
 fn serve(principal: &str) -> io::Result<()> {
-    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let socket = parent_socket()?;
     let acceptor = Acceptor::open(principal);
     let greeting: Greeting = acceptor.as_ref().map(Acceptor::service).map_err(String::clone);
     send(&socket, &greeting)?;

@@ -10,6 +10,16 @@ use serde::{Deserialize, Serialize};
 /// files, a running server starts the child of the next release, which must still know this value.
 pub const VERSION: &str = "accept-1";
 
+/// The first argument of a child that logs a command in; the second is the server's principal. It
+/// sends [`CLIENT_TOKENS`] messages of type [`ClientToken`], and reads a server's token between two.
+pub const LOG_IN: &str = "initiate-1";
+
+/// The tokens of a client: its ticket, an empty one, and its choice of a security layer.
+pub const CLIENT_TOKENS: usize = 3;
+
+/// The next token of a client, or why it has none.
+pub type ClientToken = Result<Vec<u8>, String>;
+
 /// Bytes of one line: many times what the largest token and its context need.
 const LINE_BYTES_MAX: u64 = 4 << 20;
 

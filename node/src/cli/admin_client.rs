@@ -87,9 +87,11 @@ pub(super) async fn read_json(response: Response<Incoming>) -> anyhow::Result<Va
 pub(super) fn authorization(credentials: Option<&str>) -> anyhow::Result<String> {
     let credentials = super::session::credentials(credentials);
     match credentials.split_once(':') {
+        // The AdminServer has no SASL, and must not receive such a password.
+        Some(("sasl" | "kerberos", _)) => Ok("ip".to_owned()),
         Some((scheme, credentials)) => Ok(format!("{scheme} {credentials}")),
         None if credentials == "x509" => Ok(credentials),
-        None if credentials.is_empty() => Ok("ip".to_owned()),
+        None if matches!(credentials.as_str(), "" | "kerberos") => Ok("ip".to_owned()),
         None => anyhow::bail!("--auth must have the form scheme:credentials"),
     }
 }

@@ -1,16 +1,23 @@
 //! Runs `corral bench` and prints its results.
 
+use std::collections::HashMap;
+use std::io;
+use std::net::ToSocketAddrs as _;
 use std::process::ExitCode;
 
 use bench::BenchOptions;
+use futures_util::FutureExt as _;
 
 use super::EXIT_FAILURE;
+use super::login::log_in;
 use super::output::{print, print_error};
 use super::serve::raise_file_limit;
+use super::session::credentials;
 
 /// Runs the load and prints the measurements.
 pub(super) fn run(options: &BenchOptions) -> ExitCode {
     raise_file_limit();
+    use_login_of_environment(&options.servers);
     match bench::run(options, print) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -18,4 +25,18 @@ pub(super) fn run(options: &BenchOptions) -> ExitCode {
             ExitCode::from(EXIT_FAILURE)
         }
     }
+}
+
+fn use_login_of_environment(servers: &[String]) {
+    let auth = credentials(None);
+    // Kerberos needs the name of a server.
+    let names: HashMap<_, _> = servers
+        .iter()
+        .flat_map(|name| name.to_socket_addrs().into_iter().flatten().map(|it| (it, name.clone())))
+        .collect();
+    bench::log_in_with(move |server, call| {
+        let name = names.get(&server).cloned().unwrap_or_else(|| server.to_string());
+        let result = log_in(&auth, &name, async |request| Ok(call(request)?)).now_or_never();
+        result.expect("these calls block").map_err(|error| io::Error::other(format!("{error:#}")))
+    });
 }

@@ -3,7 +3,7 @@
 //! Every command that uses the client protocol connects here, so all accept the same logins.
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
 use node_remote::{RemoteConnection, SESSION_TIMEOUT, new_session};
@@ -15,6 +15,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
 use super::admin_client::start_tls;
+use super::login::log_in;
 use super::reason::{Reason, rejection};
 use super::servers::{ConnectString, no_answer};
 
@@ -33,7 +34,7 @@ type Connection = RemoteConnection<Stream>;
 /// How to log in at a client port.
 #[derive(Debug, Args)]
 pub(super) struct LoginOptions {
-    /// Such as `digest:user:password` [default: $CORRAL_AUTH]
+    /// `digest:USER:PASSWORD`, `sasl:USER:PASSWORD` or `kerberos` [default: $CORRAL_AUTH]
     #[arg(long, value_name = "CREDENTIALS", global = true)]
     pub(super) auth: Option<String>,
 
@@ -149,13 +150,8 @@ impl Servers {
     }
 
     async fn log_in(&self, mut session: Session) -> Result<Session> {
-        match self.auth.split_once(':') {
-            Some((scheme, credentials)) => {
-                drop(session.call("login", &Op::auth(scheme, credentials.as_bytes())).await?);
-            }
-            None if matches!(self.auth.as_str(), "" | "x509") => {}
-            None => bail!(Reason::Usage.with("--auth must have the form scheme:credentials")),
-        }
+        log_in(&self.auth, self.address(&session), async |request| session.try_call("login", request).await)
+            .await?;
         Ok(session)
     }
 }

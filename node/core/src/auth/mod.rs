@@ -35,7 +35,7 @@ use proto::{Id, Text};
 pub use sasl::digest_md5::respond as respond_to_sasl;
 pub(crate) use sasl::{SaslAnswer, SaslExchange};
 use subtle::ConstantTimeEq;
-pub use ticket_checker::TicketChecker;
+pub use ticket_checker::{TicketChecker, TicketLogin};
 
 /// Why credentials were rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Declares the C functions of RFC 2744 that an acceptor needs, and finds them in MIT's library.
+//! Declares the C functions of RFC 2744 that a login needs, and finds them in MIT's library.
 use std::ffi::{c_char, c_int, c_void};
 use std::marker::PhantomData;
 
@@ -92,6 +92,9 @@ functions! {
     gss_release_cred(Minor, &mut Handle) -> u32;
     gss_accept_sec_context(
         Minor, &mut Handle, Handle, &Buffer, Unwanted, &mut Handle, Unwanted, &mut Buffer, Unwanted, Unwanted, Unwanted
+    ) -> u32;
+    gss_init_sec_context(
+        Minor, Unwanted, &mut Handle, Handle, &Oid, u32, u32, Unwanted, &Buffer, Unwanted, &mut Buffer, Unwanted, Unwanted
     ) -> u32;
     gss_wrap(Minor, Handle, c_int, u32, &Buffer, Unwanted, &mut Buffer) -> u32;
     gss_unwrap(Minor, Handle, &Buffer, &mut Buffer, Unwanted, Unwanted) -> u32;

@@ -15,6 +15,12 @@ use abi::{Buffer, Functions, Handle, Oid};
 const MAJOR_CODE: c_int = 1;
 const MINOR_CODE: c_int = 2;
 
+/// `GSS_C_MUTUAL_FLAG` and `GSS_C_INTEG_FLAG`.
+const MUTUAL_WITH_INTEGRITY: u32 = 2 | 32;
+
+/// `GSS_S_CONTINUE_NEEDED`.
+const CONTINUE_NEEDED: u32 = 1;
+
 /// The library's code for error 0 of Kerberos.
 const KERBEROS_ERRORS: i32 = -1_765_328_384;
 
@@ -54,8 +60,13 @@ pub(crate) struct Established<'a> {
 }
 
 impl Gss {
-    pub(crate) fn load() -> Result<Self, libloading::Error> {
-        Functions::load().map(Self)
+    pub(crate) fn load() -> Result<Self, String> {
+        Functions::load().map(Self).map_err(|error| {
+            format!(
+                "MIT's Kerberos library is missing ({error}): install libgssapi-krb5-2 on Debian and Ubuntu, \
+                 or krb5-libs on Red Hat"
+            )
+        })
     }
 
     /// The default realm. Fails if `krb5.conf` cannot be parsed.
@@ -92,6 +103,13 @@ impl Gss {
             (self.0.gss_import_name)(minor, &text, &Oid::PRINCIPAL_NAME, &mut name.1)
         })?;
         Ok(name)
+    }
+
+    /// Begins a login at a service with the user's ticket. Returns the first token too.
+    pub(crate) fn initiate(&self, service: &Name<'_>) -> Result<(Context<'_>, Vec<u8>), Error> {
+        let mut context = Context(self, null_mut());
+        let token = context.continue_login(service, &[])?;
+        Ok((context, token))
     }
 
     /// Restores the result of [`Context::export`].
@@ -174,6 +192,30 @@ impl<'a> Keys<'a> {
 }
 
 impl Context<'_> {
+    /// Checks the token of a service, and returns the next one of the client.
+    pub(crate) fn continue_login(&mut self, service: &Name<'_>, token: &[u8]) -> Result<Vec<u8>, Error> {
+        let (gss, token, no) = (self.0, Buffer::of(token), null_mut());
+        let (initiate, flags) = (gss.0.gss_init_sec_context, MUTUAL_WITH_INTEGRITY);
+        // SAFETY: See the invariant.
+        gss.call_for_bytes(|minor, next| unsafe {
+            initiate(
+                minor,
+                no,
+                &mut self.1,
+                service.1,
+                &Oid::KERBEROS,
+                flags,
+                0,
+                no,
+                &token,
+                no,
+                next,
+                no,
+                no,
+            ) & !CONTINUE_NEEDED
+        })
+    }
+
     /// Signs a message, without encryption.
     pub(crate) fn wrap(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let (Self(gss, context), message) = (self, Buffer::of(message));
@@ -183,7 +225,7 @@ impl Context<'_> {
         })
     }
 
-    /// Checks a token of the client, and returns its message.
+    /// Checks a token of the other side, and returns its message.
     pub(crate) fn unwrap(&self, token: &[u8]) -> Result<Vec<u8>, Error> {
         let (Self(gss, context), token, no) = (self, Buffer::of(token), null_mut());
         // SAFETY: See the invariant.

@@ -122,6 +122,11 @@ pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
             integer(report.feature_level.into()),
             "Feature level, which selects the rules by which members apply writes",
         ),
+        gauge(
+            "corral_backup_age_seconds",
+            integer(report.backup_age_seconds),
+            "Seconds since a backup from this member was saved, or else since its first start",
+        ),
     ];
     gauges.extend(report.supported_feature_level.map(|level| {
         let help = "Newest feature level that all members support, as the leader knows it";

@@ -27,6 +27,7 @@
 //! `streamed_listing` collects them on a blocking thread, a limited number at a time.
 
 mod action;
+mod backup_age;
 mod commands;
 mod credentials;
 mod dump;

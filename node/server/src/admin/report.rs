@@ -45,6 +45,8 @@ pub(crate) struct Report<'a> {
     pub(crate) local_sessions: usize,
     /// Bytes that the buffers of connections count in their budget.
     pub(crate) client_buffer_bytes: usize,
+    /// Seconds since a backup from this member was saved, or else since its first start.
+    pub(crate) backup_age_seconds: u64,
     /// Watches of this member's clients. As in ZooKeeper, a persistent watch that is not recursive
     /// counts twice.
     pub(crate) watches: usize,
@@ -107,6 +109,7 @@ impl<'a> Report<'a> {
             supported_feature_level: context.consensus.supported_feature_level(),
             drop_chance: context.throttle.drop_probability(),
             client_buffer_bytes: context.budget.used(),
+            backup_age_seconds: context.backup_age.seconds(),
             local_sessions: context.registry.read_only_sessions(),
             watches: context.watches.len(),
             samples: [metrics.samples(), stats.samples(), quotas].concat(),

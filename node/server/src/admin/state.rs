@@ -12,6 +12,7 @@ use proto::limits::{CONCURRENT_BACKUPS_MAX, CONCURRENT_LISTINGS_MAX};
 use tokio::sync::Semaphore;
 
 use super::action::TRACE_MASK;
+use super::backup_age::BackupAge;
 
 /// An operator's handle on a member: a pointer to its [`ServerContext`], with the limits for
 /// expensive commands.
@@ -23,6 +24,8 @@ pub(crate) struct AdminState {
     pub(super) backup_permits: Arc<Semaphore>,
     /// When the last backup was requested.
     pub(super) last_backup: Mutex<Option<Instant>>,
+    /// When the last backup was saved.
+    pub(super) backup_age: Arc<BackupAge>,
     /// Limits the lines about logins that the AdminServer rejects, by address.
     pub(super) rejected_login_log: LogLimiter<IpAddr>,
     /// The permit to compare the state digests of all members.
@@ -35,6 +38,9 @@ impl AdminState {
     /// Creates the state that all ports of this member share.
     pub(crate) fn new(context: Arc<ServerContext>) -> Self {
         Self {
+            backup_age: Arc::new(BackupAge::read(
+                &consensus::offline::DataDirs::of(&context.config.consensus).state,
+            )),
             context,
             listing_permits: Arc::new(Semaphore::new(CONCURRENT_LISTINGS_MAX)),
             backup_permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS_MAX)),

@@ -1,6 +1,6 @@
 //! Downloads one backup from an AdminServer and verifies it.
-use std::fs::{self, OpenOptions};
-use std::io::Write as _;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -16,8 +16,9 @@ use proto::limits::BACKUP_TIMEOUT;
 use tokio::time::{sleep, timeout};
 
 use super::BackupOptions;
-use crate::cli::admin_client::{authorization, get};
+use crate::cli::admin_client::{authorization, get, read_json};
 use crate::cli::output::print_error;
+use crate::cli::scratch::{path_of, scratch_file};
 use crate::cli::servers::first_admin_server;
 
 /// A part of the answer of a member without a leader.
@@ -36,14 +37,44 @@ pub(super) async fn save(
     file: &Path,
 ) -> anyhow::Result<BackupDescription> {
     anyhow::ensure!(!file.exists(), "{} already exists", file.display());
-    let downloaded = timeout(BACKUP_TIMEOUT, download(options, draft)).await;
-    downloaded
-        .context("the member stopped sending")
-        .and_then(|result| result)
-        .context("no backup was saved")?;
+    let create = || {
+        // An existing file would keep its mode, and a backup contains session passwords. The
+        // creation reports a file that could not be removed.
+        let _ = fs::remove_file(draft);
+        OpenOptions::new().write(true).create_new(true).mode(0o600).open(draft)
+    };
+    let member = download(options, draft, create).await?;
     let backup = offline::check_backup(draft)?;
     consensus::durable::rename(draft, file)?;
+    confirm(options, member).await;
     Ok(backup)
+}
+
+/// Writes a backup to standard output, once it is verified.
+pub(super) async fn stream(options: &BackupOptions) -> anyhow::Result<BackupDescription> {
+    anyhow::ensure!(!io::stdout().is_terminal(), "a backup is binary: redirect the output, or name a file");
+    let file = scratch_file().context("cannot create a temporary file: set TMPDIR")?;
+    let member = download(options, Path::new("a temporary file in TMPDIR"), || file.try_clone()).await?;
+    let path = path_of(&file);
+    let backup = offline::check_backup(&path)?;
+    // Here a closed pipe is a failure, because its reader lacks a part of the backup.
+    io::copy(&mut File::open(path)?, &mut io::stdout())
+        .and_then(|_| io::stdout().flush())
+        .context("cannot write the backup")?;
+    confirm(options, member).await;
+    Ok(backup)
+}
+
+/// Tells the member that has sent a backup that it is saved. Only then does its age begin.
+async fn confirm(options: &BackupOptions, member: Option<String>) {
+    let Some(address) = member else { return };
+    let report = async {
+        let path = format!("{}/snapshot?saved=true", options.url);
+        read_json(get(&address, &path, &authorization(options.auth.as_deref())?).await?).await
+    };
+    if !matches!(timeout(ELECTION_WAIT, report).await, Ok(Ok(_))) {
+        print_error(format_args!("the backup is saved, but the metrics of {address} do not count it"));
+    }
 }
 
 /// Asks the members in turn for a backup. Asks again while they may be electing a leader. Returns
@@ -51,7 +82,7 @@ pub(super) async fn save(
 async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<Incoming>)> {
     let authorization = authorization(options.auth.as_deref())?;
     let stale = if options.stale { "&stale=true" } else { "" };
-    let path = format!("{}/snapshot?streaming=true{stale}", options.url);
+    let path = format!("{}/snapshot?streaming=true&saved=later{stale}", options.url);
     let lacks_leader = AtomicBool::new(false);
     let ask = async |address: &str| {
         let response = get(address, &path, &authorization).await?;
@@ -86,20 +117,28 @@ async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<In
     }
 }
 
-async fn download(options: &BackupOptions, draft: &Path) -> anyhow::Result<()> {
+/// Writes a backup into the file that `create` opens. Returns its member, if that awaits a
+/// confirmation.
+async fn download(
+    options: &BackupOptions,
+    name: &Path,
+    create: impl FnOnce() -> io::Result<File>,
+) -> anyhow::Result<Option<String>> {
+    let received = timeout(BACKUP_TIMEOUT, receive(options, name, create)).await;
+    received.context("the member stopped sending").and_then(|result| result).context("no backup was saved")
+}
+
+async fn receive(
+    options: &BackupOptions,
+    draft: &Path,
+    create: impl FnOnce() -> io::Result<File>,
+) -> anyhow::Result<Option<String>> {
     let (address, response) = request(options).await?;
     let length = response.headers().get(hyper::header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+    let awaits_confirmation = response.headers().get("corral_saved").is_some_and(|it| it == "later");
     let mut body = response.into_body();
-    // An existing file would keep its mode, and a backup contains session passwords. The creation
-    // reports a file that could not be removed.
-    let _ = fs::remove_file(draft);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(draft)
-        .with_context(|| format!("cannot write {}", draft.display()))?;
+    let mut file = create().with_context(|| format!("cannot write {}", draft.display()))?;
     let bar = ProgressBar::new(length.unwrap_or_default()).with_style(progress_style());
     while let Some(frame) = body.frame().await {
         let frame = frame.with_context(|| format!("the transfer from {address} broke off, so try again"))?;
@@ -109,7 +148,7 @@ async fn download(options: &BackupOptions, draft: &Path) -> anyhow::Result<()> {
     }
     bar.finish_and_clear();
     file.sync_all().with_context(|| format!("cannot sync {}", draft.display()))?;
-    Ok(())
+    Ok(awaits_confirmation.then_some(address))
 }
 
 /// The reason in an answer that is no backup, with advice.

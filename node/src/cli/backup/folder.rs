@@ -55,6 +55,16 @@ impl<'a> BackupFolder<'a> {
     }
 }
 
+/// The backups to delete among `others`, which are ordered newest first: all but the newest `count`,
+/// and the first of each of the last `days` days that have one. Days begin at midnight UTC.
+pub(super) fn surplus(others: &[PathBuf], count: usize, days: usize) -> impl Iterator<Item = &PathBuf> {
+    let day = |file: &PathBuf| Some(file.file_name()?.to_str()?.split_once('T')?.0.to_owned());
+    let daily = Vec::from_iter(
+        others.chunk_by(|one, other| day(one) == day(other)).take(days).filter_map(<[_]>::last),
+    );
+    others.iter().skip(count).filter(move |file| !daily.contains(file))
+}
+
 fn time_of(name: &str) -> Option<SystemTime> {
     humantime::parse_rfc3339(&name.strip_prefix("corral-")?.strip_suffix(".backup")?.replace('.', ":")).ok()
 }
@@ -62,6 +72,23 @@ fn time_of(name: &str) -> Option<SystemTime> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hourly_backups_of_a_month_leave_a_day_of_hours_and_a_week_of_days() {
+        let name = |hour: u32| {
+            PathBuf::from(format!("corral-2027-01-{:02}T{:02}.00.00Z.backup", 1 + hour / 24, hour % 24))
+        };
+        let mut kept = Vec::new();
+        for hour in 0..30 * 24 {
+            let deleted = Vec::from_iter(surplus(&kept, 23, 8).cloned());
+            kept.retain(|file| !deleted.contains(file));
+            kept.insert(0, name(hour));
+        }
+        assert_eq!(
+            kept,
+            Vec::from_iter((22..29).map(|day| 24 * day).chain(29 * 24..30 * 24).rev().map(name))
+        );
+    }
 
     fn hour(number: u64) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_hours(number)

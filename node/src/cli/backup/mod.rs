@@ -13,7 +13,7 @@ use clap::Args;
 use consensus::offline::BackupDescription;
 pub(super) use restore::{RestoreOptions, parse_zxid, restore};
 
-use super::output::{print, print_error};
+use super::output::{print, print_error, print_note};
 use super::{EXIT_FAILURE, small_runtime};
 
 /// Options of `corral backup`.
@@ -32,7 +32,7 @@ backup contains all znodes, whatever their ACLs say, and session passwords. The 
 therefore needs all permissions on `/`, and only the owner can read the file. Checksum
 and digest are verified at the end.")]
 pub(super) struct BackupOptions {
-    /// File to write, which must not exist; with --every or --keep, a directory
+    /// File to write, which must not exist, or `-` for standard output; with --every or --keep, a directory
     path: PathBuf,
 
     /// Save a backup at this interval, such as `15m`, `1h` or `1d`
@@ -42,6 +42,9 @@ pub(super) struct BackupOptions {
     /// After each backup, delete the oldest ones of the same ensemble above this number
     #[arg(long, value_name = "COUNT")]
     keep: Option<NonZeroUsize>,
+    /// Also keep the first backup of each day, for this number of days before the newest
+    #[arg(long, value_name = "DAYS", requires = "keep")]
+    keep_daily: Option<usize>,
 
     /// Connect string, or AdminServers [default: $CORRAL_SERVER, or this host's member]
     #[arg(short, long, value_name = "HOST:PORT,…")]
@@ -66,7 +69,14 @@ pub(super) fn backup(options: &BackupOptions) -> ExitCode {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
+    let is_streamed = options.path.as_os_str() == "-";
     let saved = match (options.every, options.keep) {
+        (None, None) if is_streamed => runtime
+            .block_on(download::stream(options))
+            .map(|backup| describe(&backup, |line| print_note(line))),
+        _ if is_streamed => {
+            Err(anyhow::anyhow!("--every and --keep need a directory, and `-` is standard output"))
+        }
         (Some(interval), _) => runtime.block_on(schedule::repeat(options, interval)),
         (None, Some(_)) => runtime.block_on(schedule::save_and_prune(options)),
         (None, None) => {
@@ -86,6 +96,10 @@ pub(super) fn backup(options: &BackupOptions) -> ExitCode {
 }
 
 fn print_backup(backup: &BackupDescription) {
+    describe(backup, |line| print(line));
+}
+
+fn describe(backup: &BackupDescription, print: fn(std::fmt::Arguments<'_>)) {
     let BackupDescription { cluster, member, time, position, zxid, digest, znodes, stale } = backup;
     let ensemble = cluster.map_or_else(|| "unknown".to_owned(), |cluster| cluster.to_string());
     print(format_args!("backup      ensemble {ensemble}, saved by member {member} on {}", date(*time)));

@@ -9,7 +9,7 @@ use proto::Zxid;
 use super::print_backup;
 use crate::cli::load_config::load_config;
 use crate::cli::output::{print, print_error};
-use crate::cli::{EXIT_FAILURE, EXIT_USAGE};
+use crate::cli::{EXIT_FAILURE, EXIT_USAGE, scratch};
 
 /// Options of `corral restore`.
 #[derive(Debug, Args)]
@@ -25,7 +25,7 @@ another backup, or with other options, reject each other.
 
 Without ZOO_CFG the configuration is found as by `corral serve`.")]
 pub(crate) struct RestoreOptions {
-    /// Backup file
+    /// Backup file, or `-` for standard input
     file: PathBuf,
 
     /// Configuration file of the member [default: see below]
@@ -52,8 +52,17 @@ pub(crate) fn parse_zxid(text: &str) -> Result<Zxid, String> {
 
 /// Restores a member from a backup, or only verifies the backup.
 pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
+    let stored = match (options.file.as_os_str() == "-").then(|| scratch::store(std::io::stdin())).transpose()
+    {
+        Ok(stored) => stored,
+        Err(error) => {
+            print_error(format_args!("{error:#}"));
+            return ExitCode::from(EXIT_FAILURE);
+        }
+    };
+    let file = stored.as_ref().map_or_else(|| options.file.clone(), scratch::path_of);
     if options.check {
-        return match offline::check_backup(&options.file) {
+        return match offline::check_backup(&file) {
             Ok(backup) => {
                 print_backup(&backup);
                 ExitCode::SUCCESS
@@ -75,7 +84,7 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
         replace: options.replace,
         zxids_above: options.zxids_above.unwrap_or_default(),
     };
-    match offline::restore(&options.file, &config, restore_options) {
+    match offline::restore(&file, &config, restore_options) {
         Ok(restored) => {
             print_restored(config.member.get(), &restored);
             ExitCode::SUCCESS

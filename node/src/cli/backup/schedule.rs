@@ -8,7 +8,7 @@ use consensus::offline::ensemble_of_backup;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::folder::BackupFolder;
+use super::folder::{BackupFolder, surplus};
 use super::{BackupOptions, download, print_backup};
 use crate::cli::output::{print, print_error};
 
@@ -66,7 +66,8 @@ pub(super) async fn save_and_prune(options: &BackupOptions) -> anyhow::Result<()
             newest.display()
         ));
     }
-    for old in own.iter().skip(keep.get() - 1) {
+    let days = options.keep_daily.filter(|days| *days > 0).map_or(0, |days| days.saturating_add(1));
+    for old in surplus(&own, keep.get() - 1, days) {
         std::fs::remove_file(old).with_context(|| format!("cannot delete {}", old.display()))?;
         print(format_args!("deleted     {}", old.display()));
     }

@@ -6,18 +6,17 @@ use clap::{Args, Subcommand};
 use node_config::DigestAlgorithm;
 use node_remote::text::visible;
 use proto::jute::reply;
-use proto::{Acl, Code, Op, Permissions};
+use proto::{Acl, Op};
 use serde_json::json;
 
+use super::acl_subtree;
 use super::acl_text::{ACL_HELP, AclText};
-use super::client::{BATCH_OPERATIONS_MAX, Client, with_client};
-use super::probe::{self, Listing};
+use super::client::with_client;
 use super::remove::print_changed;
-use super::target::{ChangeTarget, Target, is_reserved};
+use super::target::{ChangeTarget, Target};
 use super::walk::{self, Parts, tree_order};
 use super::write::read_argument;
-use crate::cli::output::{print, print_json, progress};
-use crate::cli::reason::rejection;
+use crate::cli::output::{print, print_json};
 
 /// The commands of `corral acl`.
 #[derive(Debug, Subcommand)]
@@ -119,38 +118,12 @@ async fn set(options: &SetAclOptions) -> Result<()> {
             client.session.call(&root, &Op::set_acl_entries(&root, acl, version.unwrap_or(-1))).await?;
             return Ok(Vec::new());
         }
-        // Clients read the member list there, and whoever may write it can change the members.
-        let is_wanted = |path: &str| root != "/" || !is_reserved(path);
-        let Listing { paths, unreadable, mut samples } =
-            probe::list(client, &root, Permissions::ADMIN, is_wanted).await?;
-        unreadable.check("nothing was changed")?;
-        samples.push(root);
-        probe::acl_changes(client, &samples, acl).await.context("nothing was changed")?;
-        if !dry_run {
-            client.unfinished = Some("some ACLs may have been replaced".to_owned());
-            set_all(client, &paths, acl).await?;
-        }
+        let paths = acl_subtree::set(client, &root, acl, *dry_run).await?;
         Ok(Vec::from_iter(paths.into_iter().map(|path| client.shown_path(&path).to_owned())))
     })
     .await?;
     if *recursive {
         print_changed(&paths, "changed", *dry_run, target.options.json);
-    }
-    Ok(())
-}
-
-/// Begins with the children, so that the rest can still be listed if the command is interrupted.
-async fn set_all(client: &mut Client, paths: &[String], acl: &[Acl]) -> Result<()> {
-    let progress = progress("setting ACLs", Some(paths.len() as u64));
-    for paths in paths.rchunks(BATCH_OPERATIONS_MAX) {
-        let replies =
-            client.call_all(paths.iter().rev().map(|path| Op::set_acl_entries(path, acl, -1))).await?;
-        for (path, reply) in paths.iter().rev().zip(replies) {
-            if let Some(code) = reply.err().filter(|code| *code != Code::NoNode.to_wire()) {
-                return Err(rejection(path, code));
-            }
-        }
-        progress.inc(paths.len() as u64);
     }
     Ok(())
 }

@@ -6,6 +6,7 @@
 //! requests in flight, write in batches, and continue on another server if theirs fails.
 
 mod acl;
+mod acl_subtree;
 mod acl_text;
 mod client;
 mod probe;

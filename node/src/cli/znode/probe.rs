@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use proto::jute::reply::read_multi_failure;
-use proto::request::CreateMode;
-use proto::{Acl, Code, Id, Op, Permissions};
+use proto::request::{CreateMode, ZnodeCounters};
+use proto::{Acl, Code, Id, Op, OpCode, Permissions};
 
-use super::client::Client;
+use super::client::{BATCH_OPERATIONS_MAX, Client};
 use super::walk::{self, Parts, Unreadable, tree_order};
 use crate::cli::reason::rejection;
 
@@ -55,35 +55,62 @@ pub(super) async fn list(
 
 /// Fails unless these znodes may be deleted.
 pub(super) async fn deletions(client: &mut Client, paths: &[String]) -> Result<()> {
-    check(client, paths, |path| Op::delete_version(path, NO_VERSION)).await
+    check(client, paths, deletion).await
 }
 
 /// Fails unless these znodes may get this ACL.
 pub(super) async fn acl_changes(client: &mut Client, paths: &[String], acl: &[Acl]) -> Result<()> {
-    check(client, paths, |path| Op::set_acl_entries(path, acl, NO_VERSION)).await
+    check(client, paths, |path| acl_change(path, acl)).await
 }
 
-/// Returns the first of these creations that would fail, with its error code.
-pub(super) async fn creations(
+/// The probe for a deletion. The znode need not exist, because its parent decides.
+pub(super) fn deletion(path: &str) -> Op {
+    Op::delete_version(path, NO_VERSION)
+}
+
+/// The probe for a write of data.
+pub(super) fn write(path: &str) -> Op {
+    Op::set_data(path, b"", NO_VERSION)
+}
+
+/// The probe for a new ACL.
+pub(super) fn acl_change(path: &str, acl: &[Acl]) -> Op {
+    Op::set_acl_entries(path, acl, NO_VERSION)
+}
+
+/// The probe for raising the numbers of a znode.
+pub(super) fn raise(path: &str) -> Op {
+    Op::raise_counters(&ZnodeCounters { path: path.into(), sequence: NO_VERSION, ..ZnodeCounters::default() })
+}
+
+/// The probe for a creation. That has no version, so a check behind it fails their multi.
+pub(super) fn creation(path: &str, acl: &[Acl], mode: CreateMode) -> Op {
+    Op::multi(&[Op::create_znode(path, None, acl, mode), Op::check("/", NO_VERSION)])
+}
+
+/// Sends the probe of each subject. Returns those whose write would fail, with the error code.
+pub(super) async fn refusals<'a, T: Ord>(
     client: &mut Client,
-    znodes: &[(String, &[Acl], CreateMode)],
-) -> Result<Option<(usize, i32)>> {
-    // A creation has no version, so a check behind it fails their multi.
-    let probes = znodes.iter().map(|(path, acl, mode)| {
-        Op::multi(&[Op::create_znode(path, None, acl, *mode), Op::check("/", NO_VERSION)])
-    });
-    for (index, reply) in client.call_all(probes).await?.into_iter().enumerate() {
-        if let Some((0, code)) = reply.map_or_else(|code| Ok(Some((0, code))), read_multi_failure)? {
-            return Ok(Some((index, code)));
+    subjects: &'a [T],
+    probe: impl Fn(&T) -> Op,
+) -> Result<BTreeMap<&'a T, i32>> {
+    let is_refusal = |code: &i32| ![Code::BadVersion, Code::NoNode].map(Code::to_wire).contains(code);
+    let mut refused = BTreeMap::new();
+    for subjects in subjects.chunks(BATCH_OPERATIONS_MAX) {
+        for (subject, reply) in subjects.iter().zip(client.call_all(subjects.iter().map(&probe)).await?) {
+            let code = match reply {
+                Ok(body) if probe(subject).opcode == OpCode::Multi.to_wire() => {
+                    read_multi_failure(body)?.filter(|(at, _)| *at == 0).map(|(_, code)| code)
+                }
+                reply => reply.err().filter(is_refusal),
+            };
+            refused.extend(code.map(|code| (subject, code)));
         }
     }
-    Ok(None)
+    Ok(refused)
 }
 
 async fn check(client: &mut Client, paths: &[String], probe: impl Fn(&str) -> Op) -> Result<()> {
-    let replies = client.call_all(paths.iter().map(|path| probe(path))).await?;
-    let is_refusal = |code: &i32| ![Code::BadVersion, Code::NoNode].map(Code::to_wire).contains(code);
-    let mut refusals =
-        paths.iter().zip(replies).filter_map(|(path, reply)| Some((path, reply.err().filter(is_refusal)?)));
-    refusals.next().map_or(Ok(()), |(path, code)| Err(rejection(path, code)))
+    let refused = refusals(client, paths, |path| probe(path)).await?.pop_first();
+    refused.map_or(Ok(()), |(path, code)| Err(rejection(path, code)))
 }

@@ -1,4 +1,6 @@
 //! Lists, sets and deletes quotas, in the znodes that zkCli uses (`docs/protocol.md`, "Quotas").
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail, ensure};
 use clap::{Args, Subcommand};
 use machine::QUOTAS;
@@ -227,6 +229,24 @@ async fn delete(client: &mut Client, path: &str) -> Result<()> {
     let folders = ancestors(&limits_path).take_while(|folder| *folder != QUOTAS);
     let requests = [Op::delete(&quota_znode(path, USAGE))].into_iter().chain(folders.map(Op::delete));
     client.call_all(requests).await.map(drop)
+}
+
+/// The quotas within and above a subtree, with the znodes and bytes that their hard limits leave.
+pub(super) async fn room_around(client: &mut Client, root: &str) -> Result<BTreeMap<String, [i64; 2]>> {
+    let mut quotas = find_below(client, root).await?;
+    for outer in ancestors(root).filter(|outer| *outer != "/") {
+        quotas.extend(read(client, outer, LIMITS).await?.map(|(limits, _)| (outer.to_owned(), limits)));
+    }
+    let mut room = BTreeMap::new();
+    for (path, limits) in quotas {
+        let usage = read(client, &path, USAGE).await?.unwrap_or_default().0;
+        let limits = machine::QuotaLimits::parse(Some(limits.0.as_bytes()));
+        let left = [(limits.count, "count"), (limits.bytes, "bytes")].map(|(limit, name)| {
+            limit.filter(|it| it.hard).zip(usage.get(name)).map_or(i64::MAX, |(limit, used)| limit.max - used)
+        });
+        room.insert(path, left);
+    }
+    Ok(room)
 }
 
 /// The paths in a subtree that have a quota, each with its limits.

@@ -14,7 +14,7 @@ use super::{
 
 /// What happens to a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
+pub(super) enum Fault {
     RequestLost,
     ReplyLost,
     /// The write is applied, and the command is killed.
@@ -52,8 +52,14 @@ fn relay(
     child: &mut Child,
     mut at_write: impl FnMut() -> Option<Fault>,
 ) -> io::Result<()> {
-    const WRITES: [OpCode; 5] =
-        [OpCode::Create, OpCode::Delete, OpCode::SetData, OpCode::SetAcl, OpCode::Multi];
+    const WRITES: [OpCode; 6] = [
+        OpCode::Create,
+        OpCode::Delete,
+        OpCode::SetData,
+        OpCode::SetAcl,
+        OpCode::Multi,
+        OpCode::RaiseCounters,
+    ];
     let mut server = TcpStream::connect(member)?;
     client.set_nodelay(true)?;
     server.write_all(&read_frame(&mut client)?)?;
@@ -85,7 +91,7 @@ fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     stream.read_exact(&mut frame[4..]).map(|()| frame)
 }
 
-fn run_through_proxy(
+pub(super) fn run_through_proxy(
     ensemble: &Ensemble,
     line: &str,
     at_write: impl FnMut(usize) -> Option<Fault>,

@@ -3,10 +3,15 @@
 mod daily;
 mod guards;
 mod interruptions;
+mod numbers;
 mod output;
+mod prefixes;
+mod streams;
 mod subtree;
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufWriter, Write as _};
 use std::process::Command;
 
 use bytes::Bytes;
@@ -118,6 +123,14 @@ fn contents(client: &mut Connection, root: &str) -> BTreeMap<String, (Option<Byt
         }
     }
     found
+}
+
+/// Writes a dump for `load file --edited`. Each znode is open, and has a path and further fields.
+fn write_dump(ensemble: &Ensemble, znodes: impl IntoIterator<Item = (String, String)>) {
+    let mut file = BufWriter::new(File::create(ensemble.directory(1).join("file")).unwrap());
+    for (path, fields) in znodes {
+        writeln!(file, r#"{{"path":"{path}","acl":[["world","anyone",31]],{fields}}}"#).unwrap();
+    }
 }
 
 /// The sequence number that the next child of a parent gets.

@@ -26,7 +26,7 @@ fn deleted_subtree_returns_from_a_backup_whoever_loads_it() {
     for login in [AS_ALICE, "--auth digest:bob:other", AS_SUPER] {
         expect(&ensemble, &format!("rm -r /app {AS_SUPER}"), 0, "");
         let report = expect(&ensemble, &format!("load first /app {login}"), 0, "missing 2514 created");
-        assert!(report.contains("ephemeral 1 left out") && report.contains("Versions, zxids"), "{report}");
+        assert!(report.contains("ephemeral 1 left out") && report.contains("Zxids, times"), "{report}");
         assert_eq!(contents(&mut client, "/app"), before, "{login}");
         assert_eq!(next_number(&mut client, "/app/queue"), 12);
     }
@@ -139,7 +139,11 @@ fn existing_znodes_change_only_by_choice() {
 
 #[test]
 fn counters_are_restored_as_chosen() {
-    let ensemble = start(1, "");
+    ["", "corral.featureLevelMax=2"].into_iter().for_each(check_choices_of_counters);
+}
+
+fn check_choices_of_counters(line: &str) {
+    let ensemble = start(1, line);
     let mut client = open_as_super(&ensemble, 1);
     succeed(&mut client, ["/a", "/a/ids", "/a/queue", "/a/times", "/a/times/1700000000"].map(create));
     for parent in ["/a/ids", "/a/queue", "/a/times"] {
@@ -148,8 +152,8 @@ fn counters_are_restored_as_chosen() {
     }
     succeed(&mut client, [Op::create("/a/queue/item-", b"", SEQUENTIAL)]);
     for (copy, option, text, expected) in [
-        ("/default", "--existing refuse", "counter_behind 2", [0, 1_201, 1]),
-        ("/all", "--counters all", "counter_advanced 3", [1_200, 1_201, 1_201]),
+        ("/numbered", "--counters numbered", "counter_behind 2", [0, 1_201, 1]),
+        ("/default", "--existing refuse", "counter_advanced 3", [1_200, 1_201, 1_201]),
         ("/none", "--counters none", "counter_behind 3", [0, 1, 1]),
     ] {
         expect(&ensemble, &format!("copy /a {copy} {option}"), 0, text);
@@ -182,19 +186,6 @@ fn damaged_file_and_oversized_value_are_refused_before_any_write() {
     expect(&small, "ls /a", 1, "NoNode");
     succeed(&mut client, [Op::set_data("/a/large", &[b'x'; 4_945], -1)]);
     expect(&ensemble, &copy, 0, "missing 502");
-}
-
-#[test]
-fn load_continues_after_a_quota_is_raised() {
-    let ensemble = start(1, "enforceQuota=true");
-    let mut client = open_as_super(&ensemble, 1);
-    create_many(&mut client, "/a", 1_500);
-    succeed(&mut client, [create("/tenant")]);
-    expect(&ensemble, "quota set /tenant -N 1200", 0, "");
-    let failure = expect(&ensemble, "copy /a /tenant/a --json", 1, "quota_exceeded");
-    assert!(failure.contains("incomplete until this command is repeated"), "{failure}");
-    expect(&ensemble, "quota set /tenant -N 1502", 0, "");
-    expect(&ensemble, "copy /a /tenant/a", 0, "missing 501 created\nequal 1000");
 }
 
 #[test]

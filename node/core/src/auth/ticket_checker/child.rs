@@ -8,7 +8,7 @@ use std::process::{self, Command};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
-use kerberos::protocol::{self, Greeting, Request, Service};
+use kerberos::protocol::{self, ClientToken, Greeting, Request, Service};
 use node_config::KerberosConfig;
 use proto::limits::{KERBEROS_START_TIMEOUT, KERBEROS_TIMEOUT};
 use serde::de::DeserializeOwned;
@@ -39,11 +39,9 @@ impl Child {
         config: &KerberosConfig,
         replay_cache: Option<&OwnedFd>,
     ) -> anyhow::Result<(Self, Service)> {
-        let (socket, other_end) = UnixStream::pair()?;
-        let program = find_program();
-        let mut command = Command::new(&program);
+        let mut command = Command::new(find_program());
         // Ctrl-C must not reach the child, because the server still answers logins while it stops.
-        command.args([protocol::VERSION, &config.principal]).stdin(OwnedFd::from(other_end)).process_group(0);
+        command.args([protocol::VERSION, &config.principal]).process_group(0);
         if let Some(keytab) = &config.keytab {
             // Absolute, so that messages show where a relative path leads.
             command.env("KRB5_KTNAME", format!("FILE:{}", absolute(keytab)?.display()));
@@ -58,17 +56,22 @@ impl Child {
         if let Some(file) = replay_cache {
             command.env("KRB5RCACHENAME", format!("file2:/proc/self/fd/{}", file.as_raw_fd()));
         }
-        let process = command.spawn().with_context(|| {
+        let mut child = Self::spawn(command)?;
+        let greeting: Greeting = child.exchange(KERBEROS_START_TIMEOUT, None::<&Request>)?;
+        Ok((child, greeting.map_err(|reason| anyhow!(reason.replace(&passed, &krb5_conf)))?))
+    }
+
+    /// Takes the command, because it holds the other end of the socket, which would hide the end of
+    /// the child.
+    fn spawn(mut command: Command) -> anyhow::Result<Self> {
+        let (socket, other_end) = UnixStream::pair()?;
+        let process = command.stdin(OwnedFd::from(other_end)).spawn().with_context(|| {
             format!(
                 "cannot start {}, which must be installed beside the server, and needs glibc",
-                program.display()
+                command.get_program().display()
             )
         })?;
-        // The command holds the other end, which would hide the end of the child.
-        drop(command);
-        let mut child = Self { process: Some(process), socket: BufReader::new(socket) };
-        let greeting: Greeting = child.exchange(KERBEROS_START_TIMEOUT, None)?;
-        Ok((child, greeting.map_err(|reason| anyhow!(reason.replace(&passed, &krb5_conf)))?))
+        Ok(Self { process: Some(process), socket: BufReader::new(socket) })
     }
 
     /// Whether the process has not ended.
@@ -84,7 +87,7 @@ impl Child {
     fn exchange<T: DeserializeOwned>(
         &mut self,
         limit: Duration,
-        request: Option<&Request>,
+        request: Option<&impl serde::Serialize>,
     ) -> Result<T, NoAnswer> {
         let mut exchange = || -> io::Result<T> {
             let socket = self.socket.get_ref();
@@ -97,6 +100,29 @@ impl Child {
             ErrorKind::WouldBlock => NoAnswer::Hung(limit),
             _ => NoAnswer::Ended,
         })
+    }
+}
+
+/// The client's side of a login with the ticket of this process's user.
+pub struct TicketLogin(Child);
+
+impl TicketLogin {
+    /// Begins a login at the server with this principal.
+    ///
+    /// # Errors
+    /// The program is missing.
+    pub fn start(service: &str) -> anyhow::Result<Self> {
+        let mut command = Command::new(find_program());
+        command.args([protocol::LOG_IN, service]);
+        Child::spawn(command).map(Self)
+    }
+
+    /// Returns the first token, or the one that follows an answer of the server.
+    ///
+    /// # Errors
+    /// The words of the library, for example about a missing ticket.
+    pub fn next_token(&mut self, answer: Option<&Vec<u8>>) -> anyhow::Result<Vec<u8>> {
+        self.0.exchange::<ClientToken>(KERBEROS_START_TIMEOUT, answer)?.map_err(|reason| anyhow!(reason))
     }
 }
 

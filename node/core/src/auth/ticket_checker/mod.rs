@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
+pub use child::TicketLogin;
 use child::{Child, NoAnswer};
 use consensus::LogLimiter;
 use kerberos::protocol::{Accepted, Failure, Refusal, Request, Service};

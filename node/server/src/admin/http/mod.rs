@@ -128,7 +128,21 @@ async fn command(
         }
         CommandAnswer::Snapshot(name, streaming, leaderless) => {
             let caller = (caller.address, claimed_user(&headers, &caller));
-            return snapshot(&context, name, streaming, leaderless, caller, &slot).await;
+            let saved = arguments.as_deref().and_then(|text| query_parameter(text, "saved"));
+            if saved != Some("true") {
+                return snapshot(
+                    &context,
+                    name,
+                    streaming,
+                    leaderless,
+                    saved == Some("later"),
+                    caller,
+                    &slot,
+                )
+                .await;
+            }
+            context.backup_age.reset();
+            (200, Body::from(commands::success(name, serde_json::json!({}))))
         }
         CommandAnswer::Maintenance(name, task) => {
             let query = arguments.as_deref().unwrap_or_default();
@@ -143,12 +157,14 @@ async fn command(
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// Answers with a backup or only its headers, which are ZooKeeper's.
+/// Answers with a backup or only its headers, which are ZooKeeper's. A backup counts as saved when
+/// it is sent, unless its receiver will confirm that.
 async fn snapshot(
     context: &AdminState,
     name: &'static str,
     streaming: bool,
     leaderless: StaleBackup,
+    will_confirm: bool,
     (from, user): (IpAddr, Option<String>),
     slot: &Slot,
 ) -> Response {
@@ -187,11 +203,21 @@ async fn snapshot(
     let content_headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_LENGTH, bytes.to_string()),
+        (
+            header::HeaderName::from_static("corral_saved"),
+            if will_confirm { "later" } else { "true" }.to_owned(),
+        ),
     ];
-    let mut chunks = backup.stream();
+    let (mut chunks, mut left, age) = (backup.stream(), bytes, context.backup_age.clone());
     let chunks = futures_util::stream::poll_fn(move |cx| {
         let _until_sent = &permit;
-        chunks.poll_recv(cx)
+        chunks.poll_recv(cx).map_ok(|chunk| {
+            left = left.saturating_sub(chunk.len() as u64);
+            if left == 0 && !will_confirm {
+                age.reset();
+            }
+            chunk
+        })
     });
     (headers, content_headers, Body::from_stream(chunks)).into_response()
 }

@@ -17,11 +17,25 @@ pub(super) fn is_temporary(entry: &Acl) -> bool {
     entry.permissions == TEMPORARY
 }
 
-/// Whether every client can fill a parent with this ACL, and advance its counter.
-pub(super) fn is_open(acl: &[Acl]) -> bool {
-    let anyone = Id::anyone();
-    let grants = |wanted| acl.iter().any(|entry| entry.id == anyone && entry.permissions.intersects(wanted));
-    [Permissions::READ, Permissions::CREATE, Permissions::DELETE].into_iter().all(grants)
+/// The permissions that an ACL gives to every client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cli::znode) struct Public(u8);
+
+impl Public {
+    pub(in crate::cli::znode) fn of(acl: &[Acl]) -> Self {
+        let entries = acl.iter().filter(|entry| entry.id.scheme == "world" && entry.id.id == "anyone");
+        Self(entries.fold(0, |bits, entry| bits | entry.permissions.bits() as u8))
+    }
+
+    /// Whether they include this one.
+    pub(in crate::cli::znode) fn may(self, permission: Permissions) -> bool {
+        Permissions::from_bits(self.0.into()).intersects(permission)
+    }
+
+    /// Whether every client can fill such a parent.
+    pub(super) fn may_fill(self) -> bool {
+        [Permissions::READ, Permissions::CREATE, Permissions::DELETE].into_iter().all(|it| self.may(it))
+    }
 }
 
 /// The entry for this client's login. The super user needs none.

@@ -4,7 +4,7 @@
 //! front of the old ones, and number 500 would fail for as long as the old item exists, because a
 //! failed create does not count.
 //!
-//! No request sets a counter, but each creation increases it. So the loader creates and deletes a
+//! Corral has a request that raises counters. At other servers, the loader creates and deletes a
 //! placeholder, both in one multi, until the counter is that of the source. No read sees the
 //! placeholder, but watches fire.
 use anyhow::Result;
@@ -21,7 +21,7 @@ use crate::cli::znode::walk::child_path;
 
 /// Placeholders that are created without `--counters`. More take long, and displace the history
 /// from which other clients get the events that they have missed.
-pub(super) const PLACEHOLDERS_DEFAULT_MAX: u64 = 1_000_000;
+pub(super) const PLACEHOLDERS_DEFAULT_MAX: u64 = 5_000;
 
 /// Digits of a sequence number.
 const DIGITS: usize = 10;
@@ -33,7 +33,7 @@ pub(super) enum Counters {
     Numbered,
     /// Also those whose children are gone, such as empty queues and generators of ids
     All,
-    /// New sequential children may sort before old ones, or fail because their name exists
+    /// No counters and no versions: numbers repeat, and new children may sort before old ones
     None,
 }
 
@@ -42,8 +42,8 @@ impl Counters {
     pub(super) fn select(self, image: &Image) -> Vec<bool> {
         let mut selected = vec![self == Self::All; image.znodes.len()];
         if self == Self::Numbered {
-            for (child, parent) in image.znodes.iter().zip(&image.parents) {
-                if let Some(parent) = parent.filter(|_| child.lifetime != Lifetime::Ephemeral) {
+            for (index, child) in image.znodes.iter().enumerate() {
+                if let Some(parent) = image.parent(index).filter(|_| child.lifetime != Lifetime::Ephemeral) {
                     // A larger number does not come from the counter: it may be a time.
                     selected[parent] |=
                         sequence_number(&child.suffix).is_some_and(|it| it < image.znodes[parent].counter);
@@ -64,6 +64,11 @@ pub(super) const fn counter_of(stat: &Stat) -> u32 {
     stat.cversion.wrapping_add(stat.num_children).cast_unsigned() / 2
 }
 
+/// The path of the placeholder.
+pub(super) fn placeholder(parent: &str) -> String {
+    child_path(parent, ".corral-counter")
+}
+
 /// Raises the counter of a parent to `wanted`, or a little more if a batch is sent twice. Passes
 /// the steps of each batch to `report`.
 pub(super) async fn advance(
@@ -80,7 +85,7 @@ pub(super) async fn advance(
         Err(code) => return Err(rejection(parent, code)),
     };
     // It is ephemeral, so that nobody takes the record of its deletion for lost data.
-    let placeholder = child_path(parent, ".corral-counter");
+    let placeholder = placeholder(parent);
     let mode = CreateMode { lifetime: Lifetime::Ephemeral, sequential: false };
     let step = [Op::create_znode(&placeholder, None, &[Acl::open()], mode), Op::delete(&placeholder)];
     let step_bytes: usize = step.iter().map(|write| MULTI_HEADER_BYTES + write.body.len()).sum();

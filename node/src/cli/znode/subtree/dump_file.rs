@@ -1,15 +1,15 @@
 //! Writes and reads a dump: JSON documents, one a line, so that `grep` and `jq` can search it.
 //!
 //! ```text
-//! {"corral_dump":1,"root":"/app","time":"…","has_kinds":true,"is_stale":false,"omitted":[]}
-//! {"path":"/app","acl":[["world","anyone",31]],"kind":"persistent","counter":1}
+//! {"corral_dump":2,"root":"/app","time":"…","has_kinds":true,"is_stale":false,"omitted":[]}
+//! {"path":"/app","acl":[["world","anyone",31]],"kind":"persistent","counter":1,"version":3}
 //! {"path":"/app/a","data":"text","acl":[["world","anyone",31]],"kind":{"ttl_ms":500},"counter":0}
 //! {"znodes":2,"crc32":1234567890}
 //! ```
 //!
 //! Data that is not UTF-8 is in `data_base64`, and null data has neither key. The checksum covers
 //! all earlier lines without their ends, which Git or Windows may convert. A dump without its last
-//! line is truncated.
+//! line is truncated. Versions of 0 are left out, and format 1 has none.
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _, Write};
 
@@ -17,16 +17,19 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use crc32fast::Hasher;
 use proto::request::{Lifetime, TTL_MAX_MS};
-use proto::{Acl, ArcSlice, Id, Permissions, ZnodePath};
+use proto::{Acl, Id, Permissions, ZnodePath};
 use serde::{Deserialize, Serialize};
 
 use super::image::{Image, ImageZnode, Origin, SharedAcls};
+use super::values::Values;
 use crate::cli::output::progress;
 use crate::cli::reason::Reason;
 use crate::cli::znode::target::{join, suffix};
 
-/// The format that this version writes and reads. A new one needs a new fixture.
-const FORMAT: u32 = 1;
+/// The format that this version writes. A new one needs a new fixture.
+const FORMAT: u32 = 2;
+
+const IF_EDITED: &str = " (if you have edited it, add --edited)";
 
 const HEAD_START: &[u8] = br#"{"corral_dump":"#;
 const TAIL_START: &[u8] = br#"{"znodes":"#;
@@ -50,9 +53,26 @@ struct Line<'a> {
     data_base64: Option<String>,
     /// Scheme, id and permissions of each entry.
     acl: Vec<(Cow<'a, str>, Cow<'a, str>, i32)>,
-    #[serde(with = "Kind")]
+    #[serde(with = "Kind", default = "persistent")]
     kind: Lifetime,
+    #[serde(default)]
     counter: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    aversion: Option<i32>,
+}
+
+const fn persistent() -> Lifetime {
+    Lifetime::Persistent
+}
+
+/// The znodes that were read so far.
+#[derive(Default)]
+struct Decoder {
+    znodes: Vec<ImageZnode>,
+    acls: SharedAcls,
+    values: Values,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -80,29 +100,32 @@ pub(super) fn write(image: &Image, out: &mut impl Write) -> io::Result<()> {
     };
     write_line(serde_json::to_vec(&Head { corral_dump: FORMAT, rest: &image.origin })?)?;
     for znode in &image.znodes {
-        write_line(serde_json::to_vec(&encode(&image.origin.root, znode))?)?;
+        let data = image.values.get(znode.data)?;
+        write_line(serde_json::to_vec(&encode(&image.origin.root, znode, data.as_deref()))?)?;
     }
     serde_json::to_writer(&mut *out, &Tail { znodes: image.znodes.len(), crc32: checksum.finalize() })?;
     out.write_all(b"\n").and_then(|()| out.flush())
 }
 
-fn encode<'a>(root: &str, znode: &'a ImageZnode) -> Line<'a> {
-    let text = znode.data.as_deref().and_then(|data| str::from_utf8(data).ok());
+fn encode<'a>(root: &str, znode: &'a ImageZnode, data: Option<&'a [u8]>) -> Line<'a> {
+    let text = data.and_then(|data| str::from_utf8(data).ok());
     let entry =
         |Acl { permissions, id }: &'a Acl| (Cow::from(&*id.scheme), Cow::from(&*id.id), permissions.bits());
     Line {
         path: join(root, &znode.suffix),
         data: text.map(Cow::from),
-        data_base64: znode.data.as_ref().filter(|_| text.is_none()).map(|data| BASE64_STANDARD.encode(data)),
+        data_base64: data.filter(|_| text.is_none()).map(|data| BASE64_STANDARD.encode(data)),
         acl: znode.acl.iter().map(entry).collect(),
         kind: znode.lifetime,
         counter: znode.counter,
+        version: Some(znode.version).filter(|it| *it != 0),
+        aversion: Some(znode.aversion).filter(|it| *it != 0),
     }
 }
 
 /// Reads and verifies a whole dump, and keeps the subtree at `path`, or all of it.
 pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image> {
-    let damaged = |fault: &str| Reason::Damaged.with(format_args!("the dump is damaged: {fault}"));
+    let damaged = |fault: &str| Reason::Damaged.with(format_args!("the dump is damaged: {fault}{IF_EDITED}"));
     let (mut origin, mut checksum) = read_head(&mut input)?;
     if let Some(path) = path {
         let is_within = suffix(&origin.root, path).is_some();
@@ -110,7 +133,7 @@ pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image>
         origin.omitted.retain(|omitted| suffix(path, omitted).is_some());
         path.clone_into(&mut origin.root);
     }
-    let (mut znodes, mut acls, mut count) = (Vec::new(), SharedAcls::default(), 0);
+    let (mut decoder, mut count) = (Decoder::default(), 0);
     let (mut buffer, progress) = (Vec::new(), progress("reading the znodes of the dump", None));
     let tail = loop {
         buffer.clear();
@@ -122,8 +145,9 @@ pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image>
         ensure!(buffer.ends_with(b"\n"), damaged("it is truncated"));
         checksum.update(line);
         count += 1;
-        let decoded = decode(line, &origin.root, &mut acls);
-        znodes.extend(decoded.with_context(|| damaged(&format!("line {}", count + 1)))?);
+        let added =
+            serde_json::from_slice(line).map_err(Into::into).and_then(|it| decoder.add(it, &origin.root));
+        added.with_context(|| damaged(&format!("line {}", count + 1)))?;
         progress.inc(1);
     };
     ensure!(
@@ -133,12 +157,40 @@ pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image>
     for byte in input.bytes() {
         ensure!(byte?.is_ascii_whitespace(), damaged("there is data after its end"));
     }
-    Image::new(origin, znodes)
+    Image::new(origin, decoder.znodes, decoder.values)
+}
+
+/// Reads JSON documents in any order and layout. A head and a tail may be among them, but count for
+/// little: without `path`, the root is the znode with the shortest path.
+pub(super) fn read_edited(mut input: impl BufRead, path: Option<&str>) -> Result<Image> {
+    if input.fill_buf()?.starts_with(BYTE_ORDER_MARK) {
+        input.consume(BYTE_ORDER_MARK.len());
+    }
+    let is_utf16 = input.fill_buf()?.contains(&0);
+    ensure!(!is_utf16, Reason::Damaged.with("the file is compressed or in UTF-16: save it as UTF-8"));
+    let mut decoder = Decoder::default();
+    for (number, document) in (1_u64..).zip(serde_json::Deserializer::from_reader(input).into_iter()) {
+        let invalid = || Reason::Damaged.with(format_args!("JSON document {number} is invalid"));
+        let document: serde_json::Value = document.with_context(invalid)?;
+        if ["corral_dump", "znodes"].iter().all(|key| document.get(key).is_none()) {
+            let line = serde_json::from_value(document).with_context(invalid)?;
+            decoder.add(line, path.unwrap_or("/")).with_context(invalid)?;
+        }
+    }
+    let root = path.map_or_else(|| decoder.cut_common_root(), |path| Ok(path.to_owned()))?;
+    let origin = Origin {
+        root,
+        time: "its last edit".to_owned(),
+        has_kinds: true,
+        is_stale: false,
+        omitted: Vec::new(),
+    };
+    Image::new(origin, decoder.znodes, decoder.values)
 }
 
 /// Reads the first line, and begins the checksum with it.
 fn read_head(input: &mut impl BufRead) -> Result<(Origin, Hasher)> {
-    let damaged = || Reason::Damaged.with("the dump is damaged: line 1");
+    let damaged = || Reason::Damaged.with(format_args!("the dump is damaged: line 1{IF_EDITED}"));
     // Another kind of file may have no line end for gigabytes.
     let mut line = Vec::new();
     input.take((BYTE_ORDER_MARK.len() + HEAD_START.len()) as u64).read_to_end(&mut line)?;
@@ -147,15 +199,16 @@ fn read_head(input: &mut impl BufRead) -> Result<(Origin, Hasher)> {
     }
     ensure!(
         line.starts_with(HEAD_START),
-        Reason::Damaged
-            .with("this is neither a dump nor a backup of Corral, or it is compressed or in UTF-16")
+        Reason::Damaged.with(format_args!(
+            "this is neither a dump nor a backup of Corral, or it is compressed or in UTF-16{IF_EDITED}"
+        ))
     );
     input.read_until(b'\n', &mut line)?;
     let format = serde_json::from_slice::<Head<()>>(&line).with_context(damaged)?.corral_dump;
-    if format != FORMAT {
+    if !(1..=FORMAT).contains(&format) {
         bail!(
             Reason::Refused
-                .with(format_args!("this dump has format {format}, and this version reads {FORMAT}"))
+                .with(format_args!("this dump has format {format}, and this version reads up to {FORMAT}"))
         );
     }
     let origin = serde_json::from_slice::<Head<Origin>>(&line).with_context(damaged)?.rest;
@@ -165,39 +218,63 @@ fn read_head(input: &mut impl BufRead) -> Result<(Origin, Hasher)> {
     Ok((origin, checksum))
 }
 
-/// The znode of a line, if it belongs to the subtree at `root`.
-fn decode(line: &[u8], root: &str, acls: &mut SharedAcls) -> Result<Option<ImageZnode>> {
-    let Line { path, data, data_base64, acl, kind, counter } = serde_json::from_slice(line)?;
-    ensure!(ZnodePath::parse(&path).is_ok(), "invalid path");
-    ensure!(
-        !matches!(kind, Lifetime::Ttl(ttl_ms) if !(1..=TTL_MAX_MS).contains(&ttl_ms)),
-        "invalid time to live"
-    );
-    let data = match (data, data_base64) {
-        (text, None) => text.map(|text| ArcSlice::from(text.as_bytes())),
-        (None, Some(base64)) => Some(BASE64_STANDARD.decode(base64)?.into()),
-        (Some(_), Some(_)) => bail!("the znode has two values"),
-    };
-    let acl = Vec::from_iter(acl.iter().map(|(scheme, id, bits)| Acl {
-        permissions: Permissions::from_bits(*bits),
-        id: Id::new(&**scheme, &**id),
-    }));
-    let znode = |suffix: &str| ImageZnode {
-        suffix: suffix.into(),
-        data,
-        acl: acls.share(&acl),
-        lifetime: kind,
-        counter,
-    };
-    Ok(suffix(root, &path).map(znode))
+impl Decoder {
+    /// Adds the znode of a line, if it belongs to the subtree at `root`.
+    fn add(&mut self, line: Line<'_>, root: &str) -> Result<()> {
+        let Line { path, data, data_base64, acl, kind, counter, version, aversion } = line;
+        ensure!(!acl.is_empty(), "the ACL is empty");
+        ensure!(i32::try_from(counter).is_ok(), "the counter is above {}", i32::MAX);
+        ensure!(ZnodePath::parse(&path).is_ok(), "invalid path");
+        ensure!(
+            !matches!(kind, Lifetime::Ttl(ttl_ms) if !(1..=TTL_MAX_MS).contains(&ttl_ms)),
+            "invalid time to live"
+        );
+        let data = match (data, data_base64) {
+            (text, None) => text.map(|text| text.into_owned().into_bytes()),
+            (None, Some(base64)) => Some(BASE64_STANDARD.decode(base64)?),
+            (Some(_), Some(_)) => bail!("the znode has two values"),
+        };
+        let acl = Vec::from_iter(acl.iter().map(|(scheme, id, bits)| Acl {
+            permissions: Permissions::from_bits(*bits),
+            id: Id::new(&**scheme, &**id),
+        }));
+        self.znodes.extend(suffix(root, &path).map(|suffix| ImageZnode {
+            suffix: suffix.into(),
+            data: self.values.push(data.as_deref()),
+            acl: self.acls.share(&acl),
+            lifetime: kind,
+            counter,
+            version: version.unwrap_or(0),
+            aversion: aversion.unwrap_or(0),
+        }));
+        Ok(())
+    }
+
+    /// Makes the paths relative to the shortest one, and returns that.
+    fn cut_common_root(&mut self) -> Result<String> {
+        let shortest = self.znodes.iter().map(|it| &*it.suffix).min_by_key(|it| it.len());
+        let root = join("/", shortest.unwrap_or_default());
+        for znode in &mut self.znodes {
+            let outside = || Reason::Damaged.with(format_args!("{} is not below {root}", znode.suffix));
+            znode.suffix = suffix(&root, &znode.suffix).with_context(outside)?.into();
+        }
+        Ok(root)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// This format must stay readable.
-    const FIXTURE: &str = include_str!("../../../../../tests/fixtures/dump-format-1");
+    /// These formats must stay readable.
+    const FORMAT_1: &str = include_str!("../../../../../tests/fixtures/dump-format-1");
+    const FIXTURE: &str = include_str!("../../../../../tests/fixtures/dump-format-2");
+
+    fn written(image: Result<Image>) -> String {
+        let mut written = Vec::new();
+        write(&image.unwrap(), &mut written).unwrap();
+        String::from_utf8(written).unwrap()
+    }
 
     fn error_of(dump: &str) -> String {
         format!("{:#}", read(dump.as_bytes(), None).unwrap_err())
@@ -212,29 +289,51 @@ mod tests {
     }
 
     #[test]
-    fn format_1_is_read_and_written() {
-        let image = read(FIXTURE.as_bytes(), None).unwrap();
+    fn both_formats_are_read() {
+        let image = read(FORMAT_1.as_bytes(), None).unwrap();
         let find = |suffix| image.znodes.iter().find(|znode| &*znode.suffix == suffix).unwrap();
-        let data = ["/binary", "/empty", "/null", "/text"].map(|suffix| find(suffix).data.as_deref());
-        assert_eq!(data, [Some(&b"\xff\0"[..]), Some(b""), None, Some("grün\n".as_bytes())]);
+        let data = ["/binary", "/empty", "/null", "/text"]
+            .map(|suffix| image.values.get(find(suffix).data).unwrap());
+        assert_eq!(
+            data.each_ref().map(Option::as_deref),
+            [Some(&b"\xff\0"[..]), Some(b""), None, Some("grün\n".as_bytes())]
+        );
         let lifetimes = ["/container", "/ephemeral", "/ttl"].map(|suffix| find(suffix).lifetime);
         assert_eq!(lifetimes, [Lifetime::Container, Lifetime::Ephemeral, Lifetime::Ttl(3_600_000)]);
         assert_eq!(
             (find("/queue").counter, find("/null").acl[1].to_string()),
             (43, "ip:10.0.0.1:cdrwa".into())
         );
-        let mut written = Vec::new();
-        write(&image, &mut written).unwrap();
-        assert_eq!(String::from_utf8(written).unwrap(), FIXTURE);
+        assert_eq!(written(read(FIXTURE.as_bytes(), None)), FIXTURE);
+    }
+
+    #[test]
+    fn edited_dump_may_have_any_order_and_layout() {
+        let znodes =
+            |dump: &str| Vec::from_iter(dump.lines().filter(|it| it.contains("path")).map(str::to_owned));
+        let moved = FIXTURE.replace("/app", "/staging/app").replace("grün", "blau");
+        let pretty = |line| format!("{:#}\r\n\n", serde_json::from_str::<serde_json::Value>(line).unwrap());
+        for variant in
+            [format!("\u{feff}{moved}"), znodes(&moved).join("\n"), moved.lines().rev().map(pretty).collect()]
+        {
+            assert_eq!(znodes(&written(read_edited(variant.as_bytes(), None))), znodes(&moved));
+        }
+        for (old, new, cause) in [
+            ("/app/text", "/other/text", "/other/text is not below /app"),
+            (r#""data":"job""#, r#""date":"job""#, "document 9 is invalid: unknown field `date`"),
+            (r#"[["world","anyone",31]]"#, "[]", "the ACL is empty"),
+        ] {
+            let error = read_edited(FIXTURE.replace(old, new).as_bytes(), None).unwrap_err();
+            assert!(format!("{error:#}").contains(cause), "{error:#}");
+        }
     }
 
     #[test]
     fn converted_line_ends_and_a_byte_order_mark_do_not_matter() {
-        let expected = read(FIXTURE.as_bytes(), None).unwrap();
         let variants =
             [FIXTURE.replace('\n', "\r\n"), format!("\u{feff}{FIXTURE}\n"), FIXTURE.trim_end().to_owned()];
         for variant in variants {
-            assert_eq!(read(variant.as_bytes(), None).unwrap(), expected);
+            assert_eq!(written(read(variant.as_bytes(), None)), FIXTURE);
         }
     }
 
@@ -259,7 +358,7 @@ mod tests {
             (FIXTURE[..FIXTURE.len() / 2].to_owned(), "truncated"),
             (FIXTURE.repeat(2), "data after its end"),
             (FIXTURE.replace("grün", "blau"), "checksum"),
-            (r#"{"corral_dump":2,"other":[]}"#.to_owned(), "has format 2"),
+            (r#"{"corral_dump":3,"other":[]}"#.to_owned(), "has format 3"),
             (edited("/app/text", "/app/null"), "/app/null appears twice"),
             (edited("/app/text", "/app/none/text"), "has no parent"),
             (edited("/app/text", "/app/ephemeral/text"), "has no parent"),

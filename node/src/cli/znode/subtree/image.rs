@@ -1,4 +1,4 @@
-//! Holds a subtree in memory, independent of its source and of its path.
+//! Holds a subtree, independent of its source and of its path.
 use std::collections::HashSet;
 
 use anyhow::{Context as _, Result, ensure};
@@ -7,6 +7,7 @@ use proto::{Acl, ArcSlice, Id, Text};
 use serde::{Deserialize, Serialize};
 
 use super::access::is_temporary;
+use super::values::{Value, Values};
 use crate::cli::reason::Reason;
 use crate::cli::znode::target::join;
 
@@ -26,16 +27,17 @@ pub(super) struct Origin {
 }
 
 /// One znode of an image.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct ImageZnode {
     /// Its path below the root; empty for the root.
     pub(super) suffix: Box<str>,
-    /// Null and empty are different.
-    pub(super) data: Option<ArcSlice<u8>>,
+    pub(super) data: Value,
     pub(super) acl: ArcSlice<Acl>,
     pub(super) lifetime: Lifetime,
     /// The number that its next sequential child would get.
     pub(super) counter: u32,
+    pub(super) version: i32,
+    pub(super) aversion: i32,
 }
 
 /// A subtree.
@@ -43,23 +45,23 @@ pub(super) struct ImageZnode {
 /// Invariants:
 /// * the znodes are ordered by path, so the root is first and each parent precedes its children;
 /// * each znode but the root has its parent in the image, and that is not ephemeral.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct Image {
     pub(super) origin: Origin,
     pub(super) znodes: Vec<ImageZnode>,
-    /// The index of each znode's parent; `None` for the root.
-    pub(super) parents: Vec<Option<usize>>,
+    pub(super) values: Values,
+    parents: Vec<u32>,
 }
 
 impl Image {
     /// Orders the znodes, and checks that they form a tree.
-    pub(super) fn new(origin: Origin, mut znodes: Vec<ImageZnode>) -> Result<Self> {
+    pub(super) fn new(origin: Origin, mut znodes: Vec<ImageZnode>, values: Values) -> Result<Self> {
         znodes.sort_unstable_by(|one, other| one.suffix.cmp(&other.suffix));
         ensure!(
             znodes.first().is_some_and(|root| root.suffix.is_empty()),
             Reason::NoNode.with(format_args!("it has no znode {}", origin.root))
         );
-        let mut parents = vec![None];
+        let mut parents = vec![0];
         for [before, znode] in znodes.array_windows() {
             let damaged =
                 |fault| Reason::Damaged.with(format_args!("{} {fault}", join(&origin.root, &znode.suffix)));
@@ -67,9 +69,19 @@ impl Image {
             let parent = znode.suffix.rsplit_once('/').map_or("", |(parent, _)| parent);
             let found = znodes.binary_search_by(|other| (*other.suffix).cmp(parent)).ok();
             let found = found.filter(|at| znodes[*at].lifetime != Lifetime::Ephemeral);
-            parents.push(Some(found.with_context(|| damaged("has no parent"))?));
+            parents.push(found.with_context(|| damaged("has no parent"))?.try_into()?);
         }
-        Ok(Self { origin, znodes, parents })
+        Ok(Self { origin, znodes, values, parents })
+    }
+
+    /// The index of a znode's parent; `None` for the root.
+    pub(super) fn parent(&self, index: usize) -> Option<usize> {
+        (index > 0).then(|| self.parents[index] as usize)
+    }
+
+    /// The data of a znode.
+    pub(super) fn data(&self, index: usize) -> Result<Option<Vec<u8>>> {
+        self.values.get(self.znodes[index].data).context("cannot read the temporary file")
     }
 }
 

@@ -5,9 +5,10 @@
 //!
 //! 1. [`source`] reads a server, a backup or a [`dump_file`] into an [`image::Image`]. The image is
 //!    complete and verified before anything is written. So a damaged file changes nothing, and a
-//!    copy never reads what it has written.
-//! 2. [`plan`] compares the image with the target, and [`loader`] writes what is missing.
-//!    [`report`] prints the difference or the result.
+//!    copy never reads what it has written. Only its paths are in memory, and not its [`values`].
+//! 2. [`plan`] compares the image with the target, and [`writes`] orders what must change.
+//!    [`room`] and [`permission`] check all of it, and then [`loader`] sends it. [`report`] prints
+//!    the difference or the result.
 //!
 //! The loader keeps no record of its progress, because the target itself is that record: a second
 //! run finds the znodes of an interrupted one equal, and continues behind them.
@@ -21,9 +22,13 @@ mod counters;
 mod dump_file;
 mod image;
 mod loader;
+mod permission;
 mod plan;
 mod report;
+mod room;
 mod source;
+mod values;
+mod writes;
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter};
@@ -31,6 +36,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+pub(super) use access::Public;
 use anyhow::{Context as _, Result, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
@@ -51,9 +57,9 @@ const STANDARD_STREAM: &str = "-";
 
 /// What `load` and `copy` have in common.
 const WRITE_HELP: &str = "\
-Missing znodes are created with their data and ACLs. Nothing is deleted. If the command is
-interrupted, repeat it with the same login. Versions, zxids, times, ephemeral znodes and
-quotas do not return.
+Missing znodes are created with their data, ACLs, sequence counters and, at Corral, versions.
+Nothing is deleted. If the command is interrupted, repeat it with the same login. Zxids,
+times, ephemeral znodes and quotas do not return.
 
 Exit codes:
   0  the target has all znodes
@@ -82,7 +88,7 @@ pub(crate) struct DumpOptions {
 #[derive(Debug, Args)]
 #[command(after_help = WRITE_HELP)]
 pub(crate) struct LoadOptions {
-    /// A backup or a dump, or `-` for a dump on standard input
+    /// A backup or a dump, or `-` for standard input
     file: PathBuf,
     /// The subtree to load [default: all of a dump]
     #[arg(value_parser = parse_exact_path)]
@@ -90,6 +96,9 @@ pub(crate) struct LoadOptions {
     /// Load it at this path [default: where it was]
     #[arg(long, value_name = "PATH", value_parser = parse_exact_path)]
     to: Option<String>,
+    /// Accept a dump that was edited, and do not verify that it is complete
+    #[arg(long)]
+    edited: bool,
     #[command(flatten)]
     write: WriteOptions,
     #[command(flatten)]
@@ -127,13 +136,13 @@ pub(crate) struct CopyOptions {
 /// How to write a subtree.
 #[derive(Debug, Args)]
 struct WriteOptions {
-    /// Only list the differences, and fail if the command would be refused, except by a quota
+    /// Only list the differences, and fail if the command would be refused
     #[arg(long)]
     dry_run: bool,
     /// What to do with znodes that exist with other data or another ACL
     #[arg(long, value_name = "CHOICE", default_value = "refuse")]
     existing: Existing,
-    /// Whose sequence counters to restore [default: numbered, unless that takes long]
+    /// Whose sequence counters to restore [default: all; at ZooKeeper, unless that takes long]
     #[arg(long, value_name = "PARENTS")]
     counters: Option<Counters>,
     #[command(flatten)]
@@ -185,15 +194,15 @@ fn save(image: &Image, path: &Path) -> io::Result<()> {
 }
 
 /// Writes a subtree from a file to the servers.
-pub(super) async fn load(LoadOptions { file, path, to, write, options }: &LoadOptions) -> Result<ExitCode> {
+pub(super) async fn load(
+    LoadOptions { file, path, to, edited, write, options }: &LoadOptions,
+) -> Result<ExitCode> {
     let servers = options.servers_to_change()?;
     // Before the session, which would expire while a large file is read.
-    let image = source::read_file(file, &servers.chroot, path.as_deref())?;
+    let image = source::read_file(file, &servers.chroot, path.as_deref(), *edited)?;
     let to = to.as_ref().unwrap_or(&image.origin.root);
     write.root.check(to)?;
-    with_client(servers, async |client| write_image(client, &image, to, write).await)
-        .await?
-        .print(options.json)
+    with_client(servers, async |client| write_image(client, &image, to, write, options.json).await).await
 }
 
 /// Writes a subtree from one server to another place or another ensemble.
@@ -208,7 +217,7 @@ pub(super) async fn copy(options: &CopyOptions) -> Result<ExitCode> {
         }
         None => options.servers_to_change()?,
     };
-    let report = with_client(target_servers, async |target| {
+    with_client(target_servers, async |target| {
         let mut source = target.while_idle(Client::open(source_servers)).await?;
         let image = async {
             check_apart((&mut source, from), (target, to), to_server.is_some()).await?;
@@ -216,9 +225,9 @@ pub(super) async fn copy(options: &CopyOptions) -> Result<ExitCode> {
         };
         let image = image.await;
         source.session.close().await;
-        write_image(target, &image?, to, write).await
-    });
-    report.await?.print(options.json)
+        write_image(target, &image?, to, write, options.json).await
+    })
+    .await
 }
 
 /// Refuses a copy into itself or over its own parent. It would change its source, so that a second
@@ -248,12 +257,20 @@ async fn check_apart(
     Ok(())
 }
 
-async fn write_image(client: &mut Client, image: &Image, to: &str, options: &WriteOptions) -> Result<Report> {
+async fn write_image(
+    client: &mut Client,
+    image: &Image,
+    to: &str,
+    options: &WriteOptions,
+    is_json: bool,
+) -> Result<ExitCode> {
     let plan = plan::compare(client, image, client.full_path(to), options).await?;
-    let mut report = Report::new(&plan, &client.servers.chroot);
-    match (Loader::prepare(client, &plan).await, options.dry_run) {
-        (prepared, true) => report.refusal = prepared.err(),
-        (prepared, false) => prepared.context("nothing was written")?.run().await?,
+    let report = Report::new(&plan, &client.servers.chroot);
+    let prepared = Loader::prepare(client, &plan).await.inspect(|_| report.warn());
+    if options.dry_run {
+        let code = report.print(is_json);
+        return prepared.map(|_| code).context("nothing would be written");
     }
-    Ok(report)
+    prepared.context("nothing was written")?.run().await?;
+    Ok(report.print(is_json))
 }

@@ -1,11 +1,12 @@
 //! Compares an image with its target, and decides what to write.
 use anyhow::{Result, bail, ensure};
-use proto::request::Lifetime;
-use proto::{Acl, Code};
+use proto::jute::reply::read_data;
+use proto::request::{Lifetime, SERVER_FACTS, ServerFacts};
+use proto::{Acl, Code, Op};
 
-use super::access::is_temporary;
+use super::access::{Public, is_temporary};
 use super::counters::{Counters, PLACEHOLDERS_DEFAULT_MAX, counter_of};
-use super::image::{Image, ImageZnode};
+use super::image::Image;
 use super::{Existing, WriteOptions};
 use crate::cli::output::progress;
 use crate::cli::reason::{Reason, rejection};
@@ -31,6 +32,8 @@ pub(super) struct Comparison {
     pub(super) has_other_data: bool,
     pub(super) acl: AclMatch,
     pub(super) is_ephemeral: bool,
+    pub(super) public: Public,
+    pub(super) data_bytes: i32,
     pub(super) version: i32,
     pub(super) aversion: i32,
     counter: u32,
@@ -49,7 +52,12 @@ pub(super) enum AclMatch {
 
 impl Presence {
     /// Compares the answer of the target with a znode of the image.
-    pub(super) fn of(path: &str, found: &Result<RemoteZnode, i32>, wanted: &ImageZnode) -> Result<Self> {
+    pub(super) fn of(
+        path: &str,
+        found: &Result<RemoteZnode, i32>,
+        image: &Image,
+        index: usize,
+    ) -> Result<Self> {
         let RemoteZnode { stat, data, acl, .. } = match found {
             Ok(found) => found,
             Err(code) if *code == Code::NoNode.to_wire() => return Ok(Self::Missing),
@@ -57,8 +65,10 @@ impl Presence {
             Err(code) => return Err(rejection(path, *code)),
         };
         Ok(Self::Present(Comparison {
-            has_other_data: data.as_deref() != wanted.data.as_deref(),
-            acl: compare_acls(acl, &wanted.acl),
+            has_other_data: data.as_deref() != image.data(index)?.as_deref(),
+            acl: compare_acls(acl, &image.znodes[index].acl),
+            public: Public::of(acl),
+            data_bytes: stat.data_length,
             is_ephemeral: stat.ephemeral_owner != 0,
             version: stat.version,
             aversion: stat.aversion,
@@ -105,6 +115,7 @@ fn compare_acls(found: &[Acl], wanted: &[Acl]) -> AclMatch {
 pub(super) struct Plan<'a> {
     pub(super) image: &'a Image,
     pub(super) options: &'a WriteOptions,
+    pub(super) server: ServerFacts,
     /// The full path of the image's root in the target.
     pub(super) root: String,
     pub(super) presences: Vec<Presence>,
@@ -133,7 +144,7 @@ pub(super) async fn compare<'a>(
         let mut window = Vec::new();
         while next < image.znodes.len() && window.len() < WINDOW_ZNODES {
             let is_missing = |at| presences[at] == Presence::Missing && window.binary_search(&at).is_err();
-            let lacks_parent = image.parents[next].is_some_and(is_missing);
+            let lacks_parent = image.parent(next).is_some_and(is_missing);
             match image.znodes[next].lifetime {
                 Lifetime::Ephemeral => presences[next] = Presence::Skipped,
                 _ if lacks_parent => {}
@@ -144,7 +155,7 @@ pub(super) async fn compare<'a>(
         let paths = Vec::from_iter(window.iter().map(|index| join(&root, &image.znodes[*index].suffix)));
         let found = read_znodes(client, &paths, Parts::ALL).await?;
         for ((index, path), found) in window.into_iter().zip(&paths).zip(found) {
-            presences[index] = Presence::of(path, &found, &image.znodes[index])?;
+            presences[index] = Presence::of(path, &found, image, index)?;
             let children = found.iter().flat_map(|found| &found.children).map(|name| child_path(path, name));
             extra.extend(children.filter(|child| !is_in_image(child) && !is_reserved(child)));
         }
@@ -152,10 +163,12 @@ pub(super) async fn compare<'a>(
     }
     extra.sort_unstable();
     let counter_lags = counter_lags(image, &presences);
-    let selected = options.counters.unwrap_or(Counters::Numbered).select(image);
+    let selected = options.counters.unwrap_or(Counters::All).select(image);
     let advances_counter =
         selected.into_iter().zip(&counter_lags).map(|(is_selected, lag)| is_selected && *lag > 0).collect();
-    Ok(Plan { image, options, root, presences, extra, counter_lags, advances_counter })
+    let facts = client.call(&Op::get_data(SERVER_FACTS, false)).await?.ok().map(read_data).transpose()?;
+    let server = facts.and_then(|(json, _)| serde_json::from_slice(&json?).ok()).unwrap_or_default();
+    Ok(Plan { image, options, server, root, presences, extra, counter_lags, advances_counter })
 }
 
 fn counter_lags(image: &Image, presences: &[Presence]) -> Vec<u32> {
@@ -165,8 +178,8 @@ fn counter_lags(image: &Image, presences: &[Presence]) -> Vec<u32> {
             Presence::Present(found) => znode.counter.saturating_sub(found.counter),
             Presence::Skipped | Presence::Unreadable => 0,
         }));
-    for (parent, presence) in image.parents.iter().zip(presences) {
-        if let (Some(parent), Presence::Missing) = (*parent, presence) {
+    for (index, presence) in presences.iter().enumerate() {
+        if let (Some(parent), Presence::Missing) = (image.parent(index), presence) {
             lags[parent] = lags[parent].saturating_sub(1);
         }
     }
@@ -184,8 +197,32 @@ impl Plan<'_> {
         (0..self.presences.len()).filter(|index| condition(self.presences[*index])).collect()
     }
 
+    /// How a znode of the target compares, if it is to be overwritten where it differs.
+    pub(super) fn overwritten(&self, index: usize) -> Option<Comparison> {
+        let Presence::Present(found) = self.presences[index] else { return None };
+        (self.options.existing == Existing::Overwrite).then_some(found)
+    }
+
+    /// Whether the server is asked to raise versions and counters.
+    pub(super) fn raises_counters(&self) -> bool {
+        self.server.raises_counters && self.options.counters != Some(Counters::None)
+    }
+
+    /// Whether a znode gets the data of the image with a lower version, unless that is raised.
+    pub(super) fn has_lower_version(&self, index: usize) -> bool {
+        let version = match self.presences[index] {
+            Presence::Missing => Some(0),
+            Presence::Present(found) if !found.has_other_data => Some(found.version),
+            _ => self.overwritten(index).map(|found| found.version.wrapping_add(1)),
+        };
+        version.is_some_and(|version| (0..self.image.znodes[index].version).contains(&version))
+    }
+
     /// The placeholders that the counters need.
     pub(super) fn placeholders(&self) -> u64 {
+        if self.server.raises_counters {
+            return 0;
+        }
         let lags = self.counter_lags.iter().zip(&self.advances_counter);
         lags.filter(|(_, is_advanced)| **is_advanced).map(|(lag, _)| u64::from(*lag)).sum()
     }
@@ -218,7 +255,7 @@ impl Plan<'_> {
         ensure!(
             self.options.counters.is_some() || self.placeholders() <= PLACEHOLDERS_DEFAULT_MAX,
             refusal(format!(
-                "restoring the sequence counters takes {} creations: confirm with --counters numbered, or choose --counters none",
+                "this server cannot set sequence counters, as Corral can from feature level 3 on. Advancing them takes {} creations and deletions, which watchers and the audit log see: confirm with --counters all, or let numbers repeat with --counters numbered or none",
                 self.placeholders()
             ))
         );

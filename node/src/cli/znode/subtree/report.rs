@@ -1,9 +1,9 @@
 //! Prints what a dump, a load or a copy has done or would do, and what it could not bring back.
 use std::collections::BTreeMap;
+use std::fmt;
 use std::process::ExitCode;
 
-use anyhow::Result;
-use node_remote::text::visible;
+use node_remote::text::{visible, visible_json};
 use serde_json::{Value, json};
 
 use super::Existing;
@@ -27,10 +27,12 @@ enum Finding {
     Ephemeral,
     CounterAdvanced,
     CounterBehind,
+    VersionRaised,
+    VersionBehind,
 }
 
 impl Finding {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::Missing,
         Self::Equal,
         Self::Differs,
@@ -40,6 +42,8 @@ impl Finding {
         Self::Ephemeral,
         Self::CounterAdvanced,
         Self::CounterBehind,
+        Self::VersionRaised,
+        Self::VersionBehind,
     ];
 
     /// Its permanent word, and what becomes of such znodes.
@@ -60,102 +64,127 @@ impl Finding {
             (Self::CounterBehind, _) => {
                 ("counter_behind", "parents that would use sequence numbers again, unless --counters all")
             }
+            (Self::VersionRaised, _) => ("version_raised", "znodes that get the version of the source"),
+            (Self::VersionBehind, _) => ("version_behind", "znodes with a lower version than in the source"),
         }
     }
 }
 
 /// The result of a load or a copy.
-pub(super) struct Report {
-    existing: Existing,
-    is_dry_run: bool,
+pub(super) struct Report<'a> {
+    plan: &'a Plan<'a>,
+    chroot: String,
     counts: BTreeMap<Finding, usize>,
-    /// For a dry run: each finding with its path, and with the parts that differ.
-    differences: Vec<(Finding, String, Vec<&'static str>)>,
-    notes: Vec<String>,
-    /// For a dry run: why the command would write nothing.
-    pub(super) refusal: Option<anyhow::Error>,
 }
 
-impl Report {
+/// A finding with its path, and with the parts that differ.
+type Difference = (Finding, String, Vec<&'static str>);
+
+impl<'a> Report<'a> {
     /// Describes a plan.
-    pub(super) fn new(plan: &Plan<'_>, chroot: &str) -> Self {
-        let is_dry_run = plan.options.dry_run;
-        let (mut counts, mut differences) = (BTreeMap::new(), Vec::new());
-        let mut add = |finding, path: &str, parts| {
-            *counts.entry(finding).or_default() += 1;
-            if is_dry_run && finding != Finding::Equal {
-                differences.push((finding, without_chroot(chroot, path).to_owned(), parts));
-            }
-        };
-        for (index, presence) in plan.presences.iter().enumerate() {
-            let path = plan.path(index);
-            let finding = match presence {
-                Presence::Missing => Finding::Missing,
-                Presence::Skipped => Finding::Ephemeral,
-                _ if presence.differs() => Finding::Differs,
-                Presence::Present(found) if found.acl == AclMatch::Unfinished => Finding::Unfinished,
-                _ if presence.is_uncertain() => Finding::Unreadable,
-                _ => Finding::Equal,
-            };
-            add(finding, &path, different_parts(*presence));
-            match (plan.advances_counter[index], plan.counter_lags[index]) {
-                (true, _) => add(Finding::CounterAdvanced, &path, Vec::new()),
-                (false, 1..) => add(Finding::CounterBehind, &path, Vec::new()),
-                (false, 0) => {}
-            }
-        }
-        plan.extra.iter().for_each(|path| add(Finding::Extra, path, Vec::new()));
-        let mut notes = notes(&plan.image.origin);
-        notes.push("Versions, zxids, times and quotas are not restored.".to_owned());
-        Self { existing: plan.options.existing, is_dry_run, counts, differences, notes, refusal: None }
+    pub(super) fn new(plan: &'a Plan<'a>, chroot: &str) -> Self {
+        let mut counts = BTreeMap::new();
+        findings(plan).for_each(|(finding, ..)| *counts.entry(finding).or_default() += 1);
+        Self { plan, chroot: chroot.to_owned(), counts }
     }
 
-    /// Prints the report, and returns the exit code or the refusal.
-    pub(super) fn print(self, is_json: bool) -> Result<ExitCode> {
+    /// Says what the server cannot restore. That must be known before the first write.
+    pub(super) fn warn(&self) {
+        if let Some(count) =
+            self.counts.get(&Finding::VersionBehind).filter(|_| !self.plan.server.raises_counters)
+        {
+            print_note(format_args!(
+                "this server cannot set versions, as Corral can from feature level 3 on; znodes that get a lower one: {count}"
+            ));
+        }
+    }
+
+    /// Prints the report, and returns the exit code.
+    pub(super) fn print(&self, is_json: bool) -> ExitCode {
+        let mut notes = notes(&self.plan.image.origin);
+        notes.push(match self.plan.raises_counters() {
+            true => "Zxids, times and quotas are not restored.".to_owned(),
+            false => "Versions, zxids, times and quotas are not restored.".to_owned(),
+        });
         if is_json {
-            print_json(&self.json());
+            self.print_json(&notes);
         } else {
-            self.print_text();
+            self.print_text(&notes);
         }
-        let is_incomplete = self.counts.contains_key(&Finding::Unreadable) && self.existing != Existing::Keep;
-        match self.refusal {
-            Some(refusal) => Err(refusal.context("nothing would be written")),
-            None => Ok(ExitCode::from(if is_incomplete { EXIT_INCOMPLETE } else { 0 })),
-        }
+        let is_incomplete =
+            self.counts.contains_key(&Finding::Unreadable) && self.plan.options.existing != Existing::Keep;
+        ExitCode::from(if is_incomplete { EXIT_INCOMPLETE } else { 0 })
     }
 
     fn word(&self, finding: Finding) -> &'static str {
-        finding.describe(self.existing).0
+        finding.describe(self.plan.options.existing).0
     }
 
-    fn json(&self) -> Value {
+    fn differences(&self) -> impl Iterator<Item = Difference> {
+        let different = findings(self.plan).filter(|(finding, ..)| *finding != Finding::Equal);
+        different
+            .map(|(finding, path, parts)| (finding, without_chroot(&self.chroot, &path).to_owned(), parts))
+    }
+
+    fn print_json(&self, notes: &[String]) {
+        let is_dry_run = self.plan.options.dry_run;
         let counts =
             Finding::ALL.map(|it| (self.word(it), self.counts.get(&it).copied().unwrap_or_default()));
-        let mut json =
-            json!({"dry_run": self.is_dry_run, "counts": Value::from_iter(counts), "notes": self.notes});
-        if self.is_dry_run {
-            let differences = self.differences.iter();
-            json["differences"] = differences
-                .map(|(finding, path, parts)| json!({"path": path, "finding": self.word(*finding), "parts": parts}))
-                .collect();
+        let summary = json!({"dry_run": is_dry_run, "counts": Value::from_iter(counts), "notes": notes});
+        if !is_dry_run {
+            return print_json(&summary);
         }
-        json
+        // One by one, because there may be millions.
+        let differences = fmt::from_fn(|out| {
+            self.differences().enumerate().try_for_each(|(place, (finding, path, parts))| {
+                let one = json!({"path": path, "finding": self.word(finding), "parts": parts});
+                write!(out, "{}{}", if place == 0 { "" } else { "," }, visible_json(&one.to_string()))
+            })
+        });
+        let summary = visible_json(&summary.to_string());
+        print(format_args!(
+            r#"{},"differences":[{differences}]}}"#,
+            summary.strip_suffix('}').unwrap_or_default()
+        ));
     }
 
-    fn print_text(&self) {
-        for (finding, path, parts) in &self.differences {
-            let parts = if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) };
-            print(format_args!("{:17}{}{parts}", self.word(*finding), visible(path)));
-        }
-        if self.is_dry_run {
+    fn print_text(&self, notes: &[String]) {
+        if self.plan.options.dry_run {
+            for (finding, path, parts) in self.differences() {
+                let parts = if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) };
+                print(format_args!("{:17}{}{parts}", self.word(finding), visible(&path)));
+            }
             print("\nThis is a dry run. Without it:");
         }
         for (finding, count) in &self.counts {
-            let (word, consequence) = finding.describe(self.existing);
+            let (word, consequence) = finding.describe(self.plan.options.existing);
             print(format_args!("{word:17}{count:>8}  {consequence}"));
         }
-        self.notes.iter().for_each(|note| print(visible(note)));
+        notes.iter().for_each(|note| print(visible(note)));
     }
+}
+
+fn findings(plan: &Plan<'_>) -> impl Iterator<Item = Difference> {
+    let of_image = plan.presences.iter().enumerate().flat_map(move |(index, presence)| {
+        let finding = match presence {
+            Presence::Missing => Finding::Missing,
+            Presence::Skipped => Finding::Ephemeral,
+            _ if presence.differs() => Finding::Differs,
+            Presence::Present(found) if found.acl == AclMatch::Unfinished => Finding::Unfinished,
+            _ if presence.is_uncertain() => Finding::Unreadable,
+            _ => Finding::Equal,
+        };
+        let counter =
+            if plan.advances_counter[index] { Finding::CounterAdvanced } else { Finding::CounterBehind };
+        let version = if plan.raises_counters() { Finding::VersionRaised } else { Finding::VersionBehind };
+        let numbers = [
+            (plan.counter_lags[index] > 0).then_some(counter),
+            plan.has_lower_version(index).then_some(version),
+        ];
+        let numbers = numbers.into_iter().flatten().map(move |it| (it, plan.path(index), Vec::new()));
+        [(finding, plan.path(index), different_parts(*presence))].into_iter().chain(numbers)
+    });
+    of_image.chain(plan.extra.iter().map(|path| (Finding::Extra, path.clone(), Vec::new())))
 }
 
 fn different_parts(presence: Presence) -> Vec<&'static str> {

@@ -7,14 +7,15 @@ use anyhow::{Context as _, Result, bail, ensure};
 use consensus::offline;
 use machine::{Record, ZnodeKind};
 use node_remote::text::rfc3339;
-use proto::ArcSlice;
 use proto::request::Lifetime;
 
 use super::counters::counter_of;
 use super::image::{Image, ImageZnode, Origin, SharedAcls};
+use super::values::Values;
 use super::{STANDARD_STREAM, dump_file};
 use crate::cli::output::progress;
 use crate::cli::reason::Reason;
+use crate::cli::scratch;
 use crate::cli::znode::acl_text::is_masked;
 use crate::cli::znode::client::Client;
 use crate::cli::znode::target::{is_reserved, join, suffix};
@@ -27,6 +28,7 @@ const BACKUP_START: &[u8] = b"corral backup\n";
 pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadable: bool) -> Result<Image> {
     let (root, time) = (client.full_path(path), rfc3339(consensus::wall()));
     let (mut znodes, mut acls, mut masked) = (Vec::new(), SharedAcls::default(), Vec::new());
+    let mut values = Values::default();
     let mut unreadable = walk(client, &root, usize::MAX, Parts::ALL, |path, znode| {
         // A copy with `x` for each hash would lock out the owners of the znode for good.
         if is_masked(&znode.acl) {
@@ -34,7 +36,7 @@ pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadabl
         } else if let Some(suffix) = part_of(&root, &path) {
             znodes.push(ImageZnode {
                 suffix: suffix.into(),
-                data: znode.data.as_deref().map(ArcSlice::from),
+                data: values.push(znode.data.as_deref()),
                 acl: acls.share(&znode.acl),
                 lifetime: if znode.stat.ephemeral_owner == 0 {
                     Lifetime::Persistent
@@ -42,6 +44,8 @@ pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadabl
                     Lifetime::Ephemeral
                 },
                 counter: counter_of(&znode.stat),
+                version: znode.stat.version,
+                aversion: znode.stat.aversion,
             });
         }
     })
@@ -64,11 +68,15 @@ pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadabl
         znodes.retain(|znode| !proto::path::ancestors(&join(&root, &znode.suffix)).any(is_omitted));
     }
     let omitted = unreadable.0.iter().map(|path| client.shown_path(path).to_owned()).collect();
-    Image::new(Origin { root: path.to_owned(), time, has_kinds: false, is_stale: false, omitted }, znodes)
+    Image::new(
+        Origin { root: path.to_owned(), time, has_kinds: false, is_stale: false, omitted },
+        znodes,
+        values,
+    )
 }
 
 /// Reads a subtree from a backup or a dump, whichever the file is.
-pub(super) fn read_file(file: &Path, chroot: &str, path: Option<&str>) -> Result<Image> {
+pub(super) fn read_file(file: &Path, chroot: &str, path: Option<&str>, is_edited: bool) -> Result<Image> {
     let (is_streamed, name) = (file == Path::new(STANDARD_STREAM), || file.display().to_string());
     let mut input: Box<dyn Read> =
         if is_streamed { Box::new(io::stdin()) } else { Box::new(File::open(file).with_context(name)?) };
@@ -76,25 +84,29 @@ pub(super) fn read_file(file: &Path, chroot: &str, path: Option<&str>) -> Result
     input.by_ref().take(BACKUP_START.len() as u64).read_to_end(&mut start).with_context(name)?;
     ensure!(!start.is_empty(), Reason::Damaged.with(format_args!("{} is empty", name())));
     if start != BACKUP_START {
-        return dump_file::read(BufReader::new(start.as_slice().chain(input)), path).with_context(name);
+        let read = if is_edited { dump_file::read_edited } else { dump_file::read };
+        return read(BufReader::new(start.as_slice().chain(input)), path).with_context(name);
     }
-    ensure!(!is_streamed && file.is_file(), Reason::Refused.with("a backup must be a file, not a pipe"));
     let path =
         path.with_context(|| Reason::Refused.with(format_args!("{} is a backup: name the subtree", name())))?;
+    if is_streamed || !file.is_file() {
+        let stored = scratch::store(start.as_slice().chain(input))?;
+        return read_backup(&scratch::path_of(&stored), chroot, path);
+    }
     read_backup(file, chroot, path)
 }
 
 /// Reads a whole backup, and keeps only the subtree that a client with this chroot had at `path`.
 pub(super) fn read_backup(file: &Path, chroot: &str, path: &str) -> Result<Image> {
     let (root, progress) = (join(chroot, path), progress("reading the records of the backup", None));
-    let (mut znodes, mut acls) = (Vec::new(), SharedAcls::default());
+    let (mut znodes, mut acls, mut values) = (Vec::new(), SharedAcls::default(), Values::default());
     let backup = offline::read_backup(file, |record| {
         progress.inc(1);
         let Record::Znode(znode) = record else { return };
         let Some(suffix) = part_of(&root, &znode.path) else { return };
         znodes.push(ImageZnode {
             suffix: suffix.into(),
-            data: znode.data,
+            data: values.push(znode.data.as_deref()),
             acl: acls.share(&znode.acl),
             lifetime: match znode.kind {
                 ZnodeKind::Persistent => Lifetime::Persistent,
@@ -104,13 +116,15 @@ pub(super) fn read_backup(file: &Path, chroot: &str, path: &str) -> Result<Image
             },
             // A counter that has overflowed cannot be restored.
             counter: znode.children_created.try_into().unwrap_or_default(),
+            version: znode.version,
+            aversion: znode.aversion,
         });
     })?;
     let time = rfc3339(backup.time);
     let origin =
         Origin { root: path.to_owned(), time, has_kinds: true, is_stale: backup.stale, omitted: Vec::new() };
     let within = if chroot.is_empty() { String::new() } else { format!(", below the chroot {chroot}") };
-    Image::new(origin, znodes).with_context(|| format!("{}{within}", file.display()))
+    Image::new(origin, znodes, values).with_context(|| format!("{}{within}", file.display()))
 }
 
 /// The suffix of a path that belongs to the subtree. `/zookeeper` does not belong to `/`, because

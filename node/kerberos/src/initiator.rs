@@ -1,0 +1,31 @@
+//! Runs the client's side of SASL GSSAPI (RFC 4752) for a command, with the ticket of its user.
+use std::io::{self, BufRead};
+use std::os::unix::net::UnixStream;
+
+use crate::gss::{Error, Gss};
+use crate::protocol::{ClientToken, receive, send};
+
+/// The choice of no security layer, and so of no buffer.
+const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
+
+/// Sends each token of a login at `service`, and receives the server's answers to all but the last.
+pub(crate) fn log_in(socket: &UnixStream, answers: &mut impl BufRead, service: &str) -> io::Result<()> {
+    let exchange = |token| send(socket, &ClientToken::Ok(token)).and_then(|()| receive(answers));
+    let last = Gss::load().and_then(|gss| negotiate(&gss, service, exchange).map_err(|error| error.text));
+    send(socket, &last)
+}
+
+/// Returns the last token.
+fn negotiate(
+    gss: &Gss,
+    service: &str,
+    mut exchange: impl FnMut(Vec<u8>) -> io::Result<Vec<u8>>,
+) -> Result<Vec<u8>, Error> {
+    let mut exchange = |token| exchange(token).map_err(|error| Error { minor: 0, text: error.to_string() });
+    let service = gss.principal(service)?;
+    let (mut context, ticket) = gss.initiate(&service)?;
+    let proof = exchange(ticket)?;
+    let offer = exchange(context.continue_login(&service, &proof)?)?;
+    context.unwrap(&offer)?;
+    context.wrap(&NO_LAYER)
+}

@@ -1,0 +1,78 @@
+//! Logs a command's connection in: by an `auth` request, or by SASL with a password or a ticket.
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use kerberos::protocol::CLIENT_TOKENS;
+use node_config::Secret;
+use node_core::auth::{TicketLogin, respond_to_sasl};
+use proto::Op;
+use proto::jute::read::Reader;
+
+use super::reason::{Reason, rejection};
+
+/// The name of the service, as for ZooKeeper's clients.
+const SERVICE: &str = "zookeeper";
+
+const REFUSED: &str = "the server has refused the SASL login, or offers none: its log has the cause";
+
+/// The body of a reply or its error code, unless the connection has failed.
+type Reply = Result<Result<Bytes, i32>>;
+
+/// Logs in with the value of `--auth`. `call` sends a request to the server at `address`.
+pub(super) async fn log_in(auth: &str, address: &str, mut call: impl AsyncFnMut(&Op) -> Reply) -> Result<()> {
+    match auth.split_once(':') {
+        Some(("sasl", credentials)) => with_password(&mut call, credentials).await,
+        Some(("kerberos", service)) => with_ticket(&mut call, service, address).await,
+        Some((scheme, credentials)) => call(&Op::auth(scheme, credentials.as_bytes()))
+            .await?
+            .map(drop)
+            .map_err(|code| rejection("login", code)),
+        None if auth == "kerberos" => with_ticket(&mut call, "", address).await,
+        None if matches!(auth, "" | "x509") => Ok(()),
+        None => bail!(Reason::Usage.with("--auth must have the form scheme:credentials")),
+    }
+}
+
+/// Logs in with DIGEST-MD5. The credentials are `USER:PASSWORD`.
+async fn with_password(call: &mut impl AsyncFnMut(&Op) -> Reply, credentials: &str) -> Result<()> {
+    let (user, password) = credentials
+        .split_once(':')
+        .context(Reason::Usage.with("--auth must have the form sasl:USER:PASSWORD"))?;
+    let challenge = exchange(call, &[]).await?;
+    let (response, proof) = respond_to_sasl(&challenge, SERVICE, user, &Secret(password.to_owned()))
+        .context(Reason::NoAuth.with(REFUSED))?;
+    ensure!(exchange(call, response.as_bytes()).await? == proof.as_bytes(), Reason::NoAuth.with(REFUSED));
+    Ok(())
+}
+
+/// Logs in with GSSAPI at the server with this address. `service` is its principal, only the first
+/// name of that, or empty.
+async fn with_ticket(call: &mut impl AsyncFnMut(&Op) -> Reply, service: &str, address: &str) -> Result<()> {
+    let principal = principal_of(service, address);
+    let failed = || {
+        Reason::NoAuth.with(format_args!(
+            "no Kerberos login at {principal}: run `kinit`, or name the server with --auth kerberos:PRINCIPAL"
+        ))
+    };
+    let (mut login, mut answer) = (TicketLogin::start(&principal)?, None::<Vec<u8>>);
+    for _ in 0..CLIENT_TOKENS {
+        ensure!(answer.as_ref().is_none_or(|token| !token.is_empty()), Reason::NoAuth.with(REFUSED));
+        let token = login.next_token(answer.as_ref()).with_context(failed)?;
+        answer = Some(exchange(call, &token).await?);
+    }
+    Ok(())
+}
+
+fn principal_of(service: &str, address: &str) -> String {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).to_lowercase();
+    match service {
+        "" => format!("{SERVICE}/{host}"),
+        name if !name.contains(['/', '@']) => format!("{name}/{host}"),
+        principal => principal.replace("_HOST", &host),
+    }
+}
+
+/// Sends a token, and returns that of the server, which may be empty.
+async fn exchange(call: &mut impl AsyncFnMut(&Op) -> Reply, token: &[u8]) -> Result<Vec<u8>> {
+    let body = call(&Op::sasl(token)).await?.or(Err(Reason::NoAuth.with(REFUSED)))?;
+    Ok(Reader::new(body).buffer()?.unwrap_or_default().into())
+}

@@ -1,0 +1,102 @@
+//! Asks the server whether it permits each write of a plan, before the first one is made.
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result};
+use proto::request::{CreateMode, Lifetime};
+use proto::{Acl, Code, Op, Permissions};
+
+use super::counters::placeholder;
+use super::plan::{Plan, Presence};
+use super::writes::{Step, Writes};
+use crate::cli::reason::rejection;
+use crate::cli::znode::client::Client;
+use crate::cli::znode::probe;
+
+const WITHOUT_COUNTERS: &str =
+    "a version or a sequence counter cannot be restored, which --counters none accepts";
+
+/// Fails if an ACL forbids a write, or if the server lacks a scheme or TTL znodes.
+pub(super) async fn check(client: &mut Client, writes: &Writes<'_>) -> Result<()> {
+    check_creations(client, writes).await?;
+    let plan = writes.plan;
+    let lacks = |index: usize, permission| matches!(plan.presences[index], Presence::Present(found) if !found.public.may(permission));
+    // A znode that the loader has protected permits it everything.
+    let guarded = |step, permission| {
+        let mut znodes = writes.znodes(step);
+        znodes.retain(|index| lacks(*index, permission) && !writes.needs(Step::Protect, *index));
+        znodes
+    };
+    require(client, plan, &guarded(Step::SetData, Permissions::WRITE), |it| probe::write(&plan.path(*it)))
+        .await?;
+
+    let (mut changed, mut tried) = (writes.znodes(Step::SetAcl), BTreeSet::new());
+    let acl = |index: &usize| &plan.image.znodes[*index].acl[..];
+    changed.retain(|it| {
+        plan.presences[*it] != Presence::Missing && (tried.insert(acl(it)) || lacks(*it, Permissions::ADMIN))
+    });
+    require(client, plan, &changed, |it| probe::acl_change(&plan.path(*it), acl(it))).await?;
+
+    // A leaf that gets children is no longer replaceable, so it needs its own permission.
+    let raise = |it: &usize| match writes.gets_child[*it] {
+        true => probe::acl_change(&plan.path(*it), &[Acl::open()]),
+        false => probe::raise(&plan.path(*it)),
+    };
+    require(client, plan, &guarded(Step::RaiseCounters, Permissions::ADMIN), raise)
+        .await
+        .context(WITHOUT_COUNTERS)?;
+    check_placeholders(client, plan).await.context(WITHOUT_COUNTERS)
+}
+
+async fn check_creations(client: &mut Client, writes: &Writes<'_>) -> Result<()> {
+    let plan @ Plan { image, presences, .. } = writes.plan;
+    let (mut parents, mut kinds, mut probes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    // The last missing znode whose parent exists. Only such a path can be tried.
+    let mut top = 0;
+    for index in writes.znodes(Step::Create) {
+        let (znode, parent) = (&image.znodes[index], image.parent(index));
+        let is_top = parent.is_none_or(|parent| presences[parent] != Presence::Missing);
+        top = if is_top { index } else { top };
+        let is_new_kind = kinds.insert((&znode.acl[..], matches!(znode.lifetime, Lifetime::Ttl(_))));
+        if is_top && parents.insert(parent) || is_new_kind {
+            probes.push((index, top));
+        }
+    }
+    let creation = |(index, top): &(usize, usize)| {
+        let znode = &image.znodes[*index];
+        probe::creation(
+            &plan.path(*top),
+            &znode.acl,
+            CreateMode { lifetime: znode.lifetime, sequential: false },
+        )
+    };
+    let refused = probe::refusals(client, &probes, creation).await?.pop_first();
+    refused.map_or(Ok(()), |((index, _), code)| Err(failure_of(plan, *index, code)))
+}
+
+async fn check_placeholders(client: &mut Client, plan: &Plan<'_>) -> Result<()> {
+    let mut parents = plan.select(|it| matches!(it, Presence::Present(found) if !found.public.may_fill()));
+    parents.retain(|index| plan.advances_counter[*index] && !plan.raises_counters());
+    let path = |parent: &usize| placeholder(&plan.path(*parent));
+    let mode = CreateMode { lifetime: Lifetime::Ephemeral, sequential: false };
+    require(client, plan, &parents, |it| probe::creation(&path(it), &[Acl::open()], mode)).await?;
+    require(client, plan, &parents, |it| probe::deletion(&path(it))).await
+}
+
+async fn require(
+    client: &mut Client,
+    plan: &Plan<'_>,
+    znodes: &[usize],
+    probe: impl Fn(&usize) -> Op,
+) -> Result<()> {
+    let refused = probe::refusals(client, znodes, probe).await?.pop_first();
+    refused.map_or(Ok(()), |(index, code)| Err(failure_of(plan, *index, code)))
+}
+
+/// The error for a write of a znode that the server has answered with this code.
+pub(super) fn failure_of(plan: &Plan<'_>, znode: usize, code: i32) -> anyhow::Error {
+    let error = rejection(&plan.path(znode), code);
+    match code == Code::Unimplemented.to_wire() {
+        true => error.context("TTL znodes need `extendedTypesEnabled=true`"),
+        false => error,
+    }
+}

@@ -1,0 +1,90 @@
+//! Passes the data of an image's znodes through a temporary file, so that it takes little memory.
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
+
+use crate::cli::output::print_note;
+use crate::cli::scratch::scratch_file;
+
+/// Bytes that stay in memory. A smaller subtree needs no file.
+const BUFFER_BYTES: usize = 4 << 20;
+
+/// The place of one value.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Value {
+    offset: u64,
+    /// `None` for null, which differs from empty data.
+    length: Option<u32>,
+}
+
+impl Value {
+    /// The bytes of the data.
+    pub(super) fn len(self) -> usize {
+        self.length.unwrap_or(0) as usize
+    }
+}
+
+/// All values, one after the other: the older ones in the file, and the newest in the buffer.
+#[derive(Debug, Default)]
+pub(super) struct Values {
+    file: Option<io::Result<File>>,
+    file_bytes: u64,
+    buffer: Vec<u8>,
+}
+
+impl Values {
+    /// Stores a value. Without a usable file, as in a read-only container, it stays in memory.
+    pub(super) fn push(&mut self, data: Option<&[u8]>) -> Value {
+        let before = self.buffer.len();
+        let value = Value { offset: self.file_bytes + before as u64, length: data.map(|it| it.len() as u32) };
+        self.buffer.extend_from_slice(data.unwrap_or_default());
+        // After a failure the buffer stays above this size, so there is no further attempt.
+        if (before..self.buffer.len()).contains(&BUFFER_BYTES)
+            && let Err(error) = self.flush()
+        {
+            print_note(format_args!(
+                "the data stays in memory, because no temporary file takes it ({error}): set TMPDIR"
+            ));
+        }
+        value
+    }
+
+    /// Reads a value back.
+    pub(super) fn get(&self, value: Value) -> io::Result<Option<Vec<u8>>> {
+        let mut data = vec![0; value.len()];
+        match &self.file {
+            Some(Ok(file)) if value.offset < self.file_bytes => {
+                file.read_exact_at(&mut data, value.offset)?
+            }
+            _ => {
+                data.copy_from_slice(&self.buffer[(value.offset - self.file_bytes) as usize..][..value.len()])
+            }
+        }
+        Ok(value.length.map(|_| data))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let file = self.file.get_or_insert_with(scratch_file).as_mut().map_err(|error| error.kind())?;
+        file.write_all(&self.buffer)?;
+        self.file_bytes += self.buffer.len() as u64;
+        self.buffer.clear();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_return_with_and_without_a_file() {
+        let all = Vec::from_iter((0..30).map(|it| (it % 7 > 0).then(|| vec![it as u8; (it % 3) << 19])));
+        for file in [None, Some(Err(io::ErrorKind::ReadOnlyFilesystem.into())), Some(File::open("/dev/null"))]
+        {
+            let (has_file, mut values) = (file.is_none(), Values { file, ..Values::default() });
+            let places = Vec::from_iter(all.iter().map(|data| values.push(data.as_deref())));
+            assert!(places.into_iter().map(|place| values.get(place).unwrap()).eq(all.clone()));
+            assert_eq!(values.buffer.len() <= BUFFER_BYTES, has_file);
+        }
+    }
+}

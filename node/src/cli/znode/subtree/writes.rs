@@ -1,0 +1,187 @@
+//! Turns a plan into writes, in an order in which every prefix is safe.
+//!
+//! Data is never under an ACL that shows it to more clients than its own, except to the loader.
+//! That holds for the old data of a znode as well as for the new.
+use anyhow::Result;
+use proto::request::{CreateMode, ZnodeCounters};
+use proto::{Acl, Id, Op, Permissions};
+
+use super::access::{self, Public};
+use super::plan::{AclMatch, Plan, Presence};
+use crate::cli::znode::client::Client;
+use crate::cli::znode::probe;
+
+/// A kind of write, in the order of their execution.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Gives an existing znode an ACL that hides what the next steps write.
+    Protect,
+    SetData,
+    Create,
+    /// After the children, because an empty container with a counter is deleted.
+    RaiseCounters,
+    SetAcl,
+}
+
+/// The writes of a plan.
+pub(super) struct Writes<'a> {
+    pub(super) plan: &'a Plan<'a>,
+    /// The entry that lets the loader finish a znode.
+    pub(super) temporary_entry: Option<Acl>,
+    /// For each znode, whether a child is created.
+    pub(super) gets_child: Vec<bool>,
+    /// For each znode, whether it is created with the temporary entry.
+    needs_entry: Vec<bool>,
+    /// The unreadable znodes whose numbers an interrupted run may have left too low, in order.
+    hidden_to_raise: Vec<usize>,
+}
+
+impl<'a> Writes<'a> {
+    pub(super) async fn new(client: &mut Client, plan: &'a Plan<'a>) -> Result<Self> {
+        let none = vec![false; plan.presences.len()];
+        let mut writes = Self {
+            plan,
+            temporary_entry: None,
+            gets_child: none.clone(),
+            needs_entry: none,
+            hidden_to_raise: Vec::new(),
+        };
+        for parent in writes.znodes(Step::Create).into_iter().filter_map(|it| plan.image.parent(it)) {
+            writes.gets_child[parent] = true;
+        }
+        writes.find_locked_znodes(client).await?;
+        if writes.needs_entry.contains(&true) || !writes.znodes(Step::Protect).is_empty() {
+            writes.temporary_entry = access::temporary_entry(client).await?;
+        }
+        if writes.temporary_entry.is_none() {
+            writes.needs_entry.fill(false);
+        }
+        let mut hidden = plan.select(|it| it == Presence::Unreadable && plan.raises_counters());
+        hidden.retain(|index| {
+            let znode = &plan.image.znodes[*index];
+            znode.counter > 0 || znode.version > 0 || znode.aversion > 0
+        });
+        let refused = probe::refusals(client, &hidden, |it| probe::raise(&plan.path(*it))).await?;
+        hidden.retain(|index| !refused.contains_key(index));
+        Ok(Self { hidden_to_raise: hidden, ..writes })
+    }
+
+    /// Finds the new znodes that the loader could not finish under their own ACL.
+    async fn find_locked_znodes(&mut self, client: &mut Client) -> Result<()> {
+        let (plan, mut leaves) = (self.plan, Vec::new());
+        for index in self.znodes(Step::Create) {
+            let public = Public::of(&plan.image.znodes[index].acl);
+            let is_filled = self.gets_child[index] || plan.advances_counter[index] && !plan.raises_counters();
+            let lacks_admin = self.needs(Step::RaiseCounters, index) && !public.may(Permissions::ADMIN);
+            self.needs_entry[index] = is_filled && (lacks_admin || !public.may_fill());
+            let has_old_parent =
+                plan.image.parent(index).is_none_or(|it| plan.presences[it] != Presence::Missing);
+            leaves.extend((lacks_admin && !is_filled && has_old_parent).then_some(index));
+        }
+        // A client may raise the numbers of a leaf that it could delete.
+        for index in
+            probe::refusals(client, &leaves, |it| probe::deletion(&plan.path(*it))).await?.into_keys()
+        {
+            self.needs_entry[*index] = true;
+        }
+        Ok(())
+    }
+
+    /// The znodes that need this step, in the order of their writes.
+    pub(super) fn znodes(&self, step: Step) -> Vec<usize> {
+        let all = (0..self.plan.presences.len()).filter(|index| self.needs(step, *index));
+        // A parent is locked only when all below it is finished, so a second run needs no access.
+        if step == Step::SetAcl { all.rev().collect() } else { all.collect() }
+    }
+
+    /// Whether a znode needs this step.
+    pub(super) fn needs(&self, step: Step, index: usize) -> bool {
+        let plan = self.plan;
+        let (znode, overwritten) = (&plan.image.znodes[index], plan.overwritten(index));
+        let gets_data = overwritten.is_some_and(|found| found.has_other_data);
+        let gets_acl = overwritten.is_some_and(|found| found.acl == AclMatch::Other);
+        match (step, plan.presences[index]) {
+            (_, Presence::Skipped) => false,
+            (Step::Protect, _) => {
+                gets_acl
+                    && (gets_data || self.gets_child[index])
+                    && !Public::of(&znode.acl).may(Permissions::READ)
+            }
+            (Step::SetData, _) => gets_data,
+            (Step::Create, presence) => presence == Presence::Missing,
+            (Step::RaiseCounters, Presence::Unreadable) => self.hidden_to_raise.binary_search(&index).is_ok(),
+            (Step::RaiseCounters, _) => {
+                plan.raises_counters()
+                    && (plan.advances_counter[index]
+                        || plan.has_lower_version(index)
+                        || self.raised_aversion(index).is_some())
+            }
+            (Step::SetAcl, Presence::Present(found)) => gets_acl || found.acl == AclMatch::Unfinished,
+            (Step::SetAcl, _) => self.needs_entry[index],
+        }
+    }
+
+    /// The request for one step of a znode, with this data.
+    pub(super) fn request(&self, step: Step, index: usize, data: Option<&[u8]>) -> Op {
+        let plan = self.plan;
+        let (path, znode) = (plan.path(index), &plan.image.znodes[index]);
+        let (version, aversion) = self.versions(index);
+        let mode = CreateMode { lifetime: znode.lifetime, sequential: false };
+        let is_hidden = plan.presences[index] == Presence::Unreadable;
+        match step {
+            Step::Protect => Op::set_acl_entries(&path, &self.interim_acl(index), aversion),
+            Step::SetData => Op::set_nullable_data(&path, data, version),
+            Step::Create if self.needs_entry[index] => {
+                Op::create_znode(&path, data, &self.interim_acl(index), mode)
+            }
+            Step::Create => Op::create_znode(&path, data, &znode.acl, mode),
+            Step::RaiseCounters => Op::raise_counters(&ZnodeCounters {
+                path: path.into(),
+                version: if is_hidden || plan.has_lower_version(index) { znode.version.max(0) } else { 0 },
+                aversion: self.raised_aversion(index).unwrap_or(0),
+                sequence: if is_hidden || plan.advances_counter[index] {
+                    znode.counter.cast_signed()
+                } else {
+                    0
+                },
+            }),
+            Step::SetAcl => {
+                let aversion = self.raised_aversion(index).unwrap_or_else(|| self.interim_aversion(index));
+                Op::set_acl_entries(&path, &znode.acl, aversion)
+            }
+        }
+    }
+
+    /// The versions of the data and of the ACL that the plan has seen.
+    pub(super) fn versions(&self, index: usize) -> (i32, i32) {
+        match self.plan.presences[index] {
+            Presence::Present(found) => (found.version, found.aversion),
+            _ => (0, 0),
+        }
+    }
+
+    /// The ACL of a znode until its last step.
+    fn interim_acl(&self, index: usize) -> Vec<Acl> {
+        let has_old_secret = self
+            .plan
+            .overwritten(index)
+            .is_some_and(|old| old.has_other_data && !old.public.may(Permissions::READ));
+        // An ACL must not be empty, and the super user has no temporary entry.
+        let nobody = [Acl { permissions: Permissions::from_bits(0), id: Id::anyone() }];
+        let own = if has_old_secret { &nobody[..] } else { &self.plan.image.znodes[index].acl[..] };
+        own.iter().chain(&self.temporary_entry).cloned().collect()
+    }
+
+    fn interim_aversion(&self, index: usize) -> i32 {
+        self.versions(index).1.wrapping_add(self.needs(Step::Protect, index).into())
+    }
+
+    /// The version to which that of the ACL is raised, so that it ends as in the image.
+    fn raised_aversion(&self, index: usize) -> Option<i32> {
+        let wanted =
+            self.plan.image.znodes[index].aversion.saturating_sub(self.needs(Step::SetAcl, index).into());
+        let is_kept = self.plan.presences[index].differs() && self.plan.overwritten(index).is_none();
+        (self.plan.raises_counters() && !is_kept && (0..wanted).contains(&self.interim_aversion(index)))
+            .then_some(wanted)
+    }
+}

@@ -1,0 +1,62 @@
+//! Tests that versions and sequence counters return, at a cost that follows the data.
+use harness::Op;
+use proto::request::ZnodeCounters;
+
+use super::{AS_SUPER, create_application, expect, next_number, open_as_super, start, succeed, write_dump};
+
+fn old_queue() -> [(String, String); 2] {
+    [("/queue", r#""counter":550000,"version":3"#), ("/queue/item-0000549999", r#""data":"job""#)]
+        .map(|(path, fields)| (path.to_owned(), fields.to_owned()))
+}
+
+#[test]
+fn old_queue_returns_with_two_changes_and_keeps_its_numbers_through_a_restart() {
+    let mut ensemble = start(3, "");
+    write_dump(&ensemble, old_queue());
+    let mut watcher = ensemble.open(1);
+    succeed(&mut watcher, [Op::add_watch("/", 1)]);
+    expect(&ensemble, "load file", 1, "add --edited");
+    expect(&ensemble, "load file --edited", 0, "version_raised 1");
+    assert_eq!(watcher.call_with_events(&Op::sync("/")).0.len(), 2);
+    ensemble.kill_all();
+    ensemble.start_all();
+    assert_eq!(next_number(&mut ensemble.open(2), "/queue"), 550_000);
+    succeed(&mut ensemble.open(3), [Op::set_data("/queue", b"", 3)]);
+}
+
+#[test]
+fn server_without_the_operation_says_what_will_differ_before_it_writes() {
+    let ensemble = start(1, "corral.featureLevelMax=2");
+    write_dump(&ensemble, old_queue());
+    expect(&ensemble, "load file --edited", 1, "takes 549999 creations and deletions");
+    let report = expect(&ensemble, "load file --edited --counters none --dry-run", 0, "cannot set versions");
+    assert!(report.contains("missing /queue\ncounter_behind /queue\nversion_behind /queue\n"), "{report}");
+
+    // An older member could not read it in the log.
+    let (mut client, mut other) = (ensemble.open(1), ensemble.open(1));
+    let before = other.call(&Op::sync("/")).zxid;
+    let raise = Op::raise_counters(&ZnodeCounters { path: "/".into(), ..ZnodeCounters::default() });
+    assert_eq!(client.call(&raise).err, proto::Code::Unimplemented.to_wire());
+    assert_eq!(other.call(&Op::sync("/")).zxid, before);
+}
+
+#[test]
+fn versions_return_also_where_the_loader_has_no_permission() {
+    let ensemble = start(1, "");
+    let mut client = open_as_super(&ensemble, 1);
+    create_application(&mut client);
+    let changed = ["", "/binary", "/hers", "/hers/inner/leaf", "/queue"];
+    for (count, suffix) in changed.iter().enumerate() {
+        succeed(&mut client, vec![Op::set_data(&format!("/app{suffix}"), b"x", -1); count + 1]);
+        succeed(&mut client, vec![Op::set_acl(&format!("/app{suffix}"), 1, "ip", "10.0.0.1"); count + 2]);
+    }
+    expect(&ensemble, &format!("dump /app dump {AS_SUPER}"), 0, "");
+    expect(&ensemble, "backup backup", 0, "");
+    for source in ["dump", "backup"] {
+        expect(&ensemble, &format!("load {source} /app --to /{source}"), 0, "version_raised 5");
+        for (count, suffix) in (1..).zip(changed) {
+            let stat = client.call(&Op::get_data(&format!("/{source}{suffix}"), false)).data().1;
+            assert_eq!((stat.version, stat.aversion), (count, count + 1), "{source}{suffix}");
+        }
+    }
+}
