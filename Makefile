@@ -170,10 +170,11 @@ bench: ## benchmark single functions, and count system calls (ARGS="restore --sa
 	@cargo bench --locked -p proto -p machine -p consensus --bench '*' -- $(ARGS)
 	@$(if $(ARGS),,$(MAKE) system-calls)
 
-compare: zookeeper ## compare a PGO build with ZooKeeper 3.9.5 and etcd: an hour (ARGS="--rows set-32 --turns 1")
+compare: zookeeper ## compare a PGO build with ZooKeeper 3.9.5 and etcd: an hour (ARGS="--rows set-32 --turns 1" or STORMS=all)
 	@$(NEED) members python
 	@$(MAKE) build PGO=1
-	@$(TOOL) comparison -- $(ARGS)
+	@$(if $(STORMS),,$(TOOL) comparison -- $(ARGS))
+	@$(if $(ARGS),,$(TOOL) storms -- $(filter-out all,$(STORMS)))
 
 failover: build ## measure the pause after a kill (ARGS="--times 50"), and the table of faults as root (TABLE="--rows fsync")
 	@$(if $(CORRAL_TEST_SERVER),$(MAKE) zookeeper)

@@ -212,7 +212,8 @@ pub(crate) fn decode_batch(batch: &Bytes) -> Result<DecodedBatch, Fault> {
     Ok(DecodedBatch { commands, digest_marker: NonZeroU64::new(batch.mark), comparison: batch.comparison })
 }
 
-fn decode_action(bytes: Bytes) -> Result<Action, Fault> {
+/// Decodes one transaction.
+pub(crate) fn decode_action(bytes: Bytes) -> Result<Action, Fault> {
     let transaction = log::Transaction::decode(bytes).map_err(|error| decode_error(&error.to_string()))?;
     Ok(match transaction.act.ok_or_else(|| decode_error("an unknown kind of transaction"))? {
         transaction::Act::Open(open) => Action::Open {

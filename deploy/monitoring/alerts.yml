@@ -74,6 +74,16 @@ groups:
 
   - name: corral-resources
     rules:
+      - alert: CorralZnodeNearLimit
+        expr: max by (job, key) (corral_znode_limit_percent) >= 80
+        labels:
+          severity: warning
+        annotations:
+          summary: "The znode {{ $labels.key }} has reached {{ $value }} % of a limit"
+          action: >-
+            `corral status` says whether it is its value, its list of children or its sequence
+            counter. See "Shared ensembles" in docs/production.md.
+
       - alert: CorralWritesRejected
         expr: max by (job) (increase(corral_writes_refused_full_total[5m])) > 0
         labels:

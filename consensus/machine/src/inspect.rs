@@ -1,11 +1,12 @@
 //! Reads the state for operators, regardless of ACLs. Each query can be made in portions, so that
 //! the caller releases the lock between them.
 
-use proto::limits::ENDED_SESSION_PATHS_MAX;
+use proto::limits::{ENDED_SESSION_PATHS_MAX, ITEMS_PER_LOCK_MAX, NEAR_LIMIT_ZNODES_MAX};
 use proto::{SessionId, Stat, ZnodePath, Zxid};
 
 use crate::apply::Machine;
 use crate::outcome::ChangeKind;
+use crate::tree::extents::NearLimit;
 use crate::watch::ArmedWatch;
 
 /// A change that a search of the history has found.
@@ -60,6 +61,20 @@ impl Machine {
     /// The history has all changes after this zxid.
     pub fn history_pruned_to(&self) -> Zxid {
         self.history.pruned_to()
+    }
+
+    /// Some znodes that are near a limit, worst first. `bytes_max` is that of values and lists.
+    pub fn near_limits(&self, bytes_max: usize) -> Vec<NearLimit> {
+        let mut near = Vec::from_iter(self.tree.near_limits(bytes_max).take(ITEMS_PER_LOCK_MAX));
+        near.sort_unstable_by(|one, other| other.cmp(one));
+        near.truncate(NEAR_LIMIT_ZNODES_MAX);
+        near
+    }
+
+    /// All znodes in the order of their hashes, so that the first ones are a random sample. Each has
+    /// the zxid of its last write, and the bytes of its data.
+    pub fn shuffled_znodes(&self) -> impl Iterator<Item = (&ZnodePath, Zxid, usize)> {
+        self.tree.iter().map(|(path, znode)| (path, znode.mzxid, znode.data_len()))
     }
 
     /// The stat of a znode.

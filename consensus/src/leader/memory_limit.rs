@@ -2,7 +2,8 @@
 //!
 //! Every member tracks the size of its own state, but only the leader decides whether it is too
 //! large. It says so in each entry that it proposes (`EntryFlags::MEMORY_FULL`), and all members
-//! obey the entry. It sets the same flag while disks are low, see `disk_limit`.
+//! obey the entry. It sets the same flag while disks are low, see `disk_limit`. Clients that have
+//! added little may use the `reserve`.
 //!
 //! Entries in flight count too, and their effect on the size is unknown until they are applied. So
 //! close to the limit the leader sends one entry at a time, and each meets a state in which all
@@ -14,11 +15,14 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use bytes::Bytes;
 use machine::{Applied, Command, EntryFlags, Machine};
 use parking_lot::Mutex;
 use proto::limits::{BATCH_BYTES_MAX, BATCHES_IN_FLIGHT_MAX};
 use tracing::{info, warn};
 
+use super::reserve::{Charge, Reserve, may_add_data};
+use crate::entry::decode_action;
 use crate::replica::ApplyHook;
 
 /// Upper limit of the ratio between the memory that a request takes once it is applied and its size
@@ -35,9 +39,23 @@ const MARGIN_BYTES: u64 = GROWTH_FACTOR_MAX * (BATCHES_IN_FLIGHT_MAX as u64 + 1)
 pub(crate) struct MemoryLimit {
     max: Option<u64>,
     used: AtomicU64,
+    reserve: Mutex<Reserve>,
     logged_level: Mutex<LoggedLevel>,
     /// Whether the last entry rejected writes although there is enough memory.
     has_low_disks: AtomicBool,
+}
+
+/// The writes of one entry that use the reserve. They count until this is dropped.
+pub(crate) struct Admitted<'a> {
+    limit: &'a MemoryLimit,
+    charges: Vec<Charge>,
+}
+
+impl Drop for Admitted<'_> {
+    fn drop(&mut self) {
+        let mut reserve = self.limit.reserve.lock();
+        self.charges.drain(..).for_each(|charge| reserve.release(charge));
+    }
 }
 
 impl MemoryLimit {
@@ -46,6 +64,7 @@ impl MemoryLimit {
         let limit = Self {
             max,
             used: AtomicU64::new(0),
+            reserve: Mutex::new(Reserve::new(max.unwrap_or(u64::MAX))),
             logged_level: Mutex::default(),
             has_low_disks: AtomicBool::default(),
         };
@@ -58,9 +77,35 @@ impl MemoryLimit {
         self.max.is_some_and(|max| self.used() > max)
     }
 
+    /// Returns how many of the next transactions can share an entry while the state is full, and
+    /// whether they use the reserve. The flag of an entry counts for all its writes.
+    pub(crate) fn admit<'a>(
+        &self,
+        machine: &Machine,
+        next: impl Iterator<Item = &'a Bytes>,
+    ) -> (usize, Option<Admitted<'_>>) {
+        let (mut reserve, mut charges, mut count, mut has_refused) =
+            (self.reserve.lock(), Vec::new(), 0, false);
+        for transaction in next {
+            let action = decode_action(transaction.clone()).ok().filter(may_add_data);
+            match action.map(|action| reserve.claim(machine, &action)) {
+                Some(Some(charge)) if has_refused => {
+                    reserve.release(charge);
+                    break;
+                }
+                Some(Some(charge)) => charges.push(charge),
+                Some(None) if !charges.is_empty() => break,
+                Some(None) => has_refused = true,
+                None => {}
+            }
+            count += 1;
+        }
+        (count, (!charges.is_empty()).then(|| Admitted { limit: self, charges }))
+    }
+
     /// How many entries may be in flight.
     pub(crate) fn entries_in_flight_max(&self) -> usize {
-        // In a full state nothing grows, and clients should be able to delete as fast as possible.
+        // A full state hardly grows, and clients should be able to delete as fast as possible.
         let is_near = |max| !self.is_full() && self.used() + MARGIN_BYTES > max;
         if self.max.is_some_and(is_near) { 1 } else { BATCHES_IN_FLIGHT_MAX }
     }
@@ -114,7 +159,8 @@ impl MemoryLimit {
 }
 
 impl ApplyHook for MemoryLimit {
-    fn applied(&self, machine: &Machine, command: &Command, _applied: &Applied) {
+    fn applied(&self, machine: &Machine, command: &Command, applied: &Applied) {
+        self.reserve.lock().applied(machine, self.used(), &command.action, applied);
         self.set_used(machine.state_bytes());
         self.log_low_disks(command.flags);
     }

@@ -9,7 +9,7 @@
 //! | duty | files |
 //! |---|---|
 //! | pack proposals into entries, with timestamp and flags | [`sequencer`], [`log_clock`] |
-//! | reject writes that add data | [`memory_limit`], [`disk_limit`] |
+//! | reject writes that add data | [`memory_limit`], [`reserve`], [`disk_limit`] |
 //! | end sessions | [`session_tracker`], [`absences`], [`session_clock`], [`session_expiry`] |
 //! | delete empty containers and expired TTL znodes | [`reaper`] |
 //! | assign the cluster id, change the membership | [`reconfigure`], [`reconfig_requested`] |
@@ -43,9 +43,11 @@ mod handover;
 pub(crate) mod log_clock;
 pub(crate) mod memory_limit;
 mod named_successor;
+mod pending_transactions;
 mod reaper;
 mod reconfig_requested;
 mod reconfigure;
+mod reserve;
 mod sequencer;
 mod session_clock;
 mod session_expiry;

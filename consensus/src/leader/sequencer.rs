@@ -5,7 +5,6 @@
 //! streams end with it. The members then open new streams and resend every proposal that they have
 //! not seen applied.
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,10 +13,10 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use machine::EntryFlags;
+use machine::{EntryFlags, Machine};
 use openraft::impls::OneshotResponder;
 use proto::limits::{
-    BATCH_BYTES_MAX, BATCH_HOLD_MAX, BATCH_TRANSACTIONS_MAX, BATCHES_IN_FLIGHT_MAX, LARGE_TRANSACTION_BYTES,
+    BATCH_BYTES_MAX, BATCH_HOLD_MAX, BATCHES_IN_FLIGHT_MAX, LARGE_TRANSACTION_BYTES,
     SEQUENCER_QUEUE_BYTES_MAX, SEQUENCER_QUEUE_MAX,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -30,8 +29,9 @@ use crate::entry;
 use crate::leader::disk_limit::DiskLimit;
 use crate::leader::log_clock::LogClock;
 use crate::leader::memory_limit::MemoryLimit;
+use crate::leader::pending_transactions::PendingTransactions;
 use crate::raft::types::Batch;
-use crate::replica::{ApplyListener, Measurement};
+use crate::replica::{ApplyListener, Measurement, Replica};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
@@ -59,6 +59,9 @@ pub(crate) trait RaftLog: Send + Sync + 'static {
         term: u64,
         batch: Bytes,
     ) -> impl Future<Output = BoxFuture<'static, Result<(), AppendError>>> + Send;
+
+    /// Reads the state after the applied entries.
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T;
 
     /// Reports how long the first transaction of the next entry has waited.
     fn batched(&self, _waited: Duration) {}
@@ -261,6 +264,7 @@ impl<L: RaftLog> SequencerTask<L> {
     }
 
     async fn propose_entries(&mut self, term: u64) -> Result<(), AppendError> {
+        let memory_limit = self.memory_limit.clone();
         let mut in_flight = FuturesUnordered::new();
         let (mut transactions_in_flight, mut bytes_in_flight) = (0, 0);
         let mut waiting = PendingTransactions::default();
@@ -276,16 +280,23 @@ impl<L: RaftLog> SequencerTask<L> {
                     break;
                 }
                 self.log.batched(waiting.since.map_or(Duration::ZERO, |since| since.elapsed()));
-                let transactions = waiting.take_entry();
-                let count = transactions.len();
-                let is_full = self.memory_limit.is_full() || self.disk_limit.is_full();
+                let (lacks_memory, lacks_disk) = (memory_limit.is_full(), self.disk_limit.is_full());
+                let (count, admitted) = match lacks_memory && !lacks_disk {
+                    true => self.log.read(|machine| memory_limit.admit(machine, waiting.next_entry())),
+                    false => (waiting.next_entry().len(), None),
+                };
+                let transactions = waiting.take(count);
+                let is_full = (lacks_memory || lacks_disk) && admitted.is_none();
                 let flags = self.flags | EntryFlags::MEMORY_FULL.when(is_full);
                 let batch = entry::encode_batch(clock::wall(), flags, transactions);
                 let bytes = batch.len();
                 let applied = self.log.append(term, batch).await;
                 transactions_in_flight += count;
                 bytes_in_flight += bytes;
-                in_flight.push(async move { applied.await.map(|()| (count, bytes)) });
+                in_flight.push(async move {
+                    let _until_applied = admitted;
+                    applied.await.map(|()| (count, bytes))
+                });
                 is_slow = false;
                 hold.as_mut().reset(tokio::time::Instant::now() + BATCH_HOLD_MAX);
             }
@@ -327,62 +338,20 @@ impl<L: RaftLog> SequencerTask<L> {
     }
 }
 
-/// Transactions that are not yet packed into an entry.
-#[derive(Default)]
-struct PendingTransactions {
-    transactions: VecDeque<Bytes>,
-    bytes: usize,
-    /// When the first of them arrived, or the last entry was taken.
-    since: Option<Instant>,
-}
-
-impl PendingTransactions {
-    fn push(&mut self, transaction: Bytes) {
-        self.since.get_or_insert_with(Instant::now);
-        self.bytes += transaction.len();
-        self.transactions.push_back(transaction);
-    }
-
-    /// Whether there are as many as one entry may carry.
-    fn fills_entry(&self) -> bool {
-        self.transactions.len() >= BATCH_TRANSACTIONS_MAX || self.bytes >= BATCH_BYTES_MAX
-    }
-
-    /// Whether to propose an entry now, with `in_flight` transactions proposed and not yet applied.
-    ///
-    /// The cost of an entry hardly depends on its size, so few large entries are faster than many
-    /// small ones. Transactions therefore wait until they are `1 / entries` of all, or until those
-    /// in flight are applied. A single transaction never waits. Under load there are mostly that
-    /// many `entries` in flight, of equal size.
-    fn should_propose(&self, in_flight: usize, entries: usize) -> bool {
-        let waiting = self.transactions.len();
-        waiting > 0 && (waiting * entries >= waiting + in_flight || self.fills_entry())
-    }
-
-    /// Takes as many as one entry may carry, but at least one if there is any.
-    fn take_entry(&mut self) -> Vec<Bytes> {
-        let mut bytes = 0;
-        let fits = self.transactions.iter().take(BATCH_TRANSACTIONS_MAX).take_while(|transaction| {
-            bytes += transaction.len();
-            bytes <= BATCH_BYTES_MAX
-        });
-        let count = fits.count().max(1).min(self.transactions.len());
-        let packed: Vec<Bytes> = self.transactions.drain(..count).collect();
-        self.bytes -= packed.iter().map(Bytes::len).sum::<usize>();
-        self.since = (!self.transactions.is_empty()).then(Instant::now);
-        packed
-    }
-}
-
 /// A Raft instance that corrects the replicated clock, and reports measurements of its entries.
 pub(crate) struct MeteredRaft {
     pub(crate) raft: Raft,
+    pub(crate) replica: Arc<Replica>,
     pub(crate) leader_lease: LeaderLease,
     pub(crate) clock: Arc<LogClock>,
     pub(crate) listener: Arc<dyn ApplyListener>,
 }
 
 impl RaftLog for MeteredRaft {
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        self.replica.read(read)
+    }
+
     fn batched(&self, waited: Duration) {
         self.listener.measured(Measurement::Batched(waited));
     }
@@ -439,6 +408,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
+    use proto::limits::BATCH_TRANSACTIONS_MAX;
 
     type Answer = oneshot::Sender<Result<(), AppendError>>;
 
@@ -450,6 +420,10 @@ mod tests {
     struct MockLog(Arc<Mutex<Vec<AppendedEntry>>>);
 
     impl RaftLog for MockLog {
+        fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+            read(&Machine::new())
+        }
+
         async fn confirm_leadership(&self) -> Result<(), AppendError> {
             Ok(())
         }
@@ -484,6 +458,11 @@ mod tests {
 
     fn expiry_of(n: i64) -> Bytes {
         entry::encode_expiry(SessionId::from_wire(n), Attachment::new(1))
+    }
+
+    fn take_entry(waiting: &mut PendingTransactions) -> Vec<Bytes> {
+        let count = waiting.next_entry().len();
+        waiting.take(count)
     }
 
     fn leader_in(term: u64) -> Leadership {
@@ -521,13 +500,17 @@ mod tests {
             .map(sized)
             .into_iter()
             .for_each(|it| waiting.push(it));
-        assert_eq!(waiting.take_entry().len(), 1, "a transaction above the limit gets an entry of its own");
-        assert_eq!(waiting.take_entry().len(), 2);
-        assert_eq!(waiting.take_entry().len(), 1);
-        assert!(waiting.take_entry().is_empty());
+        assert_eq!(
+            take_entry(&mut waiting).len(),
+            1,
+            "a transaction above the limit gets an entry of its own"
+        );
+        assert_eq!(take_entry(&mut waiting).len(), 2);
+        assert_eq!(take_entry(&mut waiting).len(), 1);
+        assert!(take_entry(&mut waiting).is_empty());
         (0..=BATCH_TRANSACTIONS_MAX).for_each(|_| waiting.push(Bytes::new()));
-        assert_eq!(waiting.take_entry().len(), BATCH_TRANSACTIONS_MAX);
-        assert_eq!(waiting.take_entry().len(), 1);
+        assert_eq!(take_entry(&mut waiting).len(), BATCH_TRANSACTIONS_MAX);
+        assert_eq!(take_entry(&mut waiting).len(), 1);
     }
 
     #[test]

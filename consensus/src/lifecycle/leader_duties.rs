@@ -67,7 +67,8 @@ impl LeaderDuties {
         let Self { expiry, reconfig_requested, memory_limit, clock, disk_limit } = self;
         let RaftNode { raft, replica, leadership, .. } = node;
         let leader_lease = node.election.leader_lease.clone();
-        let metered = MeteredRaft { raft: raft.clone(), leader_lease, clock, listener };
+        let metered =
+            MeteredRaft { replica: replica.clone(), raft: raft.clone(), leader_lease, clock, listener };
         let sequencer = Sequencer::start(
             tasks,
             metered,

@@ -11,6 +11,7 @@ mod client_memory;
 mod console;
 mod disk;
 mod liveness;
+mod neighbours;
 mod state_machine;
 mod watches;
 
@@ -20,6 +21,7 @@ pub use client_memory::*;
 pub use console::*;
 pub use disk::*;
 pub use liveness::*;
+pub use neighbours::*;
 pub use state_machine::*;
 pub use watches::*;
 

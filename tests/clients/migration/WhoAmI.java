@@ -1,6 +1,7 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
 import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooKeeper;
@@ -12,7 +13,9 @@ public class WhoAmI {
         for (String server; (server = input.readLine()) != null; ) {
             var connected = new CountDownLatch(1);
             var client = new ZooKeeper(server, 30_000, event -> connected.countDown());
-            connected.await();
+            if (!connected.await(2, TimeUnit.MINUTES)) {
+                throw new IllegalStateException("no connection to " + server);
+            }
             String password = System.getProperty("digest");
             if (password != null) {
                 client.addAuthInfo("digest", password.getBytes());

@@ -48,6 +48,20 @@ impl Connection {
         Ok(Self { stream, receive_buffer: BytesMut::new(), next_xid: 1 })
     }
 
+    /// The same from another address of the loopback interface.
+    ///
+    /// # Errors
+    /// If the connection cannot be opened.
+    pub fn dial_from(source: std::net::Ipv4Addr, address: SocketAddr) -> io::Result<Self> {
+        use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
+        let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+        bind(&socket, &SocketAddr::from((source, 0)))?;
+        connect(&socket, &address)?;
+        let stream = TcpStream::from(socket);
+        stream.set_nodelay(true)?;
+        Ok(Self { stream, receive_buffer: BytesMut::new(), next_xid: 1 })
+    }
+
     /// Opens a connection and a new session.
     ///
     /// # Panics

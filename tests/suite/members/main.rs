@@ -20,6 +20,7 @@ mod keeper_port;
 mod lagging_members;
 mod limits;
 mod memory_limit;
+mod neighbours;
 mod operators;
 mod protocol;
 mod read_only;

@@ -7,6 +7,7 @@ use proto::ZnodePath;
 use smallvec::SmallVec;
 
 use super::descendants::Uncounted;
+use super::extents::Extents;
 use super::indexes::Indexes;
 use super::listings::Listings;
 use super::{Tree, data_size};
@@ -26,6 +27,7 @@ impl Tree {
             znodes: IncrementalTable::default(),
             hasher: RandomState::default(),
             indexes: Indexes::default(),
+            extents: Extents::default(),
             data_bytes: 0,
             parents: 0,
             acls: AclCache::default(),
@@ -48,6 +50,7 @@ impl Tree {
         self.data_bytes += data_size(&znode);
         self.indexes.add(&znode.path, znode.kind());
         self.acls.add_znode(&znode.acl);
+        self.extents.add(&znode);
         let Self { znodes, hasher, .. } = self;
         znodes.insert_unique(hash, znode, |other| hasher.hash_one(other.path.as_str()));
         true
@@ -57,7 +60,7 @@ impl Tree {
     /// exist, and its fields do not change.
     pub(crate) fn overwrite(&mut self, mut znode: Znode) {
         let path = znode.path.clone();
-        let Self { znodes, hasher, indexes, data_bytes, acls, .. } = self;
+        let Self { znodes, hasher, indexes, data_bytes, acls, extents, .. } = self;
         let Some(old) = znodes.find_mut(hasher.hash_one(path.as_str()), |old| old.path == path) else {
             self.insert(Box::new(znode));
             self.link(&path);
@@ -68,6 +71,8 @@ impl Tree {
         indexes.add(&path, znode.kind());
         acls.add_znode(&znode.acl);
         acls.remove_znode(&old.acl);
+        extents.remove(old);
+        extents.add(&znode);
         znode.adopt_children(old);
         **old = znode;
     }
@@ -90,7 +95,8 @@ impl Tree {
     /// Adds many children to an existing znode at once. When all its ancestors are there too, the
     /// caller passes their number to [`Self::count_in_ancestors`].
     pub(crate) fn add_children(&mut self, parent: &str, children: Vec<ZnodePath>) {
-        let parent = self.expect(parent);
+        let parent = super::expect(&mut self.znodes, &self.hasher, parent);
+        self.extents.children_added(parent, &children);
         let was_leaf = parent.is_leaf();
         parent.add_children(children);
         let is_leaf = parent.is_leaf();

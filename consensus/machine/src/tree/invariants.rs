@@ -10,6 +10,7 @@ use crate::quota::{self, StatsTrack};
 impl Tree {
     /// Panics if an invariant does not hold.
     pub(crate) fn assert_invariants(&self) {
+        self.assert_extents();
         let (mut children, mut bytes) = (0, 0);
         for (path, znode) in self.iter() {
             if let Some(parent) = path.parent() {

@@ -2,6 +2,7 @@
 
 mod bulk_load;
 mod descendants;
+pub(crate) mod extents;
 mod history_links;
 mod indexes;
 mod invariants;
@@ -23,6 +24,7 @@ use crate::incremental_map::IncrementalMap;
 use crate::incremental_table::IncrementalTable;
 use crate::znode::{LastChanges, Znode, ZnodeKind, next_version};
 use descendants::Uncounted;
+use extents::Extents;
 use indexes::Indexes;
 use listings::Listings;
 
@@ -55,6 +57,7 @@ pub(crate) struct Tree {
     znodes: IncrementalTable<Box<Znode>>,
     hasher: RandomState,
     indexes: Indexes,
+    extents: Extents,
     data_bytes: u64,
     /// The number of znodes that have children.
     parents: usize,
@@ -264,6 +267,7 @@ impl Tree {
         znode.set_aversion(raised(znode.aversion(), least.aversion));
         znode.set_child_changes(znode.pzxid(), raised(znode.children_created(), least.sequence));
         let path = znode.path.clone();
+        self.extents.sequence_changed(&path, least.sequence);
         self.changed.insert(path);
     }
 
@@ -279,6 +283,7 @@ impl Tree {
         self.znodes.shrink(|znode| self.hasher.hash_one(znode.path.as_str()));
         self.data_bytes -= data_size(&znode);
         self.indexes.remove(path, znode.kind());
+        self.extents.remove(&znode);
         self.acls.remove_znode(&znode.acl);
         self.changed.insert(path.clone());
         znode
@@ -289,10 +294,12 @@ impl Tree {
     fn link(&mut self, path: &ZnodePath) -> &mut Znode {
         let Some(parent) = path.parent() else { return self.expect(path) };
         self.count_in_ancestors(parent, 1);
-        let Self { znodes, hasher, parents, listings, .. } = self;
+        let Self { znodes, hasher, parents, listings, extents, .. } = self;
         let parent = expect(znodes, hasher, parent);
         *parents += usize::from(parent.is_leaf());
         parent.add_child(path.clone());
+        extents.child_added(parent, path);
+        extents.sequence_changed(&parent.path, parent.children_created().saturating_add(1));
         listings.child_changed(parent, path);
         parent
     }
@@ -300,9 +307,10 @@ impl Tree {
     fn unlink(&mut self, path: &ZnodePath) -> &mut Znode {
         let parent = path.parent().expect("the root cannot be removed");
         self.count_in_ancestors(parent, -1);
-        let Self { znodes, hasher, parents, listings, .. } = self;
+        let Self { znodes, hasher, parents, listings, extents, .. } = self;
         let parent = expect(znodes, hasher, parent);
         parent.remove_child(path);
+        extents.child_removed(parent, path);
         listings.child_changed(parent, path);
         *parents -= usize::from(parent.is_leaf());
         parent
@@ -334,6 +342,7 @@ impl Tree {
         };
         let stat = znode.stat();
         self.data_bytes = self.data_bytes - removed + added;
+        self.extents.value_changed(path, removed as usize, added as usize);
         (old, stat)
     }
 

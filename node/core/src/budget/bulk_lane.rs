@@ -4,13 +4,15 @@
 //! small request waits for a thousand steps, however short each is. So they wait here, where the
 //! runtime does not see them.
 
-use proto::limits::CATCH_UP_STEP_BYTES;
+use proto::limits::{CATCH_UP_STEP_BYTES, LARGE_WRITES_COST_MAX};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The queue of the connections with much work.
 #[derive(Debug)]
 pub(crate) struct BulkLane {
     turns: Semaphore,
+    /// The room for large writes on their way through the log.
+    pub(crate) large_writes: Semaphore,
     /// The bytes of missed events in one turn.
     pub(crate) step_bytes: usize,
 }
@@ -23,7 +25,11 @@ impl Default for BulkLane {
     fn default() -> Self {
         let threads =
             tokio::runtime::Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
-        Self { turns: Semaphore::new(threads), step_bytes: CATCH_UP_STEP_BYTES }
+        Self {
+            turns: Semaphore::new(threads),
+            large_writes: Semaphore::new(LARGE_WRITES_COST_MAX),
+            step_bytes: CATCH_UP_STEP_BYTES,
+        }
     }
 }
 

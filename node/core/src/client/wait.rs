@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Buf;
 use consensus::Consensus;
+use proto::limits::TURN_BYTES;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -25,12 +26,16 @@ pub(super) fn read_index(consensus: Consensus) -> ReadIndexFuture {
     })
 }
 
-/// Writes as much of the outbox as the stream accepts at once. Flushes if the outbox is empty.
+/// Writes as much of the outbox as the stream accepts in a turn. Flushes if the outbox is empty.
 pub(super) async fn write_or_flush(
     writer: &mut (impl AsyncWrite + Unpin),
     outbox: &mut impl Buf,
 ) -> io::Result<()> {
-    if outbox.has_remaining() { writer.write_buf(outbox).await.map(drop) } else { writer.flush().await }
+    if outbox.has_remaining() {
+        writer.write_buf(&mut outbox.take(TURN_BYTES)).await.map(drop)
+    } else {
+        writer.flush().await
+    }
 }
 
 /// Waits for the work in flight, and clears it. Waits for ever if there is none.

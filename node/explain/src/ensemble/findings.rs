@@ -203,7 +203,7 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     let text = format!("has a low disk: {} are free", Cell::Bytes(state.disk_free.unwrap_or_default()));
     check(state.is_disk_low && !state.is_disk_full, "disk low", warning, &text, free_space);
     let text = format!("uses {memory_share} % of its memory limit");
-    check(memory_share >= 90, "memory", warning, &text, "Delete znodes, or raise `corral.memoryMaxMiB`.");
+    check(state.lacks_memory(), "memory", warning, &text, "Delete znodes, or raise `corral.memoryMaxMiB`.");
     let remedy = "Raise `corral.memoryMaxMiB`, or stop a client with many watches: `corral sessions` counts them. \
                   Then restart the applications whose watches were rejected.";
     check(state.rejects_watches, "watches", warning, "has rejected watches for lack of memory", remedy);

@@ -161,6 +161,11 @@ impl MemberState {
         }
     }
 
+    /// Whether it uses nine tenths of its memory limit.
+    pub(super) fn lacks_memory(&self) -> bool {
+        self.memory_max.is_some_and(|max| self.memory * 100 / max.max(1) >= 90)
+    }
+
     /// Whether its log hangs or its thread is blocked, so that no quorum can count on it.
     pub(super) fn is_stuck(&self) -> bool {
         self.overdue.iter().any(|(kind, _)| matches!(kind, WorkKind::LogSync | WorkKind::RaftThread))

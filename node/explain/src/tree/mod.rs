@@ -3,6 +3,7 @@
 
 mod changes;
 mod data;
+pub(super) mod growth;
 pub(super) mod last_change;
 pub(super) mod locks;
 mod outline;

@@ -60,12 +60,24 @@ fn write_metrics(out: &mut Formatter<'_>, report: &Report<'_>) -> fmt::Result {
     for gauge in prometheus_gauges(report).into_iter().chain(corral_gauges(report)) {
         write_gauge(out, gauge)?;
     }
+    write_sample(out, &near_limits(report), corral_suffix)?;
     let cpu = [(String::new(), report.host.cpu_seconds)];
     write_counter(out, "process_cpu_seconds", "CPU time of the process in seconds", corral_suffix, cpu)?;
     for sample in &report.corral_samples {
         write_sample(out, sample, corral_suffix)?;
     }
     writeln!(out, "# EOF")
+}
+
+/// One series for each znode near a limit. The root always has one, so that the metric exists.
+fn near_limits(report: &Report<'_>) -> Sample {
+    let near = report.near_limits.iter().rev().map(|it| (it.path.as_str(), it.percent.cast_signed()));
+    let worst = std::collections::BTreeMap::from_iter([("/", 0)].into_iter().chain(near));
+    Sample {
+        name: "corral_znode_limit_percent",
+        help: "Part of jute.maxbuffer or of the sequence numbers that a znode uses, from 80 on",
+        value: Value::KeyedLevel(worst.into_iter().map(|(path, percent)| (path.into(), percent)).collect()),
+    }
 }
 
 fn write_sample(out: &mut Formatter<'_>, sample: &Sample, suffix: CounterSuffix) -> fmt::Result {

@@ -47,6 +47,8 @@ pub(crate) struct Report<'a> {
     pub(crate) client_buffer_bytes: usize,
     /// Seconds since a backup from this member was saved, or else since its first start.
     pub(crate) backup_age_seconds: u64,
+    /// The znodes that are near a limit, worst first.
+    pub(crate) near_limits: Vec<machine::NearLimit>,
     /// Watches of this member's clients. As in ZooKeeper, a persistent watch that is not recursive
     /// counts twice.
     pub(crate) watches: usize,
@@ -110,6 +112,7 @@ impl<'a> Report<'a> {
             drop_chance: context.throttle.drop_probability(),
             client_buffer_bytes: context.budget.used(),
             backup_age_seconds: context.backup_age.seconds(),
+            near_limits: context.consensus.read(|machine| machine.near_limits(config.clients.frame_bytes)),
             local_sessions: context.registry.read_only_sessions(),
             watches: context.watches.len(),
             samples: [metrics.samples(), stats.samples(), quotas].concat(),

@@ -108,6 +108,7 @@ pub(super) fn report(config: &Config, role: Role) -> Report<'_> {
         local_sessions: 0,
         client_buffer_bytes: 0,
         backup_age_seconds: 60,
+        near_limits: Vec::new(),
         watches: 11,
         samples: [metrics.samples(), Stats::new(Default::default()).samples()].concat(),
         corral_samples: metrics.corral_samples(),

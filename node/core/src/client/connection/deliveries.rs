@@ -179,7 +179,13 @@ impl Connection<'_> {
         self.context.metrics.large_replies.inc();
         let (session, peer) = (self.client.session, &self.client.address);
         if self.context.client_limit_log.allows(&"replies") {
-            tracing::warn!(%session, %peer, bytes, "reply is larger than jute.maxbuffer; most clients will disconnect");
+            // A reply does not have the path of its request, but its size tells.
+            let bytes_max = self.context.config.clients.frame_bytes;
+            let near = self.context.consensus.read(|machine| machine.near_limits(bytes_max));
+            let percent = (bytes * 100 / bytes_max.max(1)) as u64;
+            let alike = near.iter().find(|it| it.percent.abs_diff(percent) <= 1);
+            let znode_of_this_size = alike.map(|it| it.path.as_str());
+            tracing::warn!(%session, %peer, bytes, znode_of_this_size, "reply is larger than jute.maxbuffer; most clients will disconnect");
         }
     }
 

@@ -1,8 +1,7 @@
 //! Runs the loop of one connection: requests in, replies and events out.
 //!
 //! Nothing reaches the socket except through the mailbox, in its order. The work of one pass is
-//! bounded, so a client with many pipelined requests does not delay the other clients of its
-//! thread.
+//! bounded, and connections with a backlog take [`turns`], so they do not delay the other clients.
 
 mod deliveries;
 mod inbox;
@@ -14,6 +13,7 @@ mod requests;
 mod session_end;
 mod shutdown;
 mod socket;
+mod turns;
 mod watch_updates;
 
 use std::collections::VecDeque;
@@ -33,6 +33,7 @@ use session_end::EndTurn;
 use socket::TOUCHES_PER_TIMEOUT;
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep_until, timeout};
+use turns::WriteTurns;
 
 use super::authenticate::SaslOutcome;
 use super::client_state::ClientState;
@@ -122,6 +123,9 @@ pub(super) struct Connection<'a> {
     /// The connection's place in the queue for long work, and its turn during the next pass.
     next_bulk_turn: Option<BoxFuture<'a, BulkTurn<'a>>>,
     bulk_turn: Option<BulkTurn<'a>>,
+    /// Its work since it last had nothing to do, or waited for a turn.
+    busy_for: Duration,
+    write_turns: WriteTurns<'a>,
     /// The deadline for sending the last deliveries before the server closes the connection.
     close_deadline: Option<Instant>,
     /// Whether the connection has begun to send its last deliveries.
@@ -173,6 +177,8 @@ impl<'a> Connection<'a> {
             end_turn: EndTurn::None,
             next_bulk_turn: None,
             bulk_turn: None,
+            busy_for: Duration::ZERO,
+            write_turns: WriteTurns::default(),
             close_deadline: None,
             is_ending: false,
             delivery_ack,
@@ -197,7 +203,7 @@ impl<'a> Connection<'a> {
                 Err(end) => break end,
             }
         };
-        (self.next_bulk_turn, self.bulk_turn) = (None, None);
+        (self.next_bulk_turn, self.bulk_turn, self.write_turns) = Default::default();
         self.context.consensus.disconnected(self.client.session, self.attachment);
         self.outbox.clear();
         self.traffic.set_end(end.cause(), end.to_string());
@@ -238,8 +244,9 @@ impl<'a> Connection<'a> {
         let timer = sleep_until(self.idle_at());
         tokio::pin!(timer);
         loop {
+            self.take_turn().await;
             let pass = self.advance(inbox, shutdown.is_cancelled() || self.mailbox.is_asked_to_leave())?;
-            self.bulk_turn = None;
+            self.end_pass(pass);
             // The kernel would keep the replies to a stalled client for minutes.
             let closes = self.close_deadline.is_some() && !self.progress.is_stalled(pass.now);
             if !self.is_ending && (pass.is_shutting_down || closes) {
@@ -256,8 +263,10 @@ impl<'a> Connection<'a> {
             let request_turn = inbox.account.turn_may_be_due();
             let reply_turn = self.outbox.account.turn_may_be_due();
             tokio::select! {
-                // Writing comes first, because it frees the memory that reading takes.
                 biased;
+                // Other connections wait for this room.
+                () = self.write_turns.granted() => {}
+                // Writing comes before reading, because it frees the memory that reading takes.
                 written = write_or_flush(&mut writer, &mut self.outbox), if !self.is_all_sent() => {
                     written?;
                     self.on_written::<W>(unsent_bytes, pass);

@@ -94,7 +94,7 @@ impl Connection<'_> {
             if self.context.full_disks.rejects() {
                 self.reject_new_data();
             }
-            if self.waits_for_end_turn() {
+            if self.waits_for_end_turn() || self.waits_for_write_turn() {
                 break;
             }
             let first = self.pipeline.first_queued();
@@ -108,6 +108,7 @@ impl Connection<'_> {
                 None if self.interleave_reads() => {}
                 None => break,
                 Some(Step::Propose { seq, op, body }) => {
+                    self.write_turns.proposed(seq);
                     self.permits.acquire();
                     if let Some(first) = first.filter(|_| seq.get() % WRITES_PER_SAMPLE == 1) {
                         self.context

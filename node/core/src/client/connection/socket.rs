@@ -21,6 +21,7 @@ impl Connection<'_> {
             return Err(ConnectionEnd::ClientDisconnected);
         }
         self.progress.add(bytes);
+        self.count_transfer(bytes);
         self.touch();
         // A client that fills the buffer has more to send, and that may be of any age.
         let is_filled = inbox.record_read(bytes);
@@ -36,6 +37,7 @@ impl Connection<'_> {
         self.needs_flush = W::NEEDS_FLUSH && unsent_bytes > 0;
         let sent_bytes = unsent_bytes - self.outbox.remaining();
         self.progress.add(sent_bytes);
+        self.count_transfer(sent_bytes);
         let now = Instant::now();
         self.written_at = now;
         self.delivery_ack.sent(now.into_std(), sent_bytes, self.is_all_sent());
@@ -70,7 +72,13 @@ impl Connection<'_> {
         // A stalled client stays until its memory is needed, so that check repeats.
         let stall_check_at =
             self.progress.stalls_at().map(|at| at.max(pass.now + CLIENT_PROGRESS_TIMEOUT / 4));
-        let deadlines = [idle_at, stall_check_at, self.next_touch_at(pass), self.watch_update_at];
+        let deadlines = [
+            idle_at,
+            stall_check_at,
+            self.next_touch_at(pass),
+            self.watch_update_at,
+            self.write_turns.deadline(),
+        ];
         deadlines.into_iter().flatten().fold(self.lease.check_at(), Instant::min)
     }
 

@@ -164,6 +164,12 @@ impl<N: Copy> Pipeline<N> {
         Some(request)
     }
 
+    /// Returns the operation and the bytes of the first queued request, if that write may start.
+    pub(crate) fn first_write(&self) -> Option<(OpCode, usize)> {
+        let RequestKind::Write(op, body) = &self.queued.front()?.kind else { return None };
+        self.blocking_write.is_none().then_some((*op, body.len()))
+    }
+
     /// Frees the memory that a burst of requests has needed.
     pub(crate) fn shrink(&mut self) {
         let needed = CAPACITY_KEPT.max(2 * self.len());

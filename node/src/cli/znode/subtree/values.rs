@@ -54,10 +54,12 @@ impl Values {
         let mut data = vec![0; value.len()];
         match &self.file {
             Some(Ok(file)) if value.offset < self.file_bytes => {
-                file.read_exact_at(&mut data, value.offset)?
+                file.read_exact_at(&mut data, value.offset)?;
             }
             _ => {
-                data.copy_from_slice(&self.buffer[(value.offset - self.file_bytes) as usize..][..value.len()])
+                data.copy_from_slice(
+                    &self.buffer[(value.offset - self.file_bytes) as usize..][..value.len()],
+                );
             }
         }
         Ok(value.length.map(|_| data))

@@ -62,8 +62,8 @@ impl<'a> Writes<'a> {
             znode.counter > 0 || znode.version > 0 || znode.aversion > 0
         });
         let refused = probe::refusals(client, &hidden, |it| probe::raise(&plan.path(*it))).await?;
-        hidden.retain(|index| !refused.contains_key(index));
-        Ok(Self { hidden_to_raise: hidden, ..writes })
+        let hidden_to_raise = hidden.iter().filter(|index| !refused.contains_key(index)).copied().collect();
+        Ok(Self { hidden_to_raise, ..writes })
     }
 
     /// Finds the new znodes that the loader could not finish under their own ACL.

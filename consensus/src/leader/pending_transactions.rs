@@ -1,0 +1,57 @@
+//! Decides when the waiting transactions become an entry, and how many of them.
+use std::collections::VecDeque;
+use std::time::Instant;
+
+use bytes::Bytes;
+use proto::limits::{BATCH_BYTES_MAX, BATCH_TRANSACTIONS_MAX};
+
+/// Transactions that are not yet packed into an entry.
+#[derive(Default)]
+pub(super) struct PendingTransactions {
+    transactions: VecDeque<Bytes>,
+    bytes: usize,
+    /// When the first of them arrived, or the last entry was taken.
+    pub(super) since: Option<Instant>,
+}
+
+impl PendingTransactions {
+    pub(super) fn push(&mut self, transaction: Bytes) {
+        self.since.get_or_insert_with(Instant::now);
+        self.bytes += transaction.len();
+        self.transactions.push_back(transaction);
+    }
+
+    /// Whether there are as many as one entry may carry.
+    pub(super) fn fills_entry(&self) -> bool {
+        self.transactions.len() >= BATCH_TRANSACTIONS_MAX || self.bytes >= BATCH_BYTES_MAX
+    }
+
+    /// Whether to propose an entry now, with `in_flight` transactions proposed and not yet applied.
+    ///
+    /// The cost of an entry hardly depends on its size, so few large entries are faster than many
+    /// small ones. Transactions therefore wait until they are `1 / entries` of all, or until those
+    /// in flight are applied. A single transaction never waits. Under load there are mostly that
+    /// many `entries` in flight, of equal size.
+    pub(super) fn should_propose(&self, in_flight: usize, entries: usize) -> bool {
+        let waiting = self.transactions.len();
+        waiting > 0 && (waiting * entries >= waiting + in_flight || self.fills_entry())
+    }
+
+    /// As many as one entry may carry, but at least one if there is any.
+    pub(super) fn next_entry(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        let mut bytes = 0;
+        let fits = self.transactions.iter().take(BATCH_TRANSACTIONS_MAX).take_while(|transaction| {
+            bytes += transaction.len();
+            bytes <= BATCH_BYTES_MAX
+        });
+        self.transactions.iter().take(fits.count().max(1))
+    }
+
+    /// Takes the first ones.
+    pub(super) fn take(&mut self, count: usize) -> Vec<Bytes> {
+        let packed: Vec<Bytes> = self.transactions.drain(..count).collect();
+        self.bytes -= packed.iter().map(Bytes::len).sum::<usize>();
+        self.since = (!self.transactions.is_empty()).then(Instant::now);
+        packed
+    }
+}

@@ -1,0 +1,166 @@
+//! Lets the clients that have added little go on writing when others have filled the memory.
+//!
+//! From shortly before the limit, every member counts what each *writer* adds. A writer is an
+//! address within one top-level subtree, so a new session is the same writer, and two applications
+//! on one host are two. While the state is full, the leader puts the writes of those within their
+//! share into entries without the flag `MEMORY_FULL`. No rule of apply depends on the counts, so
+//! members may differ in them, and a restart forgets them.
+//!
+//! A leak from many addresses, or into many subtrees, has many shares. So each address and each
+//! subtree can take only a part of the reserve.
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+use machine::{Action, Applied, ChangeKind, INDEXED_BYTES, Machine, PARENT_BYTES, ZNODE_BYTES};
+use proto::limits::{MEMORY_RESERVE_BYTES, RESERVE_ZNODES_MAX};
+use proto::request::Write;
+use proto::{ZnodePath, path};
+
+/// The counted span before the limit, divided by these, is the share of a writer, of an address
+/// and of a subtree.
+const SHARE_DIVISORS: [u64; 3] = [64, 4, 4];
+
+/// Bytes that count for a writer, and perhaps for its address and its subtree.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Charge {
+    /// Their hashes.
+    accounts: [u64; 3],
+    /// Whether the bytes are from the reserve. Otherwise they count only for the writer.
+    is_from_reserve: bool,
+    bytes: i64,
+}
+
+/// What each account has added.
+#[derive(Debug)]
+pub(super) struct Reserve {
+    max: u64,
+    added: HashMap<u64, u64>,
+    /// A lock is deleted by the end of a session, and an item by its consumer. Both return to the
+    /// share of their creator.
+    creators: HashMap<ZnodePath, Charge>,
+    /// The most that the admitted writes in flight can add.
+    in_flight: u64,
+}
+
+impl Reserve {
+    /// Creates the reserve above this limit.
+    pub(super) fn new(max: u64) -> Self {
+        Self { max, added: HashMap::new(), creators: HashMap::new(), in_flight: 0 }
+    }
+
+    /// Counts a command. The state had `before` bytes.
+    pub(super) fn applied(&mut self, machine: &Machine, before: u64, action: &Action, applied: &Applied) {
+        let after = machine.state_bytes();
+        if after + self.span() < self.max {
+            if !self.added.is_empty() || !self.creators.is_empty() {
+                (self.added, self.creators) = Default::default();
+            }
+            return;
+        }
+        let changed = |kind| applied.changes.iter().filter(move |it| it.kind == kind).map(|it| &it.path);
+        let mut bytes = after.cast_signed() - before.cast_signed();
+        for path in changed(ChangeKind::Deleted) {
+            let Some(charge) = self.creators.remove(path) else { continue };
+            self.count(Charge { bytes: -charge.bytes, ..charge });
+            bytes += charge.bytes;
+        }
+        let Some(accounts) = accounts(machine, action) else { return };
+        let charge = Charge { accounts, is_from_reserve: before > self.max, bytes };
+        self.count(charge);
+        let created =
+            Vec::from_iter(changed(ChangeKind::Created).filter(|it| bytes > 0 && machine.contains(it)));
+        for path in created.iter().take(RESERVE_ZNODES_MAX - self.creators.len()) {
+            let bytes = bytes.unsigned_abs().div_ceil(created.len() as u64).cast_signed();
+            self.creators.insert((*path).clone(), Charge { bytes, ..charge });
+        }
+    }
+
+    /// Admits a write to the reserve if it fits. The caller releases the result after its apply.
+    pub(super) fn claim(&mut self, machine: &Machine, action: &Action) -> Option<Charge> {
+        let (accounts, bytes) = (accounts(machine, action)?, growth_max(machine, action)?);
+        let fits =
+            |(account, divisor)| self.added.get(&account).unwrap_or(&0) + bytes <= self.span() / divisor;
+        let has_room = machine.state_bytes() + self.in_flight + bytes <= self.max + MEMORY_RESERVE_BYTES;
+        (has_room && accounts.into_iter().zip(SHARE_DIVISORS).all(fits)).then(|| {
+            let charge = Charge { accounts, is_from_reserve: true, bytes: bytes.cast_signed() };
+            self.in_flight += bytes;
+            self.count(charge);
+            charge
+        })
+    }
+
+    /// Takes back the result of [`Self::claim`].
+    pub(super) fn release(&mut self, charge: Charge) {
+        self.in_flight -= charge.bytes.unsigned_abs();
+        self.count(Charge { bytes: -charge.bytes, ..charge });
+    }
+
+    /// The bytes before the limit at which counting begins.
+    fn span(&self) -> u64 {
+        MEMORY_RESERVE_BYTES.min(self.max / 10)
+    }
+
+    fn count(&mut self, Charge { accounts, is_from_reserve, bytes }: Charge) {
+        for account in &accounts[..if is_from_reserve { accounts.len() } else { 1 }] {
+            let sum = self.added.remove(account).unwrap_or(0).saturating_add_signed(bytes);
+            if sum > 0 && self.added.len() < RESERVE_ZNODES_MAX {
+                self.added.insert(*account, sum);
+            }
+        }
+    }
+}
+
+/// Whether the flag `MEMORY_FULL` can change the outcome of a command.
+pub(super) fn may_add_data(action: &Action) -> bool {
+    operations(action)
+        .iter()
+        .any(|it| it.as_create().is_some() || matches!(it, Write::SetData { .. } | Write::SetAcl { .. }))
+}
+
+/// The operations of a client's write.
+fn operations(action: &Action) -> &[Write] {
+    let Action::Write { operation, .. } = action else { return &[] };
+    match &operation.write {
+        Some(Write::Multi(all)) => all,
+        single => single.as_slice(),
+    }
+}
+
+/// The accounts of a write, by its first path. The children of the root count as one subtree.
+fn accounts(machine: &Machine, action: &Action) -> Option<[u64; 3]> {
+    let Action::Write { session, .. } = action else { return None };
+    let path = operations(action).iter().find_map(|write| match write {
+        Write::SetData { path, .. } | Write::SetAcl { path, .. } | Write::Delete { path, .. } => Some(path),
+        write => write.as_create().map(|it| &it.path),
+    })?;
+    let (address, subtree) = (&*machine.session(*session)?.address, path::parent(path)?.split('/').nth(1)?);
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    Some([(address, subtree), (address, "/"), ("/", subtree)].map(|it| hasher.hash_one(it)))
+}
+
+/// The most that a write can add; `None` if it is no write.
+fn growth_max(machine: &Machine, action: &Action) -> Option<u64> {
+    let Action::Write { identities, .. } = action else { return None };
+    let length = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, bytes::Bytes::len);
+    let own = Vec::from_iter(identities.iter().map(|id| proto::Acl { id: id.clone(), ..proto::Acl::open() }));
+    let acl = |entries: &Option<Vec<proto::Acl>>| {
+        let entries = entries.as_deref().unwrap_or_default();
+        machine::acl_bytes(entries)
+            + machine::acl_bytes(&own) * entries.iter().filter(|it| it.id.scheme == "auth").count() as u64
+    };
+    let growth = |write: &Write| match (write, write.as_create()) {
+        (_, Some(it)) => {
+            ZNODE_BYTES
+                + INDEXED_BYTES
+                + PARENT_BYTES
+                + (it.path.len() + length(&it.data)) as u64
+                + acl(&it.acl)
+        }
+        (Write::SetData { path, data, .. }, _) => {
+            length(data).saturating_sub(machine.data_bytes_at(path)) as u64
+        }
+        (Write::SetAcl { acl: entries, .. }, _) => acl(entries),
+        _ => 0,
+    };
+    Some(operations(action).iter().map(growth).sum())
+}

@@ -1,0 +1,27 @@
+//! Tests that one bad client is contained and named. `make compare` measures the times.
+mod cliffs;
+mod reserve;
+mod turns;
+
+use harness::op::flags::PERSISTENT;
+use harness::{Connection, Ensemble, EnsembleOptions, Op};
+
+fn start(members: usize, line: &str) -> Ensemble {
+    let options = EnsembleOptions::members(members).with_admin().with_config_line("maxSessionTimeout=600000");
+    Ensemble::start_voting(&options.with_config_line(line))
+}
+
+fn create(path: &str) -> Op {
+    Op::create(path, b"", PERSISTENT)
+}
+
+#[track_caller]
+fn succeed(client: &mut Connection, requests: impl IntoIterator<Item = Op>) {
+    for request in requests {
+        assert_eq!(client.call(&request).err, 0);
+    }
+}
+
+fn status(ensemble: &Ensemble, id: usize) -> String {
+    ensemble.ask(id, &["status"]).to_string()
+}

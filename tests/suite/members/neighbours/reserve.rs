@@ -1,0 +1,75 @@
+//! Tests that the client which fills the memory is stopped first.
+use std::net::Ipv4Addr;
+
+use harness::codes::SYSTEM_ERROR;
+use harness::connection::ConnectRequest;
+use harness::op::flags::{EPHEMERAL, SEQUENTIAL};
+use harness::tree::pipeline;
+use harness::{Connection, Ensemble, Op};
+
+use super::{create, start, status, succeed};
+
+/// A writer's share is a 640th of this, and that of an address or a subtree a 40th.
+const LIMIT_BYTES: usize = 8 << 20;
+
+fn open_from(ensemble: &Ensemble, id: usize, host: u8) -> Connection {
+    let mut client = Connection::dial_from(Ipv4Addr::new(127, 0, 0, host), ensemble.address(id)).unwrap();
+    client.handshake(&ConnectRequest::new(600_000)).unwrap();
+    client
+}
+
+/// Creates ever smaller children until all are rejected. Returns their bytes of data.
+fn leak(client: &mut Connection, parent: &str) -> usize {
+    let mut leaked = 0;
+    for bytes in [50_000, 1_000, 0] {
+        let burst = vec![Op::create(&format!("{parent}/"), &vec![7; bytes], SEQUENTIAL); 8];
+        let is_stopped = (0..200).any(|_| {
+            let replies = pipeline(client, &burst).unwrap();
+            leaked += bytes * replies.iter().filter(|it| it.err == 0).count();
+            replies.iter().all(|it| it.err == SYSTEM_ERROR)
+        });
+        assert!(is_stopped, "{parent}");
+    }
+    leaked
+}
+
+fn start_full(members: usize) -> Ensemble {
+    let ensemble = start(members, "corral.memoryMaxMiB=8");
+    succeed(&mut ensemble.open(1), ["/apps", "/apps/leaky", "/apps/good", "/other", "/third"].map(create));
+    assert!(leak(&mut open_from(&ensemble, 1, 2), "/apps/leaky") > LIMIT_BYTES * 9 / 10);
+    ensemble
+}
+
+fn lock(parent: &str) -> Op {
+    Op::create(&format!("{parent}/lock-"), &[7; 500], EPHEMERAL | SEQUENTIAL)
+}
+
+#[test]
+fn others_take_locks_for_ever_and_the_leak_stays_stopped_in_a_new_session_and_under_a_new_leader() {
+    let mut ensemble = start_full(3);
+    let (leader, id) = (ensemble.wait_for_leader(), ensemble.follower());
+    // Together they are several shares, but each returns with its session.
+    for _ in 0..50 {
+        succeed(&mut open_from(&ensemble, id, 3), [lock("/apps/good"), Op::close_session()]);
+    }
+    ensemble.kill(leader);
+    ensemble.wait_for_leader();
+    let mut leaky = open_from(&ensemble, id, 2);
+    let mixed = pipeline(&mut leaky, &["/apps/leaky", "/other", "/apps/leaky", "/other"].map(lock)).unwrap();
+    assert_eq!(Vec::from_iter(mixed.iter().map(|it| it.err)), [SYSTEM_ERROR, 0, SYSTEM_ERROR, 0]);
+    succeed(&mut open_from(&ensemble, id, 3), [lock("/apps/good"), Op::set_data("/apps/good", b"green", -1)]);
+    let status = status(&ensemble, id);
+    assert!(
+        status.contains("/apps/leaky has grown most") && status.contains("quota set '/apps/leaky'"),
+        "{status}"
+    );
+}
+
+#[test]
+fn second_leak_gets_one_share_and_a_whole_fleet_only_a_part_of_the_reserve() {
+    let ensemble = start_full(1);
+    let leaked = Vec::from_iter((3..30).map(|host| leak(&mut open_from(&ensemble, 1, host), "/other")));
+    assert!((1..=LIMIT_BYTES / 640).contains(&leaked[0]), "{leaked:?}");
+    assert!(leaked.iter().sum::<usize>() <= LIMIT_BYTES / 40 && leaked.ends_with(&[0]), "{leaked:?}");
+    succeed(&mut open_from(&ensemble, 1, 99), [lock("/third")]);
+}
