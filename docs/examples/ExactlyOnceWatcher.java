@@ -1,3 +1,5 @@
+import java.util.LinkedHashMap;
+import java.util.Map;
 import org.apache.zookeeper.WatchedEvent;
 import org.apache.zookeeper.Watcher;
 
@@ -13,12 +15,22 @@ import org.apache.zookeeper.Watcher;
  * one-shot watches, which never repeat an event.
  */
 public final class ExactlyOnceWatcher implements Watcher {
+    private static final int ZNODES_MAX = 100_000;
+
     private final Watcher listener;
-    private long newestZxid = -1;
-    /** Events with the newest zxid that the listener has received: a multi can cause several. */
-    private int passed;
-    /** Events with the newest zxid that the present connection has delivered. */
-    private int delivered;
+    /** Each znode has its own progress, because the events that a late login reveals are older than others. */
+    private final Map<String, Progress> recent = new LinkedHashMap<>();
+    /** The progress of the znodes that have left that map. */
+    private long forgottenZxid = -1;
+    private int connections;
+
+    private static final class Progress {
+        long zxid;
+        /** Events with that zxid that the listener has received: a multi can cause several. */
+        int passed;
+        /** Events with that zxid that a connection has delivered, and the number of that connection. */
+        int delivered, connection;
+    }
 
     public ExactlyOnceWatcher(Watcher listener) {
         this.listener = listener;
@@ -28,27 +40,41 @@ public final class ExactlyOnceWatcher implements Watcher {
     @Override
     public void process(WatchedEvent event) {
         if (event.getType() == Event.EventType.None) {
-            delivered = 0;
-        } else if (isRepeated(event.getZxid())) {
+            connections++;
+        } else if (isRepeated(event.getPath(), event.getZxid())) {
             return;
         }
         listener.process(event);
     }
 
-    private boolean isRepeated(long zxid) {
+    private boolean isRepeated(String path, long zxid) {
         // The change is older than the history of the members, and the event was derived from the tree.
         if (zxid == WatchedEvent.NO_ZXID) {
             return false;
         }
-        if (zxid > newestZxid) {
-            newestZxid = zxid;
-            passed = 0;
-            delivered = 0;
-        }
-        if (zxid < newestZxid || ++delivered <= passed) {
+        Progress progress = recent.get(path);
+        if (progress == null ? zxid <= forgottenZxid : zxid < progress.zxid) {
             return true;
         }
-        passed = delivered;
-        return false;
+        if (progress == null || zxid > progress.zxid) {
+            progress = begin(path, zxid);
+        }
+        progress.delivered = progress.connection == connections ? progress.delivered + 1 : 1;
+        progress.connection = connections;
+        boolean isRepeated = progress.delivered <= progress.passed;
+        progress.passed = Math.max(progress.passed, progress.delivered);
+        return isRepeated;
+    }
+
+    private Progress begin(String path, long zxid) {
+        Progress progress = new Progress();
+        progress.zxid = zxid;
+        recent.remove(path);
+        recent.put(path, progress);
+        String oldest = recent.keySet().iterator().next();
+        if (recent.size() > ZNODES_MAX && recent.get(oldest).zxid < zxid) {
+            forgottenZxid = Math.max(forgottenZxid, recent.remove(oldest).zxid);
+        }
+        return progress;
     }
 }

@@ -71,8 +71,8 @@ impl Machine {
         near
     }
 
-    /// All znodes in the order of their hashes, so that the first ones are a random sample. Each has
-    /// the zxid of its last write, and the bytes of its data.
+    /// All znodes in the order of their hashes, so that the first ones are a random sample. Each
+    /// has the zxid of its last write, and the bytes of its data.
     pub fn shuffled_znodes(&self) -> impl Iterator<Item = (&ZnodePath, Zxid, usize)> {
         self.tree.iter().map(|(path, znode)| (path, znode.mzxid, znode.data_len()))
     }

@@ -76,6 +76,16 @@ impl JavaFlags {
                     "flags that a command computes are not read",
                 ));
             }
+            if let Some(file) = value
+                .split_whitespace()
+                .find(|it| it.starts_with('@') || it.starts_with("-XX:VMOptionsFile="))
+            {
+                flags.notes.push(Note::new(
+                    NoteKind::Warning,
+                    name,
+                    format!("the flags in `{file}` are not read: move them here"),
+                ));
+            }
             flags.properties.extend(parse_java_flags(value, name));
         }
         flags.name_unread_variables(&variables);

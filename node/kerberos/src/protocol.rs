@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 pub const VERSION: &str = "accept-1";
 
 /// The first argument of a child that logs a command in; the second is the server's principal. It
-/// sends [`CLIENT_TOKENS`] messages of type [`ClientToken`], and reads a server's token between two.
+/// sends [`CLIENT_TOKENS`] messages of type [`ClientToken`], and reads a server's token between
+/// two.
 pub const LOG_IN: &str = "initiate-1";
 
 /// The tokens of a client: its ticket, an empty one, and its choice of a security layer.

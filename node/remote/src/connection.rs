@@ -216,7 +216,10 @@ pub fn explain_error(error: i32) -> String {
         (Code::ThrottledOp, "the server lacks memory or disk space, or is overloaded"),
         (Code::Unimplemented, "the server does not support this request"),
         (Code::AuthFailed, "the credentials were rejected"),
-        (Code::SessionClosedRequireSaslAuth, "the server requires a login"),
+        (
+            Code::SessionClosedRequireSaslAuth,
+            "the server requires a login of another kind, such as --auth sasl:USER:PASSWORD",
+        ),
     ];
     match explanations.into_iter().find(|(code, _)| code.to_wire() == error) {
         Some((code, text)) => format!("{text}: {code:?} ({error})"),

@@ -20,13 +20,17 @@ type Reply = Result<Result<Bytes, i32>>;
 /// Logs in with the value of `--auth`. `call` sends a request to the server at `address`.
 pub(super) async fn log_in(auth: &str, address: &str, mut call: impl AsyncFnMut(&Op) -> Reply) -> Result<()> {
     match auth.split_once(':') {
-        Some(("sasl", credentials)) => with_password(&mut call, credentials).await,
-        Some(("kerberos", service)) => with_ticket(&mut call, service, address).await,
+        Some(("sasl", credentials)) => {
+            with_password(&mut call, credentials).await.context(address.to_owned())
+        }
+        Some(("kerberos", service)) => {
+            with_ticket(&mut call, service, address).await.context(address.to_owned())
+        }
         Some((scheme, credentials)) => call(&Op::auth(scheme, credentials.as_bytes()))
             .await?
             .map(drop)
             .map_err(|code| rejection("login", code)),
-        None if auth == "kerberos" => with_ticket(&mut call, "", address).await,
+        None if auth == "kerberos" => with_ticket(&mut call, "", address).await.context(address.to_owned()),
         None if matches!(auth, "" | "x509") => Ok(()),
         None => bail!(Reason::Usage.with("--auth must have the form scheme:credentials")),
     }

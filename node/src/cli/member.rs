@@ -165,7 +165,7 @@ fn explain_reconfig_error(error: i32) -> String {
         ),
         (
             Code::NoAuth,
-            "no WRITE permission on /zookeeper/config: log in as the super user, by --auth digest:super:PASSWORD or its certificate in CORRAL_KEY_STORE",
+            "no WRITE permission on /zookeeper/config: log in as the super user, by --auth digest:super:PASSWORD, by SASL, or by its certificate in CORRAL_KEY_STORE",
         ),
         (Code::BadVersion, "the member list has changed since this version"),
         (

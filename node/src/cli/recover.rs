@@ -24,8 +24,7 @@ Majority lost for good: run `corral recover --force-new-ensemble ZOO_CFG` on the
 with the newest data. It prints what would be lost, and changes nothing without
 --accept-data-loss.
 
-Without ZOO_CFG the configuration comes from the environment, as in ZooKeeper's
-container image.")]
+Without ZOO_CFG the configuration is found as by `corral serve`.")]
 pub(super) struct RecoverOptions {
     /// Configuration file of the member [default: see below]
     zoo_cfg: Option<PathBuf>,

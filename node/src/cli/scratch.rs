@@ -23,3 +23,9 @@ pub(super) fn store(mut stream: impl Read) -> anyhow::Result<File> {
     let stored = scratch_file().and_then(|mut file| io::copy(&mut stream, &mut file).map(|_| file));
     stored.context("cannot copy the input to a temporary file in TMPDIR")
 }
+
+/// A message in which a stored stream has a name that its user knows.
+pub(super) fn with_name(message: impl std::fmt::Display, stored: Option<&File>) -> String {
+    let message = format!("{message:#}");
+    stored.map_or_else(|| message.clone(), |file| message.replace(&*path_of(file).to_string_lossy(), "-"))
+}

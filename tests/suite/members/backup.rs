@@ -341,7 +341,7 @@ fn backup_needs_all_permissions_on_the_root() {
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     assert_eq!(client.call(&Op::set_acl("/", 31, "digest", "bob:x")).err, 0);
     for (flags, expected) in
-        [(&[][..], "403"), (&["--auth", "digest:eve:guess"], "403"), (&["--auth", "sasl:eve"], "401")]
+        [(&[][..], "403"), (&["--auth", "digest:eve:guess"], "403"), (&["--auth", "unknown:eve"], "401")]
     {
         let refused = cluster.backup(1, &file, flags);
         assert_eq!(refused.status.code(), Some(1));

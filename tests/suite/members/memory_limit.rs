@@ -160,8 +160,8 @@ fn check_requests_that_add_no_data(client: &mut Connection, writer: &mut Writer)
     let name = writer.existing.pop_first().unwrap();
     let (path, other) = (format!("{ROOT}/{name}"), format!("{ROOT}/{name}'"));
     assert_eq!(err(&Op::get_data(&path, false)), 0);
-    assert_eq!(err(&Op::create("/more", b"", PERSISTENT)), SYSTEM_ERROR);
-    assert_eq!(err(&Op::create("/more", b"", EPHEMERAL)), SYSTEM_ERROR);
+    assert_eq!(err(&Op::create("/full/more", b"", PERSISTENT)), SYSTEM_ERROR);
+    assert_eq!(err(&Op::create("/full/more", b"", EPHEMERAL)), SYSTEM_ERROR);
     assert_eq!(err(&Op::set_data(&path, &[8; ZNODE_BYTES + 1], -1)), SYSTEM_ERROR);
     assert_eq!(err(&Op::set_data(&path, &[8; ZNODE_BYTES], -1)), 0);
     assert_eq!(err(&Op::multi(&[Op::check(&path, -1)])), 0);

@@ -380,7 +380,7 @@ impl Runner {
                 self.catch_up(&watches, &client)
             }
             "create" | "delete" | "set" | "setacl" | "check" | "multi" | "reconfig" | "close"
-            | "malformed" | "rmr" | "ensure" | "absent" | "checkstat" => {
+            | "malformed" | "rmr" | "raise" | "ensure" | "absent" | "checkstat" => {
                 let attachment = words.number("attachment")?.map_or(client.attachment, Attachment::new);
                 let seq = words.number("seq")?.map_or(client.seq, Seq::new);
                 let operation = match verb {

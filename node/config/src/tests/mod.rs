@@ -615,6 +615,11 @@ fn read_only_mode_allows_isro() {
 }
 
 #[test]
+fn file_of_java_arguments_is_named() {
+    assert!(read(STANDALONE, &[("JVMFLAGS", "-Xmx1g @/etc/flags")]).contains("`@/etc/flags` are not read"));
+}
+
+#[test]
 fn file_takes_precedence_over_java_flags() {
     let flags = ("JVMFLAGS", "-Xmx1g -Dcom.sun.management.jmxremote -Dzookeeper.skipACL=yes -DtickTime=1000");
     let text = read(&format!("{STANDALONE}tickTime=500"), &[flags]);

@@ -1,5 +1,8 @@
 //! Finds the clients that Java has accepted and this member would reject, as far as stores show it.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use anyhow::Result;
 use node_config::{KeyStoreConfig, TlsConfig};
 use openssl::nid::Nid;
@@ -66,6 +69,28 @@ pub fn keeps_issuer(
     let is_issued = new[0].issuer_name_hash() != new[0].subject_name_hash();
     let has_same_issuer = is_issued && new[0].issuer_name_hash() == old[0].issuer_name_hash();
     Ok(new == old || if is_trusted(&old) { is_trusted(&new) } else { has_same_issuer })
+}
+
+/// The hosts that the certificate of a key store names: its alternative names, or its common name.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn host_names(keys: &KeyStoreConfig) -> Result<BTreeSet<String>> {
+    let chain = key_store::identity(keys)?.chain;
+    let Some(names) = chain[0].subject_alt_names() else {
+        let common = chain[0].subject_name().entries_by_nid(Nid::COMMONNAME);
+        return Ok(common.map(|it| String::from_utf8_lossy(it.data().as_slice()).to_lowercase()).collect());
+    };
+    let address = |bytes: &[u8]| {
+        let parsed = <[u8; 4]>::try_from(bytes)
+            .map(IpAddr::from)
+            .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+        parsed.ok().map(|it| it.to_string())
+    };
+    Ok(names
+        .iter()
+        .filter_map(|it| it.dnsname().map(str::to_lowercase).or_else(|| address(it.ipaddress()?)))
+        .collect())
 }
 
 /// The subject in quotes, for messages.

@@ -138,17 +138,29 @@ fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
         _ => {}
     }
     if ask.viewer.is_operator && ask.is_current {
+        let advice = match ask
+            .context
+            .config
+            .consensus
+            .entry_flags
+            .contains(machine::EntryFlags::QUOTA_ENFORCED)
+        {
+            true => "Delete what has leaked, and set the quota.",
+            false => {
+                "Delete what has leaked. Quotas reject nothing here, until all members restart with `enforceQuota=true`."
+            }
+        };
         let lacks_memory = roster.states.values().any(MemberState::lacks_memory);
         let grown = Vec::from_iter(lacks_memory.then(|| tree::growth::grown_subtree(ask)).flatten());
+        add("a subtree fills the memory", grown, advice);
         add(
-            "a subtree fills the memory",
-            grown,
-            "Delete what has leaked. A quota rejects writes only with `enforceQuota=true`.",
+            "a znode is near or above a limit",
+            tree::growth::near_limits(ask),
+            tree::growth::NEAR_LIMIT_ADVICE,
         );
-        add("a znode is near a limit", tree::growth::near_limits(ask), tree::growth::NEAR_LIMIT_ADVICE);
         add("a lock is stuck", tree::stuck_locks(ask), "`corral explain lock PATH` shows a lock.");
         add(
-            "a client may keep stale data",
+            "a client probably keeps stale data",
             session::stale_clients(ask, TROUBLES_SHOWN),
             session::STALE_CLIENT_ADVICE,
         );

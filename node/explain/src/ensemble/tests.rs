@@ -38,11 +38,22 @@ fn pause_is_always_listed_and_blamed_only_if_writes_waited_for_it() {
         ("the leader, with a slow disk", 43.0, 20.0, &[1], "slow_disk"),
         ("the leader, between fast writes", 5.5, 1.0, &[1], "normal"),
         ("nobody", 11.0, 4.0, &[], "slow_disk"),
+        ("nobody, on a busy host", 15.0, 3.2, &[], "queued"),
+        ("nobody, with a long queue", 34.0, 6.0, &[], "queued"),
     ] {
         let conclusion = judge_writes(&roster(write_ms, sync_ms, paused));
         assert_eq!(conclusion.verdict, verdict, "{case}");
         let listed = conclusion.evidence.iter().filter(|it| it.text.contains("did not run"));
         assert_eq!(listed.count(), paused.len(), "{case}");
+    }
+}
+
+#[test]
+fn election_is_blamed_unless_a_disk_is_slow() {
+    for (sync_ms, verdict) in [(1.0, "election"), (20.0, "slow_disk")] {
+        let mut roster = roster(43.0, sync_ms, &[]);
+        roster.states.values_mut().for_each(|state| state.has_new_leader = true);
+        assert_eq!(judge_writes(&roster).verdict, verdict);
     }
 }
 

@@ -14,7 +14,18 @@ pub(super) fn find(server: &ZooKeeperConfig) -> Option<ZooKeeperConfig> {
 fn read(process: &Path, server: &ZooKeeperConfig) -> Option<ZooKeeperConfig> {
     let text = |name| fs::read(process.join(name)).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let command = text("cmdline").ok()?;
-    let words: Vec<&str> = command.split('\0').collect();
+    // Java replaces `@FILE` by the arguments in that file.
+    let expand = |word: &str| match word.strip_prefix('@') {
+        Some(file) => fs::read_to_string(process.join("cwd").join(file)).ok().map(|text| {
+            let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+            lines.flat_map(str::split_whitespace).map(|it| it.replace('"', "")).collect()
+        }),
+        None => Some(vec![word.to_owned()]),
+    };
+    let expanded: Vec<Vec<String>> = command
+        .contains("QuorumPeerMain")
+        .then(|| command.split('\0').map(expand).collect::<Option<_>>())??;
+    let words: Vec<&str> = expanded.iter().flatten().map(String::as_str).collect();
     // A script that waits for Java has the same class among its arguments, but not the flags.
     let main = words
         .iter()

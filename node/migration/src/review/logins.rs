@@ -12,6 +12,9 @@ const PROVIDERS: [&str; 5] = ["SASL", "X509", "Ensemble", "IP", "Digest"];
 
 pub(super) fn review_logins(old: &Settings, new: &AuthConfig) -> Vec<Finding> {
     let mut findings = Vec::from_iter(review_requirement(old, new));
+    if new.skip_acl && !is_on(old, "skipACL") {
+        findings.push(Change.with("remove `skipACL`: ZooKeeper enforces ACLs, and Corral would not"));
+    }
     let key = "DigestAuthenticationProvider.enabled";
     if !old.contains_key(key) || is_on(old, key) {
         let name = old.get("DigestAuthenticationProvider.digestAlg").unwrap_or(&"SHA1");

@@ -195,7 +195,16 @@ pub(super) fn review_files(old: &ZooKeeperConfig, new: &Config) -> Vec<Finding> 
             it.key, it.reason
         ))
         });
-    spellings.chain(new.tls.iter().flat_map(|tls| tls::review_tls(&settings, tls))).collect()
+    let own = &new.consensus;
+    let address = own.members.get(&own.member).or(own.observers.get(&own.member));
+    let host = address.and_then(|it| it.rsplit_once(':')).map_or("", |(host, _)| host);
+    let passwords = new.auth.sasl.as_ref().filter(|it| !it.users.is_empty()).map(|_| {
+FindingKind::Note.with("ZooKeeper uses the passwords that its JAAS file had at its start: a later edit takes effect with the switch")
+});
+    spellings
+        .chain(passwords)
+        .chain(new.tls.iter().flat_map(|tls| tls::review_tls(&settings, tls, host)))
+        .collect()
 }
 
 /// The settings of both ensembles that decide whether a state can be taken over.

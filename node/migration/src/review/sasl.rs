@@ -47,7 +47,7 @@ fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
                 new.users.get(user).is_some_and(|own| own == old || is_computed(user, old))
             };
             users.iter().find(|(user, password)| !is_kept(user, password)).map(|(user, _)| {
-Change.with(format!("add the `user_…` of ZooKeeper's JAAS file to Corral's: {user:?} cannot log in with its password"))
+Change.with(format!("give Corral the users and passwords of ZooKeeper's JAAS file: {user:?} cannot log in with its password"))
 })
         }
         (ClientLogin::Kerberos(_), None) => {

@@ -1,12 +1,13 @@
 //! Compares the TLS of ZooKeeper's client port with that of a member.
 
 use node_config::{ClientAuth, ClientTlsConfig, KeyStoreConfig, Secret};
-use node_core::tls::review::{keeps_issuer, lost_anchors, weaknesses};
+use node_core::tls::review::{host_names, keeps_issuer, lost_anchors, weaknesses};
 
 use super::FindingKind::{Change, Note};
 use super::{Finding, Settings, is_on, set};
 
-pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig) -> Vec<Finding> {
+/// `host` is that of the member's server line.
+pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig, host: &str) -> Vec<Finding> {
     if !old.contains_key("secureClientPort") && !old.contains_key("ssl.keyStore.location") {
         return Vec::new();
     }
@@ -34,7 +35,16 @@ pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig) -> Vec<Finding> 
     if !new.tls.tls12 && protocols.contains("TLSv1.2") || !new.tls.tls13 && *protocols == "TLSv1.3" {
         findings.push(set("ssl.enabledProtocols", protocols, "clients may have no other version"));
     }
-    findings.extend(compare_stores(old, new).unwrap_or_else(|error| {
+    let has_all =
+        |listed: &&str| listed.split(',').all(|it| new.tls.cipher_suites.iter().any(|own| own == it.trim()));
+    if !new.tls.cipher_suites.is_empty() && !old.get("ssl.ciphersuites").is_some_and(has_all) {
+        findings.push(
+            Change.with(
+                "remove `ssl.ciphersuites`, or list all of ZooKeeper's: clients may have no other suite",
+            ),
+        );
+    }
+    findings.extend(compare_stores(old, new, host).unwrap_or_else(|error| {
         vec![Note.with(format!(
             "ZooKeeper's stores cannot be compared ({error:#}): compare their authorities yourself"
         ))]
@@ -42,7 +52,7 @@ pub(super) fn review_tls(old: &Settings, new: &ClientTlsConfig) -> Vec<Finding> 
     findings
 }
 
-fn compare_stores(old: &Settings, new: &ClientTlsConfig) -> anyhow::Result<Vec<Finding>> {
+fn compare_stores(old: &Settings, new: &ClientTlsConfig, host: &str) -> anyhow::Result<Vec<Finding>> {
     let store = |name: &str| {
         let value = |part: &str| old.get(format!("ssl.{name}.{part}").as_str()).copied();
         let password = Secret(value("password").unwrap_or_default().to_owned());
@@ -63,6 +73,17 @@ fn compare_stores(old: &Settings, new: &ClientTlsConfig) -> anyhow::Result<Vec<F
         findings.push(Change.with(
             "the key store has another issuer than ZooKeeper's: use the old one, or add --force if all clients trust both",
         ));
+    }
+    let (before, after) = (host_names(&keys)?, host_names(&new.tls.key_store)?);
+    if let Some(name) = before.difference(&after).next() {
+        // A member on a new host has other names.
+        let is_plausible = after.iter().any(|it| {
+            before.contains(it) || host == it || it.strip_prefix('*').is_some_and(|it| host.ends_with(it))
+        });
+        let text = format!(
+            "the certificate lacks the name {name:?}: clients that use and verify that name will reject it"
+        );
+        findings.push(if is_plausible { Note } else { Change }.with(text));
     }
     Ok(findings)
 }

@@ -46,7 +46,7 @@ pub(super) async fn save(
     let member = download(options, draft, create).await?;
     let backup = offline::check_backup(draft)?;
     consensus::durable::rename(draft, file)?;
-    confirm(options, member).await;
+    confirm(options, member.filter(|_| !backup.stale)).await;
     Ok(backup)
 }
 
@@ -61,7 +61,7 @@ pub(super) async fn stream(options: &BackupOptions) -> anyhow::Result<BackupDesc
     io::copy(&mut File::open(path)?, &mut io::stdout())
         .and_then(|_| io::stdout().flush())
         .context("cannot write the backup")?;
-    confirm(options, member).await;
+    confirm(options, member.filter(|_| !backup.stale)).await;
     Ok(backup)
 }
 

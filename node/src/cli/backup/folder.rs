@@ -55,8 +55,9 @@ impl<'a> BackupFolder<'a> {
     }
 }
 
-/// The backups to delete among `others`, which are ordered newest first: all but the newest `count`,
-/// and the first of each of the last `days` days that have one. Days begin at midnight UTC.
+/// The backups to delete among `others`, which are ordered newest first: all but the newest
+/// `count`, and the first of each of the last `days` days that have one. Days begin at midnight
+/// UTC.
 pub(super) fn surplus(others: &[PathBuf], count: usize, days: usize) -> impl Iterator<Item = &PathBuf> {
     let day = |file: &PathBuf| Some(file.file_name()?.to_str()?.split_once('T')?.0.to_owned());
     let daily = Vec::from_iter(

@@ -32,7 +32,8 @@ backup contains all znodes, whatever their ACLs say, and session passwords. The 
 therefore needs all permissions on `/`, and only the owner can read the file. Checksum
 and digest are verified at the end.")]
 pub(super) struct BackupOptions {
-    /// File to write, which must not exist, or `-` for standard output; with --every or --keep, a directory
+    /// File to write, which must not exist, or `-` for standard output; with --every or --keep, a
+    /// directory
     path: PathBuf,
 
     /// Save a backup at this interval, such as `15m`, `1h` or `1d`

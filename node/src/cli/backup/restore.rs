@@ -68,7 +68,7 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
                 ExitCode::SUCCESS
             }
             Err(fault) => {
-                print_error(fault);
+                print_error(scratch::with_name(fault, stored.as_ref()));
                 ExitCode::from(EXIT_FAILURE)
             }
         };
@@ -90,7 +90,7 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(fault) => {
-            print_error(fault);
+            print_error(scratch::with_name(fault, stored.as_ref()));
             ExitCode::from(EXIT_FAILURE)
         }
     }

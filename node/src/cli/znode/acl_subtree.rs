@@ -41,7 +41,7 @@ pub(super) async fn set(
         let count = finished.len() + unreadable.0.len();
         paths = paths.iter().filter(|path| !finished.contains_key(path)).cloned().collect();
         print_note(format_args!(
-            "this continues an interrupted run; znodes that are closed to it already: {count}"
+            "this continues an interrupted run; znodes that it has changed, and that this login can no longer check: {count}"
         ));
         samples.clear();
     } else {
@@ -56,7 +56,8 @@ pub(super) async fn set(
     let stays_open = [Permissions::READ, Permissions::ADMIN].into_iter().all(|it| Public::of(acl).may(it));
     if !is_resumed && !stays_open && paths.len() > 1 && !root_acl.is_empty() {
         root_acl.push(mark);
-        // It fails if the old ACL has a scheme that the server has lost. That must not stop its repair.
+        // It fails if the old ACL has a scheme that the server has lost. That must not stop its
+        // repair.
         let _marked = client.call(&Op::set_acl_entries(root, &root_acl, aversion)).await?;
     }
     set_all(client, &paths, acl).await?;

@@ -53,7 +53,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
     assert_eq!(reported(), [true, false, false, false]);
     assert_says(
         &ensemble.ask(1, &["status"]),
-        &["the members are healthy, but", "a client may keep stale data"],
+        &["the members are healthy, but", "a client probably keeps stale data"],
     );
     succeed(&mut successors[0], &[Op::get_data("/stale", true), set("/unchanged")]);
     assert_eq!(reported(), [false, true, false, false]);
@@ -91,7 +91,9 @@ fn address_names_the_expiry_until_its_client_watches_again() {
     succeed(&mut writer, &[Op::close_session()]);
     let listed = &ensemble.ask(1, &["sessions", "--expired"])["sessions"];
     assert!(
-        listed[0]["cause"] == "never_returned" && listed[0]["user"] == "digest:alice" && listed[1].is_null(),
+        listed[0]["cause"] == "never_returned"
+            && listed[0]["user"] == "claimed digest:alice"
+            && listed[1].is_null(),
         "{listed}"
     );
 }
@@ -124,7 +126,7 @@ fn top_lists_paths_that_are_read_in_turn() {
                 .as_array()
                 .into_iter()
                 .flatten()
-                .any(|it| it["path"] == *path && it["reads_per_second"].as_f64() > Some(0.0))
+                .any(|it| it["path"] == *path && it["sampled_reads_per_second"].as_f64() > Some(0.0))
         };
         paths.iter().all(is_read).then_some(())
     });
@@ -136,7 +138,6 @@ fn planned_move_of_the_leader_has_its_cause() {
     wait::until("the move was listed", || {
         harness::run_corral(&[
             "leader",
-            "move",
             &ensemble.follower().to_string(),
             "--server",
             &ensemble.connect_string(),

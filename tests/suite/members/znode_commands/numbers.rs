@@ -18,6 +18,8 @@ fn old_queue_returns_with_two_changes_and_keeps_its_numbers_through_a_restart() 
     expect(&ensemble, "load file", 1, "add --edited");
     expect(&ensemble, "load file --edited", 0, "version_raised 1");
     assert_eq!(watcher.call_with_events(&Op::sync("/")).0.len(), 2);
+    expect(&ensemble, "copy /queue/item-0000549999 /item-0000549999", 1, "/ would give the number");
+    expect(&ensemble, "copy /queue/item-0000549999 /queue/item-0000000007 --dry-run", 0, "");
     ensemble.kill_all();
     ensemble.start_all();
     assert_eq!(next_number(&mut ensemble.open(2), "/queue"), 550_000);

@@ -142,9 +142,8 @@ fn find_cause<'a>(
     // Beside a pause, a stage is the cause only if it alone makes writes slow.
     let explains =
         |micros: f32| micros > latency * STAGE_SHARE_MIN && (starved.is_none() || 2.0 * micros > SLOW_MICROS);
-    // A disk that is as quick as ever, and quick enough, is not the cause.
-    let is_sync_slow = 2.0 * sync > SLOW_MICROS
-        || sync >= UNUSUAL * needed.1.usual.stage(Sync) && needed.1.usual.stage(Sync) > 0.0;
+    // An ordinary disk is the cause only if it takes much of the time.
+    let is_sync_slow = 2.0 * sync > SLOW_MICROS || 3.0 * sync > latency;
     match starved {
         _ if explains(sync) && is_sync_slow && sync >= round_trip.max(apply) => Cause::Disk(needed),
         _ if explains(round_trip) && round_trip >= apply => Cause::Network(needed),

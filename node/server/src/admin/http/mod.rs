@@ -213,7 +213,7 @@ async fn snapshot(
         let _until_sent = &permit;
         chunks.poll_recv(cx).map_ok(|chunk| {
             left = left.saturating_sub(chunk.len() as u64);
-            if left == 0 && !will_confirm {
+            if left == 0 && !will_confirm && !stale {
                 age.reset();
             }
             chunk

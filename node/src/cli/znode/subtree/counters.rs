@@ -29,7 +29,7 @@ const DIGITS: usize = 10;
 /// The parents whose counters are restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Counters {
-    /// Those that return with sequential children, such as queues
+    /// Those that have sequential children, such as queues
     Numbered,
     /// Also those whose children are gone, such as empty queues and generators of ids
     All,
@@ -54,7 +54,8 @@ impl Counters {
     }
 }
 
-fn sequence_number(path: &str) -> Option<u32> {
+/// The number at the end of a path that looks sequential.
+pub(super) fn sequence_number(path: &str) -> Option<u32> {
     let digits = path.get(path.len().checked_sub(DIGITS)?..)?;
     digits.parse().ok().filter(|_| !digits.starts_with('+'))
 }

@@ -129,7 +129,11 @@ pub(super) fn read(mut input: impl BufRead, path: Option<&str>) -> Result<Image>
     let (mut origin, mut checksum) = read_head(&mut input)?;
     if let Some(path) = path {
         let is_within = suffix(&origin.root, path).is_some();
-        ensure!(is_within, Reason::NoNode.with(format_args!("it is a dump of {}", origin.root)));
+        ensure!(
+            is_within,
+            Reason::NoNode
+                .with(format_args!("it has no znode {path}, because it is a dump of {}", origin.root))
+        );
         origin.omitted.retain(|omitted| suffix(path, omitted).is_some());
         path.clone_into(&mut origin.root);
     }

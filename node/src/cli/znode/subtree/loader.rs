@@ -3,7 +3,8 @@
 //! Each write names the version that the plan has seen, or creates. So it fails rather than replace
 //! what another client has written since. One batch is in flight at a time, which leaves most of
 //! the log to the other clients, and leaves one batch in doubt if the connection is lost.
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
+use proto::jute::reply::read_stat;
 use proto::{Code, Op};
 
 use super::permission::{self, failure_of};
@@ -26,15 +27,7 @@ impl<'a> Loader<'a> {
     /// Checks all that can be known without a write.
     pub(super) async fn prepare(client: &'a mut Client, plan: &'a Plan<'a>) -> Result<Self> {
         plan.check()?;
-        if let Some(parent) = proto::path::parent(&plan.root)
-            && client.call(&Op::exists(parent, false)).await? == Err(Code::NoNode.to_wire())
-        {
-            // The image lacks its ACL, and an open one would let every client delete the subtree.
-            bail!(
-                Reason::NoNode
-                    .with(format_args!("the parent {parent} does not exist: load it too, or create it"))
-            );
-        }
+        check_parent(client, plan).await?;
         let writes = Writes::new(client, plan).await?;
         let batch_bytes = client.batch_bytes().await?;
         room::check(client, &writes, batch_bytes).await?;
@@ -110,6 +103,32 @@ impl<'a> Loader<'a> {
         }
         Ok(())
     }
+}
+
+/// Checks the parent of the subtree, which the image lacks.
+async fn check_parent(client: &mut Client, plan: &Plan<'_>) -> Result<()> {
+    let Some(parent) = proto::path::parent(&plan.root) else { return Ok(()) };
+    let counter = match client.call(&Op::exists(parent, false)).await? {
+        // An open one would let every client delete the subtree.
+        Err(code) if code == Code::NoNode.to_wire() => {
+            bail!(
+                Reason::NoNode
+                    .with(format_args!("the parent {parent} does not exist: load it too, or create it"))
+            )
+        }
+        Err(_) => return Ok(()),
+        Ok(body) => counters::counter_of(&read_stat(&body)?),
+    };
+    // Ten digits without a leading zero are more likely a time.
+    let number = counters::sequence_number(&plan.root).filter(|it| counter < *it && *it < 1_000_000_000);
+    ensure!(
+        number.is_none() || plan.options.counters.is_some() || plan.presences[0] != Presence::Missing,
+        Reason::Refused.with(format_args!(
+            "{parent} would give the number of {} again: load that parent, or confirm with --counters all",
+            plan.root
+        ))
+    );
+    Ok(())
 }
 
 /// Whether these znodes are as this step leaves them, as far as their ACLs show.

@@ -59,7 +59,7 @@ const STANDARD_STREAM: &str = "-";
 const WRITE_HELP: &str = "\
 Missing znodes are created with their data, ACLs, sequence counters and, at Corral, versions.
 Nothing is deleted. If the command is interrupted, repeat it with the same login. Zxids,
-times, ephemeral znodes and quotas do not return.
+times, ephemeral znodes and quotas are not restored.
 
 Exit codes:
   0  the target has all znodes
@@ -69,8 +69,8 @@ Exit codes:
 /// Options of `corral dump`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A dump of a server is no snapshot: each znode is saved as it is when it is read. A backup
-is one. Only the owner can read the file.")]
+A dump of a running server can mix old and new values. For a consistent copy, dump a
+backup with --backup. Only the owner can read the file.")]
 pub(crate) struct DumpOptions {
     #[command(flatten)]
     target: Target,
@@ -118,7 +118,7 @@ pub(crate) struct CopyOptions {
     /// Connect string of the target [default: that of the source]
     #[arg(long, value_name = "HOST:PORT,…", value_parser = NonEmptyStringValueParser::new())]
     to_server: Option<String>,
-    /// Credentials for that target [default: as for the source]
+    /// Credentials for that target, or '' for none [default: as for the source]
     #[arg(long, value_name = "CREDENTIALS", requires = "to_server")]
     to_auth: Option<String>,
     /// Use TLS for that target, also if the source has none
@@ -170,6 +170,9 @@ pub(super) async fn dump(options: &DumpOptions) -> Result<()> {
     );
     let servers = options.servers();
     let image = match backup {
+        Some(backup) if backup == Path::new(STANDARD_STREAM) => {
+            source::read_file(backup, &servers.chroot, Some(path), false)?
+        }
         Some(backup) => source::read_backup(backup, &servers.chroot, path)?,
         None => {
             with_client(servers, async |client| source::read_server(client, path, *skip_unreadable).await)

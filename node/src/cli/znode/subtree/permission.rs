@@ -13,7 +13,7 @@ use crate::cli::znode::client::Client;
 use crate::cli::znode::probe;
 
 const WITHOUT_COUNTERS: &str =
-    "a version or a sequence counter cannot be restored, which --counters none accepts";
+    "a version or a sequence counter cannot be restored (--counters none leaves them out)";
 
 /// Fails if an ACL forbids a write, or if the server lacks a scheme or TTL znodes.
 pub(super) async fn check(client: &mut Client, writes: &Writes<'_>) -> Result<()> {

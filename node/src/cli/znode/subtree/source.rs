@@ -91,7 +91,8 @@ pub(super) fn read_file(file: &Path, chroot: &str, path: Option<&str>, is_edited
         path.with_context(|| Reason::Refused.with(format_args!("{} is a backup: name the subtree", name())))?;
     if is_streamed || !file.is_file() {
         let stored = scratch::store(start.as_slice().chain(input))?;
-        return read_backup(&scratch::path_of(&stored), chroot, path);
+        return read_backup(&scratch::path_of(&stored), chroot, path)
+            .map_err(|error| Reason::of(&error).with(scratch::with_name(&error, Some(&stored))).into());
     }
     read_backup(file, chroot, path)
 }
