@@ -114,6 +114,10 @@ fn flood(streams: Vec<TcpStream>, frames: &Bytes) -> usize {
         async {
             let mut tasks = JoinSet::new();
             for stream in streams {
+                // With the default of 4 MiB, a crowd would use up the TCP memory of the members'
+                // host.
+                rustix::net::sockopt::set_socket_send_buffer_size(&stream, 128 << 10)
+                    .expect("the socket is open");
                 stream.set_nonblocking(true).expect("the socket is open");
                 let ((reader, mut writer), frames) = (
                     tokio::net::TcpStream::from_std(stream).expect("the runtime takes a socket").into_split(),

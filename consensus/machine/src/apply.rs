@@ -386,7 +386,7 @@ impl Machine {
     /// Ends a live session, and deletes its watches and ephemeral znodes.
     fn close_session(&mut self, id: SessionId, seq: Option<Seq>) -> (Outcome, Effects) {
         let Some(ended) = self.sessions.remove(id) else { return (Outcome::Obsolete, Effects::default()) };
-        let first_watches = self.telling_watches(id);
+        let first_watches = self.telling_watches(id, seq.is_none());
         let watches = self.watches.count_of(id);
         // First, so that the session's own watches do not fire for its ephemeral znodes.
         self.watches.remove_session(id);

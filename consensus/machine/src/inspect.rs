@@ -1,7 +1,7 @@
 //! Reads the state for operators, regardless of ACLs. Each query can be made in portions, so that
 //! the caller releases the lock between them.
 
-use proto::limits::{ENDED_SESSION_PATHS_MAX, ITEMS_PER_LOCK_MAX, NEAR_LIMIT_ZNODES_MAX};
+use proto::limits::{ENDED_SESSION_PATHS_MAX, ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX, NEAR_LIMIT_ZNODES_MAX};
 use proto::{SessionId, Stat, ZnodePath, Zxid};
 
 use crate::apply::Machine;
@@ -97,13 +97,19 @@ impl Machine {
         self.tree.ephemerals_from(session, first)
     }
 
-    /// The few watches that are recorded at the end of a session, ordered by path. Those that may
-    /// have an event for its client are preferred.
-    pub(crate) fn telling_watches(&self, session: SessionId) -> Vec<(ZnodePath, ArmedWatch)> {
-        let is_telling = |watch: &ArmedWatch| watch.fired.is_some() || !watch.kind.is_one_shot();
+    /// The few watches that are recorded at the end of a session, ordered by path. At an expiry,
+    /// those that may have an event for its client are preferred, which takes a search.
+    pub(crate) fn telling_watches(
+        &self,
+        session: SessionId,
+        is_expiry: bool,
+    ) -> Vec<(ZnodePath, ArmedWatch)> {
+        let is_telling =
+            |watch: &ArmedWatch| !is_expiry || watch.fired.is_some() || !watch.kind.is_one_shot();
         let part = |wanted| {
             self.watches
                 .of_session(session)
+                .take(LOCK_CHILDREN_MAX)
                 .enumerate()
                 .filter(move |(_, (_, watch))| is_telling(watch) == wanted)
         };

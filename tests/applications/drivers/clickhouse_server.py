@@ -15,6 +15,7 @@ CONFIG = """\
   <logger><level>information</level><console>1</console></logger>
   <listen_host>127.0.0.1</listen_host>
   <http_port>{port}</http_port>
+  <tcp_port>2{port}</tcp_port>
   <interserver_http_host>127.0.0.1</interserver_http_host>
   <interserver_http_port>1{port}</interserver_http_port>
   <path>{folder}/{port}/</path>

@@ -4,7 +4,8 @@
 //! only if all of this holds:
 //!
 //! * A znode that it watched has changed since it was last heard.
-//! * Its address has soon opened a session with the same timeout and the same login.
+//! * Its address has soon opened a session with the same timeout and the same login. That session
+//!   watches nothing: a program that has set any watch again is likely to have all that it needs.
 //! * The new sessions of that address watch none of its paths.
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,6 +28,9 @@ use crate::inspect::Question;
 pub(crate) const STALE_CLIENT_ADVICE: &str =
     "Watches end with their session. After an expiry, a client must read again and set them again.";
 
+/// Curator watches this znode by itself, in each session.
+const MEMBER_LIST: &str = "/zookeeper/config";
+
 /// Expiries that one search judges, and later sessions that it looks at for each.
 const SESSIONS_MAX: usize = 64;
 
@@ -40,7 +44,9 @@ pub(crate) fn find_stale_clients(context: &ServerContext, times: Range<Millis>) 
     let candidates = ends.take(SESSIONS_MAX).map(|end| {
         // A library replaces its session at once. Later sessions are those of other programs.
         let until = end.at.time + STALE_CLIENT_DELAY.as_millis() as Millis;
-        let later = events.iter_from(|it| it.at.zxid <= end.at.zxid).take_while(|it| it.at.time <= until);
+        // ClickHouse does not even wait for the expiry.
+        let since = end.at.time - end.end().map_or(0, |it| Millis::from(it.timeout_ms) * 5 / 4);
+        let later = events.iter_from(|it| it.at.time < since).take_while(|it| it.at.time <= until);
         let address = end.end().map(|it| &it.address);
         let opened = later.filter(|it| {
             it.attach().is_some_and(|it| it.attachment.get() == 1 && Some(&it.address) == address)
@@ -146,7 +152,7 @@ fn suspects(ask: &mut Inquiry<'_>) -> BTreeMap<Zxid, (SessionEvent, ZnodePath)> 
 fn has_returned(ask: &mut Inquiry<'_>, event: &SessionEvent) -> bool {
     let Some(end) = event.end() else { return false };
     let mut later = later_sessions(ask, event.at, end);
-    later.retain(|id| ask.read(|machine| has_timeout_of(machine, *id, end)));
+    later.retain(|id| ask.read(|machine| is_bare_successor(machine, *id, end)));
     let (story, open) =
         (Story::gather(ask, event.session, None), OpenConnections::gather(ask, later.clone(), None));
     let mut logins = later.iter().filter_map(|id| open.of_session(*id)).map(|it| &it.users);
@@ -177,13 +183,14 @@ fn lost_watches(context: &ServerContext, client: &mut StaleClient) -> Vec<KnownW
     let later = &client.successors;
     let Some(end) = client.end.end().filter(|_| later.len() <= SESSIONS_MAX) else { return Vec::new() };
     context.consensus.read(|machine| {
-        // Of a session with many watches only some are known, and the others may have returned.
         let is_alike = |id: &SessionId| {
-            has_timeout_of(machine, *id, end)
-                && (end.watches == end.first_watches.len() || machine.watch_count_of(*id) == 0)
+            id.is_opened_after(client.end.at.zxid, client.end.at.time) && is_bare_successor(machine, *id, end)
         };
         let are_lost = later.iter().any(is_alike)
-            && !end.first_watches.iter().any(|it| is_watched(machine, &it.path, later));
+            && !end
+                .first_watches
+                .iter()
+                .any(|it| it.path.as_str() != MEMBER_LIST && is_watched(machine, &it.path, later));
         lasting_watches(machine, end).filter(|_| are_lost).cloned().collect()
     })
 }
@@ -194,11 +201,13 @@ fn lasting_watches<'a>(machine: &Machine, end: &'a SessionEnd) -> impl Iterator<
     let is_lasting = |watch: &&KnownWatch| {
         machine.stat_at(&watch.path).map_or(watch.kind == WatchKind::Exist, |it| it.ephemeral_owner == 0)
     };
-    end.first_watches.iter().filter(is_lasting)
+    end.first_watches.iter().filter(|it| it.path.as_str() != MEMBER_LIST).filter(is_lasting)
 }
 
-fn has_timeout_of(machine: &Machine, id: SessionId, end: &SessionEnd) -> bool {
+/// Whether a session has the timeout of an ended one, and no watch but Curator's own.
+fn is_bare_successor(machine: &Machine, id: SessionId, end: &SessionEnd) -> bool {
     machine.session(id).is_some_and(|it| it.timeout_ms == end.timeout_ms)
+        && machine.watches_of(id, None).all(|(path, _)| path.as_str() == MEMBER_LIST)
 }
 
 fn is_watched(machine: &Machine, path: &ZnodePath, sessions: &[SessionId]) -> bool {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, output_text, run_corral};
+use proto::request::ZnodeCounters;
 
 use super::large_values::large_value;
 use super::znode_data;
@@ -103,6 +104,8 @@ fn write(fixture: &Path) {
     client.call(&Op::create_container("/container"));
     client.call(&Op::create_ttl("/ttl", b"", 3_600_000));
     client.call(&Op::create_with_acl("/acl", 31, "digest", "ann:x"));
+    let counters = ZnodeCounters { path: "/filled-4".into(), version: 7, aversion: 8, sequence: 9 };
+    client.call(&Op::raise_counters(&counters));
     client.call(&Op::get_data("/filled-1", true));
     client.call(&Op::add_watch("/filled-2", 1));
     client.call(&Op::set_data("/filled-3", b"new", -1));

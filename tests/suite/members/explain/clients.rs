@@ -17,26 +17,32 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         ("/unchanged", "unchanged", 30_000),
         ("/killed", "other", 30_000),
         ("/replaced", "replaced", 40_000),
+        ("/moved", "moved", 30_000),
     ];
+    let of_curator = || Op::get_data("/zookeeper/config", true);
     let login = |user: &str| Op::auth("digest", format!("{user}:secret").as_bytes());
     let ids = clients.map(|(path, ..)| {
         let (mut client, id, _) = open(&ensemble, 1, 30_000);
-        succeed(&mut client, &[login(&path[1..]), create(path), Op::get_data(path, true), set("/")]);
+        succeed(
+            &mut client,
+            &[login(&path[1..]), of_curator(), create(path), Op::get_data(path, true), set("/")],
+        );
         client.disconnect();
         ensemble.wait_for_verdict(1, &["explain", "session", &id], "disconnected");
         id
     });
-    succeed(&mut writer, &["/stale", "/killed", "/replaced"].map(set));
+    succeed(&mut writer, &["/stale", "/killed", "/replaced", "/moved"].map(set));
     std::thread::sleep(Duration::from_secs(30));
     ensemble.wait_for_metric(1, "global_sessions", 1);
     let mut successors = clients.map(|(_, user, timeout_ms)| {
         let (mut client, ..) = open(&ensemble, 1, timeout_ms);
-        succeed(&mut client, &[login(user)]);
+        succeed(&mut client, &[login(user), of_curator()]);
         client
     });
+    succeed(&mut successors[4], &[Op::exists("/elsewhere", true)]);
     wait::until("all expiries were judged", || {
         successors.iter_mut().for_each(|client| drop(client.call(&Op::ping())));
-        (ensemble.metric(1, "corral_stale_clients") == 4).then_some(())
+        (ensemble.metric(1, "corral_stale_clients") == 5).then_some(())
     });
     let reported = || {
         let status = ensemble.ask(1, &["status"]).to_string();
@@ -50,13 +56,13 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
             status.contains(id)
         })
     };
-    assert_eq!(reported(), [true, false, false, false]);
+    assert_eq!(reported(), [true, false, false, false, false]);
     assert_says(
         &ensemble.ask(1, &["status"]),
         &["the members are healthy, but", "a client probably keeps stale data"],
     );
     succeed(&mut successors[0], &[Op::get_data("/stale", true), set("/unchanged")]);
-    assert_eq!(reported(), [false, true, false, false]);
+    assert_eq!(reported(), [false, true, false, false, false]);
 }
 
 #[test]

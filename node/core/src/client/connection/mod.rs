@@ -244,9 +244,9 @@ impl<'a> Connection<'a> {
         let timer = sleep_until(self.idle_at());
         tokio::pin!(timer);
         loop {
-            self.take_turn().await;
+            self.take_turn(inbox).await;
             let pass = self.advance(inbox, shutdown.is_cancelled() || self.mailbox.is_asked_to_leave())?;
-            self.end_pass(pass);
+            self.end_pass(pass, inbox);
             // The kernel would keep the replies to a stalled client for minutes.
             let closes = self.close_deadline.is_some() && !self.progress.is_stalled(pass.now);
             if !self.is_ending && (pass.is_shutting_down || closes) {

@@ -15,7 +15,7 @@ use proto::{OpCode, Seq};
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
-use super::{Connection, Pass};
+use super::{Connection, Inbox, Pass};
 use crate::client::wait::completed;
 
 /// The room that the large writes of one connection have in the log.
@@ -70,9 +70,9 @@ impl Connection<'_> {
     }
 
     /// Waits behind the other busy connections if this one has used up its turn.
-    pub(super) async fn take_turn(&mut self) {
+    pub(super) async fn take_turn(&mut self, inbox: &Inbox) {
         let lane = &self.context.budget.bulk_lane;
-        if self.pipeline.queued_count() == 0 && self.is_all_sent() && self.taken.is_empty() {
+        if !self.has_backlog(inbox) && self.is_all_sent() && self.taken.is_empty() {
             self.busy_for = Duration::ZERO;
         } else if self.busy_for >= CONNECTION_TURN && self.bulk_turn.is_none() {
             // A replay may have a place already. A second one would wait for the first for ever.
@@ -82,7 +82,7 @@ impl Connection<'_> {
     }
 
     /// Counts the time of a pass, and gives back what the connection no longer needs.
-    pub(super) fn end_pass(&mut self, pass: Pass) {
+    pub(super) fn end_pass(&mut self, pass: Pass, inbox: &Inbox) {
         (self.bulk_turn, self.write_turns.granted) = (None, None);
         // The timer of a closing connection does not run.
         if self.close_deadline.is_some() {
@@ -93,9 +93,14 @@ impl Connection<'_> {
             |(seq, until, _): &mut (Seq, Instant, _)| *until <= pass.now || oldest.is_none_or(|it| *seq < it);
         while self.write_turns.in_flight.pop_front_if(is_over).is_some() {}
         // A client without a backlog does not pay for the clock.
-        if self.pipeline.queued_count() > 0 || self.outbox.space() == 0 {
+        if self.has_backlog(inbox) || self.outbox.space() == 0 {
             self.busy_for += pass.now.elapsed();
         }
+    }
+
+    /// Under load, the limit for all unanswered requests keeps most of a backlog in the inbox.
+    fn has_backlog(&self, inbox: &Inbox) -> bool {
+        self.pipeline.queued_count() > 0 || !inbox.buffer.is_empty()
     }
 
     /// Counts bytes that the socket has taken or given. The clock would count the wait for it too.
