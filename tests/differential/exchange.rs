@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use proto::Text;
+
 use super::normalized::{Message, MessageKind};
 use super::schema;
 use super::step::{ReconnectMode, Request};
@@ -17,9 +19,16 @@ pub struct Exchange {
     pub requests: Vec<Request>,
     /// Replies and events of ZooKeeper, then those of Corral.
     pub messages: [Vec<Message>; 2],
+    /// Paths whose ACL may have hidden an event in this sequence. They are set for the comparison.
+    pub restricted_paths: Vec<Text>,
 }
 
 impl Exchange {
+    /// Returns an exchange on an established connection.
+    pub(super) const fn new(client: usize, requests: Vec<Request>, messages: [Vec<Message>; 2]) -> Self {
+        Self { client, connect: None, requests, messages, restricted_paths: Vec::new() }
+    }
+
     /// Summarises the first difference: the operation, and the field or the missing message.
     pub(super) fn summary(&self) -> String {
         let [theirs, ours] = &self.messages;

@@ -145,6 +145,12 @@ pub const INTENDED: &[IntendedDifference] = &[
         remove: reconnect::repeated_deletion,
     },
     IntendedDifference {
+        name: "missed event that the ACL hides",
+        section: "13.5",
+        reason: "a missed event is withheld like a live one; ZooKeeper sends it whatever the ACL",
+        remove: reconnect::hidden_by_acl,
+    },
+    IntendedDifference {
         name: "zxid and order of missed events",
         section: "14.4",
         reason: "a missed event has the zxid of its transaction, and events are sent in this order",

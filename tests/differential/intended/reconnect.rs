@@ -230,6 +230,26 @@ pub(super) fn repeated_deletion(exchange: &mut Exchange) -> Option<Repair> {
     None
 }
 
+/// Corral withholds a missed event from a client that may not read the znode. The watch is used up
+/// on both servers.
+pub(super) fn hidden_by_acl(exchange: &mut Exchange) -> Option<Repair> {
+    for events in events_before_replies(exchange) {
+        let (_, left) = unmatched_events(exchange, &events);
+        let [theirs, ours] = &mut exchange.messages;
+        // The name of a sequential znode continues with its number.
+        let is_restricted = |event: &&Message| {
+            let mut rests =
+                exchange.restricted_paths.iter().filter_map(|path| event.field("path").strip_prefix(&**path));
+            rests.any(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()))
+        };
+        if let Some(event) = left.iter().map(|at| &theirs[*at]).find(is_restricted) {
+            ours.insert(events.ours.end, event.clone());
+            return Some(Repair::Nothing);
+        }
+    }
+    None
+}
+
 /// Corral sends missed events in the order of their zxids, and ZooKeeper all with zxid -1.
 pub(super) fn zxids_and_order(exchange: &mut Exchange) -> Option<Repair> {
     let mut found = None;

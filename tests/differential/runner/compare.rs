@@ -6,6 +6,7 @@ use crate::differential::exchange::Exchange;
 use crate::differential::intended::{self, Repair};
 use crate::differential::normalized::MessageKind;
 use crate::differential::reset::SuperUser;
+use crate::differential::restricted_paths::restricted_by;
 
 /// A difference that is not intended.
 #[derive(Clone, Debug)]
@@ -44,6 +45,9 @@ impl ServerPair {
     /// Returns the zxids to ignore from here on, each with the index of the server that has it.
     fn compare(&mut self, step: usize, mut exchange: Exchange) -> Result<Vec<(usize, i64)>, Box<Difference>> {
         let original = exchange.clone();
+        self.restricted_paths.extend(exchange.requests.iter().flat_map(restricted_by));
+        exchange.restricted_paths.clone_from(&self.restricted_paths);
+
         let found = intended::remove_intended(&mut exchange);
         let [theirs, ours] = &exchange.messages;
         let is_silent = ours.iter().any(|message| message.kind == MessageKind::NoAnswer);

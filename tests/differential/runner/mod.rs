@@ -40,6 +40,9 @@ pub struct ServerPair {
     sessions: usize,
     /// Whether an intended difference has made the states diverge, which ends the sequence.
     has_diverged: bool,
+    /// Paths that were sent with a restricting ACL in this sequence.
+    restricted_paths: Vec<proto::Text>,
+
     /// Whether both servers require authentication.
     requires_auth: bool,
     /// Counts of all sequences.
@@ -94,6 +97,8 @@ impl ServerPair {
             watches: Vec::new(),
             sessions: 0,
             has_diverged: false,
+            restricted_paths: Vec::new(),
+
             requires_auth,
             coverage: Coverage::default(),
         }
@@ -146,6 +151,7 @@ impl ServerPair {
         self.watches = vec![ClientWatches::default(); clients];
         self.sessions = 0;
         self.has_diverged = false;
+        self.restricted_paths.clear();
     }
 
     /// Closes all sessions, so that none of them expires during a later sequence.
@@ -237,7 +243,7 @@ impl ServerPair {
         let barrier = (!may_end).then_some(&barrier);
         self.servers.iter_mut().for_each(|server| server.send(client, requests, barrier));
         let messages = self.servers.each_mut().map(|server| server.receive(client, requests, barrier));
-        let mut exchange = Exchange { client, connect: None, requests: requests.to_vec(), messages };
+        let mut exchange = Exchange::new(client, requests.to_vec(), messages);
         let rest = self.barrier(barrier.map(|_| client));
         for mut further in rest {
             if further.client == client {
@@ -277,7 +283,7 @@ impl ServerPair {
         }
         let receive = |client: usize| {
             let messages = self.servers.each_mut().map(|server| server.receive(client, &[], Some(&request)));
-            Exchange { client, connect: None, requests: Vec::new(), messages }
+            Exchange::new(client, Vec::new(), messages)
         };
         others.into_iter().map(receive).collect()
     }
@@ -318,7 +324,7 @@ impl ServerPair {
             let requests = vec![credentials()];
             self.servers.iter_mut().for_each(|server| server.send(client, &requests, None));
             let messages = self.servers.each_mut().map(|server| server.receive(client, &requests, None));
-            exchanges.push(Exchange { client, connect: None, requests, messages });
+            exchanges.push(Exchange::new(client, requests, messages));
         }
         if self.is_connected(client)
             && let Some(request) = self.watches[client].set_watches_request()
@@ -345,7 +351,7 @@ impl ServerPair {
                 }
             }
         }
-        vec![Exchange { client, connect: Some(mode), requests: Vec::new(), messages }]
+        vec![Exchange { connect: Some(mode), ..Exchange::new(client, Vec::new(), messages) }]
     }
 }
 

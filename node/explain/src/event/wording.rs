@@ -11,8 +11,8 @@ use crate::session::timeline;
 
 const IN_THE_CLIENT: &str = "If the application did not see it, look for a blocked event thread, or for a library that \
                              drops its callbacks when the connection breaks, as kazoo does.";
-const NOT_HEARD: &str = "The client has sent nothing since. If that lasts beyond its next ping, it is paused or cut off. \
-    Otherwise look for a blocked event thread.";
+const NOT_HEARD: &str =
+    "The client has sent nothing since. If that lasts beyond its next ping, it is paused or cut off.";
 
 const TOO_LATE: &str = "A watch reports only later changes. The read that sets it shows all earlier ones.";
 const REMOVED: &str =
@@ -30,7 +30,7 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
             let (kind, zxid, time) = (event.kind, event.zxid, format::time(event.time));
             says(Tone::Good, format!("Member {member} sent the event {kind} for zxid {zxid} at {time}."))
                 .because(delivery(facts, member, connection, event))
-                .advise(if event.time > connection.last_packet && arrival(facts, zxid).is_none() { NOT_HEARD } else { IN_THE_CLIENT })
+                .advise(if event.time > connection.last_packet && arrival(facts, zxid).is_none() { format!("{NOT_HEARD} {IN_THE_CLIENT}") } else { IN_THE_CLIENT.to_owned() })
         }
         EventVerdict::SentByInference(span) => {
             let later = || Evidence::inferred(None, "Later events were sent, and a client receives its events in order.");

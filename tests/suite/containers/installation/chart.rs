@@ -89,8 +89,8 @@ fn each_value_has_an_effect_and_a_row_in_the_documents() {
         podAnnotations.x=x podLabels.x=x initContainers[0].name=x extraVolumes[0].name=x \
         extraVolumeMounts[0].name=x,extraVolumeMounts[0].mountPath=/x clusterDomain=x networkPolicy=false \
         service.type=NodePort service.annotations.x=x serviceMonitor.enabled=false serviceMonitor.labels.x=x \
-        backup.enabled=false backup.schedule=x backup.keep=1 backup.size=1Gi backup.className=x \
-        backup.authSecret=x restore.file=x restore.claim=x restore.zxidsAbove=0x1 \
+        backup.enabled=false backup.schedule=x backup.keep=1 backup.keepDaily=1 backup.size=1Gi \
+        backup.className=x backup.authSecret=x restore.file=x restore.claim=x restore.zxidsAbove=0x1 \
         kerberos.keytabSecret=x kerberos.realm=X kerberos.principal=x/x kerberos.krb5Conf=x \
         kerberos.rules={DEFAULT} kerberos.removeHostFromPrincipal=true kerberos.removeRealmFromPrincipal=true";
     for change in changes.split_whitespace() {
