@@ -20,19 +20,22 @@ const FIRST_PREVIEW: (&str, &str) = ("0x14", "8decb0676b761acd");
 const DATA_FORMAT_4: (&str, &str) = ("0x14", "a87d3ca8e17449a9");
 /// The same format, with a value in a blob file.
 const BLOB_FILES: (&str, &str) = ("0x15", "fc3f2497a1841d55");
+/// At feature level 3, with raised counters in the log.
+const LEVEL_3: (&str, &str) = ("0x16", "08a54dc6e85ca073");
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures")
 }
 
-/// Copies a data directory without RocksDB's `LOG` and the lock files, which are created on open.
+/// Copies a data directory without what is created on open: RocksDB's `LOG`, the lock files and the
+/// files that only reserve space.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (path, name) = entry.map(|entry| (entry.path(), entry.file_name())).unwrap();
         if path.is_dir() {
             copy(&path, &to.join(&name));
-        } else if !name.to_string_lossy().starts_with("LO") {
+        } else if !["LO", "ballast", "spare-"].iter().any(|it| name.to_string_lossy().starts_with(it)) {
             fs::copy(&path, to.join(&name)).unwrap();
         }
     }
@@ -64,6 +67,11 @@ fn data_with_blob_files_opens() {
         write(&fixtures().join(name));
     }
     check_fixture("blob-files", BLOB_FILES);
+}
+
+#[test]
+fn data_of_level_3_opens() {
+    check_fixture("level-3", LEVEL_3);
 }
 
 fn check_fixture(fixture: &str, expected: (&str, &str)) {
