@@ -404,11 +404,11 @@ mod tests {
     use futures_util::FutureExt;
     use machine::Machine;
     use parking_lot::Mutex;
+    use proto::limits::BATCH_TRANSACTIONS_MAX;
     use proto::{Attachment, MemberId, SessionId};
     use tokio::sync::oneshot;
 
     use super::*;
-    use proto::limits::BATCH_TRANSACTIONS_MAX;
 
     type Answer = oneshot::Sender<Result<(), AppendError>>;
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use machine::{EntryFlags, FeatureLevel};
-use node_config::{Config, RolloutStage, ZooKeeperConfig, is_true_for_zookeeper};
+use node_config::{Config, LenientSetting, RolloutStage, ZooKeeperConfig, is_true_for_zookeeper};
 use node_core::auth::TicketChecker;
 use serde::{Deserialize, Serialize};
 use zookeeper_data::convert::Requirements;
@@ -188,19 +188,22 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
 pub(super) fn review_files(old: &ZooKeeperConfig, new: &Config) -> Vec<Finding> {
     let (settings, shared) = (old.effective(), old.ignored_lines_in(new));
     let lenient = new.lenient.iter().chain(&shared).filter(|it| !it.key.starts_with("corral."));
-    let spellings =
-        lenient.filter(|it| settings.get(it.key.as_str()) != Some(&it.value.0.as_str())).map(|it| {
-            FindingKind::Change.with(format!(
-            "`{}` will take effect, although ZooKeeper ignores it ({}): remove it, or correct it for both",
-            it.key, it.reason
+    let ignored = lenient.filter(|it| settings.get(it.key.as_str()) != Some(&it.value.0.as_str()));
+    let spellings = ignored.map(|LenientSetting { key, reason, .. }| {
+        FindingKind::Change.with(format!(
+            "`{key}` will take effect, although ZooKeeper ignores it ({reason}): remove it, or correct it \
+             for both"
         ))
-        });
+    });
     let own = &new.consensus;
     let address = own.members.get(&own.member).or(own.observers.get(&own.member));
     let host = address.and_then(|it| it.rsplit_once(':')).map_or("", |(host, _)| host);
     let passwords = new.auth.sasl.as_ref().filter(|it| !it.users.is_empty()).map(|_| {
-FindingKind::Note.with("ZooKeeper uses the passwords that its JAAS file had at its start: a later edit takes effect with the switch")
-});
+        FindingKind::Note.with(
+            "ZooKeeper uses the passwords that its JAAS file had at its start: a later edit takes effect \
+             with the switch",
+        )
+    });
     spellings
         .chain(passwords)
         .chain(new.tls.iter().flat_map(|tls| tls::review_tls(&settings, tls, host)))

@@ -5,7 +5,7 @@ use node_config::{
 };
 
 use super::FindingKind::{Change, Note};
-use super::{Finding, Settings, is_on};
+use super::{Finding, Settings, is_on, set};
 
 /// Compares the settings of a server of ZooKeeper with those of a member.
 pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
@@ -47,8 +47,11 @@ fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
                 new.users.get(user).is_some_and(|own| own == old || is_computed(user, old))
             };
             users.iter().find(|(user, password)| !is_kept(user, password)).map(|(user, _)| {
-Change.with(format!("give Corral the users and passwords of ZooKeeper's JAAS file: {user:?} cannot log in with its password"))
-})
+                Change.with(format!(
+                    "give Corral the users and passwords of ZooKeeper's JAAS file: {user:?} cannot log in \
+                     with its password"
+                ))
+            })
         }
         (ClientLogin::Kerberos(_), None) => {
             Some(Change.with(
@@ -80,6 +83,7 @@ fn review_names(old: &Settings, new: &SaslConfig) -> Vec<Finding> {
     const RULES: &str = "security.auth_to_local";
     const HOST: &str = "kerberos.removeHostFromPrincipal";
     const REALM: &str = "kerberos.removeRealmFromPrincipal";
+    const OTHER_NAMES: &str = "users may get other names in ACLs";
     let rules = old.get(RULES).map_or(Ok(AuthToLocal::default()), |rules| rules.parse());
     let lacks_realm =
         new.kerberos.as_ref().is_some_and(|it| it.krb5_conf.is_none() && it.default_realm.is_none());
@@ -94,13 +98,10 @@ fn review_names(old: &Settings, new: &SaslConfig) -> Vec<Finding> {
         ("java.security.krb5.realm", lacks("java.security.krb5.realm")),
     ];
     let names = differences.into_iter().filter(|(_, differs)| *differs).map(|(key, _)| match old.get(key) {
-        Some(_) if [HOST, REALM].contains(&key) => {
-Change.with(format!("set `{key}={}` as in ZooKeeper: users may get other names in ACLs", is_on(old, key))) }
-Some(value) => {
-            Change.with(format!("set `{key}={value}` as in ZooKeeper: users may get other names in ACLs"))
-        }
+        Some(_) if [HOST, REALM].contains(&key) => set(key, &is_on(old, key), OTHER_NAMES),
+        Some(value) => set(key, value, OTHER_NAMES),
         None => Change.with(format!(
-            "remove `{key}`: users may get other names in ACLs. If ZooKeeper has it in a flag, add it to the file \
+            "remove `{key}`: {OTHER_NAMES}. If ZooKeeper has it in a flag, add it to the file \
              of `corral.migrateFrom`"
         )),
     });

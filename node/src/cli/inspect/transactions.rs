@@ -144,7 +144,15 @@ fn write_json(write: &Write) -> Value {
             json!({ "op": "remove-recursive", "path": path.to_string(), "limit": znodes_max })
         }
         Write::RaiseCounters(all) => {
-            let parts = all.iter().map(|it| json!({ "op": "raise-counters", "path": it.path.to_string(), "version": it.version, "aversion": it.aversion, "sequence": it.sequence }));
+            let parts = all.iter().map(|it| {
+                json!({
+                    "op": "raise-counters",
+                    "path": it.path.to_string(),
+                    "version": it.version,
+                    "aversion": it.aversion,
+                    "sequence": it.sequence,
+                })
+            });
             json!({ "op": "multi", "parts": Vec::from_iter(parts) })
         }
         Write::Reconfig(_) => json!({ "op": "reconfig" }),

@@ -19,7 +19,10 @@ const WITHOUT_COUNTERS: &str =
 pub(super) async fn check(client: &mut Client, writes: &Writes<'_>) -> Result<()> {
     check_creations(client, writes).await?;
     let plan = writes.plan;
-    let lacks = |index: usize, permission| matches!(plan.presences[index], Presence::Present(found) if !found.public.may(permission));
+    let lacks = |index: usize, permission| match plan.presences[index] {
+        Presence::Present(found) => !found.public.may(permission),
+        _ => false,
+    };
     // A znode that the loader has protected permits it everything.
     let guarded = |step, permission| {
         let mut znodes = writes.znodes(step);
