@@ -23,7 +23,7 @@ if [ -e .git ] && head=$(git log -1 --no-show-signature --format='%H %ct' 2>/dev
     [ -z "$(git status --porcelain --untracked-files=no)" ] || dirty=.dirty
     if [ -e .cargo-ok ]; then
         # `cargo install --git --tag` leaves the tag in the local repository that it clones from.
-        # The last line has the commit, also if the tag is annotated.
+        # The last line has the commit, even if the tag is annotated.
         tags=$(git ls-remote origin "*/tags/$tag" "*/tags/$tag^{}" 2>/dev/null || true)
         tagged_commit=$(tail -1 <<<"$tags" | cut -f1)
     else

@@ -14,7 +14,7 @@ while true; do
     elif [ "${WANTED:-$voters}" != "$voters" ]; then
         state="the ensemble still has $voters voters; the kubelet takes a minute to deliver the new list"
     elif [ $((2 * REPLICAS)) -le "$voters" ]; then
-        echo "$REPLICAS members are no majority of the present $voters voters"
+        echo "$REPLICAS members are not a majority of the present $voters voters"
         exit 1
     else
         echo "all $voters voters are in sync"

@@ -65,7 +65,7 @@ fn main() -> Result<()> {
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/kazoo/soak.py"))
         .arg(ensemble.connect_string());
     let mut calendar = Calendar::start(ensemble, real_clock);
-    // The clients end with their input, also if this program fails.
+    // The clients end with their input, even if this program fails.
     let mut kazoo = kazoo.stdin(Stdio::piped()).spawn()?;
     let plot = plot.unwrap_or_else(|| scratch_directory().join("soak.svg"));
     println!("the plots are in {}", plot.display());

@@ -263,7 +263,7 @@ fn rejected_writes_take_no_disk_space() {
     let sequential = Op::create("/n", b"", SEQUENTIAL);
     wait::until("writes were rejected", || (client.call(&sequential).err == SYSTEM_ERROR).then_some(()));
 
-    // Each write in the log takes a zxid, also if it fails.
+    // Each write in the log takes a zxid, even if it fails.
     let create = Op::create("/new", &data, PERSISTENT);
     let before = client.call(&Op::sync("/")).zxid;
     let multi = Op::multi(std::slice::from_ref(&create));

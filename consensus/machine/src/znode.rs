@@ -178,7 +178,7 @@ impl Znode {
         self.uncommon.as_ref().map_or(0, |uncommon| uncommon.children.len())
     }
 
-    /// Its part of the number of descendants that are no children. The tree has the rest.
+    /// Its part of the number of descendants that are not children. The tree has the rest.
     pub(crate) fn deeper_descendants(&self) -> u32 {
         self.uncommon.as_ref().map_or(0, |uncommon| uncommon.deeper_descendants)
     }

@@ -58,7 +58,7 @@ enum Verdict {
     Sufficient,
     /// A majority has space, but the leader has none.
     LeaderLow,
-    /// These voters lack space or are silent, and the others are no majority.
+    /// These voters lack space or are silent, and the others are not a majority.
     Full(BTreeSet<u64>),
 }
 

@@ -138,7 +138,7 @@ fn accounts(machine: &Machine, action: &Action) -> Option<[u64; 3]> {
     Some([(address, subtree), (address, "/"), ("/", subtree)].map(|it| hasher.hash_one(it)))
 }
 
-/// The most that a write can add; `None` if it is no write.
+/// The most that a write can add; `None` if it is not a write.
 fn growth_max(machine: &Machine, action: &Action) -> Option<u64> {
     let Action::Write { identities, .. } = action else { return None };
     let length = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, bytes::Bytes::len);

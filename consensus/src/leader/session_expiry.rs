@@ -79,8 +79,8 @@ impl SessionExpiry {
     /// Returns until when a quorum has answered and reported, and until when it has also committed.
     /// `None` if no member serves under this leader.
     ///
-    /// A slow commit is no gap, because a reconnect precedes the expiry in the log. But that entry
-    /// may still be lost, so a gap that follows starts where the wait began.
+    /// A slow commit is not a gap, because a reconnect precedes the expiry in the log. But that
+    /// entry may still be lost, so a gap that follows starts where the wait began.
     fn service(
         &self,
         term: u64,

@@ -23,7 +23,7 @@ use crate::{ApplyListener, Config};
 /// and return with another build.
 const TICKS_OF_SILENCE_MAX: u32 = 5;
 
-/// The duties that follow what is applied, also while another member leads.
+/// The duties that follow what is applied, even while another member leads.
 pub(super) struct LeaderDuties {
     expiry: Arc<SessionTracker>,
     reconfig_requested: Arc<ReconfigRequested>,

@@ -1,4 +1,4 @@
-//! Remembers a commit index that a leader has announced, also if this log does not reach it yet.
+//! Remembers a commit index that a leader has announced, even if this log does not reach it yet.
 //!
 //! Raft applies up to that index as soon as the log has any later entry. If restored disks have
 //! elected a leader without it, this member would skip that leader's entries and serve old data.

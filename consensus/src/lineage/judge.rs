@@ -11,7 +11,7 @@ use crate::raft::types::{Entry, LogId, term_of};
 
 /// The history of this member, which log and state keep up to date. Clones share it.
 ///
-/// Missing evidence is no difference: an entry that is too old to be known counts as equal.
+/// Missing evidence is not a difference: an entry that is too old to be known counts as equal.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lineage(Arc<Mutex<History>>);
 

@@ -1,4 +1,4 @@
-//! Proves that two members have one history, also if a disk was replaced by an old copy.
+//! Proves that two members have one history, even if a disk was replaced by an old copy.
 //!
 //! Raft takes two entries with the same term and index for equal, and so all entries before them.
 //! It also assumes that a leader has every committed entry. Both hold only while no member forgets

@@ -1,4 +1,4 @@
-//! Sends the leader's heartbeats, also while openraft cannot.
+//! Sends the leader's heartbeats, even while openraft cannot.
 //!
 //! openraft's heartbeats carry the commit index, and detect a follower that has lost entries. But
 //! openraft sends none while it waits for the disk, and none to a follower whose last reply is

@@ -207,6 +207,6 @@ mod tests {
         // The paused clock does not advance during blocking work.
         let third = tokio::task::spawn_blocking(move || listener.incoming().nth(2));
         drop(third.await.unwrap().unwrap().expect("the connection of the call"));
-        assert!(call.await.unwrap().is_err(), "the listener is no member");
+        assert!(call.await.unwrap().is_err(), "the listener is not a member");
     }
 }

@@ -106,7 +106,7 @@ pub(super) async fn run(cluster: &Arc<SimCluster>) {
     let rng = &cluster.rng;
     let voters: Vec<u64> =
         cluster.members().into_iter().filter(|(_, votes)| *votes).map(|(id, _)| id).collect();
-    // With fewer voters, or one that recovers its vote, the others are no majority.
+    // With fewer voters, or one that recovers its vote, the others are not a majority.
     if voters.len() < 3 || voters.iter().any(|voter| cluster.log(*voter).is_recovering()) {
         return;
     }

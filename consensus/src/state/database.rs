@@ -134,7 +134,7 @@ impl Database {
         result.map_err(|error| self.failed("ingest a state", error))
     }
 
-    /// Makes everything written so far durable. Waits for the disk, also while it is full.
+    /// Makes everything written so far durable. Waits for the disk, even while it is full.
     pub(crate) fn flush(&self) -> Result<(), Fault> {
         self.guard.retry(|| {
             self.check_writable()?;

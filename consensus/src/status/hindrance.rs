@@ -37,7 +37,7 @@ pub enum Hindrance {
     /// It has a new log, and these voters are silent.
     #[error("it has a new log, and gets its vote when all voters have answered, which {} not", have(.0))]
     NoVote(Vec<u64>),
-    /// These voters are silent, and the others are no quorum.
+    /// These voters are silent, and the others are not a quorum.
     #[error("a leader needs a majority of the voters, and {} not answered", have(.0))]
     NoMajority(Vec<u64>),
 }

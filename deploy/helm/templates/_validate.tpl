@@ -68,7 +68,7 @@
 {{- else if and (lt $voters 2) (gt $before 1) -}}
 {{- fail (printf "an ensemble of %d voters cannot become one of a single voter: restore a backup into a new release" $before) -}}
 {{- else if le (mul $values.replicas 2) $before -}}
-{{- fail (printf "%d members are no majority of the present %d voters: go by way of replicas=%d" (int $values.replicas) $before (add1 (div $before 2))) -}}
+{{- fail (printf "%d members are not a majority of the present %d voters: go by way of replicas=%d" (int $values.replicas) $before (add1 (div $before 2))) -}}
 {{- end -}}
 {{- $claims := dict -}}
 {{- range .running.spec.volumeClaimTemplates -}}

@@ -90,7 +90,7 @@ fn open_session(server: SocketAddr, timeout: Duration) -> io::Result<TcpStream> 
     let mut received = BytesMut::new();
     let response = loop {
         let response = frame::take(&mut received, REPLY_BYTES_MAX)
-            .map_err(|_| io::Error::other("this is no client port, because it speaks another protocol"))?;
+            .map_err(|_| io::Error::other("this is not a client port, because it speaks another protocol"))?;
         if let Some(response) = response {
             break response;
         }

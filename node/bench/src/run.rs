@@ -50,7 +50,7 @@ struct ErrorCount {
     count: u64,
 }
 
-/// Runs the measurement and passes the report to `print`, also if its files cannot be written.
+/// Runs the measurement and passes the report to `print`, even if its files cannot be written.
 ///
 /// # Errors
 /// If the servers cannot be reached, reject the preparation, or the results cannot be written.

@@ -143,7 +143,7 @@ impl Settings {
     /// number instead, or `None`, with a warning.
     ///
     /// # Errors
-    /// The value of a [strict](keys::is_strict) key is no number, or out of bounds.
+    /// The value of a [strict](keys::is_strict) key is not a number, or out of bounds.
     pub(super) fn number<T>(&self, key: &str, range: RangeInclusive<T>) -> Result<Option<T>, ConfigError>
     where
         T: FromStr + PartialOrd + Copy + std::fmt::Display,
@@ -170,7 +170,7 @@ impl Settings {
     /// The value of a key in milliseconds, with up to three decimals and at most `max`.
     ///
     /// # Errors
-    /// The value is no such number, or larger.
+    /// The value is not such a number, or larger.
     pub(super) fn millis(&self, key: &str, max: u64) -> Result<Option<Duration>, ConfigError> {
         let Some(text) = self.text(key) else { return Ok(None) };
         match parse_millis(text) {

@@ -29,7 +29,7 @@ pub enum Serving {
 }
 
 /// Returns whether a member with this status may enter read-only mode if the status lasts. With a
-/// new disk or another history it may not: its tree is no old state of the ensemble.
+/// new disk or another history it may not: its tree is not an old state of the ensemble.
 fn may_serve_reads(status: &Status) -> bool {
     let has_had_data = status.cluster_id.is_some() && status.vote_recovered;
     has_had_data

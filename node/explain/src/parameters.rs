@@ -61,7 +61,7 @@ impl Parameters {
         ZnodePath::parse(text.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(text)).map_err(
             |_| {
                 Rejection::invalid(format!(
-                    "`{text}` is no path of a znode: a path looks like `/app/config`."
+                    "`{text}` is not the path of a znode: a path looks like `/app/config`."
                 ))
             },
         )
@@ -104,7 +104,7 @@ impl Parameters {
 /// Reads a session id as clients print it: in hexadecimal with `0x`, or in decimal.
 pub fn session_id(text: &str) -> Result<SessionId, Rejection> {
     let invalid =
-        || Rejection::invalid(format!("`{text}` is no session id: one looks like 0x100000000000001."));
+        || Rejection::invalid(format!("`{text}` is not a session id: one looks like 0x100000000000001."));
     // Logs have a comma after an id, and some tools omit the prefix.
     let text = text.trim_end_matches("%2C").trim_end_matches(',');
     let bare = || u64::from_str_radix(text, 16).ok().filter(|_| text.len() >= 15).map(u64::cast_signed);
@@ -115,7 +115,9 @@ pub fn session_id(text: &str) -> Result<SessionId, Rejection> {
 pub(super) fn client_address(text: &str) -> Result<String, Rejection> {
     let address = text.parse::<IpAddr>().or_else(|_| text.parse::<SocketAddr>().map(|socket| socket.ip()));
     let invalid = |_| {
-        Rejection::invalid(format!("`{text}` is no IP address, and no session id such as 0x100000000000001."))
+        Rejection::invalid(format!(
+            "`{text}` is neither an IP address nor a session id such as 0x100000000000001."
+        ))
     };
     Ok(address.map_err(invalid)?.to_canonical().to_string())
 }

@@ -5,7 +5,7 @@
 //!
 //! * `narenas:1` lets each thread reuse what another has freed. One thread builds the state of a
 //!   snapshot, and another one changes it. Each thread still has a cache that needs no lock.
-//! * `background_thread` returns free pages also while the member is idle.
+//! * `background_thread` returns free pages even while the member is idle.
 //! * `dirty_decay_ms` is the time for which free pages wait for reuse.
 //! * `thp:never` keeps the kernel from filling returned pages up to huge pages again.
 //!

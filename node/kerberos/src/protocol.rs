@@ -107,7 +107,7 @@ pub fn send(mut writer: impl Write, message: &impl Serialize) -> io::Result<()> 
 /// Reads one message.
 ///
 /// # Errors
-/// Those of `reader`, its end, or a line that is no such message.
+/// Those of `reader`, its end, or a line that is not such a message.
 pub fn receive<T: DeserializeOwned>(reader: &mut impl BufRead) -> io::Result<T> {
     let mut line = Vec::new();
     reader.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;

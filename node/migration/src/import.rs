@@ -137,7 +137,7 @@ impl Import<'_> {
             ))
         } else if voters.len() > 1 && 2 * voters.intersection(ids).count() <= voters.len() {
             self.accept_risk(&format!(
-                "by their `myid`, the servers {ids:?} are no majority of {voters:?}; repeat --from"
+                "by their `myid`, the servers {ids:?} are not a majority of {voters:?}; repeat --from"
             ))
         } else {
             Ok(())

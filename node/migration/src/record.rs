@@ -48,7 +48,7 @@ pub(super) struct OldServer {
 pub(super) enum Consent {
     #[default]
     Unasked,
-    /// The member joins a takeover, also if its own proof has failed.
+    /// The member joins a takeover, even if its own proof has failed.
     Given,
     /// The member has promised to join no takeover until it has followed ZooKeeper again. Once a
     /// majority has promised that, ZooKeeper may be started, whatever the other members have.

@@ -95,7 +95,7 @@ async fn check_serving(port: WordPort<'_>) -> Result<String, String> {
         };
         match health {
             Health::Serves(text) => {
-                // A single server never gives up, also while its disk hangs. And members with
+                // A single server never gives up, even while its disk hangs. And members with
                 // different data serve, because a restart would not cure them.
                 let own = if is_single { find_cause(port, "iown").await } else { None };
                 let cause = match own.filter(|cause| cause.contains("has not ended")) {
@@ -140,7 +140,7 @@ async fn check_in_sync(port: WordPort<'_>, members: Members) -> Result<String, S
 }
 
 /// Whether the member on this host refuses a question over TLS, for example because its certificate
-/// is valid for servers only. Silence is no refusal: a frozen member must not pass for running.
+/// is valid for servers only. Silence is not a refusal: a frozen member must not pass for running.
 fn refuses_own_certificate(address: &str) -> bool {
     let answer = WordPort { address, uses_tls: true }.send("ruok", ANSWER_WAIT);
     small_runtime().is_ok_and(|runtime| match runtime.block_on(answer) {

@@ -2,7 +2,7 @@
 //!
 //! A failed output does not stop a command halfway through a change, and does not stop a member. It
 //! is remembered, and [`finish`] turns it into the exit code. A command that only prints, and for
-//! long, ends at once ([`print_or_exit`], [`closed`]). A closed pipe is no error, because the
+//! long, ends at once ([`print_or_exit`], [`closed`]). A closed pipe is not an error, because the
 //! reader has all that it wants, as with `| head`.
 use std::fmt::Display;
 use std::io::{self, Write as _};
@@ -59,7 +59,7 @@ pub(super) fn record(written: io::Result<()>) -> bool {
     false
 }
 
-/// Completes when standard output is a pipe whose reader has left, also if nothing is printed.
+/// Completes when standard output is a pipe whose reader has left, even if nothing is printed.
 pub(super) async fn closed() {
     let (sender, receiver) = oneshot::channel();
     // Not a task of the runtime, which would wait for it at the end.

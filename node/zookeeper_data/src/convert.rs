@@ -127,8 +127,8 @@ impl Mirror {
     /// different ids, and reject each other. The upper 32 bits are ZooKeeper's last epoch: see
     /// [`epoch_of`].
     ///
-    /// ZooKeeper's last zxid is no part of the state, because a copy that is made after an election
-    /// has that of the new epoch.
+    /// ZooKeeper's last zxid is not part of the state, because a copy that is made after an
+    /// election has that of the new epoch.
     pub fn cluster_id(&self, epoch: u64, feature_level: FeatureLevel) -> Option<ClusterId> {
         // ZooKeeper's digest covers neither the sessions nor the descendants of `/zookeeper`.
         let sessions = self.sessions.iter().flat_map(|(id, timeout_ms)| [id.to_wire(), (*timeout_ms).into()]);

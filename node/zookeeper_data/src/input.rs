@@ -121,7 +121,7 @@ pub struct InvalidPath(String);
 
 impl fmt::Display for InvalidPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is no valid path; if ZooKeeper has this znode, delete it there", self.0)
+        write!(f, "{:?} is not a valid path; if ZooKeeper has this znode, delete it there", self.0)
     }
 }
 

@@ -28,7 +28,7 @@ public class Crowd implements HostProvider {
                     System.out.println(event.getState());
                 }
             }, false, crowd);
-            // One after the other, because the KDC is no part of the measurement.
+            // One after the other, because the KDC is not part of the measurement.
             logins.acquire();
         }
         System.out.println("all");

@@ -33,7 +33,7 @@ pub enum RecordKey {
     History(Zxid),
     /// The watches of a session at a path.
     Watch(SessionId, ZnodePath),
-    /// All watches of a session that has ended. This is no record, but the removal of many.
+    /// All watches of a session that has ended. This is not a record, but the removal of many.
     WatchesOf(SessionId),
     /// The pending reconfiguration.
     Reconfiguration,

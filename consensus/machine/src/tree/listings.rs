@@ -5,7 +5,7 @@
 //! kept in *runs* of neighbouring names. A change drops the encoding of one run, and the next read
 //! encodes only that run again.
 //!
-//! This is no part of the replicated state: each member keeps the lists that its clients read.
+//! This is not part of the replicated state: each member keeps the lists that its clients read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -72,7 +72,8 @@ impl Situation {
         self.disk.cluster.or_else(|| only(&|_| true)).or_else(|| only(&is_majority))
     }
 
-    /// Whether the log has a quorum that may be no majority of the file, so that Raft is no guard.
+    /// Whether the quorum of the log may not be a majority of the file, so that Raft protects
+    /// nothing.
     pub(crate) fn must_ask_first(&self) -> bool {
         self.disk.log.last_log_id.is_some() && !self.file.iter().all(|id| self.disk.has_voter(*id))
     }

@@ -31,7 +31,7 @@ impl LogStore {
         Ok(entries)
     }
 
-    /// Returns a committed entry with its transactions, also if it was read ahead without them.
+    /// Returns a committed entry with its transactions, even if it was read ahead without them.
     pub(crate) async fn complete(&self, entry: Entry) -> io::Result<Entry> {
         if !matches!(&entry.payload, Payload::Normal(Batch(batch)) if batch.is_empty()) {
             return Ok(entry);

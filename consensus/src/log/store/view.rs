@@ -18,7 +18,7 @@ pub(crate) struct LogView {
 }
 
 impl LogView {
-    /// The newest vote, also while it is being saved. No peer has received a newer one from this
+    /// The newest vote, even while it is being saved. No peer has received a newer one from this
     /// member, because Raft saves each vote first.
     pub(crate) fn vote(&self) -> Vote {
         let metadata = self.metadata.lock();

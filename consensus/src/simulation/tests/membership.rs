@@ -213,7 +213,7 @@ fn failed_member_is_replaced_at_a_new_address_with_an_empty_disk() {
 fn reconfiguration_without_quorum_of_new_voters_is_rejected() {
     runtime().block_on(async {
         let (cluster, leader) = start_ensemble(0).await;
-        // The new members do not run, and three of six are no quorum.
+        // The new members do not run, and three of six are not a quorum.
         let mut connection = request(&cluster, leader, &lines(&[1, 2, 3, 4, 5, 6], &[])).await;
         let requested_at = Instant::now();
         assert_eq!(answer(&mut connection).await, Err(Code::NewConfigNoQuorum));

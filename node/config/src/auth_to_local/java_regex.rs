@@ -14,7 +14,7 @@ fn compile(pattern: &str) -> Result<Regex, String> {
     Regex::new(pattern).map_err(|error| format!("regular expression: {error}"))
 }
 
-/// Replaces `\Q…\E`, and the escapes of punctuation: `\<` is no word boundary in Java.
+/// Replaces `\Q…\E`, and the escapes of punctuation: `\<` is not a word boundary in Java.
 fn translate(java: &str) -> String {
     let (mut rest, mut translated) = (java, String::new());
     while let Some((before, after)) = rest.split_once('\\') {

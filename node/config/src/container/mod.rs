@@ -82,7 +82,7 @@ pub fn installed_file(host: &dyn HostEnvironment) -> Option<&'static Path> {
     if variables.has_effect() || files.any(|file| exists(&file)) {
         return None;
     }
-    // The link is meant, also if ZooKeeper's file is gone. The next file is a sample.
+    // The link is meant, even if ZooKeeper's file is gone. The next file is a sample.
     let is_linked =
         |file: &&Path| file.starts_with(ZOOKEEPER_LINK) && host.has_directory(Path::new(ZOOKEEPER_LINK));
     let found = INSTALLED_FILES.map(Path::new).into_iter().find(|file| exists(file) || is_linked(file))?;

@@ -66,7 +66,7 @@ pub(super) fn is_protection(key: &str) -> bool {
     PROTECTIONS.contains(&key)
 }
 
-/// Whether this key protects the peer port. ZooKeeper refuses a value that is no switch.
+/// Whether this key protects the peer port. ZooKeeper refuses a value that is not a boolean.
 pub(super) fn protects_peers(key: &str) -> bool {
     key == "sslQuorum" || key.starts_with("quorum.auth.")
 }

@@ -128,7 +128,7 @@ pub(super) async fn close_with_confirmation(stream: &mut impl ClientStream) -> b
         let socket = stream.socket()?;
         discard_until_end(socket).await.ok()?;
         // The socket keeps its peer until the peer has acknowledged our end. An end that comes
-        // before this acknowledgement is no answer to ours.
+        // before this acknowledgement is not an answer to ours.
         Some(socket.peer_addr().is_err() && socket.take_error().ok()?.is_none())
     };
     timeout(CLOSE_CONFIRMATION_TIMEOUT, confirmation).await == Ok(Some(true))

@@ -36,8 +36,8 @@
 //! # After a reconnect
 //!
 //! A client that returns, to this or another member, may have missed events. [`catch_up`] sends
-//! them before the reply to its first request that is no login. They begin after the last zxid that
-//! the client names, or after the events that it has evidently received if that is later. The
+//! them before the reply to its first request that is not a login. They begin after the last zxid
+//! that the client names, or after the events that it has evidently received if that is later. The
 //! protocol has no acknowledgement, so [`delivery_ack`] infers which events those are. The operator
 //! may also let a stopping member take the client's [`close`] as one.
 //!

@@ -13,7 +13,7 @@ pub(super) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {
     /// Splits the stream into a reader and a writer that are used at the same time.
     fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send);
 
-    /// Whether the client has closed the connection, also if unread data precedes the end.
+    /// Whether the client has closed the connection, even if unread data precedes the end.
     fn is_closed_by_client(&self) -> bool;
 
     /// Returns the socket that carries the stream, if there is one.

@@ -1,7 +1,7 @@
 //! Remembers what this member has recently seen, so that `node_explain` can answer from it.
 //!
 //! Every member applies every command with its time, its session and its identities, and the state
-//! keeps few of these facts. The recorder keeps them on this member only. It is no part of the
+//! keeps few of these facts. The recorder keeps them on this member only. It is not part of the
 //! replicated state, so it changes no digest, snapshot or backup.
 //!
 //! Each kind of record has a [`ring`] of its own in memory, which knows since when it is complete.

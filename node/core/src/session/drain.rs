@@ -73,7 +73,7 @@ impl Drain {
         *self.state.lock() = State::default();
     }
 
-    /// Whether the drain has begun, also if it is suspended.
+    /// Whether the drain has begun, even if it is suspended.
     pub fn is_on(&self) -> bool {
         self.rate.borrow().is_some()
     }

@@ -269,8 +269,8 @@ impl ConnectionTraffic {
         }
     }
 
-    /// Counts a sent packet that is no reply to a request: a connect response, or the answer to a
-    /// four-letter word.
+    /// Counts a sent packet that is not a reply to a request: a connect response, or the answer to
+    /// a four-letter word.
     pub const fn other_packet_sent(&mut self) {
         self.unpublished.sent += 1;
     }

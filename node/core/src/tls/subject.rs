@@ -33,7 +33,7 @@ fn format_name(name: &Name) -> Option<String> {
     Some(rdns.join(","))
 }
 
-/// Formats an attribute. Attributes without a keyword or with a value that is no text are written
+/// Formats an attribute. Attributes without a keyword or with a value that is not text are written
 /// as hexadecimal DER.
 fn format_attribute(attribute: &AttributeTypeAndValue) -> Option<String> {
     let oid = attribute.oid.to_string();

@@ -136,7 +136,7 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     let text = "sees that the old ZooKeeper ensemble serves again";
     check(state.zookeeper_serves, "split brain", bad, text, "Stop ZooKeeper: see docs/migration.md.");
     check(state.is_disk_full, "disk full", bad, "waits for disk space", free_space);
-    // A write that waits for space is no fault of the disk.
+    // A write that waits for space is not a fault of the disk.
     for (kind, millis) in state.overdue.iter().filter(|_| !state.is_disk_full) {
         let (health, fault, tone, remedy) = describe_overdue(*kind);
         let text = format!("{fault}: {} has not ended for {}", kind.subject(), format::millis(*millis));

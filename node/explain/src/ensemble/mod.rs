@@ -197,7 +197,7 @@ fn member_cells(roster: &Roster, id: MemberId) -> Vec<Cell> {
     vec![
         Cell::text(&state.role),
         Cell::State(health, tone),
-        // The difference between zxids of two epochs is no number of transactions.
+        // The difference between zxids of two epochs is not a number of transactions.
         (newest.get() >> 32 == state.zxid.get() >> 32)
             .then(|| Cell::count(newest.get() - state.zxid.get()))
             .into(),

@@ -1,6 +1,6 @@
 //! Decides whether the client of an expired session was still there to receive an event.
 //!
-//! A watch fires, and a socket accepts its event, also when the network to the client has failed.
+//! A watch fires, and a socket accepts its event, even when the network to the client has failed.
 use machine::Millis;
 use node_core::recorder::connections::DisconnectCause;
 use proto::Zxid;

@@ -30,7 +30,10 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
             let (kind, zxid, time) = (event.kind, event.zxid, format::time(event.time));
             says(Tone::Good, format!("Member {member} sent the event {kind} for zxid {zxid} at {time}."))
                 .because(delivery(facts, member, connection, event))
-                .advise(if event.time > connection.last_packet && arrival(facts, zxid).is_none() { format!("{NOT_HEARD} {IN_THE_CLIENT}") } else { IN_THE_CLIENT.to_owned() })
+                .advise(match event.time > connection.last_packet && arrival(facts, zxid).is_none() {
+                    true => format!("{NOT_HEARD} {IN_THE_CLIENT}"),
+                    false => IN_THE_CLIENT.to_owned(),
+                })
         }
         EventVerdict::SentByInference(span) => {
             let later = || Evidence::inferred(None, "Later events were sent, and a client receives its events in order.");
@@ -63,7 +66,7 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
         EventVerdict::Unheard(since) => {
             warns(format!("The session expired: its client was not heard after {}, so the event has probably not reached it.", format::time(since)))
                 .because(timeline(story))
-                .advise(format!("A socket accepts events also while the network is down. `corral explain session {}` says more.", story.id))
+                .advise(format!("A socket accepts events even while the network is down. `corral explain session {}` says more.", story.id))
         }
         EventVerdict::OpenedLater(at) => warns(format!("The session was opened after the change at zxid {zxid}."))
             .because([Evidence::recorded(at.time, format!("The session was opened at zxid {}.", at.zxid))])

@@ -70,7 +70,7 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
             let (verdict, fewer) = (ask(&whole, &question), ask(&partial, &question));
             let is_true = match &question {
                 _ if verdict == "unknown" => true,
-                // A socket takes events also while its client is cut off.
+                // A socket takes events even while its client is cut off.
                 Question::Event(..)
                     if verdict == "session_ended"
                         && !["connected", "disconnected", "closed"].contains(&whole.fate) =>

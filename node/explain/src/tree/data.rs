@@ -70,7 +70,7 @@ fn editable(data: &[u8]) -> Option<String> {
     (format::visible_lines(text) == text).then(|| text.to_owned())
 }
 
-/// `None` if the data is no gzip, or unpacks to more than the limit.
+/// `None` if the data is not gzip, or unpacks to more than the limit.
 fn gunzip(data: &[u8]) -> Option<Vec<u8>> {
     let mut unpacked = Vec::new();
     flate2::read::GzDecoder::new(data).take(UNPACKED_BYTES_MAX as u64 + 1).read_to_end(&mut unpacked).ok()?;

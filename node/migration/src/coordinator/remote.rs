@@ -33,14 +33,14 @@ impl Host {
     /// A program could take the name for an option, or a shell behind ssh for a command.
     pub fn new(id: u64, name: &str) -> Result<Self> {
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c));
-        ensure!(is_plain && !name.is_empty() && !name.starts_with('-'), "{name:?} is no host name");
+        ensure!(is_plain && !name.is_empty() && !name.starts_with('-'), "{name:?} is not a host name");
         Ok(Self { id, name: name.to_owned() })
     }
 
     /// The hosts in the server lines of a member.
     ///
     /// # Errors
-    /// There are none, or one is no host name.
+    /// There are none, or one is not a host name.
     pub fn members_of(config: &Config) -> Result<Vec<Self>> {
         let ensemble = config.ensemble.as_ref();
         let ensemble =

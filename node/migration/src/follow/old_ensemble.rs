@@ -88,7 +88,7 @@ impl OldEnsemble {
             special_quorum_key(self.config.entries(), &voters).or(special_quorum_key(reported, &voters))
         {
             bail!(ConfigError::general(format!(
-                "ZooKeeper has `{key}`, so its quorum is no plain majority: stop it, and use `corral import`"
+                "ZooKeeper has `{key}`, so its quorum is not a plain majority: stop it, and use `corral import`"
             )));
         }
         Ok(servers)

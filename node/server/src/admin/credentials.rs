@@ -29,7 +29,7 @@ pub(super) enum CredentialCheck {
     Missing,
     /// The credentials are invalid.
     Invalid,
-    /// The caller is authenticated, but is no administrator.
+    /// The caller is authenticated, but is not an administrator.
     Unauthorized,
     /// The caller is an administrator. If a login is required, the configuration names it.
     /// Otherwise it has all permissions on the root znode, as in ZooKeeper.

@@ -151,7 +151,7 @@ async fn receive(
     Ok(awaits_confirmation.then_some(address))
 }
 
-/// The reason in an answer that is no backup, with advice.
+/// The reason in an answer that is not a backup, with advice.
 fn refusal(status: StatusCode, answer: &[u8]) -> String {
     let answer: serde_json::Value = serde_json::from_slice(answer).unwrap_or_default();
     let Some(why) = answer["error"].as_str() else { return format!("{status}, but no backup") };

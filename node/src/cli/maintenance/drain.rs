@@ -26,7 +26,7 @@ const OBSTACLE_WAIT: Duration = Duration::from_secs(10);
 /// Options of `corral drain`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The member keeps its vote. It drains until it restarts or the drain is undone, also if this
+The member keeps its vote. It drains until it restarts or the drain is undone, even if this
 command is interrupted. This needs an administrator.
 
 Exit codes:

@@ -1,6 +1,6 @@
 //! Reads the znodes of a subtree from a server, many at a time.
 //!
-//! A walk is no snapshot: it sees each znode as it is at that moment, and passes over those that
+//! A walk is not a snapshot: it sees each znode as it is at that moment, and passes over those that
 //! are deleted meanwhile.
 use std::cmp::Ordering;
 

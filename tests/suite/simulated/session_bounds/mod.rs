@@ -1,7 +1,7 @@
 //! Checks both bounds of a session while one fault recurs, with clients of mixed timeouts.
 //!
 //! * Never early: a living client keeps its session, and a dead one keeps it for its timeout.
-//! * Never late: a dead client's session ends after its timeout of service, also if its member died
+//! * Never late: a dead client's session ends after its timeout of service, even if its member died
 //!   with it. After a fault of half the timeout, that time may double.
 //! * No needless harm: a connection outlasts the faults that are short for its own timeout, and a
 //!   leader stays while nothing fails.

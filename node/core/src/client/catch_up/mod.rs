@@ -4,7 +4,7 @@
 //! has two steps:
 //!
 //! 1. **Watches that are known at the reconnect.** Their events are due before the reply to the
-//!    client's first request that is no login, because the client takes the zxid of a reply as
+//!    client's first request that is not a login, because the client takes the zxid of a reply as
 //!    seen. They are never sent earlier: the logins decide which events the client may see, and
 //!    kazoo takes any message for the answer to its login. So a silent client receives them with
 //!    its first ping.

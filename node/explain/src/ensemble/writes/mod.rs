@@ -180,7 +180,7 @@ fn was_paused(state: &MemberState) -> bool {
     state.recent.timer_delay > STARVED_MICROS
 }
 
-/// A voter that was paused, if those that kept running are no majority.
+/// A voter that was paused, if those that kept running are not a majority.
 fn paused_in_quorum(roster: &Roster) -> Option<(MemberId, &MemberState)> {
     let voters = roster.voters();
     let answering = voters.iter().filter_map(|id| Some((*id, roster.states.get(id)?)));

@@ -121,7 +121,7 @@ pub(crate) struct CopyOptions {
     /// Credentials for that target, or '' for none [default: as for the source]
     #[arg(long, value_name = "CREDENTIALS", requires = "to_server")]
     to_auth: Option<String>,
-    /// Use TLS for that target, also if the source has none
+    /// Use TLS for that target, even if the source has none
     #[arg(long, requires = "to_server")]
     to_tls: bool,
     /// Leave out the znodes that an ACL hides, and name them

@@ -28,5 +28,5 @@ fn session_ends_without_a_writable_console_but_not_in_a_dry_run() {
 
     expect(&ensemble, asked, &format!("end-session {id}"), 1, "there is no session");
     expect(&ensemble, asked, &format!("end-session {id} --dry-run"), 1, "has ended");
-    expect(&ensemble, asked, "end-session lock", 2, "is no session id");
+    expect(&ensemble, asked, "end-session lock", 2, "is not a session id");
 }

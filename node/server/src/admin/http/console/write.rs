@@ -16,7 +16,7 @@ use crate::admin::credentials::Caller;
 use crate::admin::maintenance::describe_operator;
 use crate::maintenance::session::request_end;
 
-/// Performs a request that is no `GET`.
+/// Performs a request that is not a `GET`.
 pub(super) async fn perform(
     console: &Console,
     route: &str,
