@@ -379,7 +379,11 @@ impl Machine {
         if self.globals.feature_level.next() != Some(to) {
             return Outcome::Obsolete;
         }
+        let remembered_deletions = self.features().remembers_deletions;
         self.globals.feature_level = to;
+        if self.features().remembers_deletions && !remembered_deletions {
+            self.presume_missed_deletions();
+        }
         Outcome::FeatureLevelRaised
     }
 

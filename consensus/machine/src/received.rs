@@ -1,10 +1,13 @@
 //! Keeps listeners within the history, and notes the deletions that the others have missed.
 
-use proto::limits::IDLE_LISTENER_HISTORY_DIVISOR;
-use proto::{SessionId, Zxid};
+use std::collections::BTreeSet;
 
-use crate::history::DroppedDeletions;
-use crate::{Machine, Outcome};
+use proto::limits::IDLE_LISTENER_HISTORY_DIVISOR;
+use proto::path::ancestors;
+use proto::{SessionId, ZnodePath, Zxid};
+
+use crate::history::{Chain, DroppedDeletions};
+use crate::{ChangeKind, Machine, Outcome};
 
 impl Machine {
     /// The zxid up to which an idle listener should be known to have received all events.
@@ -35,8 +38,29 @@ impl Machine {
         dropped.sort_unstable_by(|one, other| other.cmp(one));
         dropped.dedup_by(|one, other| one.0 == other.0);
         for (path, zxid) in dropped {
-            let lacks = |id| self.sessions.get(id).is_some_and(|session| session.received < zxid);
-            self.watches.note_deletion(&path, zxid, lacks);
+            self.note_deletion(&path, zxid);
         }
+    }
+
+    /// Begins to remember deletions. None was noted until now, which proves nothing for the clients
+    /// that are beyond the history already. They get the event that the lower levels would send.
+    pub(crate) fn presume_missed_deletions(&mut self) {
+        let pruned_to = self.history.pruned_to();
+        let behind = self.sessions().filter(|session| session.received < pruned_to);
+        let watches = behind.flat_map(|session| self.watches.of_session(session.id));
+        let lasting = watches.filter(|(_, watch)| !watch.kind.is_one_shot());
+        for path in lasting.map(|(path, _)| path.clone()).collect::<BTreeSet<_>>() {
+            let first = self.history.first_change(&self.tree, Chain::Own, &path, pruned_to);
+            let was_missing = first.map_or(!self.contains(&path), |(_, it)| it.kind == ChangeKind::Created);
+            let ancestor = ancestors(&path).find_map(|ancestor| self.tree.get(ancestor));
+            if let Some(latest) = ancestor.filter(|_| was_missing).map(|it| it.pzxid().min(pruned_to)) {
+                self.note_deletion(&path, latest);
+            }
+        }
+    }
+
+    fn note_deletion(&mut self, path: &ZnodePath, zxid: Zxid) {
+        let lacks = |id| self.sessions.get(id).is_some_and(|session| session.received < zxid);
+        self.watches.note_deletion(path, zxid, lacks);
     }
 }

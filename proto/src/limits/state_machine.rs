@@ -36,7 +36,7 @@ pub const REMOVED_ZNODES_MAX: usize = 50_000;
 pub const REMOVED_PATH_BYTES_MAX: usize = 256 << 20;
 
 /// Recent changes of znodes that the state machine remembers. This covers 40 seconds, the longest
-/// session timeout at the default tick, at 25,000 changes a second.
+/// session timeout with `tickTime=2000`, at 25,000 changes a second.
 /// At the limit: it forgets the oldest transaction. A client that missed older events gets those
 /// that a comparison of stats shows, as in ZooKeeper.
 pub const HISTORY_CHANGES_MAX: usize = 1 << 20;
