@@ -30,13 +30,20 @@ pub(super) struct Charge {
     bytes: i64,
 }
 
+impl Charge {
+    /// Whether both count for the same accounts.
+    fn is_like(self, other: Self) -> bool {
+        self.accounts == other.accounts && self.is_from_reserve == other.is_from_reserve
+    }
+}
+
 /// What each account has added.
 #[derive(Debug)]
 pub(super) struct Reserve {
     max: u64,
     added: HashMap<u64, u64>,
     /// A lock is deleted by the end of a session, and an item by its consumer. Both return to the
-    /// share of their creator.
+    /// share of their creator. So do the bytes by which a value has grown, when it shrinks again.
     creators: HashMap<ZnodePath, Charge>,
     /// The most that the admitted writes in flight can add.
     in_flight: u64,
@@ -65,7 +72,15 @@ impl Reserve {
             bytes += charge.bytes;
         }
         let Some(accounts) = accounts(machine, action) else { return };
+        // A creator was also charged for what its znode shares with others, such as an ACL. That
+        // may stay when the znode goes, but it is not the fault of the client that deletes.
+        let bytes = if may_add_data(action) { bytes } else { bytes.min(0) };
         let charge = Charge { accounts, is_from_reserve: before > self.max, bytes };
+        if let [change] = &applied.changes[..]
+            && change.kind == ChangeKind::DataChanged
+        {
+            return self.value_changed(&change.path, charge);
+        }
         self.count(charge);
         let created =
             Vec::from_iter(changed(ChangeKind::Created).filter(|it| bytes > 0 && machine.contains(it)));
@@ -93,6 +108,24 @@ impl Reserve {
     pub(super) fn release(&mut self, charge: Charge) {
         self.in_flight -= charge.bytes.unsigned_abs();
         self.count(Charge { bytes: -charge.bytes, ..charge });
+    }
+
+    /// Counts a write of one value. A smaller one first repays the writer that has made it larger.
+    fn value_changed(&mut self, path: &ZnodePath, mut charge: Charge) {
+        let has_room = self.creators.len() < RESERVE_ZNODES_MAX;
+        match self.creators.get_mut(path) {
+            Some(earlier) if charge.bytes <= 0 => {
+                let repaid = Charge { bytes: charge.bytes.max(-earlier.bytes), ..*earlier };
+                earlier.bytes += repaid.bytes;
+                charge.bytes -= repaid.bytes;
+                self.count(repaid);
+            }
+            Some(earlier) if earlier.is_like(charge) => earlier.bytes += charge.bytes,
+            Some(earlier) if earlier.bytes == 0 => *earlier = charge,
+            None if charge.bytes > 0 && has_room => drop(self.creators.insert(path.clone(), charge)),
+            _ => {}
+        }
+        self.count(charge);
     }
 
     /// The bytes before the limit at which counting begins.

@@ -73,3 +73,21 @@ fn second_leak_gets_one_share_and_a_whole_fleet_only_a_part_of_the_reserve() {
     assert!(leaked.iter().sum::<usize>() <= LIMIT_BYTES / 40 && leaked.ends_with(&[0]), "{leaked:?}");
     succeed(&mut open_from(&ensemble, 1, 99), [lock("/third")]);
 }
+
+#[test]
+fn bytes_that_one_client_adds_and_another_removes_return_to_the_first() {
+    let ensemble = start_full(1);
+    let [mut first, mut second] = [3, 4].map(|host| open_from(&ensemble, 1, host));
+    for _ in 0..200 {
+        // The first child makes its parent larger, and the deletion of the last one smaller.
+        succeed(&mut first, [create("/apps/good/first")]);
+        succeed(&mut second, [create("/apps/good/second")]);
+        succeed(&mut first, [Op::delete("/apps/good/first")]);
+        succeed(&mut second, [Op::delete("/apps/good/second")]);
+    }
+    for _ in 0..200 {
+        succeed(&mut first, [Op::set_data("/apps/good", &[7; 500], -1)]);
+        succeed(&mut second, [Op::set_data("/apps/good", b"", -1)]);
+    }
+    assert!(leak(&mut first, "/apps/good") <= LIMIT_BYTES / 640);
+}
