@@ -26,6 +26,11 @@ impl IdleListeners {
         self.added.notify_one();
     }
 
+    /// Takes back the progress of a client, unless it is proposed already.
+    pub(crate) fn remove(&self, session: SessionId) {
+        self.received.lock().remove(&session);
+    }
+
     /// Proposes the progress, for ever. `boot` identifies this run of the member.
     pub(crate) async fn run(&self, consensus: &Consensus, boot: u64) {
         for round in 0.. {

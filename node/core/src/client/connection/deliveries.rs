@@ -39,6 +39,8 @@ impl Connection<'_> {
             match delivery {
                 Delivery::MissedEvents(mut events) => {
                     if self.replay(&mut events, may_answer)? {
+                        // Its memory has counted as a reply, and it may have had no event to send.
+                        more = true;
                         continue;
                     }
                     self.taken.push_front(Delivery::MissedEvents(events));
@@ -50,6 +52,9 @@ impl Connection<'_> {
                     continue;
                 }
                 Delivery::Reply { xid: Xid::PING, zxid, .. } => {
+                    if !self.keep_alive.take_reply() {
+                        continue;
+                    }
                     self.delivery_ack.reply_encoded(zxid);
                     self.confirm_idleness();
                 }
@@ -78,6 +83,8 @@ impl Connection<'_> {
                     continue;
                 }
                 Delivery::LateWatches(watches) => {
+                    // The client was taken to have missed nothing, but not for these watches.
+                    self.context.idle_listeners.remove(self.client.session);
                     // The events are queued after all that waits, because some of the waiting
                     // events are older.
                     self.catch_up(Due::LateWatches(*watches));

@@ -5,6 +5,7 @@
 
 mod deliveries;
 mod inbox;
+mod keep_alive;
 mod outbox;
 mod progress;
 mod replay;
@@ -23,6 +24,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use futures_util::future::BoxFuture;
 pub(super) use inbox::{Inbox, Next};
+use keep_alive::KeepAlive;
 pub(super) use outbox::Outbox;
 use progress::Progress;
 use proto::limits::{CONNECTION_ALLOWANCE_BYTES, READ_AHEAD_BYTES_MAX, SOCKET_READ_BYTES_MAX};
@@ -111,6 +113,7 @@ pub(super) struct Connection<'a> {
     touched_at: Instant,
     /// When the socket last took data, or a replay began.
     written_at: Instant,
+    keep_alive: KeepAlive,
     progress: Progress,
     outbox: Outbox,
     /// Whether the stream may buffer data that it took from the outbox: see
@@ -169,6 +172,7 @@ impl<'a> Connection<'a> {
             replies: Vec::new(),
             touched_at: Instant::now(),
             written_at: Instant::now(),
+            keep_alive: KeepAlive::default(),
             progress: Progress::default(),
             outbox: Outbox::new(&context.budget.replies, outbox),
             needs_flush: false,

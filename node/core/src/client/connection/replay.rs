@@ -14,9 +14,6 @@ use crate::session::mailbox::{CloseReason, MissedEvents};
 /// The first step of a replay needs no turn, and is a whole step divided by this.
 const FIRST_STEP_DIVISOR: usize = 8;
 
-/// A client gives up after two thirds of its timeout without a message.
-const MESSAGES_PER_TIMEOUT_MIN: u32 = 3;
-
 impl Connection<'_> {
     /// Takes the next step of a replay if it has its turn, or else asks for one. Returns whether
     /// the replay is finished.
@@ -41,7 +38,7 @@ impl Connection<'_> {
         if self.is_all_sent() {
             self.next_bulk_turn.get_or_insert_with(|| Box::pin(lane.turn()));
             // A long search may find nothing, while the replies to pings wait behind it.
-            if may_answer && Instant::now() >= self.written_at + self.timeout / MESSAGES_PER_TIMEOUT_MIN {
+            if may_answer && self.keep_alive.take_due(self.written_at.elapsed(), self.timeout) {
                 self.outbox.push_reply(Xid::PING, self.delivery_ack.last_reply(), &Ok(Reply::Empty));
             }
         }

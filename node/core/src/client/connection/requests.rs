@@ -65,6 +65,9 @@ impl Connection<'_> {
                 request::read_header(frame).map_err(|Malformed| ConnectionEnd::MalformedHeader)?;
             let request = own_requests::read_body(self.context, self.dialect, op, body);
             self.permits.large_request_received();
+            if op == OpCode::Ping.to_wire() {
+                self.keep_alive.ping_received();
+            }
             self.pipeline.push(xid, request, bytes, stats::RequestInfo { arrived: now, op });
             // Only Keeper's port reads such a frame.
             if bytes > bytes_max && op != OpCode::MultiRead.to_wire() {
