@@ -19,6 +19,9 @@ pub(super) use start::review_start;
 /// The settings that a server of ZooKeeper reads, without prefix.
 type Settings<'a> = BTreeMap<&'a str, &'a str>;
 
+/// The highest value of `jute.maxbuffer` that counts for a member.
+const FRAME_BYTES_MAX: u128 = proto::limits::PEER_MESSAGE_BYTES_MAX as u128 / 2;
+
 fn is_on(settings: &Settings, key: &str) -> bool {
     settings.get(key).is_some_and(|value| is_true_for_zookeeper(key, value))
 }
@@ -126,7 +129,7 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
         findings.push(set("maxCnxns", &total, "some clients may be turned away"));
     }
     let bytes = number("jute.maxbuffer").unwrap_or(0xf_ffff);
-    if bytes.min(32 << 20) > new.clients.frame_bytes as u128 {
+    if bytes.min(FRAME_BYTES_MAX) > new.clients.frame_bytes as u128 {
         findings.push(set("jute.maxbuffer", &bytes, "large writes will fail"));
     }
     let has = |flag| new.consensus.entry_flags.contains(flag);
@@ -167,6 +170,7 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
     findings.extend(sasl::review_sasl(settings, new));
 
     let notes = [
+        (bytes > FRAME_BYTES_MAX, "requests above 32 MiB will fail, whatever `jute.maxbuffer` allows"),
         (is_on("localSessionsEnabled"), "local sessions are in no log, and will end"),
         (is_on("snapshot.trust.empty"), "`snapshot.trust.empty` is ignored: a missing snapshot is an error"),
         (
@@ -277,6 +281,7 @@ mod tests {
             ("tickTime=1000 minSessionTimeout=4000 maxSessionTimeout=40000", ""),
             ("tickTime=3000", "minSessionTimeout=6000 maxSessionTimeout=60000"),
             ("maxClientCnxns=0 jute.maxbuffer=4000000", "maxClientCnxns=0 jute.maxbuffer=4000000"),
+            ("jute.maxbuffer=100000000", "jute.maxbuffer=100000000 jute.maxbuffer"),
             ("skipACL=true jute.maxbuffer=0x400000", "jute.maxbuffer=4194304"),
             ("enforce.auth.enabled=true enforce.auth.schemes=ip", "enforce.auth.schemes=ip"),
             (
