@@ -3,13 +3,16 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use harness::connection::ConnectRequest;
 use harness::containers::{root, run_successfully};
 use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
-use harness::{Ensemble, EnsembleOptions, Load, Op, ServerKind, output_text, run_corral, wait};
+use harness::tree::pipeline;
+use harness::watches::{ReconnectBehavior, Watch};
+use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind, output_text, run_corral, wait};
 use libtest_mimic::{Arguments, Trial};
 
 /// Number of writing sessions, distributed evenly over the members.
@@ -17,6 +20,9 @@ const SESSIONS: usize = 9;
 
 /// Writes that every session must complete after each step.
 const WRITES_PER_STEP: u64 = 20;
+
+/// The session timeout of a listener that stays away through all steps.
+const ABSENCE_MS: i32 = 1_800_000;
 
 /// Runs `corral level` on the first member, and returns whether it succeeded and what it printed.
 fn level(ensemble: &Ensemble, arguments: &[&str]) -> (bool, String) {
@@ -62,9 +68,10 @@ fn main() -> ExitCode {
         })
         .with_ignored_flag(is_ignored || ServerKind::under_test().is_apache())
     };
-    // Only `make check-release` builds the first three preview builds.
+    // Only `make check-packages` builds the first three preview builds, and fills a history.
     let trials = vec![
         trial("previous_build_and_this_one_work_together", || works_with("previous"), !has_previous),
+        trial("full_history_of_the_previous_build_serves_an_absent_listener", keeps_full_history, true),
         trial("third_preview_and_this_build_work_together", || works_with("third"), true),
         trial("different_data_of_the_third_preview_shows_until_it_is_cured", reports_different_data, true),
         trial("second_preview_and_this_build_work_together", works_with_second_preview, true),
@@ -74,17 +81,24 @@ fn main() -> ExitCode {
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
 
-/// Starts members with the old binary. Under load, upgrades them, goes back, and upgrades again.
-fn upgrade_and_return(old: &PathBuf) -> (Ensemble, Load) {
-    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
+/// Starts three members with the old binary.
+fn start_old(old: &Path) -> Ensemble {
+    let options = EnsembleOptions::members(3).with_admin();
+    let mut ensemble =
+        Ensemble::prepare(&options.with_config_line(&format!("maxSessionTimeout={ABSENCE_MS}")));
     // An old binary that ignores the key must still read the frames that are written with it.
     ensemble.append_config_line(2, "corral.overlapSyncs=true");
     for id in ensemble.ids() {
-        ensemble.set_binary(id, Some(old.clone()));
+        ensemble.set_binary(id, Some(old.to_owned()));
         ensemble.start_member(id);
     }
     ensemble.wait_until_serving();
     ensemble.wait_until_recovered();
+    ensemble
+}
+
+/// Under load, upgrades the members, goes back to the old binary, and upgrades again.
+fn upgrade_and_return(mut ensemble: Ensemble, old: &PathBuf) -> (Ensemble, Load) {
     let load = Load::start(&ensemble.addresses(), SESSIONS);
     load.wait_for_progress(WRITES_PER_STEP);
 
@@ -99,7 +113,7 @@ fn upgrade_and_return(old: &PathBuf) -> (Ensemble, Load) {
 
 fn works_with(build: &str) {
     let old = earlier_build(build);
-    let (mut ensemble, load) = upgrade_and_return(&old);
+    let (mut ensemble, load) = upgrade_and_return(start_old(&old), &old);
     // Each build leads the other, and elects a leader together with it.
     ensemble.stop(3);
     ensemble.set_binary(3, Some(old));
@@ -118,6 +132,45 @@ fn works_with(build: &str) {
     for id in [1, 3] {
         ensemble.wait_for_verdict(id, &["status"], "healthy");
     }
+    check_load(&ensemble.addresses(), &load.pause());
+}
+
+/// The history wraps under the previous build, and goes on wrapping under both builds and levels.
+fn keeps_full_history() {
+    let old = earlier_build("previous");
+    let ensemble = start_old(&old);
+    let create = |ensemble: &Ensemble, path: &str| {
+        assert_eq!(ensemble.open(1).call(&Op::create(path, b"", PERSISTENT)).err, 0);
+    };
+    let churn = |ensemble: &Ensemble, thousands: usize| {
+        let mut writer = ensemble.open(1);
+        for some in vec![Op::multi(&vec![Op::set_data("/busy", b"", -1); 1_000]); thousands].chunks(4) {
+            assert!(pipeline(&mut writer, some).unwrap().iter().all(|reply| reply.multi_errors()[0] == 0));
+        }
+    };
+    create(&ensemble, "/busy");
+    create(&ensemble, "/topics");
+    churn(&ensemble, 1_100);
+    let (mut listener, session) = Connection::open(ensemble.address(2), ABSENCE_MS);
+    listener.call(&Watch::Recursive.set_request("/topics"));
+    let seen = listener.call(&Op::set_data("/busy", b"", -1)).zxid;
+    drop(listener);
+    create(&ensemble, "/topics/old-build");
+
+    let (ensemble, load) = upgrade_and_return(ensemble, &old);
+    assert_eq!(ensemble.metric(1, "corral_feature_level"), 2);
+    create(&ensemble, "/topics/new-build");
+    wait::until("the leader had heard of the new version", || level(&ensemble, &["raise"]).0.then_some(()));
+    create(&ensemble, "/topics/new-level");
+    churn(&ensemble, 100);
+    assert_eq!(ensemble.compare_digests(), Ok(()));
+    assert_eq!(ensemble.metric(1, "corral_feature_level"), 3);
+
+    let (mut listener, _) = Connection::connect(ensemble.address(3), &ConnectRequest::resume(&session, seen));
+    let list = ReconnectBehavior::SetWatches2.request(seen, [(Watch::Recursive, "/topics")].into_iter());
+    let (events, _) = listener.call_with_events(&list.unwrap());
+    let paths = Vec::from_iter(events.into_iter().map(|(_, path)| path));
+    assert_eq!(paths, ["/topics/old-build", "/topics/new-build", "/topics/new-level"]);
     check_load(&ensemble.addresses(), &load.pause());
 }
 
@@ -185,7 +238,7 @@ fn reports_different_data() {
 
 fn works_with_second_preview() {
     let old = earlier_build("second");
-    let (mut ensemble, load) = upgrade_and_return(&old);
+    let (mut ensemble, load) = upgrade_and_return(start_old(&old), &old);
     ensemble.stop(3);
     ensemble.set_binary(3, Some(old));
     ensemble.start_member(3);
@@ -197,7 +250,7 @@ fn works_with_second_preview() {
 
 fn raises_level() {
     let old = earlier_build("first");
-    let (mut ensemble, load) = upgrade_and_return(&old);
+    let (mut ensemble, load) = upgrade_and_return(start_old(&old), &old);
     let (succeeded, text) = level(&ensemble, &[]);
     assert!(succeeded && text.starts_with("feature level 0\n"), "{text}");
 
