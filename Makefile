@@ -211,12 +211,14 @@ advisories: ## check the dependencies for known vulnerabilities; needs the inter
 	@$(NEED) deny
 	@cargo deny check advisories
 
-check-release: test-packages packages ## test optimized packages, `cargo install` and all upgrades, and run most long checks
+check-release: ## run all checks of a release that this commit has not passed yet: hours (ONLY="soak solr")
+	@deploy/build/checklist.sh $(ONLY)
+
+check-packages: test-packages packages ## test optimized packages, `cargo install` and all upgrades
 	@for build in first second third previous; do deploy/build/released.sh $$build || exit 1; done >/dev/null
 	@consensus/rocksdb_build/compare_bindings.sh
 	@source <(tests/packages/containers.sh $(TARGET)/static/corral) && export CORRAL_BIN=$(TARGET)/static/corral && \
 		$(NEXTEST) --run-ignored all --test containers --test upgrade
-	@$(MAKE) advisories check-kubernetes check-applications faults check-watches fuzz FUZZ=60
 
 release: ## build and try PGO packages, checksums, licence notices and fixtures in target/releases
 	@deploy/build/release.sh

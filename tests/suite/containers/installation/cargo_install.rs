@@ -26,7 +26,7 @@ fn cargo_install(folder: &Path) -> Command {
 }
 
 #[test]
-#[ignore = "run `make check-release`"]
+#[ignore = "run `make check-packages`"]
 fn cargo_install_needs_only_a_compiler_and_says_so() {
     let folder = tempfile::tempdir().unwrap();
     // A repository of its own, because cargo cannot fetch from a shallow clone.
