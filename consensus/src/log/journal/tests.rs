@@ -154,27 +154,22 @@ fn frame_of_another_file_is_ignored() {
 fn segment_deleted_during_a_read_is_not_damage() {
     let dir = tempfile::tempdir().unwrap();
     let mut writer = open(dir.path()).unwrap();
-    let mut next = 0;
-    let mut fill = |writer: &mut JournalWriter| {
-        (next..next + 60).for_each(|index| append(writer, &[entry(index, 50_000)]));
-        next += 60;
-    };
-    fill(&mut writer);
-    let reader = Journal::open_to_read(dir.path()).unwrap();
-    let mut found = reader.entries(0);
-    assert_eq!(found.next().unwrap().unwrap(), entry(0, 50_000));
-    let mut batch = LogBatch::default();
-    batch.purge(60);
-    writer.write(batch, true).unwrap();
-    // The deleted segments stay readable until they are recycled.
-    let fault = std::iter::repeat_with(|| {
+    // A deleted segment stays readable unless it is recycled. That depends on which files a thread
+    // with a low priority has prepared by then, so each round has a reader of its own segments.
+    let mut readers = Vec::new();
+    let fault = (0..200).map(|round| 60 * round).find_map(|first| {
+        (first..first + 60).for_each(|index| append(&mut writer, &[entry(index, 50_000)]));
+        let reader = Journal::open_to_read(dir.path()).unwrap();
+        assert_eq!(reader.entries(first).next().unwrap().unwrap(), entry(first, 50_000));
+        readers.push((reader, first));
+        let mut batch = LogBatch::default();
+        batch.purge(first + 60);
+        writer.write(batch, true).unwrap();
         writer.free().unwrap();
-        // A thread with a low priority recycles them, which takes long on a busy machine.
         std::thread::sleep(Duration::from_millis(20));
-        fill(&mut writer);
-        reader.entries(0).find_map(Result::err)
+        readers.iter().rev().take(4).find_map(|(reader, first)| reader.entries(*first).find_map(Result::err))
     });
-    let fault = fault.take(3_000).flatten().next().expect("no segment was recycled");
+    let fault = fault.expect("no segment was recycled");
     assert!(matches!(fault, Fault::Other(_)), "{fault}");
 }
 
