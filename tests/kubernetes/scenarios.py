@@ -170,7 +170,8 @@ def migration(zk: Release) -> None:
     zk.kubectl("apply", f"--filename={HERE / 'zookeeper.yaml'}")
     zk.kubectl("rollout", "status", "statefulset/old", "--timeout=5m")
     with writers(",".join([f"old.{zk.namespace}.svc.cluster.local:2181"] * 3), timeout=40):
-        zk.install(f"migrateFrom={old}", "config=corral.zookeeperPasswords=send", wait=False)
+        config = "config=corral.zookeeperPasswords=send\n4lw.commands.whitelist=*"
+        zk.install(f"migrateFrom={old}", config, wait=False)
         kubectl = f"kubectl --namespace {zk.namespace}"
         migrate = [os.environ["CORRAL_BIN"], "migrate", "--clients-prepared"]
         migrate += [

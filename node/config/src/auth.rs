@@ -47,6 +47,8 @@ pub struct SaslConfig {
     pub kerberos: Option<KerberosConfig>,
     /// The rules that shorten principals.
     pub auth_to_local: AuthToLocal,
+    /// The realm to which the rule `DEFAULT` applies, if a key names it.
+    pub default_realm: Option<String>,
     /// Names of the super users.
     pub super_users: BTreeSet<String>,
     /// The id that stands for every SASL user in an ACL.
@@ -251,6 +253,7 @@ fn sasl(
         users,
         kerberos,
         auth_to_local: auth_to_local.unwrap_or_default(),
+        default_realm: settings.text("java.security.krb5.realm").map(str::to_owned),
         super_users: settings
             .with_prefix("superUser")
             .filter(|(rest, property)| is_super_key(rest) && !property.value.is_empty())

@@ -33,6 +33,7 @@ use proto::limits::{CREDENTIALS_BYTES_MAX, IDENTITIES_BYTES_MAX, IDENTITIES_MAX}
 use proto::request::Auth;
 use proto::{Id, Text};
 pub use sasl::digest_md5::respond as respond_to_sasl;
+pub use sasl::name_of_password_user;
 pub(crate) use sasl::{SaslAnswer, SaslExchange};
 use subtle::ConstantTimeEq;
 pub use ticket_checker::{TicketChecker, TicketLogin};

@@ -136,7 +136,10 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
     if has(EntryFlags::QUOTA_ENFORCED) && !is_on("enforceQuota") {
         findings.push(set("enforceQuota", &false, "writes beyond a quota will fail"));
     }
+    let mut words = old("4lw.commands.whitelist").unwrap_or_default().split(',').map(str::trim);
+    let lacks_word = words.any(|word| !word.is_empty() && !new.four_letter_words.allows(word));
     for (key, is_missing, consequence) in [
+        ("4lw.commands.whitelist", lacks_word, "probes and monitors will get no answer"),
         ("skipACL", is_on("skipACL") && !new.auth.skip_acl, "ACLs will be enforced"),
         (
             "secureClientPort",
@@ -282,6 +285,9 @@ mod tests {
             ("tickTime=3000", "minSessionTimeout=6000 maxSessionTimeout=60000"),
             ("maxClientCnxns=0 jute.maxbuffer=4000000", "maxClientCnxns=0 jute.maxbuffer=4000000"),
             ("jute.maxbuffer=100000000", "jute.maxbuffer=100000000 jute.maxbuffer"),
+            ("4lw.commands.whitelist=srvr,", ""),
+            ("4lw.commands.whitelist=srvr,ruok", "4lw.commands.whitelist=srvr,ruok"),
+            ("4lw.commands.whitelist=*", "4lw.commands.whitelist=*"),
             ("skipACL=true jute.maxbuffer=0x400000", "jute.maxbuffer=4194304"),
             ("enforce.auth.enabled=true enforce.auth.schemes=ip", "enforce.auth.schemes=ip"),
             (

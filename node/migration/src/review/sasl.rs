@@ -3,6 +3,7 @@
 use node_config::{
     AuthToLocal, ClientLogin, Config, KerberosConfig, LocalHost, SaslConfig, Secret, ZooKeeperConfig,
 };
+use node_core::auth::name_of_password_user;
 
 use super::FindingKind::{Change, Note};
 use super::{Finding, Settings, is_on, set};
@@ -16,11 +17,20 @@ pub(super) fn review_sasl(old: &Settings, new: &Config) -> Vec<Finding> {
         old.iter().any(|(key, class)| key.starts_with("authProvider.") && class.contains("SASL"));
     let mut findings = match &new.auth.sasl {
         _ if login.is_none() && !has_provider => Vec::new(),
-        None => vec![Change.with("give Corral the JAAS file of ZooKeeper: clients cannot log in by SASL")],
+        None => {
+            let key = old.get("sasl.serverconfig").map(|name| format!(", and `sasl.serverconfig={name}`"));
+            let key = key.unwrap_or_default();
+            vec![
+                Change.with(format!(
+                    "give Corral the JAAS file of ZooKeeper{key}: clients cannot log in by SASL"
+                )),
+            ]
+        }
         Some(sasl) => login
             .and_then(|login| review_login(&login, sasl))
             .into_iter()
             .chain(review_names(old, sasl))
+            .chain(review_default_realm(old, sasl))
             .collect(),
     };
     let is_unprotected = new.peer_security.tls.is_none() && new.peer_security.secrets.is_empty();
@@ -76,6 +86,30 @@ fn review_login(old: &ClientLogin, new: &SaslConfig) -> Option<Finding> {
             })
         }
     }
+}
+
+/// ZooKeeper shortens the name of a user with a password only if it has the default realm.
+fn review_default_realm(old: &Settings, new: &SaslConfig) -> Option<Finding> {
+    const REALM: &str = "java.security.krb5.realm";
+    let in_file = || {
+        let file = old.get("java.security.krb5.conf").unwrap_or(&"/etc/krb5.conf");
+        let text = std::fs::read_to_string(file).ok()?;
+        let mut entries = text.lines().filter_map(|line| line.split_once('='));
+        entries.find(|(key, _)| key.trim() == "default_realm").map(|(_, realm)| realm.trim().to_owned())
+    };
+    // An included file may name the realm, which only the operator can know.
+    let realm =
+        old.get(REALM).map(ToString::to_string).or_else(in_file).or_else(|| new.default_realm.clone());
+    let realm = realm.unwrap_or_else(|| "NONE".to_owned());
+    let as_before = SaslConfig { default_realm: Some(realm.clone()), ..new.clone() };
+    let is_renamed =
+        |user: &&String| name_of_password_user(user, new) != name_of_password_user(user, &as_before);
+    new.users.keys().find(is_renamed).map(|user| {
+        Change.with(format!(
+            "set `{REALM}={realm}`, or ZooKeeper's default realm if that is another one: {user:?} will get \
+             another name in ACLs"
+        ))
+    })
 }
 
 /// Compares the keys that decide the name and the permissions of a user.
@@ -149,7 +183,21 @@ mod tests {
         let names =
             "kerberos.removeRealmFromPrincipal=true\nsecurity.auth_to_local=RULE:[1:$1] DEFAULT\nsuperUser=a";
         let (other_service, other_host) = (KERBEROS.replace("zk/", "zoo/"), KERBEROS.replace("/a@", "/b@"));
+        let (mail, short) =
+            (PASSWORDS.replace("user_a", "\"user_a@R\""), "kerberos.removeRealmFromPrincipal=true");
+        let [own_realm, other_realm] = ["R", "S"].map(|it| format!("{short}\njava.security.krb5.realm={it}"));
+        let no_realm = format!("{short}\njava.security.krb5.conf=/dev/null");
         for (old, new, expected) in [
+            ((&*mail, ""), (&*mail, ""), ""),
+            ((&mail, &own_realm), (&mail, short), ""),
+            ((&mail, &other_realm), (&mail, &other_realm), ""),
+            ((&mail, &other_realm), (&mail, short), "Change: set `java.security.krb5.realm=S`"),
+            ((&mail, &no_realm), (&mail, short), "Change: set `java.security.krb5.realm=NONE`"),
+            (
+                ("Zk { Module required user_a=b; };", "sasl.serverconfig=Zk"),
+                ("", ""),
+                "Change: give Corral the JAAS file of ZooKeeper, and `sasl.serverconfig=Zk`",
+            ),
             (("", "authProvider.1=a.X509AuthenticationProvider"), ("", ""), ""),
             (("QuorumLearner { Module required; };", ""), ("", ""), ""),
             ((KERBEROS, names), (KERBEROS, names), ""),
@@ -161,7 +209,7 @@ mod tests {
                 "Change: give Corral the JAAS file",
             ),
             ((PASSWORDS, ""), ("", ""), "Change: give Corral the JAAS file"),
-            ((PASSWORDS, ""), (KERBEROS, ""), "Change: add the `user_…`"),
+            ((PASSWORDS, ""), (KERBEROS, ""), "Change: give Corral the users and passwords"),
             ((KERBEROS, ""), (PASSWORDS, ""), "Change: add a `Krb5LoginModule`"),
             ((KERBEROS, ""), (&other_service, ""), "Change: give Corral a principal `zk/HOST`"),
             ((KERBEROS, ""), (&other_host, ""), "Note: the principal changes from zk/a@R to zk/b@R"),

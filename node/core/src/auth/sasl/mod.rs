@@ -80,8 +80,7 @@ impl SaslExchange {
                 let verified = digest_md5::verify(token, &nonce, &config.users);
                 let (user, token) =
                     verified.ok_or_else(|| Refusal::from("unknown user or wrong password"))?;
-                // The operator has written this name, so its realm counts as the default realm.
-                let user = name_in_acls(&user, user.split_once('@').map(|(_, realm)| realm), config);
+                let user = name_of_password_user(&user, config);
                 (Self::Complete, SaslAnswer { token: Some(token.into_bytes()), user: Some(user) })
             }
             (Self::Gssapi(_) | Self::Complete, _) => return Err(Refusal::from("the exchange has ended")),
@@ -89,6 +88,13 @@ impl SaslExchange {
         *self = next;
         Ok(answer)
     }
+}
+
+/// The name in ACLs of a user of the JAAS file. A member without Kerberos reads no `krb5.conf`, so
+/// the realm in such a name counts as the default realm unless a key names another one.
+pub fn name_of_password_user(user: &str, config: &SaslConfig) -> String {
+    let own_realm = user.split_once('@').map(|(_, realm)| realm);
+    name_in_acls(user, config.default_realm.as_deref().or(own_realm), config)
 }
 
 /// The name of a user in ACLs. The rules replace the `service` of `service/host@REALM`, and host
