@@ -12,7 +12,8 @@ import org.apache.zookeeper.Watcher;
  *
  * <p>After a reconnect, Corral sends the events that the client may lack, in their order and with their
  * zxids. This watcher drops those that it has passed on. Use a new one for a new session, and none for
- * one-shot watches, which never repeat an event.
+ * one-shot watches, which never repeat an event. Events with the zxid -1 always pass: they are derived
+ * from the tree after a migration or a very long absence, and may repeat an earlier event.
  */
 public final class ExactlyOnceWatcher implements Watcher {
     private static final int ZNODES_MAX = 100_000;

@@ -5,6 +5,7 @@ import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.watch.PersistentWatcher;
 import org.apache.curator.retry.RetryForever;
 import org.apache.zookeeper.Watcher.Event.EventType;
+import org.apache.zookeeper.client.ZKClientConfig;
 
 /** Prints how often a PersistentWatcher hears of 60 creations, without and with the manual's remedy. */
 public class Repeats {
@@ -14,7 +15,9 @@ public class Repeats {
         CuratorFramework writer = builder.build();
         writer.start();
         System.out.println(count(writer, builder.build(), "/plain"));
-        System.out.println(count(writer, builder.zookeeperFactory(ExactlyOnceZooKeeper::new).build(), "/once"));
+        builder.zookeeperFactory(ExactlyOnceZooKeeper.FACTORY);
+        System.out.println(count(writer, builder.build(), "/once"));
+        System.out.println(count(writer, builder.zkClientConfig(new ZKClientConfig()).build(), "/configured"));
         System.exit(0);
     }
 
