@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 
 use consensus::InspectError;
 pub(super) use elections::{elections, own_elections};
+use machine::EntryFlags;
 use node_core::recorder::series::{HandOver, MemberEventKind, WriteStage};
 pub(super) use plots::{MemberSeries, plots};
 use proto::MemberId;
@@ -26,10 +27,11 @@ use writes::WritesVerdict;
 
 use super::answer::{Answer, Block, Cell, Evidence, Link, Tone, format};
 use super::inspect::Question;
+use super::tree::growth;
 use super::{Inquiry, session, top, tree};
 
-/// Stuck locks, and stale clients, that the overview names.
-const TROUBLES_SHOWN: usize = 5;
+/// Troubles of one kind that the overview names, such as stuck locks.
+const TROUBLES_SHOWN: usize = 10;
 
 /// The members, and what each has reported.
 struct Roster {
@@ -120,7 +122,9 @@ fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
     let mut add = |clause, evidence: Vec<Evidence>, advice| {
         if !evidence.is_empty() {
             troubles.clauses.push(clause);
-            troubles.evidence.extend(evidence.into_iter().take(TROUBLES_SHOWN));
+            let more = (evidence.len() > TROUBLES_SHOWN)
+                .then(|| Evidence::inferred(None, "There are more of this kind, which are not listed."));
+            troubles.evidence.extend(evidence.into_iter().take(TROUBLES_SHOWN).chain(more));
             troubles.advice.push(advice);
         }
     };
@@ -138,30 +142,20 @@ fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
         _ => {}
     }
     if ask.viewer.is_operator && ask.is_current {
-        let advice = match ask
-            .context
-            .config
-            .consensus
-            .entry_flags
-            .contains(machine::EntryFlags::QUOTA_ENFORCED)
-        {
-            true => "Delete what has leaked, and set the quota.",
-            false => {
-                "Delete what has leaked. Quotas reject nothing here, until all members restart with `enforceQuota=true`."
-            }
+        let advice = match ask.context.config.consensus.entry_flags.contains(EntryFlags::QUOTA_ENFORCED) {
+            true => growth::LEAK_ADVICE,
+            false => growth::LEAK_ADVICE_WITHOUT_QUOTAS,
         };
         let lacks_memory = roster.states.values().any(MemberState::lacks_memory);
-        let grown = Vec::from_iter(lacks_memory.then(|| tree::growth::grown_subtree(ask)).flatten());
+        let grown = Vec::from_iter(lacks_memory.then(|| growth::grown_subtree(ask)).flatten());
         add("a subtree fills the memory", grown, advice);
-        add(
-            "a znode is near or above a limit",
-            tree::growth::near_limits(ask),
-            tree::growth::NEAR_LIMIT_ADVICE,
-        );
+        let (sizes, counters) = growth::near_limits(ask);
+        add("a znode is near or above a limit", sizes, growth::SIZE_ADVICE);
+        add("a sequence counter is near or above its end", counters, growth::COUNTER_ADVICE);
         add("a lock is stuck", tree::stuck_locks(ask), "`corral explain lock PATH` shows a lock.");
         add(
             "a client probably keeps stale data",
-            session::stale_clients(ask, TROUBLES_SHOWN),
+            session::stale_clients(ask, TROUBLES_SHOWN + 1),
             session::STALE_CLIENT_ADVICE,
         );
     }

@@ -118,6 +118,7 @@ fn fewer_reports_give_the_same_verdict_about_writes_or_none() {
             (state.recent.write_mean, state.recent.timer_delay) = (micros(), micros());
             state.round_trips = vec![(MemberId::new(1), micros())];
             state.recent.rejected = f32::from(random.u8(..20) == 0);
+            state.is_disk_low = random.bool();
             state.overdue.extend((random.u8(..20) == 0).then_some((WorkKind::ClientWrite, 3_000)));
         }
         let whole = writes::judge(&roster).name();

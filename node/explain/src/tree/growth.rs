@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use machine::{Extent, NearLimit, ZNODE_BYTES};
 use proto::ZnodePath;
-use proto::path::ancestors;
+use proto::path::{ancestors, is_within};
 
 use crate::Inquiry;
 use crate::answer::{Cell, Evidence};
@@ -15,12 +15,23 @@ const SAMPLE_ZNODES: usize = 30_000;
 /// The part of all memory that was written last, and so counts as growth.
 const NEWEST_DIVISOR: u64 = 4;
 
-/// What to do about a znode near a limit.
-pub(crate) const NEAR_LIMIT_ADVICE: &str = "Java clients disconnect at a reply above `jute.maxbuffer`: shrink the znode, or raise that \
-    limit in servers and clients. Sequence numbers turn negative at their end: create the parent anew.";
+/// What to do about a value or a list near its limit.
+pub(crate) const SIZE_ADVICE: &str = "Java clients disconnect at a reply above `jute.maxbuffer`: shrink the \
+                                      znode, or raise that limit in servers and clients.";
 
-/// Warnings about the znodes that are near a limit, worst first.
-pub(crate) fn near_limits(ask: &Inquiry<'_>) -> Vec<Evidence> {
+/// What to do about a sequence counter near its end.
+pub(crate) const COUNTER_ADVICE: &str =
+    "Sequence numbers turn negative at their end: create the parent anew.";
+
+/// What to do about a subtree that fills the memory.
+pub(crate) const LEAK_ADVICE: &str = "Delete what has leaked. A hard quota keeps it from growing again.";
+
+/// The same, if the members do not enforce quotas.
+pub(crate) const LEAK_ADVICE_WITHOUT_QUOTAS: &str =
+    "Delete what has leaked. Quotas reject nothing here, until all members restart with `enforceQuota=true`.";
+
+/// Warnings about the sizes, and about the counters, that are near a limit, worst first.
+pub(crate) fn near_limits(ask: &Inquiry<'_>) -> (Vec<Evidence>, Vec<Evidence>) {
     let describe = |NearLimit { percent, path, extent }| {
         let (what, limit) = match extent {
             Extent::Value => ("value", "`jute.maxbuffer`"),
@@ -29,10 +40,9 @@ pub(crate) fn near_limits(ask: &Inquiry<'_>) -> Vec<Evidence> {
         };
         Evidence::recorded(None, format!("The {what} of {path} has reached {percent} % of {limit}."))
     };
-    ask.read(|machine| machine.near_limits(ask.context.config.clients.frame_bytes))
-        .into_iter()
-        .map(describe)
-        .collect()
+    let near = ask.read(|machine| machine.near_limits(ask.context.config.clients.frame_bytes));
+    let (counters, sizes): (Vec<_>, Vec<_>) = near.into_iter().partition(|it| it.extent == Extent::Sequence);
+    (sizes.into_iter().map(describe).collect(), counters.into_iter().map(describe).collect())
 }
 
 /// Names the deepest subtree that has most of the newest data, and a quota of half its size. The
@@ -63,15 +73,48 @@ pub(crate) fn grown_subtree(ask: &Inquiry<'_>) -> Option<Evidence> {
     let within = || sample.iter().filter(|(path, ..)| super::changes::is_below(path, root));
     let (znodes, data) = (scaled(within().count() as u64), scaled(within().map(|(.., data)| data).sum()));
     let memory = scaled(within().map(|(path, _, data)| weight(path, *data)).sum());
+    let quotas = ask.read(|machine| Vec::from_iter(machine.quotas().map(|quota| quota.path)));
     let text = format!(
-        "{root} has grown most, to about {} with {} znodes. Half of that is the quota \
-         `corral quota set '{}' --hard-znodes {} --hard-bytes {}`.",
+        "{root} has grown most, to about {} with {} znodes. {}",
         Cell::Bytes(memory),
         Cell::count(znodes),
-        root.replace('\'', r"'\''"),
-        znodes / 2 + 1,
-        data / 2 + 1
+        suggest_quota(root, znodes, data, &quotas)
     );
     // Sessions or watches may have filled the memory instead.
     (memory > stats.state_bytes / (4 * NEWEST_DIVISOR)).then(|| Evidence::inferred(None, text))
+}
+
+/// The command for a quota of half this size, unless one of the existing `quotas` is in its way.
+fn suggest_quota(root: &str, znodes: u64, bytes: u64, quotas: &[String]) -> String {
+    if let Some(outer) = quotas.iter().find(|path| is_within(root, path)) {
+        return format!("It falls under the quota of {outer}, which `corral quota list` shows.");
+    }
+    let suggestion = format!(
+        "Half of that is the quota `corral quota set '{}' --hard-znodes {} --hard-bytes {}`.",
+        root.replace('\'', r"'\''"),
+        znodes / 2 + 1,
+        bytes / 2 + 1
+    );
+    match quotas.iter().filter(|path| is_within(path, root)).min() {
+        Some(inner) => format!("{suggestion} Quotas cannot be nested, so first delete that of {inner}."),
+        None => suggestion,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn suggestion_takes_existing_quotas_into_account() {
+        for (existing, end) in [
+            ("/a/bc", "'/a/b' --hard-znodes 6 --hard-bytes 51`."),
+            ("/a/b/c", "first delete that of /a/b/c."),
+            ("/a/b", "the quota of /a/b, which `corral quota list` shows."),
+            ("/a", "the quota of /a, which `corral quota list` shows."),
+        ] {
+            let text = suggest_quota("/a/b", 10, 100, &[existing.to_owned()]);
+            assert!(text.ends_with(end), "{text}");
+        }
+    }
 }

@@ -39,7 +39,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         succeed(&mut client, &[login(user), of_curator()]);
         client
     });
-    succeed(&mut successors[4], &[Op::exists("/elsewhere", true)]);
+    succeed(&mut successors[4], &[Op::get_data("/", true)]);
     wait::until("all expiries were judged", || {
         successors.iter_mut().for_each(|client| drop(client.call(&Op::ping())));
         (ensemble.metric(1, "corral_stale_clients") == 5).then_some(())

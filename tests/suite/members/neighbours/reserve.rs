@@ -66,6 +66,20 @@ fn others_take_locks_for_ever_and_the_leak_stays_stopped_in_a_new_session_and_un
 }
 
 #[test]
+fn status_reports_no_rejections_once_the_leak_is_deleted() {
+    let ensemble = start_full(1);
+    let mut client = open_from(&ensemble, 1, 2);
+    harness::wait::until("the rejections were reported", || {
+        leak(&mut client, "/apps/leaky");
+        status(&ensemble, 1).contains("writes are rejected").then_some(())
+    });
+    let removed = harness::run_corral(&["rm", "-r", "/apps/leaky", "--server", &ensemble.connect_string()]);
+    assert!(removed.status.success(), "{removed:?}");
+    let status = status(&ensemble, 1);
+    assert!(!status.contains("rejected") && !status.contains("has grown"), "{status}");
+}
+
+#[test]
 fn second_leak_gets_one_share_and_a_whole_fleet_only_a_part_of_the_reserve() {
     let ensemble = start_full(1);
     let leaked = Vec::from_iter((3..30).map(|host| leak(&mut open_from(&ensemble, 1, host), "/other")));

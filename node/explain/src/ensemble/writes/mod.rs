@@ -108,7 +108,10 @@ pub(super) fn judge(roster: &Roster) -> WritesVerdict<'_> {
         (None, Some(leader), None) => leader,
     };
     // Each member also rejects writes of its own clients before they reach the leader.
-    if roster.states.values().any(|state| state.recent.rejected > 0.0) {
+    let has_rejected = roster.states.values().any(|state| state.recent.rejected > 0.0);
+    // An operator who has made room must not be told to delete more.
+    let lacks_room = |state: &MemberState| state.lacks_memory() || state.is_disk_low;
+    if has_rejected && roster.states.values().any(lacks_room) {
         return WritesVerdict::Rejected(leader.1);
     }
     let slowest =
