@@ -78,6 +78,10 @@ pub(super) async fn read_json(response: Response<Incoming>) -> anyhow::Result<Va
     }
 }
 
+/// What to do if an AdminServer asks for a login.
+pub(super) const LOGIN_ADVICE: &str =
+    "Use --auth or CORRAL_AUTH with a digest login or a certificate, because the AdminServer has no SASL";
+
 /// The `Authorization` header for credentials such as `digest:super:password`, which default to
 /// those in `$CORRAL_AUTH`. Without either, the server checks the permissions of the caller's IP
 /// address.

@@ -180,9 +180,9 @@ pub(super) fn run(command: &AskCommand) -> ExitCode {
             Ok((status, _, text)) => {
                 let json = serde_json::from_str::<serde_json::Value>(&text).unwrap_or_default();
                 let hint = if matches!(status, 401 | 403) && text.contains("Log in") {
-                    " Use --auth or CORRAL_AUTH."
+                    format!(" {}.", super::admin_client::LOGIN_ADVICE)
                 } else {
-                    ""
+                    String::new()
                 };
                 print_error_of(
                     Reason::of_status(status),

@@ -183,6 +183,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     let extended = [&*backup, b"x"].concat();
     for (bytes, expected) in [
         (flipped(3), "is not a Corral backup"),
+        (vec![0x1f, 0x8b, 8, 0], "is compressed"),
         (flipped(backup.len() / 2), "is damaged"),
         (flipped(backup.len() - 3), "is damaged"),
         (backup[..backup.len() / 2].to_vec(), "is damaged: it is truncated"),

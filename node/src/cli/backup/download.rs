@@ -16,7 +16,7 @@ use proto::limits::BACKUP_TIMEOUT;
 use tokio::time::{sleep, timeout};
 
 use super::BackupOptions;
-use crate::cli::admin_client::{authorization, get, read_json};
+use crate::cli::admin_client::{LOGIN_ADVICE, authorization, get, read_json};
 use crate::cli::output::print_error;
 use crate::cli::scratch::{path_of, scratch_file};
 use crate::cli::servers::first_admin_server;
@@ -36,6 +36,7 @@ pub(super) async fn save(
     draft: &Path,
     file: &Path,
 ) -> anyhow::Result<BackupDescription> {
+    anyhow::ensure!(!file.is_dir(), "{} is a directory: name a file in it, or add --keep", file.display());
     anyhow::ensure!(!file.exists(), "{} already exists", file.display());
     let create = || {
         // An existing file would keep its mode, and a backup contains session passwords. The
@@ -99,7 +100,7 @@ async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<In
         anyhow::ensure!(status.is_client_error(), why);
         let needs_login =
             matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) && why.starts_with("Not auth");
-        let remedy = if needs_login { ". Use --auth or CORRAL_AUTH" } else { "" };
+        let remedy = if needs_login { format!(". {LOGIN_ADVICE}") } else { String::new() };
         anyhow::Ok(Err(anyhow::anyhow!("{address} answered {status}: {why}{remedy}")))
     };
     let mut deadline = None;

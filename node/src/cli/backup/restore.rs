@@ -1,5 +1,7 @@
 //! Restores a member from a backup.
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
@@ -61,6 +63,10 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
         }
     };
     let file = stored.as_ref().map_or_else(|| options.file.clone(), scratch::path_of);
+    if is_gzip(&file) {
+        print_error("the backup is compressed: use `zcat FILE | corral restore -`");
+        return ExitCode::from(EXIT_FAILURE);
+    }
     if options.check {
         return match offline::check_backup(&file) {
             Ok(backup) => {
@@ -94,6 +100,14 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
             ExitCode::from(EXIT_FAILURE)
         }
     }
+}
+
+fn is_gzip(file: &Path) -> bool {
+    let mut start = [0; 2];
+    // Reading from a pipe would take these bytes away.
+    file.is_file()
+        && File::open(file).and_then(|mut it| it.read_exact(&mut start)).is_ok()
+        && start == [0x1f, 0x8b]
 }
 
 fn print_restored(member: u64, restored: &Restored) {

@@ -10,7 +10,7 @@ use node_remote::text::{visible_json, visible_lines};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::cli::admin_client::{ask, authorization, get, post, read_json};
+use crate::cli::admin_client::{LOGIN_ADVICE, ask, authorization, get, post, read_json};
 use crate::cli::output::{print, print_failure};
 use crate::cli::reason::Reason;
 use crate::cli::servers::{check_not_empty, first_admin_server};
@@ -115,9 +115,9 @@ pub(super) async fn read_answer(response: Response<Incoming>) -> Result<Value> {
     let answer = timeout(ANSWER_WAIT, read_json(response)).await.context("no answer in time")?;
     answer.map_err(|error| match (status, error.to_string()) {
         (400, text) => Reason::Usage.with(text).into(),
-        (401 | 403, text) if text.starts_with("Not auth") || text.starts_with("Log in") => Reason::NoAuth
-            .with(format_args!("{}. Use --auth or CORRAL_AUTH.", text.trim_end_matches('.')))
-            .into(),
+        (401 | 403, text) if text.starts_with("Not auth") || text.starts_with("Log in") => {
+            Reason::NoAuth.with(format_args!("{}. {LOGIN_ADVICE}.", text.trim_end_matches('.'))).into()
+        }
         (_, text) if text.starts_with("Unknown command") => {
             anyhow!("the server that was asked is ZooKeeper, or an older Corral: name another with --server")
         }

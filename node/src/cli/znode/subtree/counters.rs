@@ -23,6 +23,9 @@ use crate::cli::znode::walk::child_path;
 /// from which other clients get the events that they have missed.
 pub(super) const PLACEHOLDERS_DEFAULT_MAX: u64 = 5_000;
 
+/// Ten digits without a leading zero are more likely a time than a sequence number.
+pub(super) const TIME_LIKE_MIN: u32 = 1_000_000_000;
+
 /// Digits of a sequence number.
 const DIGITS: usize = 10;
 
@@ -51,6 +54,17 @@ impl Counters {
             }
         }
         selected
+    }
+}
+
+/// Raises each counter above the numbers of its children, which an editor may have added.
+pub(super) fn raise_above_children(image: &mut Image) {
+    for index in 0..image.znodes.len() {
+        let number = sequence_number(&image.znodes[index].suffix).filter(|it| *it < TIME_LIKE_MIN);
+        if let Some((parent, number)) = image.parent(index).zip(number) {
+            let counter = &mut image.znodes[parent].counter;
+            *counter = (number + 1).max(*counter);
+        }
     }
 }
 

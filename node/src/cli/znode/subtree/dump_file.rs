@@ -20,6 +20,7 @@ use proto::request::{Lifetime, TTL_MAX_MS};
 use proto::{Acl, Id, Permissions, ZnodePath};
 use serde::{Deserialize, Serialize};
 
+use super::counters;
 use super::image::{Image, ImageZnode, Origin, SharedAcls};
 use super::values::Values;
 use crate::cli::output::progress;
@@ -171,12 +172,18 @@ pub(super) fn read_edited(mut input: impl BufRead, path: Option<&str>) -> Result
         input.consume(BYTE_ORDER_MARK.len());
     }
     let is_utf16 = input.fill_buf()?.contains(&0);
-    ensure!(!is_utf16, Reason::Damaged.with("the file is compressed or in UTF-16: save it as UTF-8"));
+    ensure!(
+        !is_utf16,
+        Reason::Damaged.with("the file is compressed or in UTF-16: unpack it, or save it as UTF-8")
+    );
     let mut decoder = Decoder::default();
     for (number, document) in (1_u64..).zip(serde_json::Deserializer::from_reader(input).into_iter()) {
         let invalid = || Reason::Damaged.with(format_args!("JSON document {number} is invalid"));
         let document: serde_json::Value = document.with_context(invalid)?;
-        if ["corral_dump", "znodes"].iter().all(|key| document.get(key).is_none()) {
+        // `jq -s` puts all documents into one array.
+        let documents = if let serde_json::Value::Array(all) = document { all } else { vec![document] };
+        let is_znode = |it: &serde_json::Value| it.get("corral_dump").or_else(|| it.get("znodes")).is_none();
+        for document in documents.into_iter().filter(is_znode) {
             let line = serde_json::from_value(document).with_context(invalid)?;
             decoder.add(line, path.unwrap_or("/")).with_context(invalid)?;
         }
@@ -189,7 +196,9 @@ pub(super) fn read_edited(mut input: impl BufRead, path: Option<&str>) -> Result
         is_stale: false,
         omitted: Vec::new(),
     };
-    Image::new(origin, decoder.znodes, decoder.values)
+    let mut image = Image::new(origin, decoder.znodes, decoder.values)?;
+    counters::raise_above_children(&mut image);
+    Ok(image)
 }
 
 /// Reads the first line, and begins the checksum with it.
@@ -329,6 +338,15 @@ mod tests {
         ] {
             let error = read_edited(FIXTURE.replace(old, new).as_bytes(), None).unwrap_err();
             assert!(format!("{error:#}").contains(cause), "{error:#}");
+        }
+    }
+
+    #[test]
+    fn edited_queue_continues_after_its_items() {
+        let line = |path| format!(r#"{{"path":"{path}","acl":[["world","anyone",31]]}}"#);
+        let lines = ["/q", "/q/item-0000000500", "/q/time-1767000000"].map(line);
+        for dump in [lines.join("\n"), format!("[{}]", lines.join(","))] {
+            assert_eq!(read_edited(dump.as_bytes(), None).unwrap().znodes[0].counter, 501);
         }
     }
 

@@ -119,8 +119,8 @@ async fn check_parent(client: &mut Client, plan: &Plan<'_>) -> Result<()> {
         Err(_) => return Ok(()),
         Ok(body) => counters::counter_of(&read_stat(&body)?),
     };
-    // Ten digits without a leading zero are more likely a time.
-    let number = counters::sequence_number(&plan.root).filter(|it| counter < *it && *it < 1_000_000_000);
+    let number =
+        counters::sequence_number(&plan.root).filter(|it| counter < *it && *it < counters::TIME_LIKE_MIN);
     ensure!(
         number.is_none() || plan.options.counters.is_some() || plan.presences[0] != Presence::Missing,
         Reason::Refused.with(format_args!(

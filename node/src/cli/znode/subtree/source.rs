@@ -53,7 +53,8 @@ pub(super) async fn read_server(client: &mut Client, path: &str, skips_unreadabl
     masked.retain(|path| part_of(&root, path).is_some());
     if let Some(path) = masked.iter().min().filter(|path| !skips_unreadable || **path == root) {
         bail!(Reason::NoAuth.with(format_args!(
-            "the subtree cannot be read completely, because the ACL of {path} shows the hashes of its passwords only to a login with the permission `a`"
+            "the subtree cannot be read completely, because the ACL of {path} shows the hashes of its \
+             passwords only to a login with the permission `a`: use such a login, the super user or a backup"
         )));
     }
     unreadable.0.extend(masked);
