@@ -137,7 +137,11 @@ def http(port: int, path: str, body: object = None) -> Any:
     request = urllib.request.Request(f"http://127.0.0.1:{port}/{path}", content, headers)
     without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with without_proxy.open(request, timeout=REQUEST_SECONDS_MAX) as reply:
-        return json.load(reply)
+        try:
+            return json.load(reply)
+        except json.JSONDecodeError as error:
+            # A master of Spark that is still starting answers with a page.
+            raise OSError(f"the answer is not JSON: {error}") from error
 
 
 def compile_java(name: str, package: Path, folder: Path) -> list[str]:

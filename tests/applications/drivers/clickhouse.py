@@ -6,6 +6,7 @@ chdb has no port for other replicas, so a ReplicatedMergeTree registers but take
 import statistics
 import sys
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -132,6 +133,10 @@ class ClickHouse(Application):
     def fail_over(self) -> None:
         # Both nodes are active. The second one must now read all files.
         self._nodes.pop(FIRST).kill()
+        # A node that has met another's claim on a file never tries that file again, even after it
+        # has removed the claim as outdated. It forgets the file when its table is attached again.
+        time.sleep(2 * SESSION_SECONDS)
+        checked(SECOND, "DETACH TABLE queue SYNC", "ATTACH TABLE queue")
 
     def measure(self) -> dict[str, float]:
         # ClickHouse counts requests for its whole process, so this node has no other work.
