@@ -167,7 +167,7 @@ fn keeps_full_history() {
     assert_eq!(ensemble.metric(1, "corral_feature_level"), 3);
 
     let (mut listener, _) = Connection::connect(ensemble.address(3), &ConnectRequest::resume(&session, seen));
-    let list = ReconnectBehavior::SetWatches2.request(seen, [(Watch::Recursive, "/topics")].into_iter());
+    let list = ReconnectBehavior::SetWatches2.request(seen, [(Watch::Recursive, "/topics")]);
     let (events, _) = listener.call_with_events(&list.unwrap());
     let paths = Vec::from_iter(events.into_iter().map(|(_, path)| path));
     assert_eq!(paths, ["/topics/old-build", "/topics/new-build", "/topics/new-level"]);
