@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Buf;
 use consensus::Consensus;
-use proto::limits::TURN_BYTES;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -26,13 +25,14 @@ pub(super) fn read_index(consensus: Consensus) -> ReadIndexFuture {
     })
 }
 
-/// Writes as much of the outbox as the stream accepts in a turn. Flushes if the outbox is empty.
+/// Writes up to `bytes_max` of the outbox, as the stream accepts them. Flushes if the outbox is empty.
 pub(super) async fn write_or_flush(
     writer: &mut (impl AsyncWrite + Unpin),
     outbox: &mut impl Buf,
+    bytes_max: usize,
 ) -> io::Result<()> {
     if outbox.has_remaining() {
-        writer.write_buf(&mut outbox.take(TURN_BYTES)).await.map(drop)
+        writer.write_buf(&mut outbox.take(bytes_max)).await.map(drop)
     } else {
         writer.flush().await
     }

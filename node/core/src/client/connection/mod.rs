@@ -264,6 +264,7 @@ impl<'a> Connection<'a> {
             // A connection that always has work must still let the other tasks of its thread run.
             tokio::task::consume_budget().await;
             let unsent_bytes = self.outbox.remaining();
+            let bytes_max = self.context.budget.bulk_lane.bytes_to_send(self.client.session, unsent_bytes);
             let request_turn = inbox.account.turn_may_be_due();
             let reply_turn = self.outbox.account.turn_may_be_due();
             tokio::select! {
@@ -271,7 +272,7 @@ impl<'a> Connection<'a> {
                 // Other connections wait for this room.
                 () = self.write_turns.granted() => {}
                 // Writing comes before reading, because it frees the memory that reading takes.
-                written = write_or_flush(&mut writer, &mut self.outbox), if !self.is_all_sent() => {
+                written = write_or_flush(&mut writer, &mut self.outbox, bytes_max), if !self.is_all_sent() => {
                     written?;
                     self.on_written::<W>(unsent_bytes, pass);
                 }
