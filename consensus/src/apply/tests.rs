@@ -22,9 +22,11 @@ impl ApplyListener for NoListener {
 
 struct StoreFactory;
 
-/// Closes the log after a test, before its directory is deleted.
+/// Closes log and state after a test, before their directory is deleted. RocksDB aborts a process
+/// that exits while another thread is still closing a database.
 struct OpenLog {
     log: Option<Log>,
+    state: StateStore,
     _dir: TempDir,
 }
 
@@ -32,6 +34,8 @@ impl Drop for OpenLog {
     fn drop(&mut self) {
         let log = self.log.take();
         std::thread::spawn(move || log.map(Log::close)).join().unwrap();
+        let state = self.state.clone();
+        std::thread::spawn(move || state.close()).join().unwrap();
     }
 }
 
@@ -51,7 +55,7 @@ impl StoreBuilder<TypeConfig, LogStore, Applier, OpenLog> for StoreFactory {
             StateStore::open(&dir.path().join("state"), Default::default()).unwrap();
         let replica = Arc::new(Replica::new(machine, Vec::new(), Arc::new(NoListener)));
         let log_store = log.store();
-        let guard = OpenLog { log: Some(log), _dir: dir };
+        let guard = OpenLog { log: Some(log), state: store.clone(), _dir: dir };
         Ok((
             guard,
             log_store.clone(),
