@@ -25,14 +25,17 @@ pub(super) fn read_index(consensus: Consensus) -> ReadIndexFuture {
     })
 }
 
-/// Writes up to `bytes_max` of the outbox, as the stream accepts them. Flushes if the outbox is empty.
+/// Writes up to `bytes_max` of the outbox. Flushes if the outbox is empty.
 pub(super) async fn write_or_flush(
     writer: &mut (impl AsyncWrite + Unpin),
     outbox: &mut impl Buf,
     bytes_max: usize,
 ) -> io::Result<()> {
-    if outbox.has_remaining() {
+    if outbox.remaining() > bytes_max {
         writer.write_buf(&mut outbox.take(bytes_max)).await.map(drop)
+    } else if outbox.has_remaining() {
+        // `take` would pass fewer of a long list's chunks to each system call.
+        writer.write_buf(outbox).await.map(drop)
     } else {
         writer.flush().await
     }
