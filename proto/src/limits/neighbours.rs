@@ -5,7 +5,8 @@ use std::time::Duration;
 /// At the limit: it lets the other connections work, and waits behind those that have a backlog.
 pub const CONNECTION_TURN: Duration = Duration::from_micros(200);
 
-/// Bytes that a connection writes to its socket at once, which count as a whole turn.
+/// Bytes that count as a whole turn. Connections with large replies write no more at once, unless
+/// one is alone.
 pub const TURN_BYTES: usize = 512 << 10;
 
 /// Cost of a write that enters the log at once: its bytes, times [`MULTI_COST_FACTOR`] for a multi.
