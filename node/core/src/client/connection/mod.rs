@@ -247,8 +247,9 @@ impl<'a> Connection<'a> {
         // because deadlines move with each request.
         let timer = sleep_until(self.idle_at());
         tokio::pin!(timer);
+        let mut is_dividing = false;
         loop {
-            self.take_turn(inbox).await;
+            self.take_turn(inbox, is_dividing).await;
             let pass = self.advance(inbox, shutdown.is_cancelled() || self.mailbox.is_asked_to_leave())?;
             self.end_pass(pass, inbox);
             // The kernel would keep the replies to a stalled client for minutes.
@@ -265,6 +266,7 @@ impl<'a> Connection<'a> {
             tokio::task::consume_budget().await;
             let unsent_bytes = self.outbox.remaining();
             let bytes_max = self.context.budget.bulk_lane.bytes_to_send(self.client.session, unsent_bytes);
+            is_dividing = bytes_max < unsent_bytes;
             let request_turn = inbox.account.turn_may_be_due();
             let reply_turn = self.outbox.account.turn_may_be_due();
             tokio::select! {

@@ -70,9 +70,12 @@ impl Connection<'_> {
     }
 
     /// Waits behind the other busy connections if this one has used up its turn.
-    pub(super) async fn take_turn(&mut self, inbox: &Inbox) {
+    ///
+    /// The rest of one reply is not a backlog, unless `is_dividing` says that it has rivals. Each
+    /// wait wakes another thread, which would make a lone client's long list a tenth more expensive.
+    pub(super) async fn take_turn(&mut self, inbox: &Inbox, is_dividing: bool) {
         let lane = &self.context.budget.bulk_lane;
-        if !self.has_backlog(inbox) && self.is_all_sent() && self.taken.is_empty() {
+        if !self.has_backlog(inbox) && !is_dividing && self.taken.is_empty() {
             self.busy_for = Duration::ZERO;
         } else if self.busy_for >= CONNECTION_TURN && self.bulk_turn.is_none() {
             // A replay may have a place already. A second one would wait for the first for ever.
