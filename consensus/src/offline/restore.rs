@@ -19,7 +19,7 @@ use proto::state::{BackupHead, BackupPart};
 use proto::{ClusterId, MemberId, Zxid};
 
 use super::data_dirs::DataDirs;
-use super::force_new_ensemble::replace_data;
+use super::force_new_ensemble::{load, replace_data};
 use super::inspect::LogPosition;
 use crate::raft::types::{LogId, Membership};
 use crate::snapshot::Checksum;
@@ -152,8 +152,11 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
 /// Checks that the new zxids are higher than the old ones, or that the data is the result of an
 /// unfinished restore of the same backup.
 fn check_zxids_increase(dirs: &DataDirs, base: Zxid, new: &Machine) -> Result<(), Fault> {
+    // After a crash, only the log has the last writes. An unfinished restore leaves a foreign log.
+    let with_log = load(dirs).ok().filter(|it| it.survivor.cluster == it.machine.cluster());
+    let state_alone = || Some(state::read(&dirs.state).ok()??.0);
     // Damaged data may be replaced: it can be the reason for the restore.
-    let Ok(Some((old, _))) = state::read(&dirs.state) else { return Ok(()) };
+    let Some(old) = with_log.map(|it| it.machine).or_else(state_alone) else { return Ok(()) };
     let is_same_restore = old.cluster() == new.cluster() && old.last_zxid() == new.last_zxid();
     let old = old.last_zxid();
     if is_same_restore || old.get() >> 32 < base.get() >> 32 {

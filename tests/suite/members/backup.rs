@@ -214,6 +214,21 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     assert!(client.call(&Op::get_data("/n-7", false)).zxid >= 0x2_0000_0000);
 }
 
+#[test]
+fn second_restore_does_not_reuse_zxids_that_only_the_log_has() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/backup-format-1");
+    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
+    cluster.restore_all(&file, &[]);
+    // A member that has never run may be restored again.
+    cluster.restore_all(&file, &["--replace"]);
+    cluster.ensemble.start_all();
+    let zxid = cluster.ensemble.open(1).call(&Op::create("/fence", b"", PERSISTENT)).zxid;
+    cluster.ensemble.kill(1);
+    let refused = output_text(&cluster.restore(1, &file, &["--replace"]));
+    let advised = refused.split("add --zxids-above 0x").nth(1).unwrap_or_else(|| panic!("{refused}"));
+    assert!(i64::from_str_radix(advised.trim(), 16).unwrap() >= zxid, "{refused}");
+}
+
 /// Opens a backup of format 1, with the state of `fixtures/data-format-1`. This format must stay
 /// readable: a new format gets a new fixture.
 #[test]
