@@ -20,7 +20,7 @@ use tokio::task::spawn_blocking;
 use super::acceptor::Acceptor;
 use super::context::TlsContext;
 use super::review::name_of;
-use super::self_check::{Audience, Defect, defects, risky_change};
+use super::self_check::{Audience, Defect, defects, lost_list, risky_change};
 use super::trust::check_dates;
 use super::{Connector, key_store};
 use crate::metrics::{CertificateStatus, Metrics};
@@ -111,9 +111,10 @@ impl ReloadingTls {
         let (mut present, now) = (self.context.lock(), UnixTime::now());
         let [known, found] = [&*present, &next].map(|context| defects(context, &self.audience, now));
         // A defect of both must not block the renewal: with it, nothing gets worse.
-        if let Some(new) = found.iter().find(|new| known.iter().all(|old| old.check != new.check)) {
+        let new = found.iter().find(|new| known.iter().all(|old| old.check != new.check));
+        if let Some(reason) = new.map(|it| it.reason.clone()).or_else(|| lost_list(&present, &next)) {
             if has_changed {
-                self.report_unusable(&new.reason);
+                self.report_unusable(&reason);
             }
             *waiting = Some(next);
             return;

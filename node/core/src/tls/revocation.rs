@@ -58,6 +58,11 @@ impl RevocationLists {
         Ok(())
     }
 
+    /// Whether certificates of this authority can pass [`Self::check`].
+    pub(super) fn covers(&self, authority: &X509Ref) -> bool {
+        self.0.is_empty() || self.0.iter().any(|one| one.names(authority) && one.is_signed_by(authority))
+    }
+
     /// Why these lists do not fit these authorities.
     pub(super) fn mismatch(&self, authorities: &[&X509]) -> Option<String> {
         let mut is_any_signed = false;

@@ -7,6 +7,7 @@ use rustls::CertificateError;
 use rustls_pki_types::UnixTime;
 
 use super::context::TlsContext;
+use super::review::name_of;
 use super::trust::{Purpose, check_dates, check_purpose, explain};
 
 /// Who verifies the certificate of a port.
@@ -67,6 +68,15 @@ pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) 
         ]);
     }
     results.into_iter().filter_map(|(check, reason)| Some(Defect { check, reason: reason? })).collect()
+}
+
+/// Names an authority that is still trusted but has lost its revocation list, so that all its
+/// certificates would be rejected. One that never had a list may just be unused.
+pub(super) fn lost_list(old: &TlsContext, new: &TlsContext) -> Option<String> {
+    let (before, after) = (old.trust()?, new.trust()?);
+    let mut authorities = after.anchors.iter().chain(&new.chain[1..]);
+    let lost = authorities.find(|it| before.lists.covers(it) && !after.lists.covers(it))?;
+    Some(format!("the trusted authority {} no longer has a list in `corral.crlFiles`", name_of(lost)))
 }
 
 /// A change that breaks some callers unless they have been prepared for it.

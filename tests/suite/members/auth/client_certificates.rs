@@ -122,6 +122,29 @@ fn list_of_an_unknown_authority_locks_no_client_out() {
 }
 
 #[test]
+fn trusted_authority_keeps_its_list_until_it_is_retired() {
+    let (old, new) = (Certificates::new(), Certificates::new());
+    new.openssl("req -new -x509 -key authority.key -subj /CN=successor -out authority.pem");
+    let text = |file: &Path| fs::read_to_string(file).unwrap();
+    let alice = old.issue("alice", "/CN=alice");
+    let [old_list, new_list] = [&old, &new].map(|it| text(&it.revoke(&[])));
+    let [old_root, new_root] = [&old, &new].map(|it| text(&it.file("authority.pem")));
+    old.write("lists", &(old_list + &new_list));
+    old.write("roots", &(old_root + &new_root));
+    let [lists, roots] = ["lists", "roots"].map(|name| old.file(name).display().to_string());
+    let lines = format!("corral.crlFiles={lists}\nssl.trustStore.location={roots}");
+    let ensemble = Ensemble::start(&unified_port_options(1, &old).with_config_line(&lines));
+
+    old.write("lists", &new_list);
+    ensemble.wait_for_line(1, &["the previous ones stay", "no longer has a list"]);
+    assert!(is_accepted(&ensemble, &old, &alice));
+
+    old.write("roots", &new_root);
+    ensemble.wait_for_line(1, &["certificates reloaded"]);
+    assert!(!is_accepted(&ensemble, &old, &alice));
+}
+
+#[test]
 fn connections_lists_clients_with_and_without_tls_apart() {
     let certificates = Certificates::new();
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates).with_admin());
