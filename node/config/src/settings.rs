@@ -83,6 +83,9 @@ impl Settings {
                         ));
                     }
                 }
+                Some(KeySupport::Ignored(_)) if keys::is_misspelled(&key) => {
+                    settings.add_note(unknown_key(&property.key));
+                }
                 Some(KeySupport::Ignored(reason)) => settings.add_hint(&property.key, reason),
                 Some(KeySupport::Supported | KeySupport::Converted(_)) => {
                     if settings.values.contains_key(&key) {

@@ -110,6 +110,14 @@ pub(super) fn look_up(key: &str) -> Option<KeySupport> {
     exact.or_else(family).map(|(_, support)| support)
 }
 
+/// Whether this key is a slip of the pen for a supported one. A prefix such as `admin.*` would
+/// otherwise ignore it for a wrong reason, and leave a protection off.
+pub(super) fn is_misspelled(key: &str) -> bool {
+    const TYPOS_MAX: usize = 2;
+    let is_close = |name: &str| strsim::osa_distance(&key.to_lowercase(), &name.to_lowercase()) <= TYPOS_MAX;
+    all().all(|(name, _)| name != key) && nearest(key).is_some_and(|it| has_effect(it) && is_close(it))
+}
+
 /// The known key with the smallest edit distance to an unknown one, if any is close enough.
 pub(super) fn nearest(key: &str) -> Option<&'static str> {
     let lower = key.to_lowercase();

@@ -56,6 +56,7 @@ fn unsupported_section() -> String {
         rows.entry(effect_and_reason).or_default().push(name);
     }
     let mut text = "\n## Ignored, converted and rejected keys\n\n".to_owned();
+    text.push_str("A `*` stands for all keys with this prefix that have no row of their own.\n\n");
     text += "| keys | effect | reason |\n|---|---|---|\n";
     for ((effect, reason), names) in rows {
         text += &format!("| {} | {effect} | {reason} |\n", list(&names));

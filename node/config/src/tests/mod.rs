@@ -453,6 +453,19 @@ fn unknown_keys_are_reported_and_unsupported_ones_rejected() {
 }
 
 #[test]
+fn prefix_of_ignored_keys_hides_no_misspelled_protection() {
+    for (key, note) in [
+        ("admin.needClientauth", "did you mean `admin.needClientAuth`?"),
+        ("admin.serverAdress", "did you mean `admin.serverAddress`?"),
+        ("ssl.hostnameVerifcation", "did you mean `ssl.hostnameVerification`?"),
+        ("admin.idleTimeout", "the AdminServer takes one request per connection, and trusts no proxy"),
+        ("ssl.quorum.clientAuth", "members always need a certificate"),
+    ] {
+        check(&format!("{key}=true"), &format!("note on {key}: {note:?}"));
+    }
+}
+
+#[test]
 fn missing_settings_are_reported() {
     let read_with = |text: &str| read(text, &[]);
     assert_eq!(read_with("clientPort=2181"), "`dataDir` is missing: set the directory for the state");

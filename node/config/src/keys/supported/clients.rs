@@ -21,8 +21,12 @@ pub(super) const CONNECTIONS: Topic = Topic {
             "1024",
             "connections that the kernel queues until the member accepts them",
         ),
-        row(&["maxClientCnxns"], "60", "most connections from one IP address; 0 or less for no limit"),
-        row(&["maxCnxns"], "0", "most connections of all clients; 0 or less for no limit"),
+        row(
+            &["maxClientCnxns"],
+            "60",
+            "most connections from one IP address at each port; 0 or less for no limit",
+        ),
+        row(&["maxCnxns"], "0", "most connections of all clients at each port; 0 or less for no limit"),
         row(
             &["jute.maxbuffer"],
             "1048575",
@@ -61,7 +65,7 @@ pub(super) const ZNODES: Topic = Topic {
     title: "Znodes",
     introduction: None,
     rows: &[
-        row(&["enforceQuota"], "`false`", "whether a write that exceeds a hard quota is rejected"),
+        row(&["enforceQuota"], "`false`", "whether hard quotas reject writes, and soft ones warn"),
         row(&["extendedTypesEnabled"], "`true`", "whether clients may create TTL znodes"),
         row(
             &["znode.container.checkIntervalMs"],

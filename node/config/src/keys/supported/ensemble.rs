@@ -97,7 +97,8 @@ pub(super) const TIMEOUTS: Topic = Topic {
             &["syncLimit"],
             "5",
             "ticks that [slow work](troubleshooting.md#slow-or-half-broken) gets: an fsync, an answer of \
-             another member, or applying a committed write. The member then stops serving until that ends",
+             another member, or applying a committed write. The member then stops serving until that ends. \
+             A standalone server always uses 5",
         ),
         row(&["initLimit"], "10", "shown by `conf`, and has no other effect"),
         row(
@@ -143,7 +144,7 @@ pub(super) const STORAGE: Topic = Topic {
             &["corral.diskReserveMiB"],
             "512",
             "free space that each disk should keep in MiB, at most a quarter of the disk; 0 for none. \
-             With less than the default, the state is written in smaller files. See [full \
+             With a smaller reserve other than 0, the state is written in smaller files. See [full \
              disks](troubleshooting.md#full-disks)",
         ),
         row(
