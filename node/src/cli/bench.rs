@@ -12,10 +12,17 @@ use super::EXIT_FAILURE;
 use super::login::log_in;
 use super::output::{print, print_error};
 use super::serve::raise_file_limit;
+use super::servers::is_tls_default;
 use super::session::credentials;
 
 /// Runs the load and prints the measurements.
 pub(super) fn run(options: &BenchOptions) -> ExitCode {
+    if is_tls_default() && !credentials(None).is_empty() {
+        print_error(
+            "this command has no TLS, and would send CORRAL_AUTH in plain text: unset CORRAL_TLS to allow that",
+        );
+        return ExitCode::from(EXIT_FAILURE);
+    }
     raise_file_limit();
     use_login_of_environment(&options.servers);
     match bench::run(options, print) {

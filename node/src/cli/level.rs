@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::admin_client::{authorization, get, post, read_json};
 use super::output::{print, print_failure};
-use super::servers::first_admin_server;
+use super::servers::{check_not_empty, first_admin_server};
 use super::{EXIT_FAILURE, small_runtime};
 
 /// Longest wait for an answer: slightly longer than the members' own limit.
@@ -72,6 +72,9 @@ pub(super) fn run(options: &LevelOptions) -> ExitCode {
 }
 
 async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
+    if options.command.is_some() {
+        check_not_empty(options.server.as_deref())?;
+    }
     let authorization = authorization(options.auth.as_deref())?;
     let (address, levels) = first_admin_server(options.server.as_deref(), async |address| {
         let path = format!("{}/feature_level", options.url);
@@ -85,10 +88,28 @@ async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
         let path = format!("{}/raise_feature_level", options.url);
         match options.command {
             None => read_json(levels).await,
-            Some(LevelCommand::Raise) => read_json(post(&address, &path, &authorization).await?).await,
+            Some(LevelCommand::Raise) => {
+                let before = read_json(levels).await.unwrap_or_default();
+                let after = read_json(post(&address, &path, &authorization).await?).await?;
+                Ok(with_obstacle_of_older_leader(&before, after))
+            }
         }
     };
     timeout(ANSWER_WAIT, answer).await.context("no answer in time").flatten().context(address)
+}
+
+/// A leader that knows no newer level reports no obstacle, even if other members wait for one.
+fn with_obstacle_of_older_leader(before: &Value, mut after: Value) -> Value {
+    let level = after["feature_level"].as_u64();
+    let is_awaited =
+        after["members"].as_array().into_iter().flatten().any(|it| it["supported"].as_u64() > level);
+    if is_awaited
+        && before["feature_level"] == after["feature_level"]
+        && let Some(obstacles) = after["obstacles"].as_array_mut().filter(|it| it.is_empty())
+    {
+        obstacles.push("the leader supports no newer level: upgrade it".into());
+    }
+    after
 }
 
 fn print_levels(answer: &Value, is_json: bool) -> anyhow::Result<()> {
@@ -137,6 +158,16 @@ mod tests {
             "a version from before feature levels, supports levels up to 0, silent for 12 s"
         );
         assert_eq!(member(0, "", None), "has not called the leader, so its version is unknown");
+    }
+
+    #[test]
+    fn raise_without_effect_fails_only_if_a_member_supports_more() {
+        for (before, after, newest, is_refused) in [(2, 2, 3, true), (3, 3, 3, false), (1, 2, 3, false)] {
+            let members = json!([{ "supported": after }, { "supported": newest }]);
+            let answer = json!({ "feature_level": after, "members": members, "obstacles": [] });
+            let answer = with_obstacle_of_older_leader(&json!({ "feature_level": before }), answer);
+            assert_eq!(answer["obstacles"][0].is_string(), is_refused, "{answer}");
+        }
     }
 
     #[test]

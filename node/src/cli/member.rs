@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::output::{print, print_error_of, print_failure};
 use super::reason::Reason;
-use super::servers::ConnectString;
+use super::servers::{ConnectString, check_not_empty};
 use super::session::{LoginOptions, Servers, Session};
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
@@ -115,6 +115,9 @@ pub(super) fn run(options: &MemberOptions) -> ExitCode {
         Err(code) => return code,
     };
     let result = runtime.block_on(async {
+        if !matches!(options.command, MemberCommand::List) {
+            check_not_empty(options.server.as_deref())?;
+        }
         // The member list is outside of any chroot.
         let servers = Servers::new(ConnectString::find(options.server.as_deref()), &options.login);
         let mut session = servers.open_session().await?;

@@ -10,6 +10,7 @@ use proto::jute::reply::read_multi_failure;
 use proto::request::{CreateMode, ZnodeCounters};
 use proto::{Acl, Code, Id, Op, OpCode, Permissions};
 
+use super::acl_text::is_masked;
 use super::client::{BATCH_OPERATIONS_MAX, Client};
 use super::walk::{self, Parts, Unreadable, tree_order};
 use crate::cli::reason::rejection;
@@ -42,7 +43,9 @@ pub(super) async fn list(
             false => Some(path.clone()),
         };
         if let Some(sample) = sample.filter(|_| !is_open && is_wanted(&path)) {
-            samples.entry(znode.acl).or_insert(sample);
+            // Hidden hashes may differ, as they do after a change of a password.
+            let own = is_masked(&znode.acl).then(|| path.clone());
+            samples.entry((znode.acl, own)).or_insert(sample);
         }
         paths.extend(Some(path).filter(|path| is_wanted(path)));
     };

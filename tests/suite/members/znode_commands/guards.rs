@@ -47,6 +47,8 @@ fn empty_variable_in_a_path_or_a_chroot_changes_nothing() {
         "rm -r /tenants --server=",
         "load dump --to /tenants/c --server=",
         "end-session 0x1 --server=",
+        "member remove 1 --server=",
+        "level raise --server=",
         "acl set -r /tenants world:anyone:",
         "create /tenants/c --acl auth::cdrwa --auth digest:alice:",
     ] {
@@ -86,6 +88,32 @@ fn recursive_change_is_refused_if_an_acl_hides_a_part() {
     expect(&ensemble, "rm -r /a", 1, "nothing was deleted, because the ACL of /a/hers");
     expect(&ensemble, "acl set -r /a world:anyone:r", 1, "nothing was changed, because the ACL of /a/hers");
     assert_eq!(contents(&mut client, "/a"), before);
+}
+
+#[test]
+fn hidden_hashes_of_one_user_are_not_taken_for_equal() {
+    let ensemble = start(1, "");
+    let mut client = open_as_super(&ensemble, 1);
+    succeed(&mut client, ["/t", "/t/a", "/t/a/1", "/t/b", "/t/b/1", "/t/c"].map(create));
+    let give = |path, password| {
+        let login = format!("--auth digest:alice:{password}");
+        expect(&ensemble, &format!("acl set {path} auth::cdrw,world:anyone:r {login}"), 0, "");
+    };
+    give("/t/a", "old");
+    give("/t/b", "new");
+    let before = contents(&mut client, "/t");
+    for password in ["old", "new"] {
+        expect(&ensemble, &format!("rm -r /t --auth digest:alice:{password}"), 1, "nothing was deleted");
+    }
+    assert_eq!(contents(&mut client, "/t"), before);
+}
+
+#[test]
+fn bench_sends_no_password_in_plain_text_if_tls_is_asked_for() {
+    let ensemble = start(1, "");
+    let mut bench = harness::corral_command(&["bench", "read", "--servers", &ensemble.connect_string()]);
+    let output = bench.envs([("CORRAL_TLS", "true"), ("CORRAL_AUTH", "digest:a:b")]).output().unwrap();
+    assert!(!output.status.success() && harness::output_text(&output).contains("plain text"), "{output:?}");
 }
 
 #[test]
