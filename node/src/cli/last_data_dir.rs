@@ -46,8 +46,10 @@ impl LastDataDir {
         if fs::read_to_string(&self.0).is_ok_and(|known| known == text) {
             return;
         }
+        // The file is replaced, because it can belong to the user of ZooKeeper's package.
+        let next = self.0.with_extension("part");
         // A host without the package has no such folder.
-        if let Err(error) = fs::write(&self.0, text) {
+        if let Err(error) = fs::write(&next, text).and_then(|()| fs::rename(&next, &self.0)) {
             tracing::debug!(file = %self.0.display(), %error, "the place of the data is not recorded");
         }
     }

@@ -21,7 +21,7 @@ Steps:
   1. Start each new member with `corral.migrateFrom=OLD_ZOO_CFG`, or with --from.
   2. corral migrate --check  --via 'ssh {host} sudo corral migrate'
   3. corral migrate --switch --via 'ssh {host} sudo corral migrate' \\
-       --stop 'ssh {host} sudo systemctl disable --now zookeeper'
+       --stop 'ssh {host} \"sudo systemctl disable zookeeper && sudo systemctl stop zookeeper\"'
   4. Days later, on one host after the other: sudo corral migrate --finish
 
 A COMMAND runs without a shell, once for each server. {host} stands for the host in its

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use harness::containers::{Container, Network};
+use harness::containers::{Container, Network, root};
 use harness::load_check::check_load;
 use harness::{Load, output_text, run_corral, wait};
 
@@ -32,8 +32,13 @@ fn switch(hosts: &[Container]) {
     let cases: String = (1..).zip(hosts).map(|(id, host)| format!("{id}) host={};; ", host.0)).collect();
     fs::write(&ssh, format!("case $1 in {cases}esac; shift; exec docker exec -i $host \"$@\"")).unwrap();
     let on_host = |command: &str| format!("sh {} {{id}} {command}", ssh.display());
-    let [via, stop, start] =
-        ["corral migrate", "systemctl stop zookeeper", "systemctl start zookeeper"].map(on_host);
+    // The commands of the manual, because systemd treats the package's init script unlike a unit.
+    let manual = fs::read_to_string(root().join("docs/migration.md")).unwrap();
+    let documented = |option: &str| {
+        let (_, rest) = manual.split_once(&format!("{option} 'ssh {{host}} ")).unwrap();
+        on_host(&format!("sh -c {}", rest.split('\'').next().unwrap().replace("sudo ", "")))
+    };
+    let (via, [stop, start]) = (on_host("corral migrate"), ["--stop", "--start"].map(documented));
     let options = ["--members", "zoo1,zoo2,zoo3", "--via", &via, "--stop", &stop, "--start", &start];
     // ZooKeeper's leader may step down before the proof, and then serves again.
     wait::until("the switch succeeded", || {
@@ -82,6 +87,7 @@ fn finished_member_outlives_the_purge_of_zookeeper_and_another_refuses_to_start(
         host.shell("test ! -e /var/lib/zookeeper; systemctl restart corral");
         host.wait_for(&IN_SYNC);
         assert_eq!(host.shell("stat --format %U /var/lib/corral/zookeeper_server.pid").trim(), "corral");
+        assert_eq!(host.shell("runuser -u corral cat /var/lib/corral/last-data-dir"), "/var/lib/corral");
         host.shell("grep -q /etc/corral/jaas.conf /etc/corral/java.env; systemctl start corral-backup");
     }
     check_load(&addresses, &load.pause());
