@@ -54,7 +54,10 @@ grep -q Krb5LoginModule /auth/jaas.conf || { echo 'the section Server in auth.ja
 {{- include "corral.requireLoginModule" . -}}
 {{- if include "corral.keytabSecret" . -}}
 for principal in {{ include "corral.principals" . }}; do
-    JVMFLAGS="$JVMFLAGS -Dprincipal=$principal" corral serve --check || exit
+    checked=$(JVMFLAGS="$JVMFLAGS -Dprincipal=$principal" corral serve --check 2>&1) || { echo "$checked"; exit 2; }
+    echo "$checked"
+    # With passwords in the JAAS file, a member would start without its key, and only warn.
+    case $checked in *'only clients with a password'*) exit 2 ;; esac
 done
 {{- else -}}
 corral serve --check || exit

@@ -46,8 +46,8 @@
 {{- fail "`restore.claim` and `restore.zxidsAbove` need `restore.file`. To end a restore, use --set restore.file=,restore.claim=,restore.zxidsAbove=" -}}
 {{- end -}}
 {{- range .Values.env -}}
-{{- if and $keytab (eq .name "JAVA_TOOL_OPTIONS") -}}
-{{- fail "JAVA_TOOL_OPTIONS in `env` would replace the principal: use JVMFLAGS" -}}
+{{- if and (or $keytab $.Values.auth.superDigestSecret) (eq .name "JAVA_TOOL_OPTIONS") -}}
+{{- fail "JAVA_TOOL_OPTIONS in `env` would replace the principal or the super user: use JVMFLAGS" -}}
 {{- end -}}
 {{- end -}}
 {{- range $key, $_ := .Values.podLabels -}}

@@ -128,6 +128,7 @@ fn unknown_foreign_and_unsafe_values_are_rejected() {
         ("kerberos.keytabSecret=a", "needs `kerberos.realm`"),
         ("kerberos.keytabSecret=a,kerberos.realm=A,kerberos.principal=zookeeper", "principal"),
         ("kerberos.keytabSecret=a,kerberos.realm=A,env[0].name=JAVA_TOOL_OPTIONS", "use JVMFLAGS"),
+        ("auth.superDigestSecret=a,env[0].name=JAVA_TOOL_OPTIONS", "use JVMFLAGS"),
         ("config=server.9=a:1:2", "must not set server lines"),
         ("replicas=1,storage.persistent=false", "loses all data"),
         ("podLabels.app\\.kubernetes\\.io/name=x", "must not set"),

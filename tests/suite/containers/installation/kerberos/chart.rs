@@ -172,6 +172,11 @@ fn shared_principal_works_beside_users_with_passwords() {
         "jaas.conf",
         format!("Server {{ {digest} user_bob=secret; {kerberos} }};"),
     );
+    realm.add("zookeeper/other@CORRAL.TEST", "other.keytab");
+    kubelet.set_keytab(&realm, "other.keytab");
+    kubelet.expect_checks(Some(SERVER_PRINCIPAL));
+
+    kubelet.set_keytab(&realm, SERVER_KEYTAB);
     let members = kubelet.start_members();
     assert_eq!(kerberos_name(&realm, &members[0], SERVER_PRINCIPAL), CLIENT);
     let bob = realm.jvm_flags("bob.jaas", &format!("Client {{ {digest} username=bob password=secret; }};"));
