@@ -39,7 +39,7 @@ pub(super) enum Members {
     Own,
     /// Also each other member that runs
     Running,
-    /// The same, and all voters must run and reach each other
+    /// The same, and all voters must run and answer this member
     All,
 }
 

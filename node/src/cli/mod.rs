@@ -183,7 +183,8 @@ certificate for it.")]
 const CONFIGURATION_HELP: &str = "\
 Without ZOO_CFG the configuration comes from the environment, as in ZooKeeper's container image:
 $ZOO_CONF_DIR/zoo.cfg (default: /conf/zoo.cfg) if that file exists, otherwise the ZOO_*
-variables. Without either, /etc/corral/zoo.cfg or /etc/zookeeper/conf/zoo.cfg is read.
+variables. Without either, the first of /etc/corral/zookeeper/zoo.cfg, /etc/corral/zoo.cfg and
+/etc/zookeeper/conf/zoo.cfg is read.
 
 CORRAL_LOG sets the log level, such as `info` or `node=debug,consensus=info`.";
 

@@ -128,7 +128,7 @@ impl ApplyListener {
                 if is_here && *rejected > 0 && self.unreplicated_watch_log.allows(&()) {
                     tracing::warn!(
                         %session, watches = rejected,
-                        "limit of replicated watches reached: these watches are lost if their client moves to another member"
+                        "limit of replicated watches reached: these watches are lost if their client reconnects without listing them"
                     );
                 }
             }

@@ -37,8 +37,8 @@ pub(crate) enum QuotaCommand {
     },
     /// Set limits for a subtree, and keep its other limits
     #[command(after_help = "\
-Each limit is a number, or `none`. Above a soft limit the servers warn. Above a hard limit
-they reject writes, if they have `enforceQuota=true`.")]
+Each limit is a number, or `none`. Limits have an effect only with `enforceQuota=true`.
+The servers then reject writes above a hard limit. Without one, they warn above a soft limit.")]
     Set {
         #[command(flatten)]
         target: ChangeTarget,
