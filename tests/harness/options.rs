@@ -18,6 +18,8 @@ const FREE_MEMORY_MIN: u64 = 4 << 30;
 pub struct EnsembleOptions {
     /// Number of members. One member is a standalone server.
     pub members: usize,
+    /// How many of the last members are observers.
+    pub observers: usize,
     /// `tickTime` in milliseconds.
     pub tick_ms: u64,
     /// Additional lines for the `zoo.cfg` of every member.
@@ -52,6 +54,7 @@ impl EnsembleOptions {
     pub fn members(members: usize) -> Self {
         Self {
             members,
+            observers: 0,
             tick_ms: 500,
             config_lines: Vec::new(),
             server: ServerKind::under_test(),

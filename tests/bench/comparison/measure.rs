@@ -81,10 +81,15 @@ pub(crate) fn measure(
         Side::Etcd | Side::Floor if !delay.is_zero() || environment.peer_tls => return Ok(None),
         Side::Etcd | Side::Floor => return measure_reference(work, side, scale, environment),
     };
-    let members = if matches!(work, Workload::Crowd { .. }) { crowd::MEMBERS } else { 3 };
+    let (voters, observers) = match work {
+        Workload::Crowd { .. } => (crowd::MEMBERS, 0),
+        Workload::FanoutWithObservers { observers, .. } => (3, observers),
+        _ => (3, 0),
+    };
     let certificates = environment.peer_tls.then(Certificates::new);
     let start = |environment: &mut Environment| -> Result<Ensemble> {
-        let mut options = ensemble::ensemble_options(server, members, delay);
+        let mut options = ensemble::ensemble_options(server, voters + observers, delay);
+        options.observers = observers;
         if let Some(certificates) = &certificates {
             let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
             options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
@@ -98,6 +103,9 @@ pub(crate) fn measure(
             let ensemble = start(environment)?;
             let load = scale.load(workload, connections, depth);
             measure_workload(&ensemble, load, reported, cpu_operation)?
+        }
+        Workload::FanoutWithObservers { connections, .. } => {
+            measure_workload(&start(environment)?, scale.load("fanout", connections, 1), "last told", "told")?
         }
         Workload::LargeTree { znodes } => large_tree::measure(&mut start(environment)?, znodes, scale)?,
         Workload::ManyWatches { sessions, per_session } => {

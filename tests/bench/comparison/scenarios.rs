@@ -31,6 +31,8 @@ pub(crate) enum Workload {
         /// Operation that CPU time is divided by.
         cpu_operation: &'static str,
     },
+    /// The workload `fanout`, with watchers on three voters and on these observers.
+    FanoutWithObservers { connections: u32, observers: usize },
     /// Memory of many znodes, and restart time of a member with them.
     LargeTree { znodes: u32 },
     /// Memory of many watches.
@@ -106,7 +108,7 @@ const fn fanout_workload(connections: u32) -> Workload {
 }
 
 /// All scenarios, in the order of the report.
-pub(crate) const SCENARIOS: [Scenario; 18] = [
+pub(crate) const SCENARIOS: [Scenario; 20] = [
     Scenario {
         id: "set-1",
         description: "set, 1 client, one at a time",
@@ -180,6 +182,14 @@ pub(crate) const SCENARIOS: [Scenario; 18] = [
         figures: &[Figure::P50Us, Figure::P99Us],
     },
     Scenario {
+        id: "observers",
+        description: "one change sent to 1,000 watchers on three voters and seven observers",
+        workload: Workload::FanoutWithObservers { connections: 1_000, observers: 7 },
+        cpu_unit: "notifications",
+        waits_for_syncs: true,
+        figures: &[Figure::P50Us, Figure::CpuPerMillion],
+    },
+    Scenario {
         id: "sessions-32",
         description: "sessions opened and closed, 32 at a time",
         workload: Workload::Bench {
@@ -202,15 +212,17 @@ pub(crate) const SCENARIOS: [Scenario; 18] = [
         figures: &[Figure::Resident, Figure::ResidentPerZnode, Figure::RestartMs],
     },
     Scenario {
+        id: "idle-1",
+        description: "one idle session",
+        workload: bench_workload("idle", 1, 1, "all"),
+        cpu_unit: "requests",
+        waits_for_syncs: false,
+        figures: &[Figure::Resident, Figure::Cpus],
+    },
+    Scenario {
         id: "idle-5000",
         description: "5,000 idle sessions",
-        workload: Workload::Bench {
-            workload: "idle",
-            connections: 5_000,
-            depth: 1,
-            reported: "all",
-            cpu_operation: "all",
-        },
+        workload: bench_workload("idle", 5_000, 1, "all"),
         cpu_unit: "requests",
         waits_for_syncs: false,
         figures: &[Figure::Resident, Figure::Cpus],
@@ -284,6 +296,7 @@ impl Workload {
             Self::Bench { workload, connections, depth, reported, cpu_operation } => {
                 Self::Bench { workload, connections: connections.min(20), depth, reported, cpu_operation }
             }
+            Self::FanoutWithObservers { .. } => Self::FanoutWithObservers { connections: 20, observers: 1 },
             Self::LargeTree { .. } => Self::LargeTree { znodes: 2_000 },
             Self::ManyWatches { .. } => Self::ManyWatches { sessions: 10, per_session: 200 },
             Self::Crowd { .. } => Self::Crowd { sessions: 50 },

@@ -162,7 +162,7 @@ impl Ensemble {
                             relays.insert((member.id, id, port_kind), relay);
                         }
                     }
-                    let role = if observer == Some(id) { ":observer" } else { "" };
+                    let role = if id > options.members - options.observers { ":observer" } else { "" };
                     writeln!(cfg, "server.{id}=127.0.0.1:{port}:{election}{role}")?;
                 }
             }
