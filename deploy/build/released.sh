@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the server of an earlier commit for the tests of upgrades, and prints the path of the binary.
 # It is built once and kept in the cache.
-# With --check it only tells whether this clone has the source.
+# With --check it only prints the commit, and fails unless this clone has its source or its binary.
 # Usage: released.sh [--check] first|second|third|previous
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -21,7 +21,7 @@ if [ ! -x "$binary" ]; then
     git cat-file -e "$commit^{commit}" 2>/dev/null || git fetch --quiet --depth 1 origin "$commit" 2>/dev/null ||
         { echo "this clone lacks commit $commit: run git fetch --unshallow" >&2; exit 1; }
 fi
-[ "$1" != --check ] || exit 0
+[ "$1" != --check ] || { echo "$commit" && exit 0; }
 if [ ! -x "$binary" ]; then
     echo "building the server of ${commit:0:7}; later runs reuse it" >&2
     [ "$1" != first ] || deploy/build/prerequisites.sh first-release

@@ -49,6 +49,7 @@ pub mod disk_faults;
 pub mod ensemble;
 #[path = "../faults/mod.rs"]
 pub mod faults;
+pub mod full_history;
 pub mod idle_sessions;
 pub mod load;
 pub mod load_check;

@@ -6,13 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use harness::connection::ConnectRequest;
 use harness::containers::{root, run_successfully};
+use harness::full_history::{ABSENCE_MS, AbsentListener, churn, create};
 use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
-use harness::tree::pipeline;
-use harness::watches::{ReconnectBehavior, Watch};
-use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind, output_text, run_corral, wait};
+use harness::{Ensemble, EnsembleOptions, Load, Op, ServerKind, output_text, run_corral, wait};
 use libtest_mimic::{Arguments, Trial};
 
 /// Number of writing sessions, distributed evenly over the members.
@@ -20,9 +18,6 @@ const SESSIONS: usize = 9;
 
 /// Writes that every session must complete after each step.
 const WRITES_PER_STEP: u64 = 20;
-
-/// The session timeout of a listener that stays away through all steps.
-const ABSENCE_MS: i32 = 1_800_000;
 
 /// Runs `corral level` on the first member, and returns whether it succeeded and what it printed.
 fn level(ensemble: &Ensemble, arguments: &[&str]) -> (bool, String) {
@@ -60,7 +55,7 @@ fn earlier_build(name: &str) -> PathBuf {
 
 fn main() -> ExitCode {
     // A shallow clone lacks the source, which the script reports.
-    let has_previous = released(&["--check", "previous"]).status().unwrap().success();
+    let has_previous = released(&["--check", "previous"]).output().unwrap().status.success();
     let trial = |name: &str, test: fn(), is_ignored: bool| {
         Trial::test(name, move || {
             test();
@@ -139,37 +134,20 @@ fn works_with(build: &str) {
 fn keeps_full_history() {
     let old = earlier_build("previous");
     let ensemble = start_old(&old);
-    let create = |ensemble: &Ensemble, path: &str| {
-        assert_eq!(ensemble.open(1).call(&Op::create(path, b"", PERSISTENT)).err, 0);
-    };
-    let churn = |ensemble: &Ensemble, thousands: usize| {
-        let mut writer = ensemble.open(1);
-        for some in vec![Op::multi(&vec![Op::set_data("/busy", b"", -1); 1_000]); thousands].chunks(4) {
-            assert!(pipeline(&mut writer, some).unwrap().iter().all(|reply| reply.multi_errors()[0] == 0));
-        }
-    };
-    create(&ensemble, "/busy");
-    create(&ensemble, "/topics");
-    churn(&ensemble, 1_100);
-    let (mut listener, session) = Connection::open(ensemble.address(2), ABSENCE_MS);
-    listener.call(&Watch::Recursive.set_request("/topics"));
-    let seen = listener.call(&Op::set_data("/busy", b"", -1)).zxid;
-    drop(listener);
-    create(&ensemble, "/topics/old-build");
+    let member = ensemble.address(1);
+    let listener = AbsentListener::after_full_history(ensemble.address(2));
+    create(member, "/topics/old-build");
 
     let (ensemble, load) = upgrade_and_return(ensemble, &old);
     assert_eq!(ensemble.metric(1, "corral_feature_level"), 2);
-    create(&ensemble, "/topics/new-build");
+    create(member, "/topics/new-build");
     wait::until("the leader had heard of the new version", || level(&ensemble, &["raise"]).0.then_some(()));
-    create(&ensemble, "/topics/new-level");
-    churn(&ensemble, 100);
+    create(member, "/topics/new-level");
+    churn(member, 100);
     assert_eq!(ensemble.compare_digests(), Ok(()));
     assert_eq!(ensemble.metric(1, "corral_feature_level"), 3);
 
-    let (mut listener, _) = Connection::connect(ensemble.address(3), &ConnectRequest::resume(&session, seen));
-    let list = ReconnectBehavior::SetWatches2.request(seen, [(Watch::Recursive, "/topics")]);
-    let (events, _) = listener.call_with_events(&list.unwrap());
-    let paths = Vec::from_iter(events.into_iter().map(|(_, path)| path));
+    let paths = listener.missed_paths(ensemble.address(3));
     assert_eq!(paths, ["/topics/old-build", "/topics/new-build", "/topics/new-level"]);
     check_load(&ensemble.addresses(), &load.pause());
 }
@@ -179,9 +157,6 @@ fn reports_different_data() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3).with_admin());
     let set_binaries = |ensemble: &mut Ensemble, binary: Option<PathBuf>| {
         ensemble.ids().for_each(|id| ensemble.set_binary(id, binary.clone()));
-    };
-    let create = |ensemble: &Ensemble, id, path: &str| {
-        assert_eq!(ensemble.open(id).call(&Op::create(path, b"", PERSISTENT)).err, 0);
     };
     let copy = |ensemble: &Ensemble, script: &str| {
         for id in [1, 2] {
@@ -194,7 +169,7 @@ fn reports_different_data() {
     ensemble.stop_all();
     copy(&ensemble, "cp -a data copy");
     ensemble.start_all();
-    (0..30).for_each(|number| create(&ensemble, 3, &format!("/lost-{number}")));
+    (0..30).for_each(|number| create(ensemble.address(3), &format!("/lost-{number}")));
     ensemble.stop(3);
     let log = ensemble.log(3);
     let terms = log.split_whitespace().filter_map(|field| field.strip_prefix("term=")?.parse::<u64>().ok());
@@ -208,7 +183,7 @@ fn reports_different_data() {
         [1, 2].into_iter().for_each(|id| ensemble.start_member(id));
         ensemble.wait_until_serving();
     }
-    (0..40).for_each(|number| create(&ensemble, 1, &format!("/new-{number}")));
+    (0..40).for_each(|number| create(ensemble.address(1), &format!("/new-{number}")));
     ensemble.start_all();
     ensemble.stop_all();
 

@@ -53,5 +53,12 @@ fn cargo_install_needs_only_a_compiler_and_says_so() {
     }
     ensemble.wait_until_serving();
     zkcli(ensemble.address(1), "create /installed cargo");
-    assert_eq!(zkcli(ensemble.address(2), "get /installed"), "cargo");
+    ensemble.wait_until_recovered();
+    let leader = ensemble.wait_for_leader();
+    ensemble.kill(leader);
+    ensemble.wait_for_leader();
+    let survivor = ensemble.address(leader % 3 + 1);
+    zkcli(survivor, "create /installed/survivor");
+    assert_eq!(zkcli(survivor, "get /installed"), "cargo");
+    assert_eq!(zkcli(survivor, "ls /installed"), "[survivor]");
 }

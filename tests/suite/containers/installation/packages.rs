@@ -2,9 +2,10 @@
 
 use std::process::Command;
 
-use harness::Load;
-use harness::containers::{Container, Network, root, run_successfully};
+use harness::containers::{Container, Network, docker, root, run_successfully};
+use harness::full_history::{ABSENCE_MS, AbsentListener, create};
 use harness::load_check::check_load;
+use harness::{Load, wait};
 
 use super::notices::{STATIC_LIBRARIES, assert_notices};
 use super::versions::assert_ascending;
@@ -41,6 +42,18 @@ pub(super) fn boot_image(network: &Network, name: &str, variable: &str) -> Conta
     host
 }
 
+/// The others serve meanwhile, and systemd starts the member again.
+fn kill_leader(hosts: &[Container], load: &Load) {
+    let leads = |host: &&Container| {
+        host.shell("bash -c 'exec 3<>/dev/tcp/127.0.0.1/2181; echo srvr >&3; cat <&3'")
+            .contains("Mode: leader")
+    };
+    let leader = wait::until("a member led", || hosts.iter().find(leads));
+    leader.shell("systemctl kill --signal=KILL corral");
+    load.wait_for_progress(100);
+    leader.wait_for(&IN_SYNC);
+}
+
 /// `install` is a command with `REVISION` in the name of the file.
 fn check_life_cycle(install: &str, remove: &str) {
     let network = Network::create();
@@ -67,6 +80,7 @@ fn check_life_cycle(install: &str, remove: &str) {
         assert_ne!(process(), before, "the upgrade did not restart the member");
         load.wait_for_progress(100);
     }
+    kill_leader(&hosts, &load);
     check_load(&addresses, &load.pause());
     drop(load);
     hosts[0].shell(
@@ -89,6 +103,46 @@ fn deb_keeps_all_data_through_upgrade_and_removal() {
 fn rpm_keeps_all_data_through_upgrade_and_removal() {
     // The database of rpm does not know the shell of a Debian host.
     check_life_cycle("rpm --upgrade --nodeps /packages/corral-[0-9]*-REVISION.*.rpm", "rpm --erase corral");
+}
+
+#[test]
+#[ignore = "run `make check-packages`"]
+fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
+    let [old, new] = ["dpkg --install /previous.deb", "dpkg --install /packages/corral_*-1_*.deb"];
+    let folder = tempfile::tempdir().unwrap();
+    let package =
+        run_successfully(Command::new(root().join("tests/packages/previous-package.sh")).arg(folder.path()));
+    let network = Network::create();
+    let hosts = ["zoo1", "zoo2", "zoo3"].map(|name| boot(&network, name));
+    let addresses = hosts.each_ref().map(Container::client_address);
+    for host in &hosts {
+        docker(&["cp", &package, &format!("{}:/previous.deb", host.0)]);
+        let allow_absence = format!("echo maxSessionTimeout={ABSENCE_MS} >>/etc/corral/zoo.cfg");
+        host.shell(&format!("{old}; {CONFIGURE}; {allow_absence}; systemctl enable --now corral"));
+    }
+    hosts.iter().for_each(|host| host.wait_for(&IN_SYNC));
+    let listener = AbsentListener::after_full_history(addresses[0]);
+
+    let load = Load::start(&addresses, 3);
+    let mut versions = Vec::new();
+    for (turn, install) in [new, old, new].into_iter().enumerate() {
+        for host in &hosts {
+            host.shell(install);
+            host.wait_for(&IN_SYNC);
+            load.wait_for_progress(100);
+        }
+        create(addresses[0], &format!("/topics/{turn}"));
+        hosts[0].shell("corral digest");
+        assert!(hosts[0].shell("corral level").starts_with("feature level 2"));
+        versions.push(hosts[0].shell("corral version"));
+    }
+    assert_ne!(versions[0], versions[1]);
+
+    hosts[0].wait_for(&["corral", "level", "raise"]);
+    assert!(hosts[0].shell("corral level").starts_with("feature level 3"));
+    kill_leader(&hosts, &load);
+    assert_eq!(listener.missed_paths(addresses[2]), ["/topics/0", "/topics/1", "/topics/2"]);
+    check_load(&addresses, &load.pause());
 }
 
 #[test]

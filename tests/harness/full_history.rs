@@ -1,0 +1,59 @@
+//! Fills the history of changes, and leaves a listener that depends on it.
+
+use std::net::SocketAddr;
+
+use crate::connection::ConnectRequest;
+use crate::op::flags::PERSISTENT;
+use crate::tree::pipeline;
+use crate::watches::{ReconnectBehavior, Watch};
+use crate::{ConnectResponse, Connection, Op};
+
+/// The session timeout of a listener that stays away. The members must allow it.
+pub const ABSENCE_MS: i32 = 1_800_000;
+
+/// A disconnected session that watches all znodes below `/topics`.
+#[derive(Debug)]
+pub struct AbsentListener {
+    session: ConnectResponse,
+    seen_zxid: i64,
+}
+
+impl AbsentListener {
+    /// Makes more changes than the history holds. Then a listener sets its watch, and leaves.
+    #[track_caller]
+    pub fn after_full_history(member: SocketAddr) -> Self {
+        create(member, "/busy");
+        create(member, "/topics");
+        churn(member, proto::limits::HISTORY_CHANGES_MAX / 1_000 + 50);
+        let (mut listener, session) = Connection::open(member, ABSENCE_MS);
+        listener.call(&Watch::Recursive.set_request("/topics"));
+        Self { session, seen_zxid: listener.call(&Op::set_data("/busy", b"", -1)).zxid }
+    }
+
+    /// Reconnects, and returns the paths of the events that it has missed.
+    #[track_caller]
+    pub fn missed_paths(self, member: SocketAddr) -> Vec<String> {
+        let request = ConnectRequest::resume(&self.session, self.seen_zxid);
+        let (mut listener, _) = Connection::connect(member, &request);
+        let list = ReconnectBehavior::SetWatches2.request(self.seen_zxid, [(Watch::Recursive, "/topics")]);
+        let (events, _) = listener.call_with_events(&list.expect("this behaviour sends a list"));
+        events.into_iter().map(|(_, path)| path).collect()
+    }
+}
+
+/// Creates an empty znode.
+#[track_caller]
+pub fn create(member: SocketAddr, path: &str) {
+    let (mut writer, _) = Connection::open(member, 30_000);
+    assert_eq!(writer.call(&Op::create(path, b"", PERSISTENT)).err, 0, "{path}");
+}
+
+/// Makes thousands of changes that the listener does not watch.
+#[track_caller]
+pub fn churn(member: SocketAddr, thousands: usize) {
+    let (mut writer, _) = Connection::open(member, 30_000);
+    for some in vec![Op::multi(&vec![Op::set_data("/busy", b"", -1); 1_000]); thousands].chunks(4) {
+        let replies = pipeline(&mut writer, some).expect("the member answers");
+        assert!(replies.iter().all(|reply| reply.multi_errors()[0] == 0));
+    }
+}
