@@ -8,6 +8,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
+commit=$(git rev-parse --short=10 HEAD)
+results=${CARGO_TARGET_DIR:-$PWD/target}/checks/$commit
+mkdir -p "$results"
+
 names=()
 declare -A arguments
 step() { # step NAME ARGUMENTS_OF_MAKE
@@ -26,15 +30,13 @@ for application in $(sed -nE 's/^    "(.*)": .*/\1/p' tests/applications/drivers
     step "$application" "check-applications ONLY=$application"
 done
 step soak soak
+export TABLE="--jobs 6 --resume --output $results/fault-table"
+step fault-table failover
 
 for name in "$@"; do
     [ -n "${arguments[$name]:-}" ] || { echo "no step $name; choose from ${names[*]}" >&2; exit 2; }
 done
 [ $# = 0 ] || names=("$@")
-
-commit=$(git rev-parse --short=10 HEAD)
-results=${CARGO_TARGET_DIR:-$PWD/target}/checks/$commit
-mkdir -p "$results"
 
 is_unchanged() { [ "$(git rev-parse --short=10 HEAD)" = "$commit" ] && [ -z "$(git status --porcelain)" ]; }
 require_unchanged() {

@@ -1,6 +1,7 @@
 """Runs each fault against ZooKeeper 3.9.5 and Corral, and prints the table in Markdown.
 
-Exits with 1 if Corral is worse in any row. The logs of each trial stay in the output folder.
+Exits with 1 if Corral is worse in any row, beyond what its design costs. The logs and the result of
+each trial stay in the output folder, so `--resume` can continue an interrupted table.
 """
 
 import argparse
@@ -27,6 +28,11 @@ TRIAL_SECONDS_MAX = 300
 # A dead client's lock may stay longer than with ZooKeeper by this, and by the time without a leader.
 TWO_TICKS = 4.0
 
+# Where the design makes Corral worse for the clients of the member that is hit. docs/benchmarks.md
+# explains each row. Their pause must still end well within a session timeout.
+BY_DESIGN = ("outbound-closed.leader", "inbound-refused.follower")
+PAUSE_BY_DESIGN_MAX = 7.0
+
 # The headings of the fields of `Result`.
 COLUMNS = (
     "pause of others, s",
@@ -41,9 +47,12 @@ COLUMNS = (
 )
 
 
-def run_trial(server: str, row: str, output: Path) -> Result | None:
+def run_trial(server: str, row: str, output: Path, resumes: bool) -> Result | None:
     """Returns `None` if the ensemble has not started or not recovered."""
     folder = output / f"{row}.{server}"
+    saved = folder / "result.json"
+    if resumes and saved.exists():
+        return Result(**json.loads(saved.read_bytes()))
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     namespaces = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
@@ -53,7 +62,10 @@ def run_trial(server: str, row: str, output: Path) -> Result | None:
         ended = subprocess.run([*limit, *namespaces, *trial], stdout=subprocess.PIPE, stderr=log, check=False)
     for disk in folder.glob("*/*-disk"):
         shutil.rmtree(disk)
-    return Result(**json.loads(ended.stdout)) if ended.returncode == 0 else None
+    if ended.returncode != 0:
+        return None
+    saved.write_bytes(ended.stdout)
+    return Result(**json.loads(ended.stdout))
 
 
 def shortcomings(row: str, corral: Result | None, zookeeper: Result | None) -> list[str]:
@@ -69,8 +81,11 @@ def shortcomings(row: str, corral: Result | None, zookeeper: Result | None) -> l
         "others wait": pause_max is not None and corral.pause_of_others > pause_max,
     }
     if zookeeper is not None:
-        pauses = [(it.pause_of_others, it.pause_of_all) for it in (corral, zookeeper)]
-        found["longer pause"] = any(own > NOISE_FACTOR * peer + NOISE_SECONDS for own, peer in zip(*pauses))
+        others_max, all_max = (
+            NOISE_FACTOR * it + NOISE_SECONDS for it in (zookeeper.pause_of_others, zookeeper.pause_of_all)
+        )
+        all_max = max(all_max, PAUSE_BY_DESIGN_MAX) if row in BY_DESIGN else all_max
+        found["longer pause"] = corral.pause_of_others > others_max or corral.pause_of_all > all_max
         found["more disconnects"] = corral.disconnects > zookeeper.disconnects
         delay = corral.dead_lock_of_all - zookeeper.dead_lock_of_all
         found["later lock"] = delay > TWO_TICKS + corral.leaderless
@@ -91,6 +106,7 @@ def main() -> int:
     parser.add_argument("--servers", nargs="+", choices=SERVERS, default=SERVERS)
     parser.add_argument("--jobs", type=int, default=2, help="trials that run at the same time")
     parser.add_argument("--output", type=Path, required=True, help="folder for the logs")
+    parser.add_argument("--resume", action="store_true", help="keep the results that this folder has")
     arguments = parser.parse_args()
     rows = [row for row in ROWS if re.search(arguments.rows, row)]
     if not rows:
@@ -103,7 +119,9 @@ def main() -> int:
     output = arguments.output.resolve()
     with ThreadPoolExecutor(arguments.jobs) as pool:
         trials = {
-            (row, it): pool.submit(run_trial, it, row, output) for row in rows for it in arguments.servers
+            (row, it): pool.submit(run_trial, it, row, output, arguments.resume)
+            for row in rows
+            for it in arguments.servers
         }
         for row in rows:
             corral, zookeeper = (trials[row, it].result() if (row, it) in trials else None for it in SERVERS)
