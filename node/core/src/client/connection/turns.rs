@@ -72,7 +72,7 @@ impl Connection<'_> {
     /// Waits behind the other busy connections if this one has used up its turn.
     ///
     /// The rest of one reply is not a backlog, unless `is_dividing` says that it has rivals. Each
-    /// wait wakes another thread, which would make a lone client's long list a tenth more expensive.
+    /// wait wakes another thread, which would make a lone client's long list more expensive.
     pub(super) async fn take_turn(&mut self, inbox: &Inbox, is_dividing: bool) {
         let lane = &self.context.budget.bulk_lane;
         if !self.has_backlog(inbox) && !is_dividing && self.taken.is_empty() {
