@@ -19,10 +19,19 @@ const KEYS: [(&str, &str); 11] = [
 
 /// Switches for a protection that is not converted, with what the operator can do.
 const PROTECTIONS: [(&str, &str); 4] = [
-    ("ZOO_ENABLE_AUTH", "mount a JAAS file, and set the keys for SASL in ZOO_CFG_EXTRA"),
-    ("ZOO_ENABLE_QUORUM_AUTH", "set `corral.peerSecretFile` in ZOO_CFG_EXTRA"),
-    ("ZOO_TLS_CLIENT_ENABLE", "set `secureClientPort` and the `ssl.*` keys in ZOO_CFG_EXTRA"),
-    ("ZOO_TLS_QUORUM_ENABLE", "set `sslQuorum` and the `ssl.quorum.*` keys in ZOO_CFG_EXTRA"),
+    (
+        "ZOO_ENABLE_AUTH",
+        "mount a JAAS file, and set the keys for SASL in zoo.cfg, or without one in ZOO_CFG_EXTRA",
+    ),
+    ("ZOO_ENABLE_QUORUM_AUTH", "set `corral.peerSecretFile` in zoo.cfg, or without one in ZOO_CFG_EXTRA"),
+    (
+        "ZOO_TLS_CLIENT_ENABLE",
+        "set `secureClientPort` and the `ssl.*` keys in zoo.cfg, or without one in ZOO_CFG_EXTRA",
+    ),
+    (
+        "ZOO_TLS_QUORUM_ENABLE",
+        "set `sslQuorum` and the `ssl.quorum.*` keys in zoo.cfg, or without one in ZOO_CFG_EXTRA",
+    ),
 ];
 
 /// Refuses to serve without a protection that the variables demand.
