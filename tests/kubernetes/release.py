@@ -14,7 +14,7 @@ from typing import Any
 
 HERE = Path(__file__).parent
 CHART = str(HERE / "../../deploy/helm")
-IMAGE, JAVA_IMAGE = "corral:on-cluster", "corral:on-cluster-java"
+IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE = (f"corral:on-cluster{it}" for it in ["", "-java", "-previous"])
 
 
 def run(*command: str, stdin: str = "", fails: bool = False) -> str:
@@ -53,6 +53,12 @@ class Release:
     def install(self, *values: str, chart: str = CHART, wait: bool = True) -> None:
         # Several scenarios may share a node with two cores.
         self.upgrade(f"image={IMAGE}", "resources.requests.cpu=100m", *values, chart=chart, wait=wait)
+
+    def install_chart_of(self, commit: str, *values: str) -> None:
+        archive = subprocess.check_output(["git", "-C", HERE / "../..", "archive", commit, "deploy/helm"])
+        with tempfile.TemporaryDirectory() as folder:
+            subprocess.run(["tar", "-xC", folder], input=archive, check=True)
+            self.install(*values, chart=f"{folder}/deploy/helm")
 
     def upgrade(self, *values: str, chart: str = CHART, wait: bool = True) -> None:
         notes = run(*self.command(*values, chart=chart, wait=wait))

@@ -10,7 +10,12 @@ deploy/build/prerequisites.sh java clients kubernetes
 jars=$(tests/packages/jars.sh)
 deploy/docker/context.sh "$binary"
 docker build --quiet --tag corral:on-cluster deploy/docker/context
-# The second image is the new version in upgrades. With Debian's jars it also runs ZooKeeper.
+# The previous release differs from that image only in its server.
+mkdir -p "$folder/previous"
+install --strip "$(deploy/build/released.sh previous)" "$folder/previous/corral"
+printf '%s\n' 'FROM corral:on-cluster' 'COPY corral /corral' >"$folder/previous/Dockerfile"
+docker build --quiet --tag corral:on-cluster-previous "$folder/previous"
+# This image is the new version in upgrades. With Debian's jars it also runs ZooKeeper.
 deploy/docker/add-zkcli.sh
 cp /usr/share/java/{metrics-core,snappy-java}.jar deploy/docker/context/files/opt/zookeeper/lib
 docker build --quiet --tag corral:on-cluster-java deploy/docker/context
@@ -22,6 +27,5 @@ javac -cp "$jars/*" -d "$folder/java" tests/kubernetes/Writer.java
 cluster down
 cluster up
 trap 'cluster down' EXIT
-cluster load corral:on-cluster
-cluster load corral:on-cluster-java
+for image in corral:on-cluster{,-java,-previous}; do cluster load $image; done
 CORRAL_BIN=$binary CLASSPATH="$folder/java:$jars/*" cluster run "$folder/python/bin/python" -B tests/kubernetes/scenarios.py "${@:2}"

@@ -7,11 +7,11 @@ import os
 import re
 import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 
-from release import HERE, IMAGE, JAVA_IMAGE, Release, run, wait_until, writers
+from kazoo.client import KazooClient
+from release import HERE, IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE, Release, run, wait_until, writers
 
 
 def rollouts(zk: Release) -> None:
@@ -150,14 +150,44 @@ def restore(zk: Release) -> None:
 
 def earlier_chart(zk: Release) -> None:
     """A release of the chart of commit d418bb7 is upgraded under the names of its pods."""
-    with tempfile.TemporaryDirectory() as folder:
-        archive = subprocess.check_output(["git", "-C", HERE / "../..", "archive", "d418bb7", "deploy/helm"])
-        subprocess.run(["tar", "-xC", folder], input=archive, check=True)
-        zk.install(chart=f"{folder}/deploy/helm")
+    zk.install_chart_of("d418bb7")
     with writers(zk.connect_string, timeout=40):
         assert "upgrade first" in zk.refuses("replicas=5")
         zk.upgrade()
     zk.corral("status")
+
+
+def previous_release(zk: Release) -> None:
+    """The chart and the image of the previous release, with a full history: forward, back and forward."""
+    commit = run(str(HERE / "../../deploy/build/released.sh"), "--check", "previous").strip()
+    zk.install_chart_of(commit, f"image={PREVIOUS_IMAGE}")
+    fill_history(zk)
+    old_version = zk.corral("version")
+    with writers(zk.connect_string):
+        zk.upgrade(f"image={IMAGE}")
+        assert zk.corral("version") != old_version
+        zk.helm("rollback", "zk", "1", "--wait")
+        assert zk.corral("version") == old_version
+        zk.corral("digest")
+        zk.upgrade(f"image={IMAGE}")
+        assert zk.corral("level").startswith("feature level 2")
+        zk.corral("level", "raise")
+        assert zk.corral("level").startswith("feature level 3")
+    zk.corral("digest")
+    assert json.loads(zk.corral("get", "/busy", "--json"))["version"] == 1_100_000
+
+
+def fill_history(zk: Release) -> None:
+    """Makes more changes than the history holds."""
+    client = KazooClient(zk.connect_string, timeout=40)
+    client.start(60)
+    client.create("/busy")
+    for _ in range(1100):
+        multi = client.transaction()
+        for _ in range(1000):
+            multi.set_data("/busy", b"")
+        multi.commit()
+    client.stop()
 
 
 def migration(zk: Release) -> None:
@@ -195,10 +225,12 @@ def migration(zk: Release) -> None:
         print(run(*migrate, "--switch", f"--stop={kubectl} delete pod {{name}}"))
         zk.wait_until_ready()
         zk.upgrade("migrateFrom=")
+        zk.upgrade(config.replace("=send", "=accept"))
+        zk.upgrade("config=4lw.commands.whitelist=*")
     assert not zk.get("pods", "--selector=app=old")["items"]
 
 
-SCENARIOS = [mistakes, member_down, restore, scaling, earlier_chart, migration, rollouts]
+SCENARIOS = [mistakes, member_down, restore, scaling, earlier_chart, previous_release, migration, rollouts]
 
 if __name__ == "__main__":
     by_name = {scenario.__name__: scenario for scenario in SCENARIOS}
