@@ -1,4 +1,8 @@
-//! Fills the history of changes, and leaves a listener that depends on it.
+//! Gives a test of upgrades the data of an ensemble that has run for long.
+//!
+//! Each member keeps a bounded history of recent znode changes, from which a client that reconnects
+//! receives its missed watch events. This module fills that history until it drops old changes, and
+//! leaves a disconnected listener. After the upgrade, the listener's events show that it is intact.
 
 use std::net::SocketAddr;
 

@@ -10,12 +10,12 @@ deploy/build/prerequisites.sh java clients kubernetes
 jars=$(tests/packages/jars.sh)
 deploy/docker/context.sh "$binary"
 docker build --quiet --tag corral:on-cluster deploy/docker/context
-# The previous release differs from that image only in its server.
+# The image of the previous release is the same, but has the server of that release.
 mkdir -p "$folder/previous"
 install --strip "$(deploy/build/released.sh previous)" "$folder/previous/corral"
 printf '%s\n' 'FROM corral:on-cluster' 'COPY corral /corral' >"$folder/previous/Dockerfile"
 docker build --quiet --tag corral:on-cluster-previous "$folder/previous"
-# This image is the new version in upgrades. With Debian's jars it also runs ZooKeeper.
+# Rollouts change to the image with Java. With Debian's jars it also runs ZooKeeper.
 deploy/docker/add-zkcli.sh
 cp /usr/share/java/{metrics-core,snappy-java}.jar deploy/docker/context/files/opt/zookeeper/lib
 docker build --quiet --tag corral:on-cluster-java deploy/docker/context

@@ -54,7 +54,7 @@ grep -q Krb5LoginModule /auth/jaas.conf || { echo 'the section Server in auth.ja
 {{- include "corral.requireLoginModule" . -}}
 {{- if include "corral.keytabSecret" . -}}
 for principal in {{ include "corral.principals" . }}; do
-    checked=$(JVMFLAGS="$JVMFLAGS -Dprincipal=$principal" corral serve --check 2>&1) || { echo "$checked"; exit 2; }
+    checked=$(CORRAL_LOG=info JVMFLAGS="$JVMFLAGS -Dprincipal=$principal" corral serve --check 2>&1) || { echo "$checked"; exit 2; }
     echo "$checked"
     # With passwords in the JAAS file, a member would start without its key, and only warn.
     case $checked in *'only clients with a password'*) exit 2 ;; esac

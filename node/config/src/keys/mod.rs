@@ -110,7 +110,7 @@ pub(super) fn look_up(key: &str) -> Option<KeySupport> {
     exact.or_else(family).map(|(_, support)| support)
 }
 
-/// Whether this key is a slip of the pen for a supported one. A prefix such as `admin.*` would
+/// Whether this key is a misspelling of a supported one. A prefix such as `admin.*` would
 /// otherwise ignore it for a wrong reason, and leave a protection off.
 pub(super) fn is_misspelled(key: &str) -> bool {
     const TYPOS_MAX: usize = 2;
