@@ -27,7 +27,7 @@ pub struct Import<'a> {
     pub from: &'a [PathBuf],
     /// Whether to write nothing. Then the files of one running server are enough.
     pub is_rehearsal: bool,
-    /// Whether to accept the files of a minority or of a running server, or a missing log.
+    /// Whether to accept the files of a minority or of a running server, or an incomplete log.
     pub accepts_data_loss: bool,
     /// Whether to accept a tree that differs from the digest in the logs.
     pub ignores_digest: bool,
@@ -94,6 +94,9 @@ impl Import<'_> {
                     "{} has no log; check `dataLogDir`",
                     log_dir.join(FOLDER).display()
                 ))?;
+            }
+            if let Some(log) = &data.truncated_log {
+                self.accept_risk(&format!("{} ends within a record; copy it again", log.display()))?;
             }
             ids.extend(fs::read_to_string(data_dir.join("myid")).unwrap_or_default().trim().parse::<u64>());
             accepted_epoch = accepted_epoch.max(data.accepted_epoch);

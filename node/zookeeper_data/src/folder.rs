@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use proto::Zxid;
 
+use crate::log::LogEnd;
 use crate::{Mirror, log, snapshot};
 
 /// The name of ZooKeeper's folder in `dataDir` and `dataLogDir`.
@@ -26,6 +27,8 @@ pub struct ServerData {
     pub accepted_epoch: u64,
     /// Whether there is no log at all. The newest writes may then be in another folder.
     pub lacks_log: bool,
+    /// The newest log, if it seems to be a partial copy.
+    pub truncated_log: Option<PathBuf>,
     /// Damage that has cost no acknowledged write.
     pub notes: Vec<String>,
 }
@@ -42,7 +45,7 @@ pub fn load<R: Read>(
     let (data_dir, log_dir) = (data_dir.join(FOLDER), log_dir.join(FOLDER));
     let (snapshots, logs) = (list(&data_dir, "snapshot.")?, list(&log_dir, "log.")?);
     let open = |file: &Path| anyhow::Ok(observe(file, File::open(file)?));
-    let mut notes = Vec::new();
+    let (mut notes, mut truncated_log) = (Vec::new(), None);
     // ZooKeeper does not sync snapshots, so a damaged newest one is normal after a crash.
     let newest = snapshots.iter().rev().find_map(|(zxid, file)| {
         let read = open(file).and_then(|source| snapshot::read(source, *zxid));
@@ -58,7 +61,7 @@ pub fn load<R: Read>(
             let known = snapshots.iter().map(|(zxid, _)| *zxid).chain([traces]);
             let mut unseen =
                 known.filter(|zxid| *zxid > mirror.last_zxid() && zxid.get() as u32 != 0).collect();
-            replay(&mut mirror, &logs, open, &mut unseen, &mut notes)?;
+            truncated_log = replay(&mut mirror, &logs, open, &mut unseen, &mut notes)?;
             let (folder, last) = (log_dir.display(), mirror.last_zxid());
             match unseen.last() {
                 None => Ok(mirror),
@@ -73,17 +76,18 @@ pub fn load<R: Read>(
     let current_epoch = read_epoch(&data_dir.join("currentEpoch"))?.max(mirror.last_zxid().get() >> 32);
     let accepted_epoch = read_epoch(&data_dir.join("acceptedEpoch"))?.max(current_epoch);
     let lacks_log = logs.is_empty();
-    Ok(ServerData { mirror, current_epoch, accepted_epoch, lacks_log, notes })
+    Ok(ServerData { mirror, current_epoch, accepted_epoch, lacks_log, truncated_log, notes })
 }
 
-/// Applies the logs, and removes their zxids from `unseen`.
+/// Applies the logs, and removes their zxids from `unseen`. Returns the newest log if it is
+/// truncated. What an older log lacks shows as a gap or in the digest.
 fn replay<R: Read>(
     mirror: &mut Mirror,
     logs: &[(Zxid, PathBuf)],
     open: impl Fn(&Path) -> Result<R>,
     unseen: &mut BTreeSet<Zxid>,
     notes: &mut Vec<String>,
-) -> Result<()> {
+) -> Result<Option<PathBuf>> {
     // The name of a log has its first zxid.
     let first = logs.iter().rposition(|(zxid, _)| *zxid <= mirror.last_zxid()).unwrap_or(0);
     for (_, file) in &logs[first..] {
@@ -95,14 +99,17 @@ fn replay<R: Read>(
                 mirror.apply(&txn)
             })
         });
-        if let Some(position) = replayed.with_context(|| file.display().to_string())? {
-            notes.push(format!(
+        let is_newest = logs.last().is_some_and(|(_, newest)| newest == file);
+        match replayed.with_context(|| file.display().to_string())? {
+            LogEnd::Complete => {}
+            LogEnd::Truncated(_) if is_newest => return Ok(Some(file.clone())),
+            LogEnd::Unfinished(position) | LogEnd::Truncated(position) => notes.push(format!(
                 "{}: byte {position}: the last record is unfinished and left out",
                 file.display()
-            ));
+            )),
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// The files with this prefix and a zxid in their name, oldest first.

@@ -12,26 +12,39 @@ const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
 const RECORD_END: u8 = b'B';
 const TXN_BYTES_MIN: usize = 32;
 
-/// Passes each transaction to `each`. Returns the position of a last record that a crash has cut
-/// off. The server has not acknowledged that one.
+/// How a log ends. A position is that of its last, incomplete record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogEnd {
+    /// After a whole record, or after the header.
+    Complete,
+    /// Zeros take the place of the record's end, as after a crash. The server has not acknowledged
+    /// this record.
+    Unfinished(usize),
+    /// The file ends within the record, although the server allocates space ahead. Only a large
+    /// record can outgrow that space, so this is probably a partial copy of a longer log.
+    Truncated(usize),
+}
+
+/// Passes each transaction to `each`.
 ///
 /// # Errors
 /// Names the byte at which a damaged record begins, or one that `each` rejects.
-pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<Option<usize>> {
+pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<LogEnd> {
     let written = &file[..file.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)];
     if HEADER.starts_with(written) {
-        return Ok(None);
+        return Ok(LogEnd::Complete);
     }
     let mut rest = written.strip_prefix(&HEADER).context("byte 0: the header is not that of a log")?;
     while !rest.is_empty() {
         let position = written.len() - rest.len();
         let Some(record) = LogRecord::split_off(&mut rest) else {
             ensure!(is_cut_off(&written[position..]), "byte {position}: the length of a record is damaged");
-            return Ok(Some(position));
+            let has_space = LogRecord::split_off(&mut &file[position..]).is_some();
+            return Ok(if has_space { LogEnd::Unfinished(position) } else { LogEnd::Truncated(position) });
         };
         record.decode().and_then(&mut each).with_context(|| format!("byte {position}"))?;
     }
-    Ok(None)
+    Ok(LogEnd::Complete)
 }
 
 struct LogRecord<'a> {

@@ -72,6 +72,25 @@ fn missing_data_is_refused_with_its_place() {
 }
 
 #[test]
+fn partial_copy_of_the_newest_log_is_told_from_a_crash() {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = dir.path().join(FOLDER);
+    fs::create_dir(&folder).unwrap();
+    fs::copy(sample(SNAPSHOTS[3]), folder.join(SNAPSHOTS[3])).unwrap();
+    let log = fs::read(sample("log.16")).unwrap();
+    let is_truncated = |end, zeros| {
+        fs::write(folder.join("log.16"), [&log[..end], &vec![0; zeros]].concat()).unwrap();
+        folder::load(dir.path(), dir.path(), |_, file| file).unwrap().truncated_log.is_some()
+    };
+    // The second record begins at byte 77, with the four zeros of its checksum.
+    let record_end = 77 + 13 + u32::from_be_bytes(log[85..89].try_into().unwrap()) as usize;
+    for end in 82..record_end {
+        assert_eq!([is_truncated(end, 0), is_truncated(end, 4_096)], [true, false], "{end}");
+    }
+    assert!(!is_truncated(record_end, 0) && !is_truncated(record_end, 3));
+}
+
+#[test]
 fn log_that_is_missing_before_a_new_epoch_is_noticed() {
     // The header and the first record of a log: checksum, length, transaction and end mark.
     let mut log = fs::read(sample("log.16")).unwrap();

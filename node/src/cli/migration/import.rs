@@ -31,7 +31,7 @@ pub(crate) struct ImportOptions {
     #[arg(long)]
     check: bool,
 
-    /// Accept the files of a minority or of a running server, or snapshots without a log
+    /// Accept the files of a minority or of a running server, or a missing or truncated log
     #[arg(long)]
     accept_data_loss: bool,
 
