@@ -21,6 +21,7 @@ use proto::{ClusterId, MemberId, Zxid};
 use super::data_dirs::DataDirs;
 use super::force_new_ensemble::{load, replace_data};
 use super::inspect::LogPosition;
+use crate::log::Log;
 use crate::raft::types::{LogId, Membership};
 use crate::snapshot::Checksum;
 use crate::snapshot::backup::{FORMATS, MAGIC, records_of};
@@ -64,6 +65,8 @@ pub struct Restored {
     pub sessions: usize,
     /// The new paths of the old directories.
     pub old_dirs: Vec<PathBuf>,
+    /// Whether the old data was damaged or incomplete, so that it may have had higher zxids.
+    pub is_old_zxid_unknown: bool,
 }
 
 /// Options of a restore. They must be equal on all members.
@@ -133,8 +136,9 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
     let id = backup.digest.wrapping_add(base.get()).max(1);
     let cluster = ClusterId::new(id).ok_or_else(|| Fault::Other("invalid cluster id".to_owned()))?;
     machine.start_new_cluster(cluster, options.zxids_above);
-    if has_data {
-        check_zxids_increase(&dirs, base, &machine)?;
+    let (old, is_old_zxid_unknown) = if has_data { replaced_state(&dirs) } else { (None, false) };
+    if let Some(old) = old {
+        check_zxids_increase(dirs.member, &old, base, &machine)?;
     }
     let last = LogId::new_term_index(1, backup.position.index);
     let old_dirs = replace_data(&dirs, membership(config)?, &machine, (last, 1), cluster)?;
@@ -146,26 +150,31 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
         znodes: machine.stats().znodes,
         sessions,
         old_dirs,
+        is_old_zxid_unknown,
     })
+}
+
+/// What can be read of the old data, and whether its last writes may be missing. Damaged data may
+/// be replaced: it can be the reason for the restore.
+fn replaced_state(dirs: &DataDirs) -> (Option<Machine>, bool) {
+    // After a crash, only the log has the last writes. An unfinished restore leaves a foreign log.
+    match load(dirs).ok().filter(|it| it.survivor.cluster == it.machine.cluster()) {
+        Some(loaded) => (Some(loaded.machine), !Log::exists_in(&dirs.log)),
+        None => (state::read(&dirs.state).ok().flatten().map(|(machine, _)| machine), true),
+    }
 }
 
 /// Checks that the new zxids are higher than the old ones, or that the data is the result of an
 /// unfinished restore of the same backup.
-fn check_zxids_increase(dirs: &DataDirs, base: Zxid, new: &Machine) -> Result<(), Fault> {
-    // After a crash, only the log has the last writes. An unfinished restore leaves a foreign log.
-    let with_log = load(dirs).ok().filter(|it| it.survivor.cluster == it.machine.cluster());
-    let state_alone = || Some(state::read(&dirs.state).ok()??.0);
-    // Damaged data may be replaced: it can be the reason for the restore.
-    let Some(old) = with_log.map(|it| it.machine).or_else(state_alone) else { return Ok(()) };
+fn check_zxids_increase(member: MemberId, old: &Machine, base: Zxid, new: &Machine) -> Result<(), Fault> {
     let is_same_restore = old.cluster() == new.cluster() && old.last_zxid() == new.last_zxid();
     let old = old.last_zxid();
     if is_same_restore || old.get() >> 32 < base.get() >> 32 {
         return Ok(());
     }
     Err(Fault::Other(format!(
-        "the data of member {} stands at zxid {old}, and the new ensemble would begin at {base}: clients \
-         that know the old one would be rejected. On all members add --zxids-above {old}",
-        dirs.member
+        "the data of member {member} stands at zxid {old}, and the new ensemble would begin at {base}: clients \
+         that know the old one would be rejected. On all members add --zxids-above {old}"
     )))
 }
 

@@ -229,6 +229,27 @@ fn second_restore_does_not_reuse_zxids_that_only_the_log_has() {
     assert!(i64::from_str_radix(advised.trim(), 16).unwrap() >= zxid, "{refused}");
 }
 
+#[test]
+fn restore_warns_if_the_last_zxid_of_the_old_data_is_unknown() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/backup-format-1");
+    let cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
+    let warns = || {
+        let output = cluster.restore(1, &file, &["--replace"]);
+        assert!(output.status.success(), "{}", output_text(&output));
+        output_text(&output).contains("its last zxid is unknown")
+    };
+    assert!(!warns() && !warns());
+    let data = cluster.ensemble.directory(1).join("data");
+    for lost in ["log", "state"] {
+        fs::remove_dir_all(data.join(lost)).unwrap();
+        assert!(warns(), "without {lost}");
+    }
+    for file in fs::read_dir(data.join("log")).unwrap() {
+        fs::write(file.unwrap().path(), [7; 4_096]).unwrap();
+    }
+    assert!(warns());
+}
+
 /// Opens a backup of format 1, with the state of `fixtures/data-format-1`. This format must stay
 /// readable: a new format gets a new fixture.
 #[test]

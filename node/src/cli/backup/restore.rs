@@ -13,6 +13,9 @@ use crate::cli::load_config::load_config;
 use crate::cli::output::{print, print_error};
 use crate::cli::{EXIT_FAILURE, EXIT_USAGE, scratch};
 
+const UNKNOWN_ZXID: &str = "warning     the old data is incomplete, so its last zxid is unknown. If the ensemble was \
+    restored or forced after this backup was made, repeat the command on all members with --zxids-above";
+
 /// Options of `corral restore`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -93,6 +96,9 @@ pub(crate) fn restore(options: &RestoreOptions) -> ExitCode {
     match offline::restore(&file, &config, restore_options) {
         Ok(restored) => {
             print_restored(config.member.get(), &restored);
+            if restored.is_old_zxid_unknown && options.zxids_above.is_none() {
+                print(UNKNOWN_ZXID);
+            }
             ExitCode::SUCCESS
         }
         Err(fault) => {
@@ -111,7 +117,7 @@ fn is_gzip(file: &Path) -> bool {
 }
 
 fn print_restored(member: u64, restored: &Restored) {
-    let Restored { backup, cluster, zxid, digest, znodes, sessions, old_dirs } = restored;
+    let Restored { backup, cluster, zxid, digest, znodes, sessions, old_dirs, .. } = restored;
     print_backup(backup);
     for folder in old_dirs {
         print(format_args!("moved aside {}", folder.display()));
