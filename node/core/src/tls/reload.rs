@@ -54,6 +54,7 @@ impl ReloadingTls {
             TlsContext::load(config).with_context(|| format!("cannot configure TLS for the {port} port"))?;
         let found = defects(&context, &audience, UnixTime::now());
         warn_of_expired_anchors(port, &context);
+        warn_of_missing_lists(port, &context);
         let (context, waiting, are_files_faulty) =
             (Mutex::new(context), Mutex::default(), AtomicBool::default());
         let tls =
@@ -123,6 +124,7 @@ impl ReloadingTls {
             tracing::warn!(port = self.port, reason, "callers may reject the new certificate");
         }
         warn_of_expired_anchors(self.port, &next);
+        warn_of_missing_lists(self.port, &next);
         *present = next;
         tracing::info!(port = self.port, "certificates reloaded");
         self.report_loaded(&found);
@@ -162,6 +164,21 @@ fn warn_of_expired_anchors(port: &str, context: &TlsContext) {
             subject,
             count,
             "trusted certificates are outside their dates: they still count, as in Java"
+        );
+    }
+}
+
+/// This is no defect, because a trust store often has authorities that no caller uses.
+fn warn_of_missing_lists(port: &str, context: &TlsContext) {
+    let Some(trust) = context.trust() else { return };
+    let mut without_list = trust.anchors.iter().filter(|anchor| !trust.lists.covers(anchor));
+    if let Some(first) = without_list.next() {
+        let (subject, count) = (name_of(first), without_list.count() + 1);
+        tracing::warn!(
+            port,
+            subject,
+            count,
+            "trusted authorities have no list in `corral.crlFiles`: what they have issued is rejected"
         );
     }
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 use harness::certificates::{Certificates, PASSWORD};
 use harness::connection::ConnectRequest;
 use harness::containers::run_successfully;
-use harness::{Connection, Ensemble, Op, wait};
+use harness::{Connection, Ensemble, Op, output_text, run_corral, wait};
 
 use super::TIMEOUT_MS;
 use super::tls::{tunnel_to, unified_port_options};
@@ -134,8 +134,12 @@ fn trusted_authority_keeps_its_list_until_it_is_retired() {
     let [lists, roots] = ["lists", "roots"].map(|name| old.file(name).display().to_string());
     let lines = format!("corral.crlFiles={lists}\nssl.trustStore.location={roots}");
     let ensemble = Ensemble::start(&unified_port_options(1, &old).with_config_line(&lines));
+    let zoo_cfg = ensemble.directory(1).join("zoo.cfg").display().to_string();
+    let check_warns = || output_text(&run_corral(&["serve", "--check", &zoo_cfg])).contains("have no list");
+    assert!(!check_warns());
 
     old.write("lists", &new_list);
+    assert!(check_warns());
     ensemble.wait_for_line(1, &["the previous ones stay", "no longer has a list"]);
     assert!(is_accepted(&ensemble, &old, &alice));
 
