@@ -5,6 +5,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 
 use machine::Millis;
 use node_config::AuditConfig;
+use rustix::fs::{Access, access};
 
 /// The file, and its predecessors with the extensions `.1`, `.2` and so on.
 pub(super) struct AuditFile(pub(super) AuditConfig);
@@ -18,15 +19,8 @@ impl AuditFile {
     /// Appends whole lines. The file is opened each time, so that `logrotate` may move it.
     pub(super) fn append(&self, lines: &str) -> io::Result<()> {
         let AuditConfig { file, file_bytes_max, .. } = &self.0;
-        // Under systemd these are sockets, which cannot be opened by their names.
-        match file.to_str() {
-            Some("/dev/stdout" | "/dev/fd/1" | "/proc/self/fd/1") => {
-                return write_and_flush(io::stdout(), lines);
-            }
-            Some("/dev/stderr" | "/dev/fd/2" | "/proc/self/fd/2") => {
-                return write_and_flush(io::stderr(), lines);
-            }
-            _ => {}
+        if let Some(mut stream) = self.stream() {
+            return stream.write_all(lines.as_bytes()).and_then(|()| stream.flush());
         }
         // A link is never rotated.
         match (fs::symlink_metadata(file), file.parent()) {
@@ -35,6 +29,27 @@ impl AuditFile {
             _ => {}
         }
         OpenOptions::new().append(true).create(true).mode(0o640).open(file)?.write_all(lines.as_bytes())
+    }
+
+    /// Checks that this user could append, and creates nothing. A file of root would keep the
+    /// member from starting.
+    pub(super) fn check_access(&self) -> io::Result<()> {
+        let file = std::path::absolute(&self.0.file)?;
+        match file.ancestors().find(|path| path.exists()) {
+            _ if self.stream().is_some() => Ok(()),
+            // The dot fails for a file that stands in the place of a folder.
+            Some(folder) if folder != file => Ok(access(folder.join("."), Access::WRITE_OK)?),
+            _ => OpenOptions::new().append(true).open(file).map(drop),
+        }
+    }
+
+    /// Under systemd the standard streams are sockets, which cannot be opened by their names.
+    fn stream(&self) -> Option<Box<dyn Write>> {
+        match self.0.file.to_str()? {
+            "/dev/stdout" | "/dev/fd/1" | "/proc/self/fd/1" => Some(Box::new(io::stdout())),
+            "/dev/stderr" | "/dev/fd/2" | "/proc/self/fd/2" => Some(Box::new(io::stderr())),
+            _ => None,
+        }
     }
 
     fn rotate(&self) -> io::Result<()> {
@@ -47,11 +62,6 @@ impl AuditFile {
         }
         fs::rename(&self.0.file, numbered(1))
     }
-}
-
-fn write_and_flush(mut stream: impl Write, lines: &str) -> io::Result<()> {
-    stream.write_all(lines.as_bytes())?;
-    stream.flush()
 }
 
 #[cfg(test)]

@@ -93,6 +93,12 @@ impl AuditLog {
         file.append("").with_context(|| format!("cannot write the audit log {}", file.0.file.display()))
     }
 
+    /// Checks the same without creating anything.
+    pub fn check_access(&self) -> anyhow::Result<()> {
+        let file = self.file.lock();
+        file.check_access().with_context(|| format!("cannot write the audit log {}", file.0.file.display()))
+    }
+
     /// The age of the running write.
     pub(crate) fn unfinished_for(&self) -> Duration {
         self.writes.age()

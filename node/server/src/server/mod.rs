@@ -159,7 +159,7 @@ impl Server {
     pub fn check(config: &Config) -> anyhow::Result<()> {
         load_certificates(config)?.iter().flatten().try_for_each(|tls| tls.check())?;
         TicketChecker::check(&config.auth)?;
-        AuditLog::new(config, Default::default()).map_or(Ok(()), |audit| audit.check_writable())
+        AuditLog::new(config, Default::default()).map_or(Ok(()), |audit| audit.check_access())
     }
 
     /// The upper 32 bits of this member's last zxid.

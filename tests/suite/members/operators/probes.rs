@@ -208,8 +208,12 @@ fn check_of_a_configuration_starts_nothing_and_rejects_what_would_be_ignored() {
     let expired = certificates.issue_for("expired", "/CN=server", "IP:127.0.0.1", -1);
     let expired = format!("sslQuorum=true\n{}", certificates.quorum_lines(&expired));
     let (file, valid) = (ensemble.directory(1).join("zoo.cfg"), ensemble.config(1));
+    let logs = ensemble.directory(1).join("audit");
+    let audit = |folder: &std::path::Path| format!("audit.enable=true\ncorral.auditFile={}/a.log", folder.display());
     for (line, code, text) in [
         ("autopurge.purgeInterval=1", 0, "the configuration is valid"),
+        (&audit(&logs), 0, "the configuration is valid"),
+        (&audit(&file), 2, "cannot write the audit log"),
         ("tickTime=abc", 2, "tickTime"),
         ("tickTmie=1000", 2, "`tickTmie` would be ignored"),
         (&expired, 2, "of the peer port are faulty"),
@@ -221,7 +225,7 @@ fn check_of_a_configuration_starts_nothing_and_rejects_what_would_be_ignored() {
             "{line}: {output:?}"
         );
     }
-    assert!(!ensemble.directory(1).join("data/state").exists());
+    assert!(!ensemble.directory(1).join("data/state").exists() && !logs.exists());
 }
 
 #[test]
