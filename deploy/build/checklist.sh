@@ -23,7 +23,7 @@ for target in lint test test-rest check-packages advisories faults check-watches
     step $target $target
 done
 step fuzz "fuzz FUZZ=60"
-for scenario in $(sed -nE 's/^SCENARIOS = \[(.*)\]$/\1/p' tests/kubernetes/scenarios.py | tr -d ,); do
+for scenario in $(sed -nE '/^SCENARIOS = /,/^]/s/^    (.*),$/\1/p' tests/kubernetes/scenarios.py); do
     step "$scenario" "check-kubernetes ONLY=$scenario"
 done
 for application in $(sed -nE 's/^    "(.*)": .*/\1/p' tests/applications/drivers/__init__.py); do

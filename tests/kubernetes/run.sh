@@ -11,10 +11,14 @@ jars=$(tests/packages/jars.sh)
 deploy/docker/context.sh "$binary"
 docker build --quiet --tag corral:on-cluster deploy/docker/context
 # The image of the previous release is the same, but has the server of that release.
-mkdir -p "$folder/previous"
-install --strip "$(deploy/build/released.sh previous)" "$folder/previous/corral"
-printf '%s\n' 'FROM corral:on-cluster' 'COPY corral /corral' >"$folder/previous/Dockerfile"
-docker build --quiet --tag corral:on-cluster-previous "$folder/previous"
+images=(corral:on-cluster{,-java})
+if [ $# = 1 ] || [[ " ${*:2} " == *" previous_release "* ]]; then
+    mkdir -p "$folder/previous"
+    install --strip "$(deploy/build/released.sh previous)" "$folder/previous/corral"
+    printf '%s\n' 'FROM corral:on-cluster' 'COPY corral /corral' >"$folder/previous/Dockerfile"
+    docker build --quiet --tag corral:on-cluster-previous "$folder/previous"
+    images+=(corral:on-cluster-previous)
+fi
 # Rollouts change to the image with Java. With Debian's jars it also runs ZooKeeper.
 deploy/docker/add-zkcli.sh
 cp /usr/share/java/{metrics-core,snappy-java}.jar deploy/docker/context/files/opt/zookeeper/lib
@@ -27,5 +31,5 @@ javac -cp "$jars/*" -d "$folder/java" tests/kubernetes/Writer.java
 cluster down
 cluster up
 trap 'cluster down' EXIT
-for image in corral:on-cluster{,-java,-previous}; do cluster load $image; done
+for image in "${images[@]}"; do cluster load "$image"; done
 CORRAL_BIN=$binary CLASSPATH="$folder/java:$jars/*" cluster run "$folder/python/bin/python" -B tests/kubernetes/scenarios.py "${@:2}"

@@ -93,6 +93,28 @@ def member_down(zk: Release) -> None:
         zk.kubectl("rollout", "status", "statefulset/zk-corral", "--timeout=5m")
 
 
+def no_majority(zk: Release) -> None:
+    """The last member stays in the Services, so that clients find the next leader at once."""
+    zk.install()
+    with writers(zk.connect_string, timeout=40):
+        addresses = [zk.get("pod", f"zk-corral-{it}")["status"]["podIP"] for it in range(2)]
+        links = [["nsenter", f"--net={network_of(it)}", "ip", "link", "set", "eth0"] for it in addresses]
+        readiness = lambda: [ready for _, ready in zk.pods().values()]
+        for link in links:
+            run(*link, "down")
+        wait_until("the pods without a network were unready", lambda: not any(readiness()[:2]))
+        # Three probes in a row must fail before a pod is unready.
+        for _ in range(8):
+            assert readiness() == [False, False, True]
+            time.sleep(1)
+        for link in links:
+            run(*link, "up")
+        zk.wait_until_ready()
+        # While the others serve, a member that takes no clients still leaves the Services.
+        zk.corral("drain", "3", pod=2)
+        wait_until("the drained member was unready", lambda: readiness() == [True, True, False])
+
+
 def network_of(address: str) -> Path:
     """The network namespace of the pod with this address."""
     has_it = lambda path: f" {address}/" in run("nsenter", f"--net={path}", "ip", "address")
@@ -230,7 +252,17 @@ def migration(zk: Release) -> None:
     assert not zk.get("pods", "--selector=app=old")["items"]
 
 
-SCENARIOS = [mistakes, member_down, restore, scaling, earlier_chart, previous_release, migration, rollouts]
+SCENARIOS = [
+    mistakes,
+    member_down,
+    no_majority,
+    restore,
+    scaling,
+    earlier_chart,
+    previous_release,
+    migration,
+    rollouts,
+]
 
 if __name__ == "__main__":
     by_name = {scenario.__name__: scenario for scenario in SCENARIOS}

@@ -49,13 +49,14 @@ spec:
           {{- include "corral.container" . | nindent 10 }}
           resources: {{ toJson .Values.resources }}
           {{- $action := empty .Values.migrateFrom | ternary "serve" "migrate --from /conf/old.cfg" }}
-          {{- $start := print "rm -f /data/leaving; ZOO_MY_ID=$((${HOSTNAME##*-} + 1)) exec corral " $action }}
+          {{- $start := print "rm -f /data/leaving /data/was-ready; ZOO_MY_ID=$((${HOSTNAME##*-} + 1)) exec corral " $action }}
           command: [sh, -c, {{ print (include "corral.requireLoginModule" .) $start | toJson }}]
           env: {{- include "corral.env" . | nindent 12 }}
           ports:
             {{- range $name, $port := $ports }}
             - { name: {{ $name }}, containerPort: {{ $port }} }
             {{- end }}
+          {{- $service := printf "%s-client:%v" (include "corral.name" .) ($ports.secure | default $ports.client) }}
           lifecycle:
             # The member keeps its vote while another voter is down. That is useless if it does not
             # serve, or if all members end, as in a restore: then the Service has no pod left.
@@ -71,7 +72,7 @@ spec:
                     failures=0
                     until corral health --in-sync=all || [ $failures -ge 5 ]; do
                       failures=$((failures + 1))
-                      if corral health && corral health {{ include "corral.name" . }}-client:{{ $ports.secure | default $ports.client }}; then
+                      if corral health && corral health {{ $service }}; then
                         failures=0
                       fi
                       sleep 2
@@ -93,6 +94,8 @@ spec:
           {{- end }}
           # A rollout continues when the pod is ready. So a new revision first waits for all voters.
           # Later only its own state counts, and the failure of one member leaves the others ready.
+          # A pod leaves the Services only if another member is in sync, or if its network is gone.
+          # Otherwise they would refuse all clients while a new leader already counts timeouts.
           readinessProbe:
             exec:
               command:
@@ -106,9 +109,17 @@ spec:
                     echo "$REVISION" >/data/ready-revision
                   fi
                   {{- end }}
-                  corral health --in-sync=own
+                  if corral health --in-sync=own; then
+                    [ -e /data/was-ready ] || touch /data/was-ready
+                    exit 0
+                  fi
+                  [ -e /data/was-ready ] && nslookup {{ include "corral.domain" . }} >/dev/null || exit 1
+                  # The Service may choose this pod itself.
+                  for _ in 1 2 3; do
+                    ! corral health --in-sync=own {{ $service }} || exit 1
+                  done
             periodSeconds: 2
-            timeoutSeconds: 5
+            timeoutSeconds: 15
           volumeMounts: {{- include "corral.mounts" . | nindent 12 }}
       volumes:
         {{- include "corral.volumes" . | nindent 8 }}
