@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 use harness::{Ensemble, Op, output_text, run_corral, wait};
 use proto::limits::{HISTORY_CHANGES_MAX, PERSIST_DELAY_MAX};
 
-use crate::trends::Trends;
+use crate::trends::{Trends, cpu_time};
 use crate::workload::{Client, Workload};
+use crate::young_ensemble::YoungEnsemble;
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -66,13 +67,14 @@ impl Calendar {
 
     /// Runs one day. Day 0 is a Monday.
     pub(crate) fn run_day(&mut self, day: u32) {
+        let mut young = None;
         for hour in 0..24 {
             let began = Instant::now();
             let ahead_at_start = self.ahead;
             let time = f64::from(day) + f64::from(hour) / 24.0;
             self.operate(day % 7, hour);
             match (day % 7, hour) {
-                (0..5, 8..18) => self.busy_hour(time),
+                (0..5, 8..18) => self.busy_hour(time, young.get_or_insert_with(YoungEnsemble::start)),
                 (0, 18..) | (1, ..8) => self.quiet_hour(began, LONG_NIGHT_WRITES),
                 (0..5, _) => self.quiet_hour(began, QUIET_WRITES),
                 _ => {}
@@ -134,12 +136,15 @@ impl Calendar {
         }
     }
 
-    fn busy_hour(&mut self, time: f64) {
+    fn busy_hour(&mut self, time: f64, young: &mut YoungEnsemble) {
         (0..20).for_each(|number| self.client(number).visit());
         let ops = self.workload.churn(BUSY_WRITES);
         // At the leader, so that a write takes the same way in each week.
         let mut client = self.client(self.ensemble.wait_for_leader() - 1);
-        self.trends.measure_writes(time, &self.ensemble, ops.len(), || client.run(&ops));
+        let spent = cpu_time(&self.ensemble, || client.run(&ops));
+        if self.running().count() == self.ensemble.ids().count() {
+            self.trends.add_cpu_times(time, spent, young.measure(BUSY_WRITES));
+        }
     }
 
     fn quiet_hour(&mut self, began: Instant, writes: usize) {

@@ -14,6 +14,7 @@ mod calendar;
 mod cgroup;
 mod trends;
 mod workload;
+mod young_ensemble;
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::Ensemble;
@@ -13,7 +14,9 @@ use plotters::prelude::*;
 const GROWTH_MAX: f64 = 0.1;
 
 const MEMORY: Figure = Figure { name: "memory, MiB", slack: 0 };
-const CPU_TIME: Figure = Figure { name: "CPU time of a write, µs", slack: 0 };
+/// The speed of a shared machine changes by half within an hour. So the members are compared with
+/// those of an ensemble that is less than a day old, and that makes the same writes right after.
+const CPU_TIME: Figure = Figure { name: "CPU time of a write, % of young members", slack: 0 };
 /// The number of blocking threads differs from one start of a member to the next.
 const THREADS: Figure = Figure { name: "threads", slack: 8 };
 /// A leader has more connections, and the clients move.
@@ -61,22 +64,9 @@ impl Trends {
         }
     }
 
-    /// Measures the CPU time that all three members spend on these `writes`.
-    pub(crate) fn measure_writes(
-        &mut self,
-        time: f64,
-        ensemble: &Ensemble,
-        writes: usize,
-        write: impl FnOnce(),
-    ) {
-        let before = cpu_nanos(ensemble);
-        write();
-        let after = cpu_nanos(ensemble);
-        let nanos: u64 =
-            after.iter().filter_map(|(thread, nanos)| nanos.checked_sub(*before.get(thread)?)).sum();
-        if ensemble.ids().all(|id| ensemble.pid(id).is_some()) {
-            self.add(CPU_TIME, ALL_MEMBERS, time, nanos as f64 / 1_000.0 / writes as f64);
-        }
+    /// Adds the CPU time that the same writes have taken in the old and in the young ensemble.
+    pub(crate) fn add_cpu_times(&mut self, time: f64, old: Duration, young: Duration) {
+        self.add(CPU_TIME, ALL_MEMBERS, time, 100.0 * old.div_duration_f64(young));
     }
 
     /// Prints the medians of the second and of the last week, and fails if one has grown.
@@ -86,7 +76,7 @@ impl Trends {
             for (member, series) in members {
                 let second = median(series, &(7.0..14.0));
                 let last = median(series, &(f64::from(days - 7)..f64::from(days)));
-                println!("{name:25} {:12} second week {second:7.1}, last week {last:7.1}", label(*member));
+                println!("{name:40} {:12} second week {second:7.1}, last week {last:7.1}", label(*member));
                 if last > second * (1.0 + GROWTH_MAX) + f64::from(*slack) {
                     grown.push(format!("{name} of {}", label(*member)));
                 }
@@ -125,6 +115,15 @@ impl Trends {
     fn add(&mut self, figure: Figure, member: usize, time: f64, value: f64) {
         self.0.entry(figure).or_default().entry(member).or_default().push((time, value));
     }
+}
+
+/// The CPU time that all members spend during this `work`.
+pub(crate) fn cpu_time(ensemble: &Ensemble, work: impl FnOnce()) -> Duration {
+    let before = cpu_nanos(ensemble);
+    work();
+    let after = cpu_nanos(ensemble);
+    let spent = after.iter().filter_map(|(thread, nanos)| nanos.checked_sub(*before.get(thread)?));
+    Duration::from_nanos(spent.sum())
 }
 
 fn label(member: usize) -> String {

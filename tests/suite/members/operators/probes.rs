@@ -209,7 +209,8 @@ fn check_of_a_configuration_starts_nothing_and_rejects_what_would_be_ignored() {
     let expired = format!("sslQuorum=true\n{}", certificates.quorum_lines(&expired));
     let (file, valid) = (ensemble.directory(1).join("zoo.cfg"), ensemble.config(1));
     let logs = ensemble.directory(1).join("audit");
-    let audit = |folder: &std::path::Path| format!("audit.enable=true\ncorral.auditFile={}/a.log", folder.display());
+    let audit =
+        |folder: &std::path::Path| format!("audit.enable=true\ncorral.auditFile={}/a.log", folder.display());
     for (line, code, text) in [
         ("autopurge.purgeInterval=1", 0, "the configuration is valid"),
         (&audit(&logs), 0, "the configuration is valid"),
