@@ -1,5 +1,7 @@
 //! Tests backups and the ensembles that are restored from them.
 
+mod zxids;
+
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -212,42 +214,6 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     cluster.ensemble.start_all();
     let (mut client, _) = Connection::open(cluster.ensemble.address(1), TIMEOUT_MS);
     assert!(client.call(&Op::get_data("/n-7", false)).zxid >= 0x2_0000_0000);
-}
-
-#[test]
-fn second_restore_does_not_reuse_zxids_that_only_the_log_has() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/backup-format-1");
-    let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
-    cluster.restore_all(&file, &[]);
-    // A member that has never run may be restored again.
-    cluster.restore_all(&file, &["--replace"]);
-    cluster.ensemble.start_all();
-    let zxid = cluster.ensemble.open(1).call(&Op::create("/fence", b"", PERSISTENT)).zxid;
-    cluster.ensemble.kill(1);
-    let refused = output_text(&cluster.restore(1, &file, &["--replace"]));
-    let advised = refused.split("add --zxids-above 0x").nth(1).unwrap_or_else(|| panic!("{refused}"));
-    assert!(i64::from_str_radix(advised.trim(), 16).unwrap() >= zxid, "{refused}");
-}
-
-#[test]
-fn restore_warns_if_the_last_zxid_of_the_old_data_is_unknown() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/backup-format-1");
-    let cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
-    let warns = || {
-        let output = cluster.restore(1, &file, &["--replace"]);
-        assert!(output.status.success(), "{}", output_text(&output));
-        output_text(&output).contains("its last zxid is unknown")
-    };
-    assert!(!warns() && !warns());
-    let data = cluster.ensemble.directory(1).join("data");
-    for lost in ["log", "state"] {
-        fs::remove_dir_all(data.join(lost)).unwrap();
-        assert!(warns(), "without {lost}");
-    }
-    for file in fs::read_dir(data.join("log")).unwrap() {
-        fs::write(file.unwrap().path(), [7; 4_096]).unwrap();
-    }
-    assert!(warns());
 }
 
 /// Opens a backup of format 1, with the state of `fixtures/data-format-1`. This format must stay
