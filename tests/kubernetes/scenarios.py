@@ -109,7 +109,8 @@ def no_majority(zk: Release) -> None:
             time.sleep(1)
         for link in links:
             run(*link, "up")
-        zk.wait_until_ready()
+        ask = ["exec", "zk-corral-2", "--", "sh", "-c", "corral health --in-sync=all || true"]
+        wait_until("all were in sync", lambda: zk.kubectl(*ask) == "in sync\n")
         # While the others serve, a member that takes no clients still leaves the Services.
         zk.corral("drain", "3", pod=2)
         wait_until("the drained member was unready", lambda: readiness() == [True, True, False])

@@ -56,7 +56,6 @@ spec:
             {{- range $name, $port := $ports }}
             - { name: {{ $name }}, containerPort: {{ $port }} }
             {{- end }}
-          {{- $service := printf "%s-client:%v" (include "corral.name" .) ($ports.secure | default $ports.client) }}
           lifecycle:
             # The member keeps its vote while another voter is down. That is useless if it does not
             # serve, or if all members end, as in a restore: then the Service has no pod left.
@@ -72,7 +71,7 @@ spec:
                     failures=0
                     until corral health --in-sync=all || [ $failures -ge 5 ]; do
                       failures=$((failures + 1))
-                      if corral health && corral health {{ $service }}; then
+                      if corral health && corral health {{ include "corral.name" . }}-client:{{ $ports.secure | default $ports.client }}; then
                         failures=0
                       fi
                       sleep 2
@@ -94,7 +93,7 @@ spec:
           {{- end }}
           # A rollout continues when the pod is ready. So a new revision first waits for all voters.
           # Later only its own state counts, and the failure of one member leaves the others ready.
-          # A pod leaves the Services only if another member is in sync, or if its network is gone.
+          # A pod leaves the Services only if it finds a leader, or if its network is gone.
           # Otherwise they would refuse all clients while a new leader already counts timeouts.
           readinessProbe:
             exec:
@@ -113,11 +112,15 @@ spec:
                     [ -e /data/was-ready ] || touch /data/was-ready
                     exit 0
                   fi
-                  [ -e /data/was-ready ] && nslookup {{ include "corral.domain" . }} >/dev/null || exit 1
-                  # The Service may choose this pod itself.
-                  for _ in 1 2 3; do
-                    ! corral health --in-sync=own {{ $service }} || exit 1
+                  [ -e /data/was-ready ] || exit
+                  pods=$(nslookup {{ include "corral.domain" . }} | awk '$1 == "Name:" { getline; print $2 }')
+                  for pod in $pods; do
+                    if printf 'GET /metrics HTTP/1.0\r\n\r\n' | nc -w 2 "$pod" {{ $ports.metrics }} | grep -q '^quorum_size '; then
+                      rm /data/was-ready
+                      exit 1
+                    fi
                   done
+                  [ -n "$pods" ]
             periodSeconds: 2
             timeoutSeconds: 15
           volumeMounts: {{- include "corral.mounts" . | nindent 12 }}
