@@ -96,7 +96,10 @@ impl Import<'_> {
                 ))?;
             }
             if let Some(log) = &data.truncated_log {
-                self.accept_risk(&format!("{} ends within a record; copy it again", log.display()))?;
+                self.accept_risk(&format!(
+                    "{} ends within a record; if it is a copy, copy it again",
+                    log.display()
+                ))?;
             }
             ids.extend(fs::read_to_string(data_dir.join("myid")).unwrap_or_default().trim().parse::<u64>());
             accepted_epoch = accepted_epoch.max(data.accepted_epoch);
