@@ -113,14 +113,17 @@ spec:
                     exit 0
                   fi
                   [ -e /data/was-ready ] || exit
-                  pods=$(nslookup {{ include "corral.domain" . }} | awk '$1 == "Name:" { getline; print $2 }')
-                  for pod in $pods; do
-                    if printf 'GET /metrics HTTP/1.0\r\n\r\n' | nc -w 2 "$pod" {{ $ports.metrics }} | grep -q '^quorum_size '; then
-                      rm /data/was-ready
-                      exit 1
-                    fi
-                  done
-                  [ -n "$pods" ]
+                  metrics=$(
+                    for pod in $(nslookup {{ include "corral.domain" . }} | awk '$1 == "Name:" { getline; print $2 }'); do
+                      printf 'GET /metrics HTTP/1.0\r\n\r\n' | nc -w 2 "$pod" {{ $ports.metrics }}
+                    done
+                  )
+                  # Only a leader has this metric.
+                  if printf %s "$metrics" | grep -q '^synced_followers '; then
+                    rm /data/was-ready
+                    exit 1
+                  fi
+                  [ -n "$metrics" ]
             periodSeconds: 2
             timeoutSeconds: 15
           volumeMounts: {{- include "corral.mounts" . | nindent 12 }}
