@@ -275,5 +275,7 @@ if __name__ == "__main__":
         except BaseException:
             release.describe()
             raise
-        run("kubectl", "delete", "namespace", release.namespace)
+        # The namespace itself stays for half of the pods' grace period, even if they end at once.
+        run("kubectl", "delete", "namespace", release.namespace, "--wait=false")
+        release.wait_until_ready(members=0)
         print(f"  passed in {time.monotonic() - started:.0f} s", flush=True)
