@@ -82,7 +82,7 @@ pub(super) const TIMEOUTS: Topic = Topic {
          leader is replaced.",
     ),
     rows: &[
-        row(&["tickTime"], "3000", "length of a tick in ms. The expiry of a session is rounded up to a tick"),
+        row(&["tickTime"], "3000", "length of a tick in ms"),
         row(
             &["minSessionTimeout"],
             "2 ticks",
