@@ -53,7 +53,7 @@ counters! {
     connection_revalidate_count,
     /// Followers that were synchronized by a diff: always 0, Raft has no such step
     diff_count,
-    /// Comparisons in which this member, as the leader, found different digests
+    /// Times that this member learned of members with different data
     digest_mismatches_count,
     /// Clients that expected another ensemble name
     ensemble_auth_fail,
