@@ -97,7 +97,7 @@ impl Import<'_> {
             }
             if let Some(log) = &data.truncated_log {
                 self.accept_risk(&format!(
-                    "{} ends within a record; if it is a copy, copy it again",
+                    "{} is empty or ends within a record; if it is a copy, copy it again",
                     log.display()
                 ))?;
             }

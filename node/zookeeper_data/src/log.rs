@@ -9,6 +9,7 @@ use crate::txn::Txn;
 
 /// Magic, version 2, and the database id 0.
 const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
+const CHECKSUM_BYTES: usize = 8;
 const RECORD_END: u8 = b'B';
 const TXN_BYTES_MIN: usize = 32;
 
@@ -20,8 +21,8 @@ pub enum LogEnd {
     /// Zeros take the place of the record's end, as after a crash. The server has not acknowledged
     /// this record.
     Unfinished(usize),
-    /// The file ends within the record, although the server allocates space ahead. Only a large
-    /// record can outgrow that space, so this is probably a partial copy of a longer log.
+    /// The file ends within the header or the record, although the server allocates space ahead.
+    /// Only a large record can outgrow that space, so this is probably a partial copy.
     Truncated(usize),
 }
 
@@ -32,7 +33,7 @@ pub enum LogEnd {
 pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<LogEnd> {
     let written = &file[..file.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)];
     if HEADER.starts_with(written) {
-        return Ok(LogEnd::Complete);
+        return Ok(end_after(HEADER.len(), file));
     }
     let mut rest = written.strip_prefix(&HEADER).context("byte 0: the header is not that of a log")?;
     while !rest.is_empty() {
@@ -44,7 +45,17 @@ pub fn read(file: &[u8], mut each: impl FnMut(Txn) -> Result<()>) -> Result<LogE
         };
         record.decode().and_then(&mut each).with_context(|| format!("byte {position}"))?;
     }
-    Ok(LogEnd::Complete)
+    Ok(end_after(written.len(), file))
+}
+
+/// The end of a file that has nothing but zeros from `position` on.
+fn end_after(position: usize, file: &[u8]) -> LogEnd {
+    match file.len().checked_sub(position) {
+        None => LogEnd::Truncated(0),
+        // A checksum begins with zeros, so a few of them are not allocated space.
+        Some(1..CHECKSUM_BYTES) => LogEnd::Truncated(position),
+        Some(_) => LogEnd::Complete,
+    }
 }
 
 struct LogRecord<'a> {

@@ -82,12 +82,13 @@ fn partial_copy_of_the_newest_log_is_told_from_a_crash() {
         fs::write(folder.join("log.16"), [&log[..end], &vec![0; zeros]].concat()).unwrap();
         folder::load(dir.path(), dir.path(), |_, file| file).unwrap().truncated_log.is_some()
     };
-    // The second record begins at byte 77, with the four zeros of its checksum.
+    // The header has 16 bytes, and the second record begins at byte 77.
     let record_end = 77 + 13 + u32::from_be_bytes(log[85..89].try_into().unwrap()) as usize;
-    for end in 82..record_end {
-        assert_eq!([is_truncated(end, 0), is_truncated(end, 4_096)], [true, false], "{end}");
+    for end in 0..=record_end {
+        // ZooKeeper itself cuts a log between two records, when a new leader lacks the rest.
+        let is_partial = ![16, 77, record_end].contains(&end);
+        assert_eq!([is_truncated(end, 0), is_truncated(end, 4_096)], [is_partial, false], "{end}");
     }
-    assert!(!is_truncated(record_end, 0) && !is_truncated(record_end, 3));
 }
 
 #[test]
