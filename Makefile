@@ -70,16 +70,26 @@ down: ## stop the containers and keep their volumes
 
 ##@ More tests
 
-test-rest: server test-packages ## run only what test-all adds to test (ONLY=kerberos)
+test-rest: server test-packages ## run only what test-all adds to test (ONLY=kerberos, or PART=short or long)
 	@for version in 3.4.14 3.5.9 3.6.3; do tests/packages/jars.sh $$version || exit 1; done >/dev/null
+ifeq ($(PART),short)
+	@$(NEXTEST) --workspace $(REST) -E 'not ($(LONG))' $(ONLY)
+else
 	@if deploy/build/released.sh --check previous; then deploy/build/released.sh previous; fi >/dev/null
 	@deploy/build/static.sh --debug
 	@cargo build --locked --workspace --bin comparison
-	@source <(tests/packages/containers.sh $(TARGET)/static/corral) && $(NEXTEST) --workspace $(REST) $(ONLY)
+	@source <(tests/packages/containers.sh $(TARGET)/static/corral) && \
+		$(NEXTEST) --workspace $(REST) $(if $(filter long,$(PART)),-E '$(LONG)') $(ONLY)
+endif
+ifneq ($(PART),long)
 	@$(if $(ONLY),,$(NEXTEST) --test members --run-ignored only)
 	@$(if $(ONLY),,cargo test --locked --doc --quiet)
+endif
 
 REST = $(addprefix --test ,checkers containers full_disk third_party upgrade) --bin comparison --bin soak
+# These tests take minutes each, or need images, packages or another build.
+LONG = binary(containers) | binary(upgrade) | test(load_generator::comparison_) | test(questions::) \
+	| test(installations_with_) | test(every_view_opens_under_load) | test(curator_hears_each_event_once)
 
 test-stalled: test-programs ## run `make test`, and pause its processes for 2 s every 30 s (EVERY=30)
 	@tests/stall.sh 2 $(or $(EVERY),30) $(MAKE) test

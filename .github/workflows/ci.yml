@@ -1,4 +1,4 @@
-# Runs all checks and tests. Any machine can repeat them with .ci/run.
+# Runs all checks and tests. Any machine can repeat them with `make lint` and `make test-all`.
 name: CI
 
 on:
