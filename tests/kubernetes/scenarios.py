@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from kazoo.client import KazooClient
-from release import HERE, IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE, Release, run, wait_until, writers
+from release import CHART, HERE, IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE, Release, run, wait_until, writers
 
 
 def rollouts(zk: Release) -> None:
@@ -172,11 +172,15 @@ def restore(zk: Release) -> None:
 
 
 def earlier_chart(zk: Release) -> None:
-    """A release of the chart of commit d418bb7 is upgraded under the names of its pods."""
+    """A release of the chart of commit d418bb7 is upgraded as the changelog says."""
     zk.install_chart_of("d418bb7")
-    with writers(zk.connect_string, timeout=40):
+    # That chart offers only the names of pods, with which kazoo can lose its session in any rollout.
+    services = zk.helm("template", "zk", CHART, "--show-only=templates/service.yaml")
+    zk.kubectl("apply", "--filename=-", stdin=services)
+    names = [f"zk-corral-client-{it}.{zk.namespace}.svc.cluster.local:2181" for it in range(3)]
+    with writers(",".join(names)):
         assert "upgrade first" in zk.refuses("replicas=5")
-        zk.upgrade()
+        run(*zk.command(), "--take-ownership")
     zk.corral("status")
 
 
