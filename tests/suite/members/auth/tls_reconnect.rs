@@ -3,7 +3,8 @@
 //! `CORRAL_STORM_SESSIONS=10000 cargo test --test members tls_reconnect -- --nocapture`
 //! runs it with the documented number of clients, which give up a slow connection as ZooKeeper's
 //! clients do. By default there are fewer, and they wait. Then only the member can cause a second
-//! handshake, and the result does not depend on the speed of the machine.
+//! handshake. It rightly does so if this process gets too little CPU time to answer within the
+//! member's connect timeout.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
