@@ -12,6 +12,7 @@ mod connection;
 mod invented;
 mod members;
 mod session_bounds;
+mod slow_reconnects;
 mod workload;
 
 use std::sync::Arc;

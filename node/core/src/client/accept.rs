@@ -1,6 +1,8 @@
 //! Turns a new stream into a connection with a session.
 use std::collections::VecDeque;
+use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -16,13 +18,15 @@ use super::catch_up::CatchUpState;
 use super::client_state::ClientState;
 use super::close::{ConnectionEnd, close_socket};
 use super::connection::{ConnectedClient, Connection, Inbox, Next};
-use super::handshake;
+use super::handshake::{self, ConnectError};
 use super::keeper_port::keeper_dialect;
+use super::revalidation::{EarlyResponse, revalidate};
 use super::stream::ClientStream;
+use super::wait::sleep_until_some;
 use crate::auth;
 use crate::budget::Account;
 use crate::context::ServerContext;
-use crate::session::mailbox::{CloseReason, Mailbox};
+use crate::session::mailbox::{CloseReason, ConnectResponse, Mailbox};
 use crate::throttle::limit_error;
 
 /// A connection before its first request.
@@ -106,32 +110,28 @@ async fn connect(
     // session is attached.
     let response =
         handshake::open_or_attach(context, slot.id(), &request, address.clone(), &mailbox, &mut taken);
-    let response = async {
-        tokio::select! {
-            biased;
-            // First, because the handshake may wait for the leader before it proposes.
-            end = wait_for_disconnect(stream, inbox) => Err(end),
-            response = timeout(CONNECT_TIMEOUT, response) => Ok(response.map_err(|_| ConnectionEnd::ConnectTimeout)??),
-            () = handshake::service_lost(context, &request) => {
-                Err(ConnectionEnd::ClosedByServer(CloseReason::NoLeader))
-            }
-        }
-    };
+    let mut early = None;
+    let response = wait_for_outcome(context, stream, inbox, &request, response, &mut early);
     // The client may already be connecting to another member. A proposal that is sent later would
     // take the session away from there.
     let response = response.await.inspect_err(|_: &ConnectionEnd| context.consensus.withdraw(slot.id()));
-    let mut outbox = BytesMut::new();
     let session = match response.and_then(|session| session.ok_or(ConnectionEnd::SessionRejected)) {
         Ok(session) => session,
-        Err(end) if end.rejects_session() => {
-            handshake::write_response(&mut outbox, &request, None);
-            stream.write_all_buf(&mut outbox).await?;
-            stream.flush().await?;
+        Err(end) if end.rejects_session() && early.is_none() => {
+            send_response(stream, &request, None).await?;
             return Err(end);
         }
         Err(end) => return Err(end),
     };
-    handshake::write_response(&mut outbox, &request, Some(&session));
+    let mut outbox = BytesMut::new();
+    match early {
+        None => handshake::write_response(&mut outbox, &request, Some(&session)),
+        Some(early) if early.is_overtaken(session.attachment) => {
+            context.consensus.disconnected(session.session, session.attachment);
+            return Err(ConnectionEnd::ClosedByServer(CloseReason::SessionMoved));
+        }
+        Some(_) => {}
+    }
     tracing::debug!(session = %session.session, attachment = %session.attachment, %peer, "session attached");
     let mut identities = auth::initial_identities(&context.config.auth);
     identities.extend(tls_identities.iter().cloned());
@@ -162,6 +162,44 @@ async fn connect(
     Ok(ConnectedClient { session, arrived, client, mailbox, taken, outbox, traffic, slot })
 }
 
+/// Waits for the outcome of the handshake. If the session is revalidated before that, sends the
+/// connect response and records it in `early`.
+async fn wait_for_outcome(
+    context: &ServerContext,
+    stream: &mut impl ClientStream,
+    inbox: &mut Inbox,
+    request: &ConnectRequest,
+    outcome: impl Future<Output = Result<Option<ConnectResponse>, ConnectError>>,
+    early: &mut Option<EarlyResponse>,
+) -> Result<Option<ConnectResponse>, ConnectionEnd> {
+    let mut outcome = pin!(timeout(CONNECT_TIMEOUT, outcome));
+    let mut service_lost = pin!(handshake::service_lost(context, request));
+    loop {
+        let revalidated = tokio::select! {
+            biased;
+            // First, because the handshake may wait for the leader before it proposes.
+            end = wait_for_disconnect(stream, inbox) => return Err(end),
+            outcome = &mut outcome => return Ok(outcome.map_err(|_| ConnectionEnd::ConnectTimeout)??),
+            () = &mut service_lost => return Err(ConnectionEnd::ClosedByServer(CloseReason::NoLeader)),
+            () = sleep_until_some(early.map(|it| it.valid_until)) => return Err(ConnectionEnd::ConnectTimeout),
+            Some(revalidated) = revalidate(context, request), if early.is_none() => revalidated,
+        };
+        *early = Some(revalidated);
+        send_response(stream, request, Some(&revalidated.response)).await?;
+    }
+}
+
+async fn send_response(
+    stream: &mut impl ClientStream,
+    request: &ConnectRequest,
+    response: Option<&ConnectResponse>,
+) -> io::Result<()> {
+    let mut bytes = BytesMut::new();
+    handshake::write_response(&mut bytes, request, response);
+    stream.write_all_buf(&mut bytes).await?;
+    stream.flush().await
+}
+
 /// Reads the connect request. Returns it with its size in bytes.
 async fn read_connect_request(
     context: &ServerContext,
@@ -183,8 +221,8 @@ async fn read_connect_request(
     }
 }
 
-/// Returns why the connection ended if the client disconnects before it receives a connect
-/// response. Data that the client sends meanwhile is kept in `inbox`.
+/// Returns why the connection ended if the client disconnects before its session is attached.
+/// Data that the client sends meanwhile is kept in `inbox`.
 async fn wait_for_disconnect(stream: &mut impl ClientStream, inbox: &mut Inbox) -> ConnectionEnd {
     while inbox.make_room(SOCKET_READ_BYTES_MAX) {
         match stream.read_buf(&mut inbox.buffer).await {

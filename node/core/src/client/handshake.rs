@@ -73,10 +73,7 @@ pub(super) async fn open_or_attach(
         };
     }
     // The attach may wait long for the log, or be lost with its leader. Its client is alive anyway.
-    let password = context.consensus.read(|machine| Some(machine.session(request.session)?.password));
-    if password
-        .is_some_and(|it| it.ct_eq(&request.password).into() || has_zookeeper_password(context, request))
-    {
+    if knows_password(context, request) {
         context.consensus.touch(request.session);
     }
     if is_ahead() {
@@ -158,11 +155,8 @@ async fn propose(
     loop {
         let reason = mailbox.take(taken);
         match (taken.pop_front(), reason) {
-            (Some(Delivery::Connected(mut response)), _) => {
-                if context.config.zookeeper_passwords == RolloutStage::Send {
-                    response.password = session_password(response.session);
-                }
-                return Ok(Some(response));
+            (Some(Delivery::Connected(response)), _) => {
+                return Ok(Some(with_client_password(context, response)));
             }
             (Some(Delivery::ConnectRejected), _) => return Ok(None),
             // A connection without a session receives no other deliveries.
@@ -176,6 +170,23 @@ async fn propose(
 /// Sessions that were imported from a ZooKeeper with the id 0 only look like read-only ones.
 fn is_read_only(context: &ServerContext, session: SessionId) -> bool {
     session.is_read_only() && context.consensus.read(|machine| machine.session(session).is_none())
+}
+
+/// Whether this member has the session, and the client has a password for it.
+pub(super) fn knows_password(context: &ServerContext, request: &ConnectRequest) -> bool {
+    let password = context.consensus.read(|machine| Some(machine.session(request.session)?.password));
+    password.is_some_and(|it| it.ct_eq(&request.password).into() || has_zookeeper_password(context, request))
+}
+
+/// Replaces the stored password by ZooKeeper's, if clients are to receive that one.
+pub(super) fn with_client_password(
+    context: &ServerContext,
+    mut response: ConnectResponse,
+) -> ConnectResponse {
+    if context.config.zookeeper_passwords == RolloutStage::Send {
+        response.password = session_password(response.session);
+    }
+    response
 }
 
 /// Whether the client has the password that ZooKeeper derives from the session id, and may use it.
@@ -231,7 +242,7 @@ pub(super) fn write_response(
 
 /// Returns the negotiated timeout in milliseconds: the requested one within the configured limits.
 /// Zero and negative values become the minimum.
-fn negotiate_timeout(requested_ms: i32, config: &SessionConfig) -> u32 {
+pub(super) fn negotiate_timeout(requested_ms: i32, config: &SessionConfig) -> u32 {
     let millis = |bound: Duration| u32::try_from(bound.as_millis()).unwrap_or(u32::MAX);
     let (min, max) = (millis(config.timeout_min), millis(config.timeout_max));
     u32::try_from(requested_ms).unwrap_or(0).min(max).max(min)

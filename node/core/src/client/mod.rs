@@ -17,8 +17,9 @@
 //!    four-letter word, the handler that the server has supplied answers it. The port selects the
 //!    dialect of the protocol: ZooKeeper's, or that of the [`keeper_port`].
 //! 2. [`accept`] reads the connect request. [`handshake`] proposes to open or attach the session,
-//!    and waits until this member has applied that. The connection now has a [`client_state`],
-//!    with the identities and the watches of its client.
+//!    and waits until this member has applied that. If the log is slow, [`revalidation`] lets the
+//!    response go ahead. The connection now has a [`client_state`], with the identities and the
+//!    watches of its client.
 //! 3. [`connection`] runs the loop. Each pass decodes the received frames into the pipeline, starts
 //!    the requests that the pipeline and the [`request_permits`] allow, and turns the mailbox into
 //!    frames ([`encode`]). Then it waits for the socket, the mailbox or a timer ([`wait`]). It
@@ -65,6 +66,7 @@ mod pipeline;
 mod read;
 mod refusal_log;
 mod request_permits;
+mod revalidation;
 mod session_lease;
 mod stream;
 mod tls_handshake;

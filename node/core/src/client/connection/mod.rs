@@ -67,7 +67,7 @@ pub(super) struct ConnectedClient {
     pub(super) mailbox: Arc<Mailbox>,
     /// Deliveries taken from the mailbox after the connect response.
     pub(super) taken: VecDeque<Delivery>,
-    /// Holds the encoded connect response.
+    /// Holds the encoded connect response, unless that is sent already.
     pub(super) outbox: BytesMut,
     pub(super) traffic: ConnectionTraffic,
     pub(super) slot: ConnectionSlot,

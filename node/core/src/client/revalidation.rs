@@ -1,0 +1,80 @@
+//! Finds out that a session lives before the attach of its new connection is applied.
+//!
+//! A client waits only `session timeout / number of servers` for its connect response. If a commit
+//! takes longer, the client leaves each member before that one can answer, and never returns to its
+//! session. But the attach of the attempt that it has given up is committed during the next one.
+//!
+//! Any attach that is committed after the request has arrived proves that the session lives for a
+//! whole timeout from that arrival, because it voids the expiries behind it in the log. So the
+//! member may send the response. The client's requests still wait for their own attach, which
+//! fences the older connections.
+//!
+//! ```text
+//! request arrives      1/3                 2/3                 the session timeout
+//! ├──── may answer ─────┼────── waits ──────┼───── closed ──────┼─ the session may expire ─▶
+//! ```
+//!
+//! A client leaves a silent member after two thirds of its timeout. So it learns of the danger in
+//! time even if this member freezes right after its response.
+
+use std::time::Duration;
+
+use proto::request::ConnectRequest;
+use proto::{Attachment, SessionId};
+use tokio::time::{Instant, sleep};
+
+use super::handshake::{knows_password, negotiate_timeout, with_client_password};
+use super::wait::read_index;
+use crate::context::ServerContext;
+use crate::session::mailbox::ConnectResponse;
+
+/// How often a waiting reconnect looks at its session, in each session timeout.
+const CHECKS_PER_TIMEOUT: u32 = 128;
+
+/// A connect response that may be sent before the connection's own attach is applied.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EarlyResponse {
+    /// Has the attachment that has renewed the session.
+    pub(super) response: ConnectResponse,
+    /// When the connection must close, unless its own attach is applied.
+    pub(super) valid_until: Instant,
+}
+
+impl EarlyResponse {
+    /// Whether another attach lies between this response and the connection's `own` attach. The
+    /// client may then have gone on elsewhere, so its requests here must not start.
+    pub(super) fn is_overtaken(&self, own: Attachment) -> bool {
+        own > self.response.attachment.next()
+    }
+}
+
+/// Waits until the log has renewed the session. Returns `None` if that takes too long, and for a
+/// request that may be rejected or asks for a new session.
+pub(super) async fn revalidate(context: &ServerContext, request: &ConnectRequest) -> Option<EarlyResponse> {
+    if request.session == SessionId::NONE {
+        return None;
+    }
+    let arrived = Instant::now();
+    let timeout_ms = negotiate_timeout(request.timeout_ms, &context.config.session);
+    let timeout = Duration::from_millis(timeout_ms.into());
+    // Nearly all reconnects are complete by then, and so cost no read index.
+    sleep(timeout / CHECKS_PER_TIMEOUT).await;
+    // A member that lags would take an old attach for a new one.
+    read_index(context.consensus.clone()).await;
+    let current = || {
+        context.consensus.read(|machine| {
+            let session = machine.session(request.session)?;
+            (request.last_zxid <= machine.last_zxid()).then(|| ConnectResponse::for_session(session))
+        })
+    };
+    let before = current().filter(|_| knows_password(context, request))?;
+    loop {
+        sleep(timeout / CHECKS_PER_TIMEOUT).await;
+        let session = current().filter(|_| arrived.elapsed() < timeout / 3)?;
+        // Members can have different limits, and the leader counts the timeout that the log has.
+        if session.attachment != before.attachment && session.timeout_ms >= timeout_ms {
+            let response = with_client_password(context, ConnectResponse { timeout_ms, ..session });
+            return Some(EarlyResponse { response, valid_until: arrived + timeout * 2 / 3 });
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Checks reconnects while each fsync takes longer than a client waits for its connect response.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::simulation::{Controls, SimContext, run_directed};
+use harness::connection::ConnectRequest;
+use harness::{ConnectResponse, Op, Packet};
+use tokio::time::{Instant, sleep};
+
+use crate::connection::ClientConnection;
+use crate::workload::SessionWorkload;
+
+const SEEDS: u64 = 20;
+const TIMEOUT: Duration = Duration::from_secs(3);
+const FSYNC_MILLIS: u64 = 700;
+
+/// That of a client which knows five servers.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(600);
+
+#[test]
+fn client_returns_although_an_fsync_outlasts_its_connect_timeout() {
+    check(async |client| {
+        let (mut connection, response) = client.reconnect(&client.request()).await.ok_or("no response")?;
+        if response != client.opened {
+            return Err("the response differs from the first one");
+        }
+        // A second connect response would not decode as a reply.
+        let until = Instant::now() + TIMEOUT * 2 / 3;
+        connection.send(&Op::ping(), until).await.or(Err("connection lost"))?;
+        match connection.receive(until).await {
+            Ok(Some(Packet::Reply(reply))) if reply.xid == -2 => Ok(()),
+            _ => Err("the ping has no reply"),
+        }
+    });
+}
+
+#[test]
+fn client_is_not_told_that_its_session_lives_while_the_expiry_waits_for_the_disks() {
+    check(async |client| {
+        sleep(TIMEOUT + client.sim.rng().millis(0..1_200)).await;
+        let asked_at = Instant::now();
+        let is_accepted = client.reconnect(&client.request()).await.is_some_and(|(_, it)| it.session != 0);
+        sleep(3 * TIMEOUT).await;
+        let end = client.workload.applied.session_end(client.opened.session).ok_or("it never ends")?;
+        if is_accepted && end < asked_at + TIMEOUT { Err("an accepted session has ended") } else { Ok(()) }
+    });
+}
+
+#[test]
+fn attach_of_the_owner_admits_no_wrong_password_and_no_foreign_zxid() {
+    check(async |client| {
+        let own = client.request();
+        let wrong_password = ConnectRequest { password: vec![0; 16], ..client.request() };
+        let foreign_zxid = ConnectRequest::resume(&client.opened, 1 << 40);
+        let (_, first, second) = tokio::join!(
+            client.reconnect(&own),
+            client.reconnect(&wrong_password),
+            client.reconnect(&foreign_zxid)
+        );
+        let is_accepted = [first, second].into_iter().flatten().any(|(_, it)| it.session != 0);
+        if is_accepted { Err("a wrong request was accepted") } else { Ok(()) }
+    });
+}
+
+#[test]
+fn write_after_an_early_response_is_dropped_if_another_attach_overtakes_it() {
+    check(async |client| {
+        // The first attach lets the member answer. It cannot tell the second from a later attempt.
+        let (_, _, last) = tokio::join!(client.attempt_at(0), client.attempt_at(300), client.attempt_at(400));
+        let (mut connection, _) = last.ok_or("no early response")?;
+        let until = Instant::now() + TIMEOUT;
+        connection.send(&Op::set_data("/", b"", -1), until).await.or(Err("connection lost"))?;
+        if connection.receive(until).await.is_ok() { Err("the connection is served") } else { Ok(()) }
+    });
+}
+
+#[test]
+fn connection_closes_within_the_timeout_if_no_attach_follows_its_early_response() {
+    check(async |client| {
+        let until = Instant::now() + TIMEOUT;
+        let (_, second, ()) = tokio::join!(client.attempt_at(0), client.attempt_at(400), async {
+            sleep(Duration::from_millis(300)).await;
+            client.controls.set_fsync_time(4_000);
+        });
+        let (mut connection, _) = second.ok_or("no early response")?;
+        if connection.receive(until).await.is_ok() { Err("the connection stays") } else { Ok(()) }
+    });
+}
+
+/// Runs the story of a client that has lost its connection just when the disks became slow.
+fn check(story: impl AsyncFn(&Client) -> Result<(), &'static str> + Copy + 'static) {
+    for seed in 0..SEEDS {
+        let workload = Arc::new(SessionWorkload::new(seed, false, false));
+        let result = run_directed(seed, None, false, workload.clone(), &|sim, controls| {
+            let workload = workload.clone();
+            Box::pin(async move {
+                // By then the disks have no entries of the start left.
+                sleep(TIMEOUT).await;
+                let request = ConnectRequest::new(TIMEOUT.as_millis().try_into().unwrap());
+                let stream = workload.members.dial_with_buffer(1, 1 << 16).unwrap();
+                let (_, opened) = ClientConnection::connect(stream, &request, TIMEOUT).await.unwrap();
+                sleep(Duration::from_millis(100)).await;
+                controls.set_fsync_time(FSYNC_MILLIS);
+                let client = Client { sim, controls, workload, opened };
+                if let Err(violation) = story(&client).await {
+                    client.sim.report_violation(violation);
+                }
+            })
+        });
+        assert_eq!(result.violation, None, "seed {seed}");
+    }
+}
+
+struct Client {
+    sim: SimContext,
+    controls: Controls,
+    workload: Arc<SessionWorkload>,
+    opened: ConnectResponse,
+}
+
+impl Client {
+    fn request(&self) -> ConnectRequest {
+        ConnectRequest::resume(&self.opened, 0)
+    }
+
+    /// Tries the members in turn, and gives up after the session timeout, as Curator does.
+    async fn reconnect(&self, request: &ConnectRequest) -> Option<(ClientConnection, ConnectResponse)> {
+        let began = Instant::now();
+        for member in (1..=self.sim.size()).cycle().take_while(|_| began.elapsed() < TIMEOUT) {
+            if let Some(connected) = self.connect(member, request).await {
+                return Some(connected);
+            }
+            sleep(self.sim.rng().millis(1..100)).await;
+        }
+        None
+    }
+
+    async fn attempt_at(&self, millis: u64) -> Option<(ClientConnection, ConnectResponse)> {
+        sleep(Duration::from_millis(millis)).await;
+        self.connect(1, &self.request()).await
+    }
+
+    async fn connect(
+        &self,
+        member: u64,
+        request: &ConnectRequest,
+    ) -> Option<(ClientConnection, ConnectResponse)> {
+        let stream = self.workload.members.dial_with_buffer(member, 1 << 16)?;
+        ClientConnection::connect(stream, request, CONNECT_TIMEOUT).await.ok()
+    }
+}
