@@ -76,7 +76,10 @@ fn output(command: &mut Command) -> Result<String> {
 
 /// Checks that all voters run and are in sync. A member with only a TLS port cannot be asked.
 pub(super) fn check_in_sync(config: &Config) -> Result<()> {
-    let Some(listen) = &config.client_listen else { return Ok(()) };
+    let listen = config.client_listen.as_ref().context(
+        "this command cannot ask a member that has only a TLS port. Check with `corral status` that all \
+         voters are in sync, run `systemctl stop corral`, and repeat the command",
+    )?;
     let host = if is_wildcard(&listen.host) { "localhost".to_owned() } else { with_brackets(&listen.host) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(send_word("iall", &format!("{host}:{}", listen.port), ANSWER_WAIT))?;
@@ -92,5 +95,21 @@ pub(super) fn wait_until_in_sync(config: &Config) -> Result<()> {
             Err(_) if started_at.elapsed() < SYNC_WAIT => sleep(SYNC_PAUSE),
             result => return result,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::{LocalHost, load};
+
+    use super::*;
+
+    #[test]
+    fn member_that_cannot_be_asked_does_not_count_as_in_sync() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("zoo.cfg");
+        fs::write(&file, format!("dataDir={}\nclientPort=2181\n", folder.path().display())).unwrap();
+        let config = Config { client_listen: None, ..load(&file, &LocalHost).unwrap().config };
+        assert!(check_in_sync(&config).unwrap_err().to_string().contains("only a TLS port"));
     }
 }
