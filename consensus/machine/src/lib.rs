@@ -217,6 +217,11 @@ impl Machine {
             .is_some_and(|znode| znode.is_expired(advance_clock(self.globals.now, now), never_used_ms))
     }
 
+    /// Whether any znode has a TTL.
+    pub fn has_ttl_znodes(&self) -> bool {
+        self.tree.has_ttl_znodes()
+    }
+
     /// All quotas, in no particular order.
     pub fn quotas(&self) -> impl Iterator<Item = Quota> {
         query::quotas(&self.tree)

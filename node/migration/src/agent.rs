@@ -47,7 +47,11 @@ pub(super) enum Installation {
     /// Nothing.
     Look,
     /// Check that a state of this epoch could replace it.
-    Check { epoch: Option<u64> },
+    Check {
+        epoch: Option<u64>,
+        #[serde(default)]
+        has_ttl_znodes: bool,
+    },
     /// Replace it by the snapshot that follows the order, unless that has been done.
     Write(Export),
 }
@@ -147,7 +151,14 @@ fn install(
     let (id, installed) = (old_servers::id_of(&server), export::installed(&server));
     match installation {
         Installation::Look => {}
-        Installation::Check { epoch } => export::check_installable(&server, *epoch)?,
+        Installation::Check { epoch, has_ttl_znodes } => {
+            export::check_installable(&server, *epoch)?;
+            ensure!(
+                !has_ttl_znodes || server.is_on("extendedTypesEnabled"),
+                "ZooKeeper would delete the TTL znodes: add `extendedTypesEnabled=true` to {}",
+                zoo_cfg.display()
+            );
+        }
         Installation::Write(export) if installed.as_ref().is_some_and(|own| own.has_same_state(export)) => {}
         Installation::Write(export) => {
             export::check_installable(&server, Some(export.zxid >> 32))?;

@@ -86,6 +86,8 @@ pub struct Report {
     pub(super) old_voters_down: BTreeSet<u64>,
     /// The upper 32 bits of the member's zxids, while it serves.
     pub(super) epoch: Option<u64>,
+    /// Whether its state has TTL znodes, while its server runs.
+    pub(super) has_ttl_znodes: bool,
     /// Why the last attempt or the process has failed, until the next attempt.
     pub(super) refusal: Option<String>,
     /// The results of the last `Check` or `Switch`.

@@ -72,7 +72,8 @@ impl Supervision {
             let phase = if server.serves() { Phase::Serving } else { Phase::Starting };
             let (epoch, zookeeper_serves_at) =
                 (server.serves().then(|| server.epoch()), serves_at.borrow().clone());
-            let report = Report { phase, epoch, zookeeper_serves_at, ..self.report.clone() };
+            let has_ttl_znodes = server.has_ttl_znodes();
+            let report = Report { phase, epoch, has_ttl_znodes, zookeeper_serves_at, ..self.report.clone() };
             if report != self.report {
                 self.control.publish(&report);
                 self.report = report;

@@ -18,6 +18,7 @@ pub(super) struct Indexes {
     ephemerals_count: usize,
     /// Container and TTL znodes. Ordered, so that a caller can read them in portions.
     expirable: BTreeSet<ZnodePath>,
+    ttl_count: usize,
     /// The paths that have a quota, which means that a znode with its limits exists.
     quotas: IncrementalMap<Box<str>, ()>,
     /// Length in bytes of the longest path that ever had a quota.
@@ -35,6 +36,7 @@ impl Indexes {
             }
             ZnodeKind::Container | ZnodeKind::Ttl(_) => drop(self.expirable.insert(path.clone())),
         }
+        self.ttl_count += usize::from(matches!(kind, ZnodeKind::Ttl(_)));
         if let Some(quota_path) = quota::limits_subject(path) {
             self.quotas.insert(quota_path.into(), ());
             self.longest_quota = self.longest_quota.max(quota_path.len());
@@ -55,6 +57,7 @@ impl Indexes {
             }
             ZnodeKind::Container | ZnodeKind::Ttl(_) => drop(self.expirable.remove(path)),
         }
+        self.ttl_count -= usize::from(matches!(kind, ZnodeKind::Ttl(_)));
         if let Some(quota_path) = quota::limits_subject(path) {
             self.quotas.remove(quota_path);
         }
@@ -95,6 +98,11 @@ impl Indexes {
     pub(super) fn expirable_znodes(&self, after: Option<&ZnodePath>) -> impl Iterator<Item = &ZnodePath> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         self.expirable.range::<ZnodePath, _>((from, Bound::Unbounded))
+    }
+
+    /// Whether any znode has a TTL.
+    pub(super) fn has_ttl_znodes(&self) -> bool {
+        self.ttl_count > 0
     }
 
     /// The paths that have a quota, in no particular order.

@@ -148,6 +148,11 @@ impl Tree {
         self.indexes.expirable_znodes(after)
     }
 
+    /// Whether any znode has a TTL.
+    pub(crate) fn has_ttl_znodes(&self) -> bool {
+        self.indexes.has_ttl_znodes()
+    }
+
     /// The paths that have a quota, in no particular order.
     pub(crate) fn quota_paths(&self) -> impl Iterator<Item = &str> {
         self.indexes.quota_paths()

@@ -262,7 +262,9 @@ impl Coordinator {
                 {
                     // While Corral still serves.
                     let epoch = answers.survey.reports.values().filter_map(|report| report.epoch).max();
-                    self.install(answers, old_via, Installation::Check { epoch }, &[]).await?;
+                    let has_ttl_znodes = answers.survey.reports.values().any(|report| report.has_ttl_znodes);
+                    self.install(answers, old_via, Installation::Check { epoch, has_ttl_znodes }, &[])
+                        .await?;
                 }
                 self.ask_and_report(answers, members, request.clone()).await;
             }

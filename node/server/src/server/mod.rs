@@ -167,6 +167,11 @@ impl Server {
         self.context.consensus.read(|machine| machine.last_zxid().get() >> 32)
     }
 
+    /// Whether any znode has a TTL.
+    pub fn has_ttl_znodes(&self) -> bool {
+        self.context.consensus.read(Machine::has_ttl_znodes)
+    }
+
     /// Reports in the metrics whether the ZooKeeper ensemble that Corral has replaced serves again.
     pub fn set_zookeeper_serves(&self, serves: bool) {
         self.context.metrics.zookeeper_serves.set(serves.into());
