@@ -24,11 +24,13 @@ Examples:
 
 The feature level selects the rules by which all members apply writes. It lets members with
 different versions work together during an upgrade. The leader raises it by itself when all
-members have supported the next level for 24 hours. Before that you can return to the
-previous version; afterwards you cannot, because older versions do not open the data.
+members have supported the next level for 24 hours, unless corral.featureLevelMax forbids it.
+Before that you can return to the previous version; afterwards you cannot, because older
+versions do not open the data.
 
-`raise` needs all permissions on `/`. Without credentials, the member checks the
-permissions of the caller's IP address.")]
+`raise` needs all permissions on `/`, or with corral.adminLoginRequired the login of an
+administrator. Without credentials, the member checks the permissions of the caller's IP
+address.")]
 pub(super) struct LevelOptions {
     #[command(subcommand)]
     command: Option<LevelCommand>,

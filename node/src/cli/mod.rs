@@ -292,7 +292,7 @@ mod tests {
 |---|---|
 | `-s`, `--server` | a connect string, or for some commands AdminServers. By default `$CORRAL_SERVER`, or this host's member |
 | `--auth` | credentials such as `digest:user:password`, or `x509` for the certificate. By default `$CORRAL_AUTH` |
-| `--tls` | use TLS, with the stores in `$CORRAL_TRUST_STORE` and `$CORRAL_KEY_STORE`. By default if `$CORRAL_TLS` is `true` |
+| `--tls` | use TLS, with the stores in `$CORRAL_TRUST_STORE` and `$CORRAL_KEY_STORE`. By default if `$CORRAL_TLS` is `true` and a server is named |
 | `--json` | print JSON, [also for errors](znodes.md#scripts) |
 | `-h`, `--help` | print the help, which has these options in full |
 ";
@@ -304,6 +304,8 @@ mod tests {
             let option = line.split_whitespace().take(2).find(|word| word.starts_with("--"));
             match option.filter(|_| line.trim_start().starts_with('-')) {
                 Some("--help") => {}
+                // With a value, it is not the shared option.
+                Some("--json") if line.contains("--json <") => help += &format!("{line}\n"),
                 Some(option @ ("--server" | "--auth" | "--tls" | "--json")) => {
                     shared.push(format!("`{option}`"));
                 }

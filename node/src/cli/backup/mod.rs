@@ -29,8 +29,9 @@ leader; without one the request fails, unless --stale accepts what the member ha
 
 Without credentials, the member checks the permissions of the caller's IP address. The
 backup contains all znodes, whatever their ACLs say, and session passwords. The caller
-therefore needs all permissions on `/`, and only the owner can read the file. Checksum
-and digest are verified at the end.")]
+therefore needs all permissions on `/`, or with corral.adminLoginRequired the login of an
+administrator. Only the owner can read the file. Checksum and digest are verified at the
+end.")]
 pub(super) struct BackupOptions {
     /// File to write, which must not exist, or `-` for standard output; with --every or --keep, a
     /// directory

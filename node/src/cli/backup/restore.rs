@@ -26,8 +26,9 @@ empty directories and receive the data. The command prints a digest, which must 
 same on all members.
 
 All sessions end, with their ephemeral znodes and watches. Zxids continue in the next
-epoch, so that clients of the old ensemble never see older data. Members restored from
-another backup, or with other options, reject each other.
+epoch, above those that clients have seen. If the ensemble was restored or forced after
+this backup was made, that needs --zxids-above. Members restored from another backup, or
+with other options, reject each other.
 
 Without ZOO_CFG the configuration is found as by `corral serve`.")]
 pub(crate) struct RestoreOptions {

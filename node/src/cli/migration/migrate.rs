@@ -25,8 +25,9 @@ Steps:
   4. Days later, on one host after the other: sudo corral migrate --finish
 
 A COMMAND runs without a shell, once for each server. {host} stands for the host in its
-server line, {name} for that up to the first dot, and {id} for its id. With --via, the last
-line says who serves and what to do, and an interrupted command can be repeated.
+server line, {name} for that up to the first dot, and {id} for its id, or for its position
+in --members. With --via, the last line says who serves and what to do, and an interrupted
+command can be repeated.
 
 Without --via: run --switch on each member, stop all followers of ZooKeeper, and a moment
 later its leader.")]

@@ -30,7 +30,8 @@ pub(super) const CONNECTIONS: Topic = Topic {
         row(
             &["jute.maxbuffer"],
             "1048575",
-            "largest request in bytes, at most 33554432 (32 MiB). A larger request closes its connection",
+            "largest request in bytes, at most 33554432 (32 MiB). A larger request closes its connection. \
+             `corral.keeperPort` accepts at least 16 MiB",
         ),
         row(
             &["readonlymode.enabled"],
@@ -55,7 +56,8 @@ pub(super) const CONNECTIONS: Topic = Topic {
             &["corral.limitError"],
             "`SystemError`",
             "the [error at the limits](compatibility.md#the-error-at-a-limit) of memory and disk space: \
-             `SystemError` (-1), `OperationTimeout` (-7) or `ThrottledOp` (-127)",
+             `SystemError` (-1), `OperationTimeout` (-7) or `ThrottledOp` (-127). `corral.keeperPort` \
+             always uses `OperationTimeout`",
         ),
     ],
 };

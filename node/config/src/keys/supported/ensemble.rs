@@ -25,8 +25,8 @@ pub(super) const MEMBERS: Topic = Topic {
         row(
             &["standaloneEnabled"],
             "`true`",
-            "whether a member with one server line or none runs alone. With `false`, an ensemble may have \
-             a single voter",
+            "whether a member with one server line or none runs alone. With `false`, a server line is \
+             required, and an ensemble may have a single voter",
         ),
         row(
             &["reconfigEnabled"],
@@ -37,7 +37,8 @@ pub(super) const MEMBERS: Topic = Topic {
             &["quorumListenOnAllIPs"],
             "`false`",
             "whether the member listens for other members on all interfaces, whatever its server line \
-             says",
+             says. It also does so if the host in that line is not a local address, or is a name other \
+             than `localhost` for loopback",
         ),
         row(
             &["peerType"],
@@ -98,7 +99,7 @@ pub(super) const TIMEOUTS: Topic = Topic {
             "5",
             "ticks that [slow work](troubleshooting.md#slow-or-half-broken) gets: an fsync, an answer of \
              another member, or applying a committed write. The member then stops serving until that ends. \
-             A standalone server always uses 5",
+             A standalone server always uses 5, and keeps serving",
         ),
         row(&["initLimit"], "10", "shown by `conf`, and has no other effect"),
         row(

@@ -30,13 +30,14 @@ pub(super) const ADMIN_SERVER: Topic = Topic {
         row(
             &["admin.needClientAuth"],
             "`false`",
-            "whether commands need a trusted client certificate. It needs HTTPS",
+            "whether commands other than probes and metrics need a trusted client certificate. \
+             It needs HTTPS",
         ),
         row(
             &["corral.adminLoginRequired"],
             "`false`",
-            "whether commands need a super user, or a user in `corral.adminUser.NAME`. The ACL of `/` \
-             does not count, because any client may have written it",
+            "whether commands other than probes and metrics need a super user, or a user in \
+             `corral.adminUser.NAME`. The ACL of `/` does not count, because any client may have written it",
         ),
         row(&["corral.adminUser.*"], "none", "`corral.adminUser.NAME` names one user who may log in"),
         row(&["corral.adminHosts"], "none", "further host names under which the AdminServer may be called"),
@@ -80,7 +81,8 @@ pub(super) const METRICS: Topic = Topic {
         row(
             &["metricsProvider.httpsPort"],
             "none",
-            "not opened, with a warning. If it is set, the plain port has no default and stays closed",
+            "not opened, with a warning. If it is set, the plain port stays closed unless \
+             `metricsProvider.httpPort` is set",
         ),
         row(&["metricsProvider.httpPort"], "7000", "number of that port"),
         row(

@@ -57,7 +57,9 @@ const STANDARD_STREAM: &str = "-";
 
 /// What `load` and `copy` have in common.
 const WRITE_HELP: &str = "\
-Missing znodes are created with their data, ACLs, sequence counters and, at Corral, versions.
+Missing znodes are created with their data, ACLs and sequence counters. Corral also restores
+their versions from feature level 3 on.
+
 Nothing is deleted. If the command is interrupted, repeat it with the same login. Zxids,
 times, ephemeral znodes and quotas are not restored.
 
@@ -142,7 +144,8 @@ struct WriteOptions {
     /// What to do with znodes that exist with other data or another ACL
     #[arg(long, value_name = "CHOICE", default_value = "refuse")]
     existing: Existing,
-    /// Whose sequence counters to restore [default: all; at ZooKeeper, unless that takes long]
+    /// Whose sequence counters to restore [default: all; at ZooKeeper or below feature level 3,
+    /// unless that takes long]
     #[arg(long, value_name = "PARENTS")]
     counters: Option<Counters>,
     #[command(flatten)]
