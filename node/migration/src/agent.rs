@@ -41,6 +41,9 @@ pub(super) enum Order {
     Install { installation: Installation, is_member: bool },
 }
 
+/// Part of the error of a check. The coordinator receives errors as text, and looks for it.
+pub(super) const DELETES_TTL_ZNODES: &str = "ZooKeeper would delete the TTL znodes";
+
 /// What is to be done with the data of an old server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Installation {
@@ -155,7 +158,7 @@ fn install(
             export::check_installable(&server, *epoch)?;
             ensure!(
                 !has_ttl_znodes || server.is_on("extendedTypesEnabled"),
-                "ZooKeeper would delete the TTL znodes: add `extendedTypesEnabled=true` to {}",
+                "{DELETES_TTL_ZNODES}: add `extendedTypesEnabled=true` to {}",
                 zoo_cfg.display()
             );
         }

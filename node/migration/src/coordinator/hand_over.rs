@@ -10,7 +10,7 @@ use proto::Zxid;
 
 use super::stop::old_hosts;
 use super::{Answers, CommandTemplate, Coordinator};
-use crate::agent::{Installation, Order};
+use crate::agent::{DELETES_TTL_ZNODES, Installation, Order};
 use crate::record::Export;
 use crate::report::Request;
 
@@ -80,6 +80,11 @@ impl Coordinator {
     ) -> Result<()> {
         let replies = self.ask_old_servers(answers, old_via, installation, snapshot).await?;
         replies.failures.iter().for_each(|line| self.say("warning", line));
+        // One such server is too many: its tree would differ from those of the others.
+        ensure!(
+            !replies.failures.iter().any(|line| line.contains(DELETES_TTL_ZNODES)),
+            "each server of ZooKeeper needs `extendedTypesEnabled=true`: add it, and repeat the command"
+        );
         match lacking_majority(answers, |id| replies.exports.contains_key(id)) {
             Some(missing) => bail!("the data of ZooKeeper's servers {missing:?} cannot be replaced"),
             None => Ok(()),
