@@ -93,7 +93,8 @@ pub(super) const METRICS: Topic = Topic {
         row(
             &["fsync.warningthresholdms"],
             "1000",
-            "duration in ms above which an fsync of the log is counted as slow, with a warning",
+            "duration in ms above which an fsync of the log is counted as slow, with at most one warning \
+             a minute",
         ),
     ],
 };
@@ -115,7 +116,7 @@ pub(super) const AUDIT_LOG: Topic = Topic {
              `dataDir`",
             "file of the audit log; may be `/dev/stdout`",
         ),
-        row(&["corral.auditFileMaxMiB"], "10", "size from which the file is renamed to `.1`"),
+        row(&["corral.auditFileMaxMiB"], "10", "size from which a regular file is renamed to `.1`"),
         row(&["corral.auditFilesKept"], "10", "number of older files that are kept"),
     ],
 };
