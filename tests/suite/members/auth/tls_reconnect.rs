@@ -40,6 +40,8 @@ struct Counts {
     /// TCP connections on which a handshake began.
     handshakes: AtomicUsize,
     connected: AtomicUsize,
+    /// Set if a client has found its session expired.
+    has_expiry: AtomicBool,
     /// Keeps clients from connecting. A member that does not serve yet disconnects them after a
     /// second, so a slow start would cause a second handshake.
     is_restarting: AtomicBool,
@@ -67,6 +69,7 @@ fn clients_that_return_together_shake_hands_once() {
     }
     let connected = |expected: usize| {
         wait::until("all clients were connected, or none", || {
+            assert!(!counts.has_expiry.load(Ordering::SeqCst), "the handshakes have outlasted a session");
             (counts.connected.load(Ordering::SeqCst) == expected).then_some(())
         });
     };
@@ -118,7 +121,9 @@ impl Client {
         };
         connection.stream.write_all(&encode_connect_request(&request)).await?;
         connection.stream.flush().await?;
-        self.session = Some(decode_connect_response(connection.read_frame().await?)?);
+        let response = decode_connect_response(connection.read_frame().await?)?;
+        self.counts.has_expiry.fetch_or(response.session == 0, Ordering::SeqCst);
+        self.session = Some(response);
         Ok(connection)
     }
 }
