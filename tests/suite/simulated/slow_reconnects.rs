@@ -28,10 +28,7 @@ fn client_returns_although_an_fsync_outlasts_its_connect_timeout() {
         // A second connect response would not decode as a reply.
         let until = Instant::now() + TIMEOUT * 2 / 3;
         connection.send(&Op::ping(), until).await.or(Err("connection lost"))?;
-        match connection.receive(until).await {
-            Ok(Some(Packet::Reply(reply))) if reply.xid == -2 => Ok(()),
-            _ => Err("the ping has no reply"),
-        }
+        next_is_ping(&mut connection).await?.then_some(()).ok_or("the ping has no reply")
     });
 }
 
@@ -86,6 +83,46 @@ fn connection_closes_within_the_timeout_if_no_attach_follows_its_early_response(
         let (mut connection, _) = second.ok_or("no early response")?;
         if connection.receive(until).await.is_ok() { Err("the connection stays") } else { Ok(()) }
     });
+}
+
+#[test]
+fn only_the_first_ping_after_an_early_response_overtakes_a_write() {
+    check(async |client| {
+        let (mut connection, _) = client.reconnect(&client.request()).await.ok_or("no response")?;
+        for expected in [[true, false], [false, true]] {
+            for op in [Op::set_data("/", b"", -1), Op::ping()] {
+                connection.send(&op, Instant::now() + TIMEOUT).await.or(Err("connection lost"))?;
+            }
+            if [next_is_ping(&mut connection).await?, next_is_ping(&mut connection).await?] != expected {
+                return Err("the replies have the wrong order");
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn client_without_pings_outlasts_its_attach_and_its_first_write() {
+    check(async |client| {
+        let (_, second) = tokio::join!(client.attempt_at(0), client.attempt_at(400));
+        let (mut connection, _) = second.ok_or("no early response")?;
+        let write = Op::set_data("/", b"", -1);
+        connection.send(&write, Instant::now() + TIMEOUT).await.or(Err("connection lost"))?;
+        // The write alone takes less than the read timeout.
+        let (first, ()) = tokio::join!(next_is_ping(&mut connection), async {
+            sleep(Duration::from_millis(300)).await;
+            client.controls.set_fsync_time(1_600);
+        });
+        if first? && !next_is_ping(&mut connection).await? { Ok(()) } else { Err("not one ping reply") }
+    });
+}
+
+/// Waits for a reply as long as a client does, and returns whether it is that of a ping.
+async fn next_is_ping(connection: &mut ClientConnection) -> Result<bool, &'static str> {
+    match connection.receive(Instant::now() + TIMEOUT * 2 / 3).await {
+        Ok(Some(Packet::Reply(reply))) => Ok(reply.xid == -2),
+        _ => Err("no reply within the read timeout"),
+    }
 }
 
 /// Runs the story of a client that has lost its connection just when the disks became slow.

@@ -159,7 +159,8 @@ async fn connect(
     let is_new = !names_session;
     traffic.other_packet_sent();
     traffic.session_opened(session.session, session.timeout_ms, is_new.then(|| (arrived.elapsed(), zxid)));
-    Ok(ConnectedClient { session, arrived, client, mailbox, taken, outbox, traffic, slot })
+    let responded_at = early.map(|it| it.sent_at);
+    Ok(ConnectedClient { session, arrived, responded_at, client, mailbox, taken, outbox, traffic, slot })
 }
 
 /// Waits for the outcome of the handshake. If the session is revalidated before that, sends the

@@ -36,6 +36,8 @@ const CHECKS_PER_TIMEOUT: u32 = 128;
 pub(super) struct EarlyResponse {
     /// Has the attachment that has renewed the session.
     pub(super) response: ConnectResponse,
+    /// From then on, the client waits for replies.
+    pub(super) sent_at: Instant,
     /// When the connection must close, unless its own attach is applied.
     pub(super) valid_until: Instant,
 }
@@ -74,7 +76,11 @@ pub(super) async fn revalidate(context: &ServerContext, request: &ConnectRequest
         // Members can have different limits, and the leader counts the timeout that the log has.
         if session.attachment != before.attachment && session.timeout_ms >= timeout_ms {
             let response = with_client_password(context, ConnectResponse { timeout_ms, ..session });
-            return Some(EarlyResponse { response, valid_until: arrived + timeout * 2 / 3 });
+            return Some(EarlyResponse {
+                response,
+                sent_at: Instant::now(),
+                valid_until: arrived + timeout * 2 / 3,
+            });
         }
     }
 }

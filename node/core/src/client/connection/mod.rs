@@ -63,6 +63,8 @@ pub(super) struct ConnectedClient {
     pub(super) session: ConnectResponse,
     /// When its connect request arrived.
     pub(super) arrived: Instant,
+    /// When the connect response was sent, if that was before the attach.
+    pub(super) responded_at: Option<Instant>,
     pub(super) client: ClientState,
     pub(super) mailbox: Arc<Mailbox>,
     /// Deliveries taken from the mailbox after the connect response.
@@ -151,7 +153,8 @@ pub(super) struct Connection<'a> {
 
 impl<'a> Connection<'a> {
     pub(super) fn new(context: &'a ServerContext, dialect: Dialect, client: ConnectedClient) -> Self {
-        let ConnectedClient { session, arrived, client, mailbox, taken, outbox, traffic, slot } = client;
+        let ConnectedClient { session, arrived, responded_at, client, mailbox, taken, outbox, traffic, slot } =
+            client;
         let permits = RequestPermits::new(context.throttle.clone());
         let pipeline = Pipeline::new(permits.large_threshold());
         let delivery_ack =
@@ -171,8 +174,8 @@ impl<'a> Connection<'a> {
             taken,
             replies: Vec::new(),
             touched_at: Instant::now(),
-            written_at: Instant::now(),
-            keep_alive: KeepAlive::default(),
+            written_at: responded_at.unwrap_or_else(Instant::now),
+            keep_alive: KeepAlive::new(responded_at),
             progress: Progress::default(),
             outbox: Outbox::new(&context.budget.replies, outbox),
             needs_flush: false,
@@ -327,6 +330,9 @@ impl<'a> Connection<'a> {
 
         // 3. Encode the mailbox. The reply to a write releases the reads that wait behind it.
         let has_released_requests = self.encode(may_answer)?;
+        if may_answer {
+            self.make_up_for_attach(now);
+        }
 
         // 4. Tell all members of the watches that the reads have set.
         self.replicate_due_watches();

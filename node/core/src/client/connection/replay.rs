@@ -2,7 +2,7 @@
 
 use bytes::Buf;
 use machine::{Machine, MissedEvent};
-use proto::{Reply, Xid, Zxid};
+use proto::Zxid;
 use tokio::time::Instant;
 
 use super::Connection;
@@ -38,8 +38,8 @@ impl Connection<'_> {
         if self.is_all_sent() {
             self.next_bulk_turn.get_or_insert_with(|| Box::pin(lane.turn()));
             // A long search may find nothing, while the replies to pings wait behind it.
-            if may_answer && self.keep_alive.take_due(self.written_at.elapsed(), self.timeout) {
-                self.outbox.push_reply(Xid::PING, self.delivery_ack.last_reply(), &Ok(Reply::Empty));
+            if may_answer && self.written_at.elapsed() >= self.keep_alive.silence_max(self.timeout) {
+                self.send_early_ping_reply();
             }
         }
         Ok(false)

@@ -76,6 +76,8 @@ impl Connection<'_> {
             idle_at,
             stall_check_at,
             self.next_touch_at(pass),
+            // An overdue reply waits for the lease.
+            self.make_up_at().filter(|at| *at > pass.now),
             self.watch_update_at,
             self.write_turns.deadline(),
         ];
