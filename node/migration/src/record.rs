@@ -78,6 +78,10 @@ pub struct Export {
 }
 
 impl Export {
+    pub(super) fn has_ttl_znodes(&self) -> bool {
+        self.warnings.iter().any(|warning| warning == zookeeper_data::export::TTL_WARNING)
+    }
+
     /// Whether both exports are of one state. Their bytes may differ.
     pub(super) fn has_same_state(&self, other: &Self) -> bool {
         (self.cluster, self.position) == (other.cluster, other.position)

@@ -12,6 +12,9 @@ use crate::config_znode::{self, CONFIG};
 use crate::snapshot::{END_MARK, HEADER};
 use crate::txn::{CONTAINER_OWNER, TTL_OWNER};
 
+/// One of the [`warnings`]. Stored exports are searched for this text, so it must not change.
+pub const TTL_WARNING: &str = "ZooKeeper deletes the TTL znodes unless it has `extendedTypesEnabled=true`";
+
 /// Writes sessions and znodes. ZooKeeper creates `/zookeeper/config` by itself, so that one is
 /// written only as a parent.
 ///
@@ -48,9 +51,7 @@ pub fn write_snapshot(machine: &Machine, mut file: impl Write) -> io::Result<()>
 /// Returns what the operator must do so that ZooKeeper treats the znodes as Corral does.
 pub fn warnings(machine: &Machine) -> BTreeSet<String> {
     let warning = |znode: ZnodeRecord| match znode.kind {
-        ZnodeKind::Ttl(_) => {
-            Some("ZooKeeper deletes the TTL znodes unless it has `extendedTypesEnabled=true`".to_owned())
-        }
+        ZnodeKind::Ttl(_) => Some(TTL_WARNING.to_owned()),
         _ if znode.path.as_str() == CONFIG => config_znode::acl_warning(&znode.acl),
         _ => None,
     };

@@ -24,6 +24,29 @@ struct Replies {
 }
 
 impl Coordinator {
+    /// Checks that the old servers can take the data, before the members receive `request`.
+    pub(super) async fn check_old_servers(
+        &self,
+        answers: &Answers,
+        request: &Request,
+        old_via: Option<&CommandTemplate>,
+    ) -> Result<()> {
+        let reports = || answers.survey.reports.values();
+        let check = match request {
+            // Corral still serves.
+            Request::Retire if !answers.survey.is_going_back() => Installation::Check {
+                epoch: reports().filter_map(|report| report.epoch).max(),
+                has_ttl_znodes: reports().any(|report| report.has_ttl_znodes),
+            },
+            // Clients could write after that check. Now the state is final, and Corral can resume.
+            Request::Release if reports().flat_map(|report| &report.export).any(Export::has_ttl_znodes) => {
+                Installation::Check { epoch: None, has_ttl_znodes: true }
+            }
+            _ => return Ok(()),
+        };
+        self.install(answers, old_via, check, &[]).await
+    }
+
     /// Installs the export of `member`. Only then do the members give up their data.
     ///
     /// An interrupted command may have installed the export of another member. That one is kept: it
@@ -71,7 +94,7 @@ impl Coordinator {
     }
 
     /// Sends an installation to the old servers. It must succeed for a majority.
-    pub(super) async fn install(
+    async fn install(
         &self,
         answers: &Answers,
         old_via: Option<&CommandTemplate>,

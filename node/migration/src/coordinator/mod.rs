@@ -26,7 +26,7 @@ use tokio::time::sleep;
 use verdict::{Serves, verdict};
 
 use super::Print;
-use super::agent::{Installation, Order};
+use super::agent::Order;
 use super::report::{Phase, Report, Request};
 use super::review::FindingKind;
 
@@ -257,14 +257,8 @@ impl Coordinator {
     async fn take(&self, step: Step, goal: Goal<'_>, answers: &Answers, taken: &mut Vec<Step>) -> Result<()> {
         match (&step, goal) {
             (Step::Ask(request, members), _) => {
-                if let (Request::Retire, Goal::ZooKeeper { old_via }) = (request, goal)
-                    && !answers.survey.is_going_back()
-                {
-                    // While Corral still serves.
-                    let epoch = answers.survey.reports.values().filter_map(|report| report.epoch).max();
-                    let has_ttl_znodes = answers.survey.reports.values().any(|report| report.has_ttl_znodes);
-                    self.install(answers, old_via, Installation::Check { epoch, has_ttl_znodes }, &[])
-                        .await?;
+                if let Goal::ZooKeeper { old_via } = goal {
+                    self.check_old_servers(answers, request, old_via).await?;
                 }
                 self.ask_and_report(answers, members, request.clone()).await;
             }

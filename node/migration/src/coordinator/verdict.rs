@@ -59,7 +59,7 @@ fn with_corral(survey: &Survey) -> String {
     let zxid = serving.filter_map(|report| report.record.origin.as_ref()?.zxid).max().map(Zxid::new);
     let since = zxid.map(|zxid| format!(", with all that ZooKeeper had at zxid {zxid}")).unwrap_or_default();
     let todo = match &survey.members_except(|it| it.phase == Phase::Serving || it.is_ordinary)[..] {
-        [] => "Nothing is left to do".to_owned(),
+        [] => "Nothing is left to do for the switch".to_owned(),
         others => format!(
             "The members {others:?} do not serve, or were not reached: start them, or read their logs"
         ),
