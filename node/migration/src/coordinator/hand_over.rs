@@ -132,7 +132,9 @@ impl Coordinator {
             match result {
                 Ok((id, export)) => drop(replies.exports.insert(id, export)),
                 Err(error) => {
-                    replies.failures.push(format!("no data for ZooKeeper on host {host}: {error:#}"));
+                    replies
+                        .failures
+                        .push(format!("ZooKeeper on host {host} cannot take the data: {error:#}"));
                 }
             }
         }

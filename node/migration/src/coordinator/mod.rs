@@ -239,6 +239,12 @@ impl Coordinator {
                 _ => Duration::MAX,
             };
             if changed_at.elapsed() >= patience {
+                if step == Step::StartZooKeeper && taken.contains(&step) {
+                    self.say(
+                        "warning",
+                        "ZooKeeper was started, and may still be loading: ask again with --status",
+                    );
+                }
                 return Ok(answers);
             }
             if patience < Duration::MAX {

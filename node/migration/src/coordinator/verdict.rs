@@ -100,7 +100,8 @@ fn without_service(survey: &Survey) -> String {
         "Start ZooKeeper, which has lost nothing".to_owned()
     } else if survey.is_going_back() {
         let or_cancel = if survey.can_resume() { ", or serve again with --cancel" } else { "" };
-        format!("The way back is unfinished: repeat --back when a majority of the members runs{or_cancel}")
+        let when = if survey.is_majority(Report::runs) { "" } else { " when a majority of the members runs" };
+        format!("The way back is unfinished: repeat --back{when}{or_cancel}")
     } else if holders.is_empty() && survey.is_majority(Report::runs) {
         "No member that answers has taken over. Run --cancel, and then start ZooKeeper".to_owned()
     } else if holders.is_empty() {
@@ -151,7 +152,7 @@ mod tests {
             Export { cluster: None, position: (1, 1), zxid: 17 << 32, checksum: 0, warnings: Vec::new() };
         for (epoch, is_released, expected) in [
             (None, false, "serve again with --cancel"),
-            (None, true, "a majority of the members runs"),
+            (None, true, "unfinished: repeat --back"),
             (Some(2), true, "keep them"),
             (Some(18), false, "keep them"),
             (Some(18), true, "still hold. Repeat --back"),
