@@ -217,6 +217,12 @@ impl Consensus {
         self.member.session_touches.disconnected(session, attachment);
     }
 
+    /// A time at which this recent attach was not committed yet, if one is known. The session does
+    /// not expire within its timeout from then.
+    pub fn attached_after(&self, session: SessionId, attachment: Attachment) -> Option<Instant> {
+        self.member.attach_times.committed_after(session, attachment)
+    }
+
     /// The time up to which a leader with a quorum has confirmed the heartbeats of this member's
     /// sessions. It may count all later time against them. The caller compares this with its own
     /// clock, so the answer stays true when the tasks of this crate are blocked.

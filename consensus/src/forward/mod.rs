@@ -24,8 +24,9 @@
 //!   that entry. All callers that wait when the question is sent share the answer.
 //! * [`session_touches`] collects the sessions that were active, and reports them at least eight
 //!   times a tick. A report that fails is kept for the next attempt. Clients get answers only while
-//!   the last confirmed report is recent.
+//!   the last confirmed report is recent. The answers also date the [`attach_times`].
 
+pub(crate) mod attach_times;
 mod pending;
 mod proposals;
 pub(crate) mod read_index;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use machine::{Applied, Command, Machine, Session};
+use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use proto::peer::{Touches, TouchesNoted};
 use proto::{Attachment, MemberId, SessionId};
@@ -15,11 +16,14 @@ use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tonic::{Code, Status};
 use tracing::debug;
 
+use super::attach_times::AttachTimes;
+use crate::apply::Raft;
 use crate::disk_space::DiskSpace;
 use crate::election::leadership::Leadership;
 use crate::leader::{SessionTracker, changed_session};
 use crate::peer::Peers;
 use crate::raft::convert::encode_millis;
+use crate::raft::types::term_of;
 use crate::replica::ApplyHook;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
@@ -141,6 +145,8 @@ impl ApplyHook for SessionTouches {
 #[derive(Clone, Debug)]
 pub(crate) struct TouchSender {
     pub(crate) touches: Arc<SessionTouches>,
+    pub(crate) attach_times: Arc<AttachTimes>,
+    pub(crate) raft: Raft,
     pub(crate) leadership: watch_channel::Receiver<Leadership>,
     pub(crate) status: watch_channel::Receiver<crate::Status>,
     pub(crate) peers: Peers,
@@ -165,6 +171,7 @@ impl TouchSender {
                 Ok(()) = self.status.changed() => {}
             }
             self.report().await;
+            self.attach_times.forget_old(Instant::now());
         }
     }
 
@@ -198,7 +205,25 @@ impl TouchSender {
             let quorum_age = Duration::from_millis(answer.quorum_age_ms.into());
             let discount = quorum_age.saturating_sub(self.tracker.timeout_min / 3);
             taken_at.checked_sub(discount).inspect(|at| self.touches.confirm(*at));
+            if self.has_applied_commits(leadership, &answer) {
+                // Since its quorum has last answered, another leader may have committed more.
+                taken_at.checked_sub(quorum_age).inspect(|at| self.attach_times.record_current(*at));
+            }
         }
+    }
+
+    /// Whether this member has applied all that this leader and earlier ones had committed.
+    fn has_applied_commits(&self, leadership: Leadership, answer: &TouchesNoted) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let committed = match leadership.is_self {
+            true => metrics.cluster_committed.map_or(0, |entry| entry.index()),
+            false => answer.committed,
+        };
+        // Older builds name no commit index, and that of a new leader may be too low.
+        committed > 0
+            && term_of(metrics.last_applied) == leadership.term
+            && metrics.last_applied.is_some_and(|entry| entry.index() >= committed)
     }
 
     async fn send(&self, leadership: Leadership, leader: MemberId, report: Touches) -> Option<TouchesNoted> {

@@ -58,6 +58,7 @@ use crate::disk_space::DiskSpace;
 use crate::election::Election;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::forward::PendingProposals;
+use crate::forward::attach_times::AttachTimes;
 use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::{SessionTouches, TouchSender};
 use crate::leader::disk_limit::DiskLimit;
@@ -93,6 +94,7 @@ pub(crate) struct Member {
     pub(crate) pending: Arc<PendingProposals>,
     pub(crate) read_index: ReadIndex,
     pub(crate) session_touches: Arc<SessionTouches>,
+    pub(crate) attach_times: Arc<AttachTimes>,
     pub(crate) expiry: Arc<SessionTracker>,
     pub(crate) digest_comparison: DigestComparison,
     pub(crate) feature_level_query: FeatureLevelQuery,
@@ -223,7 +225,9 @@ async fn build(
     let disk_limit = leader_duties.disk_limit.clone();
     let feature_levels = FeatureLevels::new(config.feature_levels, &resources.machine);
     let session_touches = Arc::new(SessionTouches::new(config.member, config.boot));
+    let attach_times = Arc::new(AttachTimes::default());
     let mut hooks: Vec<Arc<dyn ApplyHook>> = vec![
+        attach_times.clone(),
         session_touches.clone(),
         pending.clone(),
         Arc::new(resources.log.known_cluster_id().clone()),
@@ -238,6 +242,8 @@ async fn build(
     let (status_sender, status) = start_status(&config, &tasks, &node, last_at_open);
     let touch_sender = TouchSender {
         touches: session_touches.clone(),
+        attach_times: attach_times.clone(),
+        raft: node.raft.clone(),
         leadership: node.leadership.clone(),
         status: status.clone(),
         peers: node.peers.clone(),
@@ -289,6 +295,7 @@ async fn build(
         pending,
         read_index,
         session_touches,
+        attach_times,
         expiry,
         digest_comparison,
         feature_level_query: FeatureLevelQuery {

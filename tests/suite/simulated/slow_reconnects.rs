@@ -33,6 +33,24 @@ fn client_returns_although_an_fsync_outlasts_its_connect_timeout() {
 }
 
 #[test]
+fn client_returns_although_its_attach_is_committed_between_two_attempts() {
+    check(async |client| {
+        let mut connection = client.second_attempt_at(1_000).await.ok_or("no early response")?;
+        let write = Op::set_data("/", b"", -1);
+        connection.send(&write, Instant::now() + TIMEOUT).await.or(Err("connection lost"))?;
+        if next_is_ping(&mut connection).await? { Err("the write has no reply") } else { Ok(()) }
+    });
+}
+
+#[test]
+fn attach_proves_nothing_after_a_third_of_the_timeout() {
+    check(async |client| match client.second_attempt_at(FSYNC_MILLIS + 1_100).await {
+        Some(_) => Err("the session can expire before this client would leave a frozen member"),
+        None => Ok(()),
+    });
+}
+
+#[test]
 fn client_is_not_told_that_its_session_lives_while_the_expiry_waits_for_the_disks() {
     check(async |client| {
         sleep(TIMEOUT + client.sim.rng().millis(0..1_200)).await;
@@ -176,6 +194,12 @@ impl Client {
     async fn attempt_at(&self, millis: u64) -> Option<(ClientConnection, ConnectResponse)> {
         sleep(Duration::from_millis(millis)).await;
         self.connect(1, &self.request()).await
+    }
+
+    /// Gives up at one member, and tries another one at this time.
+    async fn second_attempt_at(&self, millis: u64) -> Option<ClientConnection> {
+        tokio::join!(self.attempt_at(0), sleep(Duration::from_millis(millis)));
+        Some(self.connect(2, &self.request()).await?.0)
     }
 
     async fn connect(

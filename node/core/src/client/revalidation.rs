@@ -2,16 +2,16 @@
 //!
 //! A client waits only `session timeout / number of servers` for its connect response. If a commit
 //! takes longer, the client leaves each member before that one can answer, and never returns to its
-//! session. But the attach of the attempt that it has given up is committed during the next one.
+//! session. But the attach of the attempt that it has given up is committed during the next one, or
+//! shortly before it.
 //!
-//! Any attach that is committed after the request has arrived proves that the session lives for a
-//! whole timeout from that arrival, because it voids the expiries behind it in the log. So the
-//! member may send the response. The client's requests still wait for their own attach, which
-//! fences the older connections.
+//! A committed attach renews the session for a whole timeout, because it voids the expiries behind
+//! it in the log. So the member may send the response if it knows that the commit is recent. The
+//! client's requests still wait for their own attach, which fences the older connections.
 //!
 //! ```text
-//! request arrives      1/3                 2/3                 the session timeout
-//! ├──── may answer ─────┼────── waits ──────┼───── closed ──────┼─ the session may expire ─▶
+//! not committed yet    1/3                     5/6         the session timeout
+//! ├──── may answer ─────┼──────── waits ────────┼─ closed ──┼─ the session may expire ─▶
 //! ```
 //!
 //! A client leaves a silent member after two thirds of its timeout. So it learns of the danger in
@@ -73,14 +73,17 @@ pub(super) async fn revalidate(context: &ServerContext, request: &ConnectRequest
     loop {
         sleep(timeout / CHECKS_PER_TIMEOUT).await;
         let session = current().filter(|_| arrived.elapsed() < timeout / 3)?;
+        let renewed_at = match session.attachment == before.attachment {
+            true => context.consensus.attached_after(session.session, session.attachment),
+            false => Some(arrived),
+        };
         // Members can have different limits, and the leader counts the timeout that the log has.
-        if session.attachment != before.attachment && session.timeout_ms >= timeout_ms {
+        if let Some(renewed_at) = renewed_at.filter(|at| at.elapsed() < timeout / 3)
+            && session.timeout_ms >= timeout_ms
+        {
             let response = with_client_password(context, ConnectResponse { timeout_ms, ..session });
-            return Some(EarlyResponse {
-                response,
-                sent_at: Instant::now(),
-                valid_until: arrived + timeout * 2 / 3,
-            });
+            let valid_until = renewed_at + timeout * 5 / 6;
+            return Some(EarlyResponse { response, sent_at: Instant::now(), valid_until });
         }
     }
 }
