@@ -51,6 +51,22 @@ fn attach_proves_nothing_after_a_third_of_the_timeout() {
 }
 
 #[test]
+fn member_that_has_lagged_does_not_take_an_old_attach_for_a_recent_one() {
+    check(async |client| {
+        let leader = client.controls.leader().ok_or("no leader")?;
+        let (follower, request) = (if leader == 1 { 2 } else { 1 }, client.request());
+        client.controls.isolate(&[follower]);
+        tokio::join!(client.connect(leader, &request), sleep(Duration::from_millis(1_500)));
+        client.controls.isolate(&[]);
+        sleep(client.sim.rng().millis(300..1_200)).await;
+        match client.connect(follower, &request).await {
+            Some(_) => Err("the attach was dated by its apply"),
+            None => Ok(()),
+        }
+    });
+}
+
+#[test]
 fn client_is_not_told_that_its_session_lives_while_the_expiry_waits_for_the_disks() {
     check(async |client| {
         sleep(TIMEOUT + client.sim.rng().millis(0..1_200)).await;
