@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use self::burst::BurstState;
 use super::applied::{ABANDONED_TIMEOUT_MS, AppliedChanges};
-use super::connection::{ClientConnection, ConnectionLost};
+use super::connection::{ClientConnection, ConnectionLost, PING_XID};
 use super::members::Members;
 
 /// Error codes that a write may get because another client was faster.
@@ -81,6 +81,8 @@ pub(crate) struct Client {
     connection: Option<ClientConnection>,
     /// The member of that connection.
     member: u64,
+    /// Whether that connection has answered a ping.
+    has_ping_reply: bool,
     /// Its watches, as far as it knows, with the zxid at which each was set.
     watches: BTreeMap<(PathId, Watch), (Watch, i64)>,
     /// Watches whose setting was not answered.
@@ -114,6 +116,7 @@ impl Client {
             last_zxid: 0,
             connection: None,
             member: 0,
+            has_ping_reply: false,
             watches: BTreeMap::new(),
             unconfirmed: Vec::new(),
             unconfirmed_removals: Vec::new(),
@@ -249,6 +252,7 @@ impl Client {
         self.response = Some(ConnectResponse { timeout_ms, ..response });
         self.connection = Some(connection);
         self.member = member;
+        self.has_ping_reply = false;
         let (last_zxid, at) = (self.last_zxid, self.now());
         self.log.observations.push(Observation::Connected {
             member: usize::try_from(member).unwrap(),
@@ -281,13 +285,18 @@ impl Client {
         Ok(SentRequest { xid, opcode: op.opcode, has_long_ended })
     }
 
-    /// Waits for the next reply, which must be the reply to this request.
+    /// Waits for the next reply, which must be the reply to this request. Only the first ping reply
+    /// of a connection may overtake it, and must then show no new zxid. The client leaves there.
     async fn wait_for_reply(&mut self, sent: SentRequest, until: Instant) -> Result<Reply, ConnectionLost> {
         let SentRequest { xid, opcode, has_long_ended } = sent;
         self.last_operation = opcode;
+        let seen = self.last_zxid;
         loop {
             if let Some(reply) = self.receive(until).await? {
-                if reply.xid != xid {
+                let is_first_ping =
+                    reply.xid == PING_XID && !std::mem::replace(&mut self.has_ping_reply, true);
+                let is_early_ping = reply.xid != xid && is_first_ping && reply.zxid == seen;
+                if reply.xid != xid && !is_early_ping {
                     self.log.violations.push(format!("received a reply to {} instead of {xid}", reply.xid));
                 }
                 if has_long_ended {
@@ -296,7 +305,7 @@ impl Client {
                     self.context.sim.report_violation(&text);
                 }
                 self.context.sim.acknowledge(reply.zxid.cast_unsigned());
-                return Ok(reply);
+                return if is_early_ping { Err(self.disconnect()) } else { Ok(reply) };
             }
             if Instant::now() >= until {
                 return Err(self.disconnect());
