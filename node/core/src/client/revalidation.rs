@@ -75,6 +75,7 @@ pub(super) async fn revalidate(context: &ServerContext, request: &ConnectRequest
         let session = current().filter(|_| arrived.elapsed() < timeout / 3)?;
         let renewed_at = match session.attachment == before.attachment {
             true => context.consensus.attached_after(session.session, session.attachment),
+            // It follows the read index, so it was committed after the request arrived.
             false => Some(arrived),
         };
         // Members can have different limits, and the leader counts the timeout that the log has.

@@ -1,7 +1,8 @@
 //! Runs the loop of one connection: requests in, replies and events out.
 //!
-//! Nothing reaches the socket except through the mailbox, in its order. The work of one pass is
-//! bounded, and connections with a backlog take [`turns`], so they do not delay the other clients.
+//! Everything but an early ping reply reaches the socket through the mailbox, in its order. The
+//! work of one pass is bounded, and connections with a backlog take [`turns`], so they do not delay
+//! the other clients.
 
 mod deliveries;
 mod inbox;
