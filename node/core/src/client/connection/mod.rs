@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 pub(super) use inbox::{Inbox, Next};
 use keep_alive::KeepAlive;
@@ -262,6 +263,9 @@ impl<'a> Connection<'a> {
                 self.is_ending = true;
                 return Ok(());
             }
+            if self.close_deadline.is_some_and(|deadline| deadline <= pass.now) {
+                return Err(self.close_reason());
+            }
             let wake_at = self.wake_at(pass);
             if wake_at < timer.deadline() {
                 timer.as_mut().reset(wake_at);
@@ -281,6 +285,10 @@ impl<'a> Connection<'a> {
                 written = write_or_flush(&mut writer, &mut self.outbox, bytes_max), if !self.is_all_sent() => {
                     written?;
                     self.on_written::<W>(unsent_bytes, pass);
+                    // This arm is always ready while a fast client has a backlog.
+                    if pass.reads && let Some(read) = reader.read_buf(&mut inbox.buffer).now_or_never() {
+                        self.on_read(read?, inbox)?;
+                    }
                 }
                 () = self.mailbox.wait() => {}
                 () = completed(&mut self.read_index) => self.pipeline.read_index_confirmed(),
