@@ -5,14 +5,13 @@ use std::time::Duration;
 use super::error::ConfigError;
 use super::settings::Settings;
 
-/// Default limit of requests that are received but not answered.
+/// Default limit of the writes in flight.
 const DEFAULT_OUTSTANDING: usize = 1_000;
 
 /// Limits on requests and new connections of all clients together.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ThrottleConfig {
-    /// Requests that are received but not answered. Above this limit, the member stops reading from
-    /// connections that have such requests.
+    /// About how many writes all connections have in flight while several sessions write.
     pub outstanding: usize,
     /// Limit on the rate of new connections; `None` for no limit.
     pub connections: Option<ConnectionThrottleConfig>,

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use consensus::{Consensus, LogLimiter, watch_channel};
 use futures_util::future::BoxFuture;
 use node_config::Config;
-use proto::limits::ENDING_ITEMS_MAX;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -113,7 +112,6 @@ impl ServerBuilder {
         let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
         let shutdown = CancellationToken::new();
         let context = Arc::new(ServerContext {
-            ending_permits: Arc::new(Semaphore::new(ENDING_ITEMS_MAX)),
             started: tokio::time::Instant::now(),
             throttle: Arc::new(RequestThrottle::new(config.throttle)),
             drain: Drain::new(config.member, consensus.clone()),

@@ -51,7 +51,7 @@ pub struct ServerContext {
     pub(crate) full_disks: Arc<FullDisks>,
     /// The limits on requests in flight of all clients.
     pub throttle: Arc<RequestThrottle>,
-    /// The memory for the buffers of all connections.
+    /// The memory and the time that all connections share.
     pub budget: ClientBudget,
     /// Traffic and latencies of all connections.
     pub stats: Arc<Stats>,
@@ -65,8 +65,6 @@ pub struct ServerContext {
     pub metrics: Arc<Metrics>,
     /// Permits for client connections, one for each file descriptor that nothing else needs.
     pub(crate) connection_permits: Arc<Semaphore>,
-    /// Permits for the watches and ephemeral znodes of the sessions that their clients are closing.
-    pub(crate) ending_permits: Arc<Semaphore>,
     /// Limits the lines about refused SASL logins, by cause and address.
     pub(crate) failed_sasl_log: consensus::LogLimiter<(String, proto::Text)>,
     /// Limits the lines about connections that close because no leader confirms their sessions.

@@ -6,11 +6,10 @@ use std::time::Duration;
 use consensus::{ApplyListener, Consensus};
 use futures_util::future::BoxFuture;
 use node_config::Config;
-use tokio::io::DuplexStream;
 
 use crate::budget::ClientBudget;
 use crate::builder::ServerBuilder;
-use crate::client::serve_stream;
+use crate::client::{ClientStream, serve_stream};
 use crate::context::ServerContext;
 use crate::session::mailbox::CloseReason;
 
@@ -21,7 +20,7 @@ impl SimulatedServerBuilder {
     /// Prepares a member that takes a step for each missed event.
     pub fn new(config: Config) -> Self {
         let mut budget = ClientBudget::new(config.consensus.state_bytes_max);
-        budget.bulk_lane.step_bytes = 1;
+        budget.replay_step_bytes = 1;
         Self(ServerBuilder::with_budget(config, budget))
     }
 
@@ -29,6 +28,11 @@ impl SimulatedServerBuilder {
     pub fn with_tiny_stores(config: Config) -> Self {
         let config = Config { recorder_bytes: 16 << 10, ..config };
         Self(ServerBuilder::with_budget(config, ClientBudget::with_pool_bytes(6 << 10)))
+    }
+
+    /// Prepares a member whose pools have this size, so that a small crowd exhausts them.
+    pub fn with_pool_bytes(config: Config, bytes: usize) -> Self {
+        Self(ServerBuilder::with_budget(config, ClientBudget::with_pool_bytes(bytes)))
     }
 
     /// Returns the listener that `consensus` calls after each apply.
@@ -49,7 +53,7 @@ pub struct SimulatedServer(Arc<ServerContext>);
 
 impl SimulatedServer {
     /// Serves a client until its connection ends, and returns the reason.
-    pub fn serve(self, stream: DuplexStream) -> BoxFuture<'static, String> {
+    pub fn serve(self, stream: impl ClientStream + 'static) -> BoxFuture<'static, String> {
         let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
         Box::pin(async move {
             match serve_stream(&self.0, stream, peer).await {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 // --- all connections of a member -----------------------------------------------------------------
 
-/// Bytes of each of the pools for replies, events and catch-ups: `corral.memoryMaxMiB` divided by
+/// Bytes of each of the pools for replies and for events: `corral.memoryMaxMiB` divided by
 /// this. The pool for requests is twice as large.
-/// At the limit: large requests and replies wait for their turn, and the server closes stalled
-/// connections. What apply delivers cannot wait, and may take as much again.
+/// At the limit: a message beyond its connection's equal share waits for its turn. What apply
+/// delivers cannot wait, and may take as much again.
 pub const CLIENT_POOL_DIVISOR: u64 = 16;
 
 /// Smallest result of [`CLIENT_POOL_DIVISOR`].
@@ -17,8 +17,9 @@ pub const CLIENT_POOL_BYTES_MIN: u64 = 16 << 20;
 pub const CLIENT_POOL_BYTES_MAX: u64 = 128 << 20;
 
 /// Time in which a client must send or receive [`CLIENT_PROGRESS_BYTES_MIN`] of an unfinished
-/// message. On timeout: its connection is stalled. The server closes it if it holds more than its
-/// share of an exhausted pool. Counted in `corral_slow_clients_closed`.
+/// message. On timeout: its connection is stalled. If it holds more than its share of an exhausted
+/// pool, the server closes it: at once if others wait and no large message moves, and otherwise
+/// after two thirds of its session timeout. Counted in `corral_slow_clients_closed`.
 pub const CLIENT_PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// See [`CLIENT_PROGRESS_TIMEOUT`].
@@ -29,11 +30,6 @@ pub const CLIENT_PROGRESS_BYTES_MIN: usize = 32 << 10;
 /// Bytes that each buffer of a connection has outside the pools, so that a client which asks for
 /// little never waits for others. Above it: the rest counts in a pool.
 pub const CONNECTION_ALLOWANCE_BYTES: usize = 8 << 10;
-
-/// Bytes that the server reads and does not decode yet, while its client does not read. A client
-/// with one thread, such as kazoo, reads only after its own write has ended.
-/// At the limit: the server stops reading the socket.
-pub const READ_AHEAD_BYTES_MAX: usize = 4 << 20;
 
 /// Watch events queued for one connection. The history has many more changes.
 /// At the limit: the client reads too slowly, and the server disconnects it.
@@ -47,8 +43,9 @@ pub const SEND_BUFFER_BYTES_MAX: usize = 128 << 10;
 /// memory limit of a container. At the limit: further bytes wait in the process.
 pub const CLIENT_UNSENT_BYTES_MAX: u32 = 64 << 10;
 
-/// The receive buffer of a client's socket, which the kernel doubles. It would otherwise grow to
-/// several megabytes. At the limit: further requests wait at the client.
+/// The receive buffer of a client's socket while the pool for requests is exhausted. The kernel
+/// doubles it. At other times, it may grow to the connection's equal share of that pool.
+/// At the limit: further requests wait at the client.
 pub const CLIENT_RECEIVE_BUFFER_BYTES: usize = 128 << 10;
 
 /// Encrypted bytes that wait for a client's socket. At the limit: no more are encrypted.

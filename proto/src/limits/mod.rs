@@ -92,15 +92,6 @@ pub const PIPELINE_REQUESTS_MAX: usize = 1_000;
 /// Bytes of those requests. At the limit: as for [`PIPELINE_REQUESTS_MAX`].
 pub const PIPELINE_BYTES_MAX: usize = 8 << 20;
 
-/// Writes in flight of one connection, while other sessions write too.
-/// At the limit: further writes wait in the connection's pipeline, so that the next writes of the
-/// other sessions enter the log before them.
-pub const CONCURRENT_WRITES_MAX: usize = 128;
-
-/// Bytes of those writes; a single larger one is allowed. At the limit: as for
-/// [`CONCURRENT_WRITES_MAX`].
-pub const CONCURRENT_WRITES_BYTES_MAX: usize = 128 << 10;
-
 /// Reads of one connection that are answered while the state machine is locked once.
 /// At the limit: the rest takes the lock again, so that a deep pipeline does not delay writes.
 pub const READS_PER_LOCK_MAX: usize = 64;

@@ -5,23 +5,20 @@ use std::time::Duration;
 /// At the limit: it lets the other connections work, and waits behind those that have a backlog.
 pub const CONNECTION_TURN: Duration = Duration::from_micros(200);
 
-/// Bytes that count as a whole turn. Connections with large replies write no more at once, unless
-/// one is alone.
-pub const TURN_BYTES: usize = 512 << 10;
+/// Bytes of the writes that the connections of one member have in flight while several sessions
+/// write; the last write may exceed it. Half of it stands for `globalOutstandingLimit` writes.
+/// At the limit: a write beyond its connection's equal share waits for its turn.
+pub const WRITES_IN_FLIGHT_BYTES_MAX: usize = 768 << 10;
 
-/// Cost of a write that enters the log at once: its bytes, times [`MULTI_COST_FACTOR`] for a multi.
-/// Above it: the write needs room within [`LARGE_WRITES_COST_MAX`] while other sessions write.
-pub const SMALL_WRITE_COST_MAX: usize = 16 << 10;
+/// Bytes of writes that each connection may always have in flight. Above it: they count in
+/// [`WRITES_IN_FLIGHT_BYTES_MAX`].
+pub const SMALL_WRITE_BYTES_MAX: usize = 2 << 10;
 
 /// Applying many small operations takes this much longer than storing one value of their size.
 pub const MULTI_COST_FACTOR: usize = 4;
 
-/// Cost of the large writes of one member in flight; a single larger one is allowed.
-/// At the limit: they wait in their connections, and small writes enter the log before them.
-pub const LARGE_WRITES_COST_MAX: usize = 1 << 20;
-
-/// Time for which a large write counts. On timeout: the next one follows, so that a slow disk or a
-/// distant leader does not limit a member to one such write for each commit.
+/// Time for which the bytes of a write count. On timeout: the next write follows, so that a slow
+/// disk or a distant leader does not limit a member to one large write for each commit.
 pub const LARGE_WRITE_HOLD_MAX: Duration = Duration::from_millis(50);
 
 /// Memory above the limit for the clients that have added little.

@@ -32,7 +32,7 @@ pub const WATCH_OVERDRAFT_FACTOR: u64 = 4;
 pub const WATCH_REJECTION_REPORTED: Duration = Duration::from_secs(60);
 
 /// New and removed watches of one connection that are not yet replicated to all members.
-/// At the limit: the server stops reading the socket.
+/// At the limit: the server starts no further request of this client.
 pub const PENDING_WATCH_CHANGES_MAX: usize = 65_536;
 
 /// Bytes of the paths of those watches. At the limit: as for [`PENDING_WATCH_CHANGES_MAX`].
@@ -102,11 +102,6 @@ pub const IMPORTED_DELETIONS_BYTES_MAX: usize = 16 << 20;
 /// not reach back far enough.
 /// At the limit: the client misses the events of the rest.
 pub const CATCH_UP_ZNODES_MAX: usize = 65_536;
-
-/// Estimated bytes of the record of missed events that a connection has received. It prevents
-/// duplicates, and is kept until the client sets a new watch.
-/// At the limit: the server closes the connection when the client sends a further list of watches.
-pub const CATCH_UP_DELIVERED_BYTES_MAX: usize = 64 << 20;
 
 /// Events after a reconnect that a member remembers as sent, with 16 bytes each.
 /// At the limit: a watch that is replicated late may send the further events again.

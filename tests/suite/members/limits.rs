@@ -15,7 +15,6 @@ use harness::disk_faults::DiskFault;
 use harness::ensemble::parse_metric;
 use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, corral_binary, wait};
-use proto::limits::CONCURRENT_WRITES_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The longest session timeout, because some clients are idle during hundreds of log syncs.
@@ -112,30 +111,26 @@ fn clients_leave_file_descriptors_to_the_log_and_the_state() {
 }
 
 #[test]
-fn outstanding_requests_are_limited() {
+fn writes_in_flight_are_limited_while_others_write() {
     let Some(ensemble) = start_standalone(&["globalOutstandingLimit=5", "corral.syncDelayMs=100"]) else {
         return;
     };
+    let mut other = ensemble.open(1);
+    assert_eq!(other.call(&create("/other", 1)).err, 0);
     let mut pipelined = ensemble.open(1);
+    let fsyncs_before = ensemble.metric(1, "cnt_fsynctime");
+
     let ops: Vec<Op> = (0..60).map(|number| create(&format!("/pipelined-{number}"), 1)).collect();
     send_at_once(&mut pipelined, &ops);
-    let mut other = ensemble.open(1);
-    let (mut max_outstanding, mut answered) = (0, 0);
-    wait::until("all requests were answered", || {
-        max_outstanding = max_outstanding.max(ensemble.metric(1, "outstanding_requests"));
-        // A client without outstanding requests is served, however many the others have.
-        assert_eq!(other.call(&Op::exists("/", false)).err, 0);
-        while let Ok(packet) = pipelined.receive_within(Duration::from_millis(1)) {
-            answered += 1;
-            assert!(
-                matches!(packet, harness::Packet::Reply(reply) if (reply.xid, reply.err) == (answered, 0))
-            );
-        }
-        (answered == 60).then_some(())
-    });
-    // ZooKeeper accepts one request more than the limit, and so does Corral. The other client may
-    // add one more.
-    assert!((1..=7).contains(&max_outstanding), "{max_outstanding} requests were outstanding at once");
+    assert_eq!(other.call(&Op::exists("/", false)).err, 0);
+    for xid in 1..=60 {
+        let reply = pipelined.expect_reply();
+        assert_eq!((reply.xid, reply.err), (xid, 0));
+    }
+
+    // ZooKeeper accepts one request more than the limit, and so does Corral.
+    let fsyncs = ensemble.metric(1, "cnt_fsynctime") - fsyncs_before;
+    assert!(fsyncs >= 60 / 6 - 1, "60 writes took only {fsyncs} fsyncs");
     assert_eq!(ensemble.metric(1, "outstanding_requests"), 0);
 }
 
@@ -291,7 +286,9 @@ fn total_size_of_large_requests_is_limited() {
 #[test]
 fn writes_of_a_busy_client_do_not_delay_other_clients() {
     // Each sync of the log takes a second.
-    let Some(ensemble) = start_standalone(&["corral.syncDelayMs=1000"]) else { return };
+    let Some(ensemble) = start_standalone(&["corral.syncDelayMs=1000", "globalOutstandingLimit=150"]) else {
+        return;
+    };
     let (mut greedy, mut modest) = (ensemble.open(1), ensemble.open(1));
     assert_eq!(modest.call(&create("/modest", 1)).err, 0);
     let ops: Vec<Op> = (0..1_000).map(|number| create(&format!("/greedy-{number}"), 1)).collect();
@@ -300,10 +297,7 @@ fn writes_of_a_busy_client_do_not_delay_other_clients() {
     let between = modest.call(&create("/modest/between", 1));
     assert_eq!([first.err, between.err], [0, 0]);
     let before = between.zxid - first.zxid;
-    assert!(
-        before < 4 * CONCURRENT_WRITES_MAX as i64,
-        "{before} writes of the greedy client were ordered first"
-    );
+    assert!(before < 4 * 150, "{before} writes of the greedy client were ordered first");
     assert!((1..1_000).all(|_| greedy.expect_reply().err == 0), "a write of the greedy client failed");
 }
 

@@ -2,30 +2,27 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
 
-use proto::limits::CONNECTION_ALLOWANCE_BYTES;
+use tokio::time::Instant;
 
-use super::turns::Ticket;
-use super::{Charge, Pool};
+use super::{Charge, Pool, Turn};
 
 /// Charges are rounded down to this, so that few requests write to the counter of all threads.
 const STEP_BYTES: usize = 2 << 10;
 
-/// The memory of one buffer. Only what exceeds its allowance counts in the pool.
+/// The memory of one buffer. Only what exceeds the pool's allowance counts there.
 #[derive(Debug)]
 pub(crate) struct Account {
     charge: Charge,
     held: usize,
-    ticket: Option<Ticket>,
-    /// Whether [`Self::take_turn`] has failed since the last [`Self::end_pass`].
-    has_asked: bool,
+    turn: Turn,
 }
 
 impl Account {
     /// Opens an empty account.
     pub(crate) fn new(pool: &Arc<Pool>) -> Self {
-        pool.accounts.fetch_add(1, Relaxed);
-        Self { charge: Charge::new(pool, 0), held: 0, ticket: None, has_asked: false }
+        Self { charge: Charge::new(pool, 0), held: 0, turn: Turn::new(pool) }
     }
 
     /// Its pool.
@@ -33,90 +30,88 @@ impl Account {
         &self.charge.pool
     }
 
-    /// The bytes that the buffer holds.
+    /// The bytes that the buffer keeps in use, alone or together with others.
     pub(crate) const fn held(&self) -> usize {
         self.held
     }
 
     /// Records the bytes that the buffer holds.
-    pub(crate) fn set(&mut self, held: usize) {
-        self.held = held;
-        self.charge.set(held.saturating_sub(CONNECTION_ALLOWANCE_BYTES) / STEP_BYTES * STEP_BYTES);
+    pub(crate) fn set(&mut self, own: usize) {
+        self.set_with_shared(own, 0);
+    }
+
+    /// Also records the bytes that the buffer shares with others. The pool counts those elsewhere.
+    pub(crate) fn set_with_shared(&mut self, own: usize, shared: usize) {
+        let pool = &self.charge.pool;
+        let was_holder = self.held > pool.allowance;
+        self.held = own + shared;
+        let is_holder = self.held > pool.allowance;
+
+        if is_holder && !was_holder {
+            pool.holders.fetch_add(1, Relaxed);
+        } else if was_holder && !is_holder {
+            pool.holders.fetch_sub(1, Relaxed);
+        }
+        self.charge.set(own.saturating_sub(pool.allowance) / STEP_BYTES * STEP_BYTES);
+    }
+
+    /// Returns whether a message of about this size may exist now. If not, `waker` is woken when it
+    /// is worth asking again.
+    pub(crate) fn admit(&mut self, bytes: usize, waker: &Waker) -> bool {
+        self.pool().is_within_share(bytes) || self.turn.take(waker)
     }
 
     /// Whether the buffer may take further bytes that it can do without. Any account may fill half
-    /// of the pool in this way, and one within its share three quarters.
+    /// of the pool in this way, and an account within its share three quarters.
     pub(crate) fn may_grow(&self, bytes: usize) -> bool {
-        if self.held + bytes <= CONNECTION_ALLOWANCE_BYTES {
+        let pool = self.pool();
+        let held = self.held + bytes;
+        if held <= pool.allowance {
             return true;
         }
-        let pool = self.pool();
+
         let used = pool.used() + bytes;
-        used <= pool.limit() / 2 || (used <= pool.limit() / 4 * 3 && self.held + bytes <= pool.share())
+        used <= pool.limit / 2 || (used <= pool.limit / 4 * 3 && pool.is_within_share(held))
+    }
+
+    /// Whether a message waits for its turn.
+    pub(crate) const fn is_waiting(&self) -> bool {
+        self.turn.is_waiting()
+    }
+
+    /// Leaves the queue unless a message has asked in this pass of the connection's loop.
+    pub(crate) fn end_pass(&mut self) {
+        self.turn.end_pass();
+    }
+
+    /// Records that these bytes of the buffer have passed the socket.
+    pub(crate) fn transferred(&self, bytes: usize, now: Instant) {
+        if !self.pool().is_within_share(self.held) {
+            self.pool().progress.lock().add(bytes, now);
+        }
     }
 
     /// Whether the buffer holds more than its share of an exhausted pool.
     pub(crate) fn exhausts_pool(&self) -> bool {
-        self.pool().is_exhausted_by(self.held)
+        self.pool().is_exhausted() && !self.pool().is_within_share(self.held)
     }
 
-    /// Whether a large message would have to queue.
-    pub(crate) fn is_contended(&self) -> bool {
-        self.ticket.is_some() || self.pool().turns.has_waiters() || self.pool().is_exhausted()
+    /// Whether the buffer exhausts a pool for which others wait, and in which no large message
+    /// moves. On a congested link, each connection stands still now and then, but not all at once.
+    pub(crate) fn blocks_pool(&self, now: Instant) -> bool {
+        let pool = self.pool();
+        self.exhausts_pool() && pool.queue.has_waiters() && pool.progress.lock().is_stalled(now)
     }
 
-    /// Whether a large message has asked for its turn, and has not got it.
-    pub(crate) const fn is_waiting(&self) -> bool {
-        self.ticket.is_some()
-    }
-
-    /// Returns whether a large message of about this size may exist now. If not, the caller asks
-    /// again after [`Self::turn_may_be_due`].
-    pub(crate) fn take_turn(&mut self, bytes: usize) -> bool {
-        if !self.is_contended() {
-            return true;
-        }
-        let pool = &self.charge.pool;
-        let ticket = self.ticket.get_or_insert_with(|| pool.turns.issue(bytes));
-        // In this order, so that a release in between finds the ticket, and wakes it.
-        let is_due = pool.turns.enter(ticket) && !pool.is_exhausted();
-        if is_due {
-            pool.turns.leave(ticket, bytes);
-            self.ticket = None;
-        }
-        self.has_asked = !is_due;
-        is_due
-    }
-
-    /// Leaves the queue unless the connection has asked in this pass of its loop. A connection that
-    /// waits for something else, such as its client, must not hold up those behind it.
-    pub(crate) fn end_pass(&mut self) {
-        if !std::mem::take(&mut self.has_asked) {
-            self.leave_queue();
-        }
-    }
-
-    /// Waits until it is worth asking again. Waits for ever if no message has asked.
-    pub(crate) fn turn_may_be_due(&self) -> impl Future<Output = ()> + use<> {
-        let wakeup = self.ticket.as_ref().map(|ticket| ticket.wakeup.clone());
-        async move {
-            match wakeup {
-                Some(wakeup) => wakeup.notified().await,
-                None => std::future::pending().await,
-            }
-        }
-    }
-
-    fn leave_queue(&self) {
-        if let Some(ticket) = &self.ticket {
-            self.pool().turns.leave(ticket, 0);
-        }
+    /// Whether a queue that cannot wait must be dropped instead of growing. It may hold as much as
+    /// is left of twice the limit, so the longest queues go first.
+    pub(crate) fn overdraws_pool(&self) -> bool {
+        self.exhausts_pool() && self.held + self.pool().used() > 2 * self.pool().limit
     }
 }
 
 impl Drop for Account {
     fn drop(&mut self) {
-        self.leave_queue();
-        self.pool().accounts.fetch_sub(1, Relaxed);
+        self.set(0);
     }
 }

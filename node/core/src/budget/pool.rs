@@ -1,45 +1,56 @@
-//! Counts the bytes that all connections hold for one purpose.
+//! Counts what all connections hold of one resource.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
+use parking_lot::Mutex;
 use proto::limits::{CLIENT_POOL_BYTES_MAX, CONNECTION_ALLOWANCE_BYTES};
+use tokio::time::Instant;
 
+use super::Progress;
 use super::shared_chunks::SharedChunks;
-use super::turns::Turns;
+use super::turn::TurnQueue;
 
 /// A counter with a limit. The size of a reply is known only when it exists, so connections ask
 /// first and count afterwards. Each thread can thus exceed the limit by one message.
 #[derive(Debug)]
 pub struct Pool {
-    limit: usize,
+    pub(super) limit: usize,
+    /// What each account has outside the limit.
+    pub(super) allowance: usize,
     used: AtomicUsize,
-    pub(super) accounts: AtomicUsize,
-    pub(super) turns: Turns,
+    /// The accounts that hold more than the allowance.
+    pub(super) holders: AtomicUsize,
+    pub(super) queue: TurnQueue,
+    /// The transfer of all messages that exceed their share.
+    pub(super) progress: Mutex<Progress>,
     pub(super) shared: SharedChunks,
 }
 
 impl Default for Pool {
     fn default() -> Self {
-        Self::new(CLIENT_POOL_BYTES_MAX as usize)
+        Self::new(CLIENT_POOL_BYTES_MAX as usize, CONNECTION_ALLOWANCE_BYTES)
     }
 }
 
 impl Pool {
-    pub(super) fn new(limit: usize) -> Self {
-        let (used, accounts, turns, shared) = Default::default();
-        Self { limit, used, accounts, turns, shared }
+    pub(super) fn new(limit: usize, allowance: usize) -> Self {
+        Self {
+            limit,
+            allowance,
+            used: AtomicUsize::new(0),
+            holders: AtomicUsize::new(0),
+            queue: TurnQueue::default(),
+            progress: Mutex::new(Progress::new(Instant::now())),
+            shared: SharedChunks::default(),
+        }
     }
 
     /// The most that one message counts for the data that it shares with the tree. Otherwise a
     /// list with all data of the tree would stop all other large replies until it is sent.
     pub(crate) const fn shared_bytes_max(&self) -> usize {
         self.limit / 2
-    }
-
-    pub(super) const fn limit(&self) -> usize {
-        self.limit
     }
 
     pub(super) fn used(&self) -> usize {
@@ -50,20 +61,20 @@ impl Pool {
         self.used() >= self.limit
     }
 
-    /// An equal part of the limit for each account.
-    pub(super) fn share(&self) -> usize {
-        self.limit / self.accounts.load(Relaxed).max(1)
+    /// Whether a message beyond its share would have to queue.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.queue.has_waiters() || self.is_exhausted()
     }
 
-    /// Whether the pool is exhausted, and the holder of these bytes is among the causes.
-    pub(crate) fn is_exhausted_by(&self, held: usize) -> bool {
-        self.is_exhausted() && held >= self.share().max(CONNECTION_ALLOWANCE_BYTES)
+    /// An equal part of half of the limit, for each holder and one more. Idle connections do not
+    /// make it smaller. The other half ensures that the larger messages get their turns.
+    pub(crate) fn share(&self) -> usize {
+        self.limit / 2 / (self.holders.load(Relaxed) + 1)
     }
 
-    /// Whether a queue that holds these bytes must be dropped instead of growing. A queue may hold
-    /// as much as is left of twice the limit, so the longest queues go first.
-    pub(crate) fn is_overdrawn_by(&self, held: usize) -> bool {
-        self.is_exhausted_by(held) && held + self.used() > 2 * self.limit
+    /// Whether a connection may have these bytes, whatever the others hold.
+    pub(crate) fn is_within_share(&self, bytes: usize) -> bool {
+        bytes <= self.allowance || bytes <= self.share()
     }
 
     pub(super) fn add(&self, bytes: usize) {
@@ -73,7 +84,7 @@ impl Pool {
     pub(super) fn release(&self, bytes: usize) {
         let before = self.used.fetch_sub(bytes, SeqCst);
         if before >= self.limit && before - bytes < self.limit {
-            self.turns.wake_first();
+            self.queue.wake_first();
         }
     }
 }

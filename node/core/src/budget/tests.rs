@@ -1,37 +1,82 @@
-//! Tests who gets the memory of a pool.
+//! Tests who gets the memory and the time of a member.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Wake, Waker};
 
 use bytes::Bytes;
-use futures_util::FutureExt;
-use proto::limits::CONNECTION_ALLOWANCE_BYTES;
+use proto::Seq;
+use proto::limits::{
+    CLIENT_PROGRESS_BYTES_MIN, CLIENT_PROGRESS_TIMEOUT, CONNECTION_TURN, LARGE_WRITE_HOLD_MAX,
+};
+use tokio::time::Instant;
 
 use super::*;
 
 const MIB: usize = 1 << 20;
 
-fn pool() -> Arc<Pool> {
-    Arc::new(Pool::new(16 * MIB))
+#[derive(Default)]
+struct WakeFlag(AtomicBool);
+
+impl Wake for WakeFlag {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
-fn waiter(pool: &Arc<Pool>, bytes: usize) -> Account {
+fn pool() -> Arc<Pool> {
+    ClientBudget::with_pool_bytes(16 * MIB).replies
+}
+
+fn holder(pool: &Arc<Pool>, bytes: usize) -> Account {
     let mut account = Account::new(pool);
-    assert!(!account.take_turn(bytes));
-    account.end_pass();
+    account.set(bytes);
     account
 }
 
-fn is_woken(account: &Account) -> bool {
-    account.turn_may_be_due().now_or_never().is_some()
+/// Admits messages of this size until one must wait.
+fn fill(pool: &Arc<Pool>, bytes: usize) -> Vec<Account> {
+    std::iter::from_fn(|| Account::new(pool).admit(bytes, Waker::noop()).then(|| holder(pool, bytes)))
+        .collect()
+}
+
+fn waiter(pool: &Arc<Pool>) -> (Account, Arc<WakeFlag>) {
+    let mut account = Account::new(pool);
+    let flag = Arc::new(WakeFlag::default());
+    assert!(!account.admit(MIB, &flag.clone().into()));
+    account.end_pass();
+    (account, flag)
 }
 
 #[test]
-fn allowance_is_free_in_an_exhausted_pool() {
+fn message_within_its_share_waits_for_no_larger_one() {
     let pool = pool();
-    let _full = Charge::new(&pool, 16 * MIB);
-    let mut account = Account::new(&pool);
-    assert!(account.may_grow(CONNECTION_ALLOWANCE_BYTES));
-    account.set(CONNECTION_ALLOWANCE_BYTES);
-    assert!(!account.may_grow(1));
-    assert_eq!(pool.used(), 16 * MIB);
+    let _idle: Vec<_> = (0..5_000).map(|_| Account::new(&pool)).collect();
+    let _large = fill(&pool, MIB);
+    let _waiting: Vec<_> = (0..1_000).map(|_| waiter(&pool)).collect();
+
+    assert!(Account::new(&pool).admit(400_000, Waker::noop()));
+    assert!(!Account::new(&pool).admit(500_000, Waker::noop()));
+}
+
+#[test]
+fn messages_within_their_shares_do_not_starve_a_larger_one() {
+    let pool = pool();
+    let large = fill(&pool, MIB);
+    let (mut waiting, _) = waiter(&pool);
+    drop(large);
+
+    let _small = fill(&pool, 20_000);
+    assert!(waiting.admit(MIB, Waker::noop()));
+}
+
+#[test]
+fn shares_are_bounded_even_if_each_client_takes_all_of_its_own() {
+    let pool = pool();
+    let mut holders = fill(&pool, MIB);
+    while pool.share() > CONNECTION_ALLOWANCE_BYTES {
+        holders.push(holder(&pool, pool.share()));
+    }
+    assert!(pool.used() < 3 * pool.limit);
 }
 
 #[test]
@@ -43,37 +88,44 @@ fn optional_memory_leaves_room_for_large_messages() {
             account.set(account.held() + 4_096);
         }
     }
-    assert!(accounts[0].held() >= 8 * MIB, "a lone client may be fast");
-    assert!(accounts[1].held() >= 16 * MIB / 100 - 4_096, "the next one still gets its share");
-    assert!(accounts[99].take_turn(MIB));
-    drop(accounts);
-    assert_eq!(pool.used(), 0);
-}
 
-#[test]
-fn small_message_passes_large_ones_but_does_not_starve_them() {
-    let pool = pool();
-    let full = Charge::new(&pool, 16 * MIB);
-    let mut large = waiter(&pool, MIB);
-    let mut small = waiter(&pool, MIB / 16);
-    drop(full);
-    assert!(is_woken(&small) && !large.take_turn(MIB));
-    let passed = (0..1_000).take_while(|_| small.take_turn(MIB / 16)).count();
-    assert_eq!(passed, 30);
-    assert!(is_woken(&large) && large.take_turn(MIB));
+    assert!(accounts[0].held() >= 8 * MIB, "a lone client may be fast");
+    assert!(accounts[1].held() >= 2 * MIB, "the next one still gets its share");
+    assert_eq!(accounts[99].held(), CONNECTION_ALLOWANCE_BYTES);
+    assert!(accounts[99].admit(MIB, Waker::noop()));
+    drop(accounts);
+    assert_eq!((pool.used(), pool.share()), (0, 8 * MIB));
 }
 
 #[test]
 fn waiter_that_is_busy_or_gone_holds_up_nobody() {
     let pool = pool();
-    let full = Charge::new(&pool, 16 * MIB);
-    let [mut busy, gone, mut third, mut last] = [(); 4].map(|()| waiter(&pool, MIB));
-    drop(full);
+    let mut large = fill(&pool, MIB);
+    let [(mut busy, _), gone, (mut third, is_woken), (mut last, _)] = [(); 4].map(|()| waiter(&pool));
+    large.pop();
+    assert!(!third.admit(MIB, Waker::noop()));
+
     busy.end_pass();
     drop(gone);
-    assert!(is_woken(&third) && third.take_turn(MIB));
-    assert!(busy.take_turn(MIB), "it has kept its place");
-    assert!(last.take_turn(MIB));
+    assert!(is_woken.0.load(Ordering::Relaxed) && third.admit(MIB, Waker::noop()));
+    assert!(busy.admit(MIB, Waker::noop()), "it has kept its place");
+    assert!(last.admit(MIB, Waker::noop()));
+}
+
+#[test]
+fn holder_blocks_a_pool_only_if_somebody_waits_and_no_large_message_moves() {
+    let pool = pool();
+    let large = fill(&pool, MIB);
+    let now = Instant::now() + CLIENT_PROGRESS_TIMEOUT;
+    assert!(!large[0].blocks_pool(now));
+
+    let _waiting = waiter(&pool);
+    let small = holder(&pool, 100_000);
+    small.transferred(100_000, now);
+    assert!(large[0].blocks_pool(now) && !small.blocks_pool(now));
+
+    large[1].transferred(CLIENT_PROGRESS_BYTES_MIN, now);
+    assert!(!large[0].blocks_pool(now));
 }
 
 #[test]
@@ -91,11 +143,72 @@ fn shared_value_counts_once_and_until_its_last_reply_is_sent() {
 #[test]
 fn longest_queues_are_dropped_first() {
     let pool = pool();
-    let _accounts: Vec<_> = (0..32).map(|_| Account::new(&pool)).collect();
+    let queues = [15 * MIB, 3 * MIB, MIB].map(|shared| {
+        let mut account = Account::new(&pool);
+        account.set_with_shared(0, shared);
+        account
+    });
+
     for (used, dropped) in
         [(15, [false, false, false]), (20, [true, false, false]), (32, [true, true, false])]
     {
         let _used = Charge::new(&pool, used * MIB);
-        assert_eq!([15 * MIB, MIB, MIB / 4].map(|held| pool.is_overdrawn_by(held)), dropped, "{used} MiB");
+        assert_eq!(queues.each_ref().map(Account::overdraws_pool), dropped, "{used} MiB");
+    }
+}
+
+#[test]
+fn busy_connections_take_turns_and_a_modest_one_needs_none() {
+    let threads = Arc::new(Pool::new(1, 0));
+    let [mut first, mut second, mut modest] = [(); 3].map(|()| TimeSlice::new(&threads));
+    let pass = |slice: &mut TimeSlice, has_backlog| {
+        let state = slice.begin_pass(Waker::noop());
+        slice.end_pass(has_backlog);
+        slice.spend(CONNECTION_TURN);
+        state
+    };
+
+    for expected in [
+        [Slice::Running, Slice::Running],
+        [Slice::Granted, Slice::Queued],
+        [Slice::Running, Slice::Granted],
+        [Slice::Queued, Slice::Running],
+    ] {
+        assert_eq!([pass(&mut first, true), pass(&mut second, true)], expected);
+        assert_eq!(pass(&mut modest, false), Slice::Running);
+    }
+}
+
+/// Proposes writes of this size until one must wait. Returns their number.
+fn propose_all(share: &mut LogShare, bytes: usize, now: Instant) -> usize {
+    let mut count = 0;
+    while share.has_room(bytes) || share.take_turn(bytes, Waker::noop()) {
+        count += 1;
+        share.proposed(Seq::new(count as u64), bytes, now);
+    }
+    count
+}
+
+#[test]
+fn bulk_writer_leaves_others_their_share_of_the_log() {
+    let log = ClientBudget::default().log;
+    let mut shares: Vec<_> = (0..100).map(|_| LogShare::new(&log, 500)).collect();
+    let counts: Vec<_> = shares.iter_mut().map(|share| propose_all(share, 100, Instant::now())).collect();
+
+    assert!(counts[0] >= 500 && counts[1] >= 150 && counts[99] >= 1, "{counts:?}");
+    assert!(counts.iter().sum::<usize>() < 1_100, "{counts:?}");
+}
+
+#[test]
+fn slow_commit_lets_more_bytes_into_the_log_but_not_more_small_writes() {
+    for (bytes, admits_more) in [(MIB, true), (50_000, true), (100, false)] {
+        let mut share = LogShare::new(&ClientBudget::default().log, 500);
+        let now = Instant::now();
+        let in_flight = propose_all(&mut share, bytes, now);
+
+        let later = now + LARGE_WRITE_HOLD_MAX;
+        assert_eq!(share.deadline(), Some(later));
+        share.release(in_flight, Some(Seq::new(1)), later);
+        assert_eq!(propose_all(&mut share, bytes, later) > 0, admits_more, "{bytes} bytes");
     }
 }

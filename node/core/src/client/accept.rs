@@ -6,25 +6,24 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use futures_util::future::OptionFuture;
 use machine::Machine;
 use proto::jute::connect;
-use proto::limits::{CONNECT_TIMEOUT, SOCKET_READ_BYTES_MAX};
+use proto::limits::CONNECT_TIMEOUT;
 use proto::request::{ConnectRequest, Dialect};
 use proto::{Id, SessionId, Text};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::catch_up::CatchUpState;
 use super::client_state::ClientState;
 use super::close::{ConnectionEnd, close_socket};
-use super::connection::{ConnectedClient, Connection, Inbox, Next};
+use super::connection::{self, ConnectedClient, Connection, Inbox, Next};
 use super::handshake::{self, ConnectError};
 use super::keeper_port::keeper_dialect;
 use super::revalidation::{EarlyResponse, revalidate};
 use super::stream::ClientStream;
-use super::wait::sleep_until_some;
 use crate::auth;
-use crate::budget::Account;
 use crate::context::ServerContext;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Mailbox};
 use crate::throttle::limit_error;
@@ -56,7 +55,10 @@ pub(super) async fn serve_client(
     // Boxed, because the memory of the handshake is then freed for the rest of the connection.
     let connected = Box::pin(connect(context, &mut stream, incoming, dialect, &mut inbox)).await;
     let end = match connected {
-        Ok(client) => Connection::new(context, dialect, client).serve(&mut stream, inbox).await,
+        Ok(client) => {
+            let mut connection = Connection::new(context, dialect, client, inbox, Instant::now());
+            connection::serve(&mut connection, &mut stream).await
+        }
         Err(end) => {
             end.record_refusal(context, incoming.peer);
             end
@@ -147,12 +149,7 @@ async fn connect(
     if has_reconnected {
         watcher.expect_late_watches(true);
     }
-    let catch_up = CatchUpState::new(
-        has_reconnected,
-        request.last_zxid,
-        context.config.infers_delivery,
-        Account::new(&context.budget.catch_ups),
-    );
+    let catch_up = CatchUpState::new(has_reconnected, request.last_zxid, context.config.infers_delivery);
     traffic.begin_record(session.session, session.attachment, *peer, zxid);
     traffic.set_users(&identities);
     let client = ClientState::new(context, &session, address, identities, watcher, catch_up, limit_error);
@@ -176,13 +173,14 @@ async fn wait_for_outcome(
     let mut outcome = pin!(timeout(CONNECT_TIMEOUT, outcome));
     let mut service_lost = pin!(handshake::service_lost(context, request));
     loop {
+        let expiry = OptionFuture::from(early.map(|it| sleep_until(it.valid_until)));
         let revalidated = tokio::select! {
             biased;
             // First, because the handshake may wait for the leader before it proposes.
             end = wait_for_disconnect(stream, inbox) => return Err(end),
             outcome = &mut outcome => return Ok(outcome.map_err(|_| ConnectionEnd::ConnectTimeout)??),
             () = &mut service_lost => return Err(ConnectionEnd::ClosedByServer(CloseReason::NoLeader)),
-            () = sleep_until_some(early.map(|it| it.valid_until)) => return Err(ConnectionEnd::ConnectTimeout),
+            Some(()) = expiry => return Err(ConnectionEnd::ConnectTimeout),
             Some(revalidated) = revalidate(context, request), if early.is_none() => revalidated,
         };
         *early = Some(revalidated);
@@ -213,7 +211,7 @@ async fn read_connect_request(
                 let bytes = frame.len();
                 return Ok((connect::read_connect_request(frame)?, bytes));
             }
-            Next::Incomplete if inbox.make_room(SOCKET_READ_BYTES_MAX) => {}
+            Next::Incomplete if inbox.make_room() => {}
             Next::Incomplete | Next::HeldBack => return Err(ConnectionEnd::LargeRequestLimit),
         }
         if stream.read_buf(&mut inbox.buffer).await? == 0 {
@@ -225,7 +223,7 @@ async fn read_connect_request(
 /// Returns why the connection ended if the client disconnects before its session is attached.
 /// Data that the client sends meanwhile is kept in `inbox`.
 async fn wait_for_disconnect(stream: &mut impl ClientStream, inbox: &mut Inbox) -> ConnectionEnd {
-    while inbox.make_room(SOCKET_READ_BYTES_MAX) {
+    while inbox.make_room() {
         match stream.read_buf(&mut inbox.buffer).await {
             Ok(0) => return ConnectionEnd::ClientDisconnected,
             Ok(_) => {}

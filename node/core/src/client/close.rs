@@ -76,6 +76,11 @@ impl ConnectionEnd {
         }
     }
 
+    /// Whether the client or the network has ended the connection.
+    pub(super) const fn is_by_client(&self) -> bool {
+        matches!(self.cause(), DisconnectCause::Client)
+    }
+
     /// Records the end of a connection without a session, if this member has caused it.
     pub(super) fn record_refusal(&self, context: &ServerContext, peer: std::net::SocketAddr) {
         if self.cause() == DisconnectCause::Member {

@@ -9,8 +9,8 @@ use hashbrown::HashMap;
 use node_config::{ClientLimits, ListenAddress};
 use parking_lot::Mutex;
 use proto::limits::{
-    ACCEPT_RETRY_DELAY, ADMIN_REQUEST_TIMEOUT, CLIENT_RECEIVE_BUFFER_BYTES, CLIENT_UNSENT_BYTES_MAX,
-    CONNECT_TIMEOUT, LEADER_WAIT_TIMEOUT, RESERVED_FILES,
+    ACCEPT_RETRY_DELAY, ADMIN_REQUEST_TIMEOUT, CLIENT_UNSENT_BYTES_MAX, CONNECT_TIMEOUT, LEADER_WAIT_TIMEOUT,
+    RESERVED_FILES,
 };
 use rustix::process::{Resource, getrlimit};
 use socket2::SockRef;
@@ -176,7 +176,6 @@ impl ClientListener {
 fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
     socket.set_tcp_nodelay(true)?;
-    socket.set_recv_buffer_size(CLIENT_RECEIVE_BUFFER_BYTES)?;
     socket.set_tcp_notsent_lowat(CLIENT_UNSENT_BYTES_MAX)
 }
 
@@ -282,7 +281,7 @@ async fn dispatch(
 /// The reason why the server closed the connection.
 pub(crate) async fn serve_stream(
     context: &Arc<ServerContext>,
-    stream: tokio::io::DuplexStream,
+    stream: impl ClientStream,
     peer: SocketAddr,
 ) -> Result<(), String> {
     let connect_deadline = Instant::now() + CONNECT_TIMEOUT;

@@ -22,7 +22,7 @@
 //!    watches of its client.
 //! 3. [`connection`] runs the loop. Each pass decodes the received frames into the pipeline, starts
 //!    the requests that the pipeline and the [`request_permits`] allow, and turns the mailbox into
-//!    frames ([`encode`]). Then it waits for the socket, the mailbox or a timer ([`wait`]). It
+//!    frames. Then it waits for the socket, the mailbox or a deadline. It
 //!    starts nothing unless the [`session_lease`] shows that the session lives.
 //! 4. The client logs in, and [`authenticate`] adds the identities that it proves.
 //! 5. The client sends `setData` and `getData` together. The connection proposes the write with its
@@ -44,11 +44,11 @@
 //!
 //! # Backpressure
 //!
-//! The loop takes up no request while the pipeline is full, while the client does not read its
-//! replies, or while too many of its watches wait for replication. It reads the socket when it has
-//! no whole request left, so a backlog stays with its client. Events cannot be held back in this
-//! way, so a mailbox that overflows closes the connection. The buffers of all connections count in
-//! one [`budget`](crate::budget).
+//! The loop starts no request while the client does not read its replies, or while too many of its
+//! watches wait for replication. It stops reading the socket when the pipeline is full, so a
+//! backlog stays with its client. Only if the client may be blocked in a write does it read ahead.
+//! Events cannot be held back, so a mailbox that overflows closes the connection. All connections
+//! share one [`budget`](crate::budget) of memory and time.
 
 mod accept;
 mod authenticate;
@@ -57,22 +57,21 @@ mod client_state;
 mod close;
 mod connection;
 mod delivery_ack;
-mod encode;
 mod handshake;
 mod keeper_port;
 mod listener;
 mod own_requests;
 mod pipeline;
 mod read;
+mod read_index;
 mod refusal_log;
 mod request_permits;
 mod revalidation;
 mod session_lease;
 mod stream;
 mod tls_handshake;
-mod wait;
 
 pub(crate) use listener::connections_max;
 pub(crate) use listener::serve_stream;
 pub use listener::{ClientListener, WordHandler, connect_in_memory};
-pub use stream::WordStream;
+pub use stream::{ClientStream, WordStream};

@@ -44,13 +44,6 @@ impl RequestPermits {
         self.throttle.limits.large.map_or(usize::MAX, |large| large.threshold)
     }
 
-    /// Returns whether more requests may be read from the client. `own` counts its unanswered
-    /// requests, `all` those of all clients.
-    pub(super) fn may_accept(&self, own: usize, all: usize) -> bool {
-        // A client without unanswered requests may always send one.
-        own == 0 || all <= self.throttle.limits.outstanding
-    }
-
     /// Reserves memory for the next frame if it is a large one.
     ///
     /// # Errors
@@ -88,13 +81,13 @@ impl RequestPermits {
         pipeline: &mut Pipeline<RequestInfo>,
         timeout: Duration,
         metrics: &Metrics,
+        now: Instant,
     ) -> Result<bool, ConnectionEnd> {
         let (Some(limit), Some(front)) = (self.throttle.limits.requests, pipeline.first_queued()) else {
             (self.stalled_since, self.retry_at) = (None, None);
             return Ok(true);
         };
         let has_capacity = self.throttle.in_flight.load(Relaxed) < limit.max;
-        let now = Instant::now();
         let stalled_since = match self.stalled_since {
             None if has_capacity => return Ok(true),
             None => *self.stalled_since.insert(now),
@@ -115,7 +108,7 @@ impl RequestPermits {
                 let rejected = pipeline.reject_overdue(|arrived| waited(arrived.arrived) > max);
                 metrics.counts.throttled_ops.inc_by(rejected);
             }
-        } else if self.retry_at.is_none_or(|retry_at| retry_at <= now) {
+        } else if self.retry_at.is_none() {
             self.retry_at = Some(now + limit.stall);
             metrics.counts.request_throttle_wait_count.inc();
         }
@@ -125,6 +118,11 @@ impl RequestPermits {
     /// Returns when to check again whether the next request may start.
     pub(super) const fn retry_at(&self) -> Option<Instant> {
         self.retry_at
+    }
+
+    /// Records that [`Self::retry_at`] has passed.
+    pub(super) const fn end_stall_time(&mut self) {
+        self.retry_at = None;
     }
 
     /// Acquires a permit for a write or a sync.

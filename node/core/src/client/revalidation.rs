@@ -24,7 +24,7 @@ use proto::{Attachment, SessionId};
 use tokio::time::{Instant, sleep};
 
 use super::handshake::{knows_password, negotiate_timeout, with_client_password};
-use super::wait::read_index;
+use super::read_index::read_index;
 use crate::context::ServerContext;
 use crate::session::mailbox::ConnectResponse;
 
@@ -62,7 +62,7 @@ pub(super) async fn revalidate(context: &ServerContext, request: &ConnectRequest
     // Nearly all reconnects are complete by then, and so cost no read index.
     sleep(timeout / CHECKS_PER_TIMEOUT).await;
     // A member that lags would take an old attach for a new one.
-    read_index(context.consensus.clone()).await;
+    read_index(&context.consensus).await;
     let current = || {
         context.consensus.read(|machine| {
             let session = machine.session(request.session)?;

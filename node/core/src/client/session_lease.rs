@@ -38,6 +38,7 @@ pub(super) struct SessionLease {
     unconfirmed_touches: Option<(Instant, Instant)>,
     in_doubt_since: Option<Instant>,
     check_at: Instant,
+    is_valid: bool,
 }
 
 impl SessionLease {
@@ -49,6 +50,7 @@ impl SessionLease {
             unconfirmed_touches: None,
             in_doubt_since: None,
             check_at: attached_at,
+            is_valid: false,
         }
     }
 
@@ -68,6 +70,7 @@ impl SessionLease {
             }
             _ => {}
         }
+        self.is_valid = false;
         self.check_at = now + self.timeout / CHECKS_PER_TIMEOUT;
         let doubt_at = confirmed_at.max(self.attached_at) + self.timeout * 3 / 8;
         if now < doubt_at {
@@ -75,6 +78,7 @@ impl SessionLease {
             // A client that pings late has less time left than others.
             if now < self.confirmed_touch + self.timeout {
                 self.check_at = doubt_at;
+                self.is_valid = true;
                 return Lease::Valid;
             }
         } else if now >= *self.in_doubt_since.get_or_insert(now) + self.timeout / 8 {
@@ -83,6 +87,11 @@ impl SessionLease {
             return Lease::Lost;
         }
         Lease::InDoubt
+    }
+
+    /// Whether the last check has found the lease valid.
+    pub(super) const fn is_valid(&self) -> bool {
+        self.is_valid
     }
 
     /// When to check again if nothing else happens.

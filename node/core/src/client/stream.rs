@@ -1,23 +1,45 @@
 //! Abstracts over the streams that carry a client connection: TCP, TLS, or memory.
+use std::task::{Context, Poll};
+
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::ioctl_fionread;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::task::coop;
 use tokio_rustls::server::TlsStream;
 
-/// A client's stream. The connection's loop is compiled once for each implementation, so a plain
+/// A client's stream. The connection's driver is compiled once for each implementation, so a plain
 /// TCP stream pays nothing for the others.
-pub(super) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {
+pub trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {
     /// Whether written data may stay in the stream until it is flushed.
-    const NEEDS_FLUSH: bool;
+    const NEEDS_FLUSH: bool = false;
 
-    /// Splits the stream into a reader and a writer that are used at the same time.
-    fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send);
+    /// Waits until the connection may make its next pass. A connection that always has work must
+    /// let the other tasks of its thread run. A simulation lets time pass here.
+    fn poll_pass(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        coop::poll_proceed(cx).map(|budget| budget.made_progress())
+    }
 
-    /// Whether the client has closed the connection, even if unread data precedes the end.
-    fn is_closed_by_client(&self) -> bool;
+    /// Whether a simulation injects the bug that a connection with a backlog does not read.
+    fn write_starves_read(&self) -> bool {
+        false
+    }
+
+    /// Whether the client is known to have closed the connection, even if unread data precedes the
+    /// end.
+    fn is_closed_by_client(&self) -> bool {
+        false
+    }
+
+    /// Whether bytes of the client are known to wait for a read.
+    fn has_unread_bytes(&self) -> bool {
+        false
+    }
 
     /// Returns the socket that carries the stream, if there is one.
-    fn socket(&mut self) -> Option<&mut TcpStream>;
+    fn socket(&mut self) -> Option<&mut TcpStream> {
+        None
+    }
 }
 
 /// A stream of any kind, for the answer to a four-letter word.
@@ -26,10 +48,8 @@ pub trait WordStream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: ClientStream> WordStream for S {}
 
 impl ClientStream for TcpStream {
-    const NEEDS_FLUSH: bool = false;
-
-    fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send) {
-        self.split()
+    fn has_unread_bytes(&self) -> bool {
+        ioctl_fionread(self).is_ok_and(|bytes| bytes > 0)
     }
 
     /// Asks the kernel. A read would not do: after a short read, tokio makes no system call until
@@ -47,8 +67,10 @@ impl ClientStream for TcpStream {
 impl ClientStream for TlsStream<TcpStream> {
     const NEEDS_FLUSH: bool = true;
 
-    fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send) {
-        tokio::io::split(self)
+    fn has_unread_bytes(&self) -> bool {
+        let (socket, tls) = self.get_ref();
+        // rustls wants no further record while it holds decrypted bytes.
+        socket.has_unread_bytes() || !tls.wants_read()
     }
 
     fn is_closed_by_client(&self) -> bool {
@@ -60,20 +82,5 @@ impl ClientStream for TlsStream<TcpStream> {
     }
 }
 
-/// Used by the console, and in simulations.
-impl ClientStream for tokio::io::DuplexStream {
-    const NEEDS_FLUSH: bool = false;
-
-    fn split_halves(&mut self) -> (impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send) {
-        tokio::io::split(self)
-    }
-
-    /// Only a read can tell.
-    fn is_closed_by_client(&self) -> bool {
-        false
-    }
-
-    fn socket(&mut self) -> Option<&mut TcpStream> {
-        None
-    }
-}
+/// Used by the console.
+impl ClientStream for tokio::io::DuplexStream {}

@@ -66,6 +66,9 @@ pub struct Disconnect {
     pub cause: DisconnectCause,
     /// The cause, in words for the operator.
     pub reason: String,
+    /// Whether the socket had bytes of the client that the member had not read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unread_bytes: bool,
 }
 
 /// Who has ended a connection.

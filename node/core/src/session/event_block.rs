@@ -5,6 +5,8 @@
 //! mailbox has one pointer for the block, and one bit for each event.
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -77,6 +79,41 @@ pub(super) struct Selection {
 impl PartialEq for Selection {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.block, &other.block) && self.bits == other.bits
+    }
+}
+
+/// The last selection of a mailbox, to which apply adds events without the mailbox's lock.
+///
+/// Apply visits each watcher of each change. If that is slow, a member with many listeners falls
+/// behind the log during a burst, and must disconnect them.
+#[derive(Debug, Default)]
+pub(super) struct OpenSelection {
+    /// The address of the block, which the mailbox keeps alive. Only apply uses it.
+    block: AtomicUsize,
+    /// 0 while the selection is closed.
+    bits: AtomicU64,
+}
+
+impl OpenSelection {
+    /// Begins with the event that the mailbox has just queued.
+    pub(super) fn open(&self, StoredEvent { selection, .. }: &StoredEvent) {
+        self.block.store(Arc::as_ptr(&selection.block).addr(), Relaxed);
+        self.bits.store(selection.bits, Relaxed);
+    }
+
+    /// Adds a later event, unless the selection is closed or has another block.
+    pub(super) fn try_push(&self, StoredEvent { selection, .. }: &StoredEvent) -> bool {
+        let add_if_open = |bits| (bits != 0).then_some(bits | selection.bits);
+        self.block.load(Relaxed) == Arc::as_ptr(&selection.block).addr()
+            && self.bits.fetch_update(Release, Relaxed, add_if_open).is_ok()
+    }
+
+    /// Moves the added events behind the one with which it began. Returns their number.
+    pub(super) fn close_into(&self, events: &mut Events) -> usize {
+        let last = events.rest.back_mut().unwrap_or(&mut events.first);
+        let added = self.bits.swap(0, Acquire) & !last.bits;
+        last.bits |= added;
+        added.count_ones() as usize
     }
 }
 

@@ -25,6 +25,8 @@ pub(crate) struct RequestInfo {
 /// Traffic since the last publication.
 #[derive(Debug, Default)]
 pub(super) struct UnpublishedTraffic {
+    /// Whether bytes have arrived, even if they complete no packet.
+    pub(super) has_heard: bool,
     pub(super) received: u64,
     pub(super) sent: u64,
     pub(super) bytes_received: u64,
@@ -99,6 +101,7 @@ pub struct ConnectionTraffic {
     /// Counts reads, to sample their paths.
     pub(super) reads: u64,
     pub(super) has_unsent_events: bool,
+    pub(super) is_caught_up: bool,
     pub(super) published: Arc<Mutex<PublishedStats>>,
     pub(super) unpublished: UnpublishedTraffic,
     last: Option<LastReply>,
@@ -216,6 +219,7 @@ impl ConnectionTraffic {
             connection_id: id,
             reads: id,
             has_unsent_events: false,
+            is_caught_up: false,
             published,
             unpublished,
             last,
@@ -252,8 +256,14 @@ impl ConnectionTraffic {
         self.publish(0);
     }
 
+    /// Records that the socket has given bytes.
+    pub(crate) const fn bytes_arrived(&mut self) {
+        self.unpublished.has_heard = true;
+    }
+
     /// Counts a received packet of `bytes` bytes, without its length field.
     pub(crate) const fn packet_received(&mut self, bytes: usize) {
+        self.unpublished.has_heard = true;
         self.unpublished.received += 1;
         self.unpublished.bytes_received += bytes as u64 + 4;
     }
@@ -348,14 +358,14 @@ impl ConnectionTraffic {
             *last_queued = queued;
             published.lock().queued = queued;
         }
-        if unpublished.received == 0 && unpublished.sent == 0 && unpublished.runs.is_empty() {
+        if !unpublished.has_heard && unpublished.sent == 0 && unpublished.runs.is_empty() {
             return;
         }
         stats.publish(*id, unpublished);
         let published = &mut *published.lock();
         published.received += unpublished.received;
         published.sent += unpublished.sent;
-        if unpublished.received > 0 {
+        if unpublished.has_heard {
             published.last_received = Instant::now();
         }
         for run in &unpublished.runs {
@@ -385,6 +395,7 @@ impl Drop for ConnectionTraffic {
 
 impl UnpublishedTraffic {
     fn clear(&mut self) {
+        self.has_heard = false;
         (self.received, self.sent) = (0, 0);
         (self.bytes_received, self.reply_bytes, self.event_bytes) = (0, 0, 0);
         self.reply_sizes = Distribution::default();

@@ -35,7 +35,7 @@ impl Trace {
     /// Adds the traffic of one pass.
     pub(super) fn add(&mut self, traffic: &UnpublishedTraffic, recorder: &Recorder) {
         let now = consensus::wall();
-        if traffic.received > 0 {
+        if traffic.has_heard {
             self.record.last_packet = now;
         }
         for event in &traffic.events {
@@ -104,13 +104,16 @@ impl ConnectionTraffic {
     }
 
     /// Records that the events which the client had missed are encoded.
-    pub(crate) fn set_caught_up(&self) {
-        self.update_record(|record| record.is_caught_up = true);
+    pub(crate) fn set_caught_up(&mut self) {
+        if !std::mem::replace(&mut self.is_caught_up, true) {
+            self.update_record(|record| record.is_caught_up = true);
+        }
     }
 
     /// Records why the connection ends.
-    pub(crate) fn set_end(&self, cause: DisconnectCause, reason: String) {
-        self.update_record(|record| record.end = Some(Disconnect { time: consensus::wall(), cause, reason }));
+    pub(crate) fn set_end(&self, cause: DisconnectCause, reason: String, has_unread_bytes: bool) {
+        let end = Disconnect { time: consensus::wall(), cause, reason, has_unread_bytes };
+        self.update_record(|record| record.end = Some(end));
     }
 
     /// Records an encoded event.

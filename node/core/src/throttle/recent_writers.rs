@@ -1,8 +1,8 @@
 //! Tracks which sessions wrote recently, to share the log fairly between connections.
 //!
 //! Writes in flight delay the next write of every other session. A session that writes alone may
-//! fill the log. When others write too, its writes in flight are limited
-//! (`proto::limits::CONCURRENT_WRITES_MAX`).
+//! fill the log. When others write too, its writes in flight count against its
+//! [share](crate::budget::LogShare).
 
 use parking_lot::Mutex;
 use proto::{SessionId, Zxid};

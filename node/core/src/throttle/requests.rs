@@ -1,8 +1,7 @@
 //! Limits the requests in flight of all clients of this member (`docs/protocol.md`, "Limits and
 //! throttling").
 //!
-//! If the operator has set no limits, a pass of a connection's loop reads only one counter, which
-//! exists anyway.
+//! If the operator has set no limits, a pass of a connection's loop reads no counter here.
 use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 

@@ -38,6 +38,8 @@ pub(crate) enum Cause<'a> {
     MemberFailed(Outage),
     /// The client sent nothing on an open connection for this many milliseconds.
     Silent(Millis),
+    /// Bytes of the client waited in the socket of its member.
+    Unread,
     Refused(MemberId, &'a RefusedConnection),
     ClosedByMember(&'a Disconnect),
     /// The client returned this many milliseconds after the expiry.
@@ -82,6 +84,7 @@ impl SessionVerdict<'_> {
                 Cause::Operator(_) => "ended_by_operator",
                 Cause::MemberFailed(_) => "member_failed",
                 Cause::Silent(_) => "silent",
+                Cause::Unread => "unread",
                 Cause::Refused(..) => "refused",
                 Cause::ClosedByMember(_) => "closed_by_member",
                 Cause::ReturnedTooLate(_) => "returned_too_late",
@@ -127,8 +130,9 @@ fn find_cause<'a>(story: &'a Story, at: Moment, end: &'a SessionEnd) -> Result<C
         return Ok(Cause::MemberFailed(outage));
     }
     let last = last.ok_or(Doubt::Connection)?;
-    let (ended_at, ended_by) =
-        last.end.as_ref().map_or((at.time, DisconnectCause::Session), |it| (it.time, it.cause));
+    // Only the end of the connection shows whether its member had read everything.
+    let disconnect = last.end.as_ref().ok_or(Doubt::Connection)?;
+    let Disconnect { time: ended_at, cause: ended_by, .. } = *disconnect;
     let mut runs = story.testimonies_of(end.member).filter(|it| Some(it.boot) == end.boot);
     if !runs.any(|it| it.outages_during.start <= at.time - timeout && ended_at <= it.outages_during.end) {
         return Err(Doubt::Connection);
@@ -138,12 +142,18 @@ fn find_cause<'a>(story: &'a Story, at: Moment, end: &'a SessionEnd) -> Result<C
     // If the session outlived its connection by far, that silence fell into a gap of the service.
     let was_open = (silence >= timeout * 9 / 10 && at.time - ended_at < timeout / 2)
         || matches!(ended_by, DisconnectCause::Silence | DisconnectCause::Session);
-    match last.end.as_ref().filter(|_| !was_open) {
-        Some(disconnect) => after_disconnect(story, at, timeout, disconnect),
+
+    if !was_open {
+        after_disconnect(story, at, timeout, disconnect)
+    } else if at.time - ended_at >= timeout / 2 {
         // The member itself may have stood still, and have taken that for silence.
-        None if at.time - ended_at >= timeout / 2 => Err(Doubt::Connection),
-        None if silence >= timeout / 2 => Ok(Cause::Silent(silence)),
-        None => Ok(Cause::MemberFailed(Outage::Unreported)),
+        Err(Doubt::Connection)
+    } else if silence < timeout / 2 {
+        Ok(Cause::MemberFailed(Outage::Unreported))
+    } else if disconnect.has_unread_bytes {
+        Ok(Cause::Unread)
+    } else {
+        Ok(Cause::Silent(silence))
     }
 }
 

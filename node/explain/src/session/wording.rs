@@ -94,6 +94,10 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
             format!("its client sent nothing on an open connection for {}", format::millis(millis)),
             "Look for a pause of the client, such as garbage collection or swapping, or for a network that dropped its packets.",
         ),
+        Cause::Unread => (
+            format!("member {member} had not read what its client had sent"),
+            "A member stops reading if unanswered requests fill its buffers while their replies are not taken. Raise `corral.memoryMaxMiB`, or let the client have fewer large requests in flight.",
+        ),
         Cause::Refused(_, refused) => {
             (format!("members refused connections from its address ({})", refused.reason), OTHER_MEMBERS)
         }

@@ -313,7 +313,8 @@ impl World {
         self.note(format_args!("disconnects: {cause:?}"));
         let (member, mut record) = self.connection.take().unwrap();
         record.last_packet = self.now - silence;
-        record.end = Some(Disconnect { time: self.now, cause, reason: String::new() });
+        record.end =
+            Some(Disconnect { time: self.now, cause, reason: String::new(), has_unread_bytes: false });
         self.members[&member].0.connection_ended(record);
         (self.seen, self.fate) = (self.applied.zxid, "disconnected");
         member

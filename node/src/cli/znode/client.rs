@@ -6,7 +6,6 @@ use anyhow::{Context as _, Result, anyhow};
 use bytes::Bytes;
 use proto::Op;
 use proto::jute::reply::read_multi_failure;
-use proto::limits::CONCURRENT_WRITES_BYTES_MAX;
 use proto::op::MULTI_HEADER_BYTES;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
@@ -21,6 +20,9 @@ pub(super) const BATCH_OPERATIONS_MAX: usize = 1_000;
 
 /// Bytes of a multi that is not made smaller for a server with a low `jute.maxbuffer`.
 const BATCH_BYTES_MIN: usize = 512;
+
+/// Bytes of a multi that does not hold up other clients.
+const BATCH_BYTES_MAX: usize = 128 << 10;
 
 /// Bytes of the requests that are sent before their replies are read. They must fit into the socket
 /// buffers, because a server stops reading while its replies are not read.
@@ -131,7 +133,7 @@ impl Client {
 
     /// Bytes of a multi that the server takes, and that does not hold up other clients.
     pub(super) async fn batch_bytes(&mut self) -> Result<usize> {
-        let mut bytes = CONCURRENT_WRITES_BYTES_MAX;
+        let mut bytes = BATCH_BYTES_MAX;
         while bytes > BATCH_BYTES_MIN && !self.accepts(bytes).await? {
             bytes /= 4;
         }

@@ -155,17 +155,6 @@ fn crowd_of_large_writers_is_only_slowed() {
 }
 
 #[test]
-fn client_that_writes_before_it_reads_is_not_blocked() {
-    let mut scene = Scene::start();
-    let reads = vec![Op::get_data("/large", false); 20];
-    let requests = [reads, vec![Op::set_data("/large", &large(1), -1); 4]].concat();
-    for request in &requests {
-        scene.bystander.send(request).unwrap();
-    }
-    assert!(requests.iter().all(|_| scene.bystander.expect_reply().err == 0));
-}
-
-#[test]
 fn paused_listeners_share_one_budget_and_lose_no_event() {
     const CHANGES: usize = 40_000;
     let mut scene = Scene::start();

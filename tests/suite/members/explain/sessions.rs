@@ -1,5 +1,7 @@
 //! Tests `corral explain session` and `corral sessions`.
-use harness::connection::ConnectRequest;
+use std::io::Write;
+
+use harness::connection::{ConnectRequest, encode_request};
 use harness::op::flags::EPHEMERAL;
 use harness::{Connection, Op, wait};
 
@@ -35,6 +37,22 @@ fn each_end_of_a_session_has_its_verdict() {
     );
     expect(&late, "returned_too_late");
     assert!(ensemble.ask(2, &["sessions", "--ended"]).to_string().contains(&silent));
+}
+
+#[test]
+fn client_whose_bytes_the_member_has_not_read_is_not_called_silent() {
+    let ensemble = start(1, &["corral.memoryMaxMiB=204"]);
+    let (mut client, id, _) = open(&ensemble, 1, SHORT_MS);
+    let write = Op::set_data("/", &vec![7; 1_000_000], -1);
+    succeed(&mut client, std::slice::from_ref(&write));
+
+    // It reads no reply, and sends more than the member can keep.
+    let mut stream = client.into_stream();
+    stream.write_all(&encode_request(1, &Op::get_data("/", false)).repeat(50)).unwrap();
+    let _blocked = stream.write_all(&encode_request(2, &write).repeat(50));
+
+    let answer = ensemble.wait_for_verdict(1, &["explain", "session", &id], "unread");
+    assert_says(&answer, &["member 1 had not read"]);
 }
 
 #[test]

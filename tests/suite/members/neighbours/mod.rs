@@ -1,6 +1,7 @@
 //! Tests that one bad client is contained and named. `make compare` measures the times.
 mod cliffs;
 mod reserve;
+mod shares;
 mod turns;
 
 use harness::op::flags::PERSISTENT;

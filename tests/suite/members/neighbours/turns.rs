@@ -1,8 +1,34 @@
 //! Tests that large writes wait for each other, and that their clients are only slowed.
-use harness::Op;
+use std::io::Write;
+use std::net::Shutdown;
+
+use harness::connection::encode_request;
 use harness::tree::pipeline;
+use harness::{Op, wait};
 
 use super::{create, start, succeed};
+
+#[test]
+fn large_write_gets_its_turn_beside_a_client_that_has_written_alone() {
+    const WRITES: usize = 50_000;
+    let ensemble = start(1, "globalOutstandingLimit=100\ncorral.syncDelayMs=20");
+    let mut newcomer = ensemble.open(1);
+    let bulk = ensemble.open(1).into_stream();
+    let writes = encode_request(1, &Op::set_data("/", b"", -1)).repeat(WRITES);
+
+    let version = std::thread::scope(|scope| {
+        scope.spawn(|| (&bulk).write_all(&writes));
+        scope.spawn(|| std::io::copy(&mut &bulk, &mut std::io::sink()));
+        wait::until("the load ran", || {
+            (newcomer.call(&Op::exists("/", false)).stat().version > 2_000).then_some(())
+        });
+
+        let reply = newcomer.call(&Op::set_data("/", &vec![7; 500_000], -1));
+        bulk.shutdown(Shutdown::Both).unwrap();
+        reply.stat().version
+    });
+    assert!((version as usize) < WRITES - 1_000, "it has waited for {version} writes");
+}
 
 #[test]
 fn small_write_overtakes_large_ones_which_all_succeed_in_their_order() {

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use machine::{DeliveredEvents, EventSearch, Machine, Recipient, Replay, WatchKind};
-use proto::limits::CATCH_UP_DELIVERED_BYTES_MAX;
 use proto::request::SetWatches;
 use proto::{Id, Text, Zxid};
 
@@ -27,12 +26,10 @@ impl LateLogin {
     }
 
     pub(super) fn keep(&mut self, request: &SetWatches, received: Zxid) {
-        if self.bytes < CATCH_UP_DELIVERED_BYTES_MAX {
-            let paths = WatchKind::lists(request).into_iter().flat_map(|(_, paths)| paths);
-            self.bytes +=
-                size_of::<SetWatches>() + paths.map(|path| size_of::<Text>() + path.len()).sum::<usize>();
-            self.requests.push((request.clone(), received));
-        }
+        let paths = WatchKind::lists(request).into_iter().flat_map(|(_, paths)| paths);
+        self.bytes +=
+            size_of::<SetWatches>() + paths.map(|path| size_of::<Text>() + path.len()).sum::<usize>();
+        self.requests.push((request.clone(), received));
     }
 
     /// Returns the events, missed or live, that only the client's new identities may see.

@@ -30,13 +30,12 @@ use std::ops::ControlFlow;
 use consensus::Consensus;
 use late_login::LateLogin;
 use machine::{DeliveredEvents, EventSearch, Machine, WatchKind};
-use proto::limits::{CATCH_UP_DELIVERED_BYTES_MAX, CONNECTION_WATCH_BYTES_MIN};
+use proto::limits::CONNECTION_WATCH_BYTES_MIN;
 use proto::request::SetWatches;
 use proto::{ZnodePath, Zxid};
 use watch_list::{ListedKinds, WatchList};
 
 use super::client_state::ClientState;
-use crate::budget::Account;
 use crate::metrics::CatchUpCause;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
 use crate::watch::{Watcher, unshared_bytes};
@@ -95,8 +94,6 @@ pub(super) struct CatchUpState {
     /// The same events after the client has set a new watch. They still deduplicate the events of
     /// late watches and of lists from the reconnect, until the client removes a persistent watch.
     delivered_to_old_watches: Option<DeliveredEvents>,
-    /// Counts what lists have added to those two, beyond the entries of watches that still wait.
-    account: Account,
 }
 
 /// How far a client has come after its connect response.
@@ -113,12 +110,7 @@ enum Phase {
 impl CatchUpState {
     /// Creates the state of a connection whose client has named `client_zxid` in its connect
     /// request, and has sent nothing else.
-    pub(super) fn new(
-        has_reconnected: bool,
-        client_zxid: Zxid,
-        infers_delivery: bool,
-        account: Account,
-    ) -> Self {
+    pub(super) fn new(has_reconnected: bool, client_zxid: Zxid, infers_delivery: bool) -> Self {
         Self {
             has_reconnected,
             phase: if has_reconnected { Phase::LoggingIn } else { Phase::Done },
@@ -131,7 +123,6 @@ impl CatchUpState {
             granted_bytes: None,
             delivered: DeliveredEvents::default(),
             delivered_to_old_watches: None,
-            account,
         }
     }
 
@@ -148,6 +139,11 @@ impl CatchUpState {
     /// Returns whether the next request may cause missed events, whatever it is.
     pub(super) const fn is_due(&self) -> bool {
         !matches!(self.phase, Phase::Done)
+    }
+
+    /// Returns whether the replicated watches have had their search, or need none.
+    pub(super) const fn has_begun(&self) -> bool {
+        !matches!(self.phase, Phase::LoggingIn)
     }
 
     /// Returns whether all missed events have entered the mailbox.
@@ -214,7 +210,7 @@ pub(super) fn catch_up_before_reply(machine: &Machine, client: &mut ClientState,
         }
         Phase::Listing(list, _) => {
             remove_unlisted_watches(machine, client, &list);
-            update_account(client);
+            count_list_memory(client);
         }
         Phase::Done => {}
     }
@@ -239,9 +235,7 @@ pub(super) fn restore_watches(
     watches: &SetWatches,
     out: &mut Vec<Delivery>,
 ) -> ControlFlow<CloseReason, Zxid> {
-    if !may_restore(machine, client, watches)
-        || client.catch_up.delivered_to(watches).bytes() > CATCH_UP_DELIVERED_BYTES_MAX
-    {
+    if !may_restore(machine, client, watches) {
         client.metrics.watches.refused.inc();
         // The client would take the zxid of a reply as seen, although it has received no events.
         return ControlFlow::Break(CloseReason::WatchLimit);
@@ -282,7 +276,7 @@ pub(super) fn restore_watches(
         late_login.keep(watches, received);
     }
     send_events_of_late_watches(machine, client, out);
-    update_account(client);
+    count_list_memory(client);
     // The client takes the zxid of a reply as seen. If the connection broke now, the client would
     // send its remaining lists with this zxid, and would lose the events that those watches missed
     // before it. So the reply does not exceed the zxid that the client named.
@@ -299,7 +293,7 @@ fn may_restore(machine: &Machine, client: &mut ClientState, watches: &SetWatches
     state.listed_bytes += listed.map(|path| unshared_bytes(path)).sum::<u64>();
     // Computed once, because the listed watches are replicated too.
     let granted = || machine.watches_of(client.session, None).map(|(path, _)| unshared_bytes(path)).sum();
-    (client.watcher.may_restore() && !state.account.exhausts_pool())
+    client.watcher.may_restore()
         || state.listed_bytes <= *state.granted_bytes.get_or_insert_with(granted) + CONNECTION_WATCH_BYTES_MIN
 }
 
@@ -361,10 +355,10 @@ fn send_events_of_late_watches(machine: &Machine, client: &mut ClientState, out:
     }
 }
 
-fn update_account(client: &mut ClientState) {
+fn count_list_memory(client: &mut ClientState) {
     let state = &mut client.catch_up;
     let kept = if let Phase::Listing(_, late_login) = &state.phase { late_login.bytes } else { 0 };
     let recorded =
         state.delivered.bytes() + state.delivered_to_old_watches.as_ref().map_or(0, DeliveredEvents::bytes);
-    state.account.set((kept + recorded).saturating_sub(client.watcher.bytes() as usize));
+    client.watcher.set_list_bytes((kept + recorded) as u64);
 }

@@ -1,134 +1,124 @@
 //! Encodes the deliveries of the mailbox, and applies the notices among them.
-use bytes::Buf;
-use proto::jute::reply::read_zxid;
-use proto::limits::CLOSE_TIMEOUT;
+use proto::jute::reply::{read_event, read_zxid};
 use proto::request::Dialect;
-use proto::{Reply, Xid};
+use proto::{Code, Reply, Xid, Zxid};
 use tokio::time::Instant;
 
-use super::{Connection, EndTurn};
+use super::Connection;
 use crate::client::catch_up::Due;
 use crate::client::close::ConnectionEnd;
-use crate::client::encode;
 use crate::client::pipeline::LocalRequest;
 use crate::client::read::count_read;
 use crate::session::event_block::Events;
 use crate::session::mailbox::{CloseReason, Delivery};
 
 impl Connection<'_> {
-    /// Encodes deliveries until the outbox is full. Returns whether the pipeline may allow more
-    /// requests without a message to the client.
-    pub(super) fn encode(&mut self, may_answer: bool) -> Result<bool, ConnectionEnd> {
-        let mut more = false;
-        let mut reason = self.take_deliveries(&mut more);
-        let now = std::time::Instant::now();
-        loop {
+    /// Encodes deliveries until the outbox is full. Returns whether another pass can do more, even
+    /// if this one sends nothing.
+    pub(super) fn encode(&mut self, now: Instant) -> Result<bool, ConnectionEnd> {
+        let mut has_more_work = self.take_deliveries(now);
+
+        while self.outbox.space() > 0 {
+            if self.must_hold_next() {
+                // A closed connection does not wait: its client sees a connection loss.
+                self.end_if_closing()?;
+                break;
+            }
+
+            match self.taken.pop_front() {
+                None => break,
+                // Missed events leave the history only as fast as the client reads them.
+                Some(Delivery::MissedEvents(missed)) if missed.has_begun && !self.outbox.is_all_sent() => {
+                    self.taken.push_front(Delivery::MissedEvents(missed));
+                    break;
+                }
+                Some(Delivery::MissedEvents(mut missed)) => {
+                    if !self.replay(&mut missed)? {
+                        self.taken.push_front(Delivery::MissedEvents(missed));
+                        return Ok(true);
+                    }
+                }
+                Some(delivery) => self.encode_delivery(delivery, now)?,
+            }
+            has_more_work = true;
+
             if self.taken.is_empty() {
                 // Deliveries that arrived while earlier ones were left over woke no task, so they
                 // are taken here. That also releases the memory of the earlier ones.
-                reason = self.take_deliveries(&mut more);
-            }
-            if self.outbox.space() == 0 {
-                break;
-            }
-            if self.must_hold_next(may_answer, reason) {
-                // A closed connection does not wait: its client sees a connection loss.
-                return reason.map_or(Ok(more), |reason| Err(ConnectionEnd::ClosedByServer(reason)));
-            }
-            let Some(delivery) = self.taken.pop_front() else { break };
-            match delivery {
-                Delivery::MissedEvents(mut events) => {
-                    if self.replay(&mut events, may_answer)? {
-                        // Its memory has counted as a reply, and it may have had no event to send.
-                        more = true;
-                        continue;
-                    }
-                    self.taken.push_front(Delivery::MissedEvents(events));
-                    break;
-                }
-                Delivery::ListReply { xid, zxid } => {
-                    let zxid = self.client.catch_up.zxid_of_list_reply(zxid);
-                    self.taken.push_front(Delivery::Reply { xid, zxid, result: Ok(Reply::Empty) });
-                    continue;
-                }
-                Delivery::Reply { xid: Xid::PING, zxid, .. } => {
-                    if !self.keep_alive.take_reply() {
-                        continue;
-                    }
-                    self.delivery_ack.reply_encoded(zxid);
-                    self.confirm_idleness();
-                }
-                Delivery::Events(events) => {
-                    self.encode_events(events);
-                    continue;
-                }
-                Delivery::Reply { zxid, .. } | Delivery::WriteReply { zxid, .. } => {
-                    self.delivery_ack.reply_encoded(zxid);
-                }
-                Delivery::InterleavedReply { zxid, result } => {
-                    let (info, request) =
-                        self.pipeline.complete_read().ok_or(ConnectionEnd::ReplyOutOfOrder)?;
-                    let result = result.unwrap_or_else(|| Err(self.client.reject_watch()));
-                    if let LocalRequest::Read(read) = &request {
-                        count_read(read, &result, &mut self.traffic);
-                    }
-                    let xid = if request == LocalRequest::Ping { Xid::PING } else { info.xid };
-                    self.traffic.request_answered(info.xid, info.arrived, zxid, now);
-                    self.taken.push_front(Delivery::Reply { xid, zxid, result });
-                    continue;
-                }
-                Delivery::ReconfigStarted => {
-                    self.pipeline.reconfig_started();
-                    more = true;
-                    continue;
-                }
-                Delivery::LateWatches(watches) => {
-                    // The client was taken to have missed nothing, but not for these watches.
-                    self.context.idle_listeners.remove(self.client.session);
-                    // The events are queued after all that waits, because some of the waiting
-                    // events are older.
-                    self.catch_up(Due::LateWatches(*watches));
-                    // A closed mailbox drops them.
-                    self.final_zxid = None;
-                    continue;
-                }
-                // One of the client's writes was applied or rejected before the snapshot, and its
-                // outcome is unknown.
-                Delivery::SnapshotInstalled { next_seq }
-                    if self.pipeline.oldest_write().is_some_and(|seq| seq < next_seq) =>
-                {
-                    return Err(ConnectionEnd::ClosedByServer(CloseReason::SnapshotInstalled));
-                }
-                Delivery::SnapshotInstalled { .. } => continue,
-                Delivery::Connected(_) | Delivery::ConnectRejected => {}
-            }
-            let bytes = encode::write_delivery(
-                &mut self.outbox,
-                delivery,
-                &mut self.pipeline,
-                &mut self.traffic,
-                now,
-            )
-            .map_err(|encode::OutOfOrder| ConnectionEnd::ReplyOutOfOrder)?;
-            // ClickHouse accepts much larger replies.
-            if bytes > self.context.config.clients.frame_bytes && self.dialect == Dialect::ZooKeeper {
-                self.warn_large_reply(bytes);
+                self.take_deliveries(now);
             }
         }
-        match reason {
-            None => Ok(more),
-            Some(CloseReason::SlowReader) => Err(ConnectionEnd::ClosedByServer(CloseReason::SlowReader)),
-            Some(reason) if self.taken.is_empty() && self.is_all_sent() => {
-                Err(ConnectionEnd::ClosedByServer(reason))
+        Ok(has_more_work)
+    }
+
+    /// Encodes a message, or applies a notice.
+    fn encode_delivery(&mut self, delivery: Delivery, now: Instant) -> Result<(), ConnectionEnd> {
+        match delivery {
+            Delivery::Events(events) => self.encode_events(events),
+            Delivery::Reply { xid, zxid, result } => self.encode_reply(xid, zxid, &result),
+            Delivery::ListReply { xid, zxid } => {
+                self.encode_reply(xid, self.client.catch_up.zxid_of_list_reply(zxid), &Ok(Reply::Empty));
             }
-            Some(_) => {
-                // Other sessions must not wait until this client has read its last replies.
-                if !self.end_turn.is_waiting() {
-                    self.end_turn = EndTurn::None;
+            Delivery::WriteReply { seq, zxid, result } => {
+                // The log keeps the order of a session's writes. After a bug there, the client must
+                // not receive the wrong reply.
+                let info = self.pipeline.complete_write(seq).ok_or(ConnectionEnd::ReplyOutOfOrder)?;
+                self.traffic.request_answered(info.xid, info.arrived, zxid, now.into_std());
+                self.encode_reply(info.xid, zxid, &result);
+            }
+            Delivery::InterleavedReply { zxid, result } => {
+                let (info, request) = self.pipeline.complete_read().ok_or(ConnectionEnd::ReplyOutOfOrder)?;
+                let result = result.unwrap_or_else(|| Err(self.client.reject_watch()));
+                if let LocalRequest::Read(read) = &request {
+                    count_read(read, &result, &mut self.traffic);
                 }
-                self.close_deadline.get_or_insert_with(|| Instant::now() + CLOSE_TIMEOUT);
-                Ok(more)
+
+                let xid = if request == LocalRequest::Ping { Xid::PING } else { info.xid };
+                self.traffic.request_answered(info.xid, info.arrived, zxid, now.into_std());
+                self.encode_reply(xid, zxid, &result);
             }
+            Delivery::ReconfigStarted => self.pipeline.reconfig_started(),
+            Delivery::LateWatches(watches) => {
+                // The client was taken to have missed nothing, but not for these watches.
+                self.context.idle_listeners.remove(self.client.session);
+                // The events are queued after all that waits, because some of the waiting events
+                // are older.
+                self.catch_up(Due::LateWatches(*watches));
+                // A closed mailbox drops them.
+                self.phase.set_final_zxid(None);
+            }
+            Delivery::SnapshotInstalled { next_seq } => {
+                // Such a write was applied or rejected before the snapshot. Its outcome is unknown.
+                if self.pipeline.oldest_write().is_some_and(|seq| seq < next_seq) {
+                    return Err(ConnectionEnd::ClosedByServer(CloseReason::SnapshotInstalled));
+                }
+            }
+            // The handshake has taken the connect response, and the caller takes missed events.
+            Delivery::Connected(_) | Delivery::ConnectRejected | Delivery::MissedEvents(_) => {
+                return Err(ConnectionEnd::ReplyOutOfOrder);
+            }
+        }
+        Ok(())
+    }
+
+    fn encode_reply(&mut self, xid: Xid, zxid: Zxid, result: &Result<Reply, Code>) {
+        if xid == Xid::PING && !self.keep_alive.take_reply() {
+            return;
+        }
+        self.delivery_ack.reply_encoded(zxid);
+        if xid == Xid::PING {
+            self.confirm_idleness();
+        }
+
+        let bytes = self.outbox.push_reply(xid, zxid, result);
+        self.traffic.reply_sent(xid, bytes);
+        if result.is_err() {
+            self.traffic.error_sent();
+        }
+
+        // ClickHouse accepts much larger replies.
+        if bytes > self.context.config.clients.frame_bytes && self.dialect == Dialect::ZooKeeper {
+            self.warn_large_reply(bytes);
         }
     }
 
@@ -138,36 +128,45 @@ impl Connection<'_> {
         while self.outbox.space() > 0
             && let Some(frame) = events.pop()
         {
+            self.outbox.push_frame(frame);
+            self.traffic.events_sent(1, frame.len());
+
+            let body = frame.get(4..).unwrap_or_default();
+            if let Some((zxid, (kind, path))) = read_zxid(body).zip(read_event(body)) {
+                self.traffic.event_encoded(zxid, kind, path, false);
+            }
+
             // The client takes the zxid of a reply as seen, and would not ask for this event again.
             // Only a read-only session may have seen more than this member.
             debug_assert!(
-                self.is_local || frame.get(4..).and_then(read_zxid) > Some(self.delivery_ack.last_reply()),
+                self.session.read_only || read_zxid(body) > Some(self.delivery_ack.last_reply()),
                 "an event follows a reply that shows its change"
             );
-            encode::write_event(&mut self.outbox, frame, &mut self.traffic);
         }
         if !events.is_empty() {
             self.taken.push_front(Delivery::Events(events));
         }
     }
 
-    /// Takes from the mailbox, and returns the reason if it is closed. Sets `more` if that has
+    /// Takes the deliveries, the notices and the close of the mailbox. Returns whether that has
     /// released a request.
-    fn take_deliveries(&mut self, more: &mut bool) -> Option<CloseReason> {
-        let (reason, notices) = self.mailbox.take_with_notices(&mut self.taken);
-        *more |= !notices.is_empty() && self.on_watch_notices(notices);
-        reason
+    pub(super) fn take_deliveries(&mut self, now: Instant) -> bool {
+        let (closed, notices) = self.mailbox.take_with_notices(&mut self.taken);
+        if let Some(reason) = closed {
+            self.phase.close(reason, now);
+        }
+        !notices.is_empty() && self.on_watch_notices(notices)
     }
 
     /// Returns whether the next delivery must wait, and all others with it.
-    fn must_hold_next(&self, may_answer: bool, closed: Option<CloseReason>) -> bool {
+    fn must_hold_next(&self) -> bool {
         match self.taken.front() {
             // A session that its client has closed needs no watches and no lease.
-            _ if closed == Some(CloseReason::ClosedByClient) => false,
+            _ if self.phase.close_reason() == Some(CloseReason::ClosedByClient) => false,
             // A client whose write is answered may rely on its earlier watches.
             Some(Delivery::WriteReply { zxid, .. }) => self.client.watch_replicator.lacks_watch_before(*zxid),
             // Apply may have answered this read long after the connection last checked its lease.
-            Some(Delivery::InterleavedReply { .. }) if !may_answer => true,
+            Some(Delivery::InterleavedReply { .. }) if !self.lease.is_valid() => true,
             // A watch that apply has removed would return, unless the removal is replicated first.
             Some(Delivery::LateWatches(_)) if self.pipeline.has_interleaved_removal() => {
                 !self.client.watch_replicator.is_all_replicated()
@@ -194,16 +193,5 @@ impl Connection<'_> {
             let znode_of_this_size = alike.map(|it| it.path.as_str());
             tracing::warn!(%session, %peer, bytes, znode_of_this_size, "reply is larger than jute.maxbuffer; most clients will disconnect");
         }
-    }
-
-    /// Returns whether the socket has accepted all encoded data.
-    pub(super) fn is_all_sent(&self) -> bool {
-        !self.outbox.has_remaining() && !self.needs_flush
-    }
-
-    pub(super) fn close_reason(&mut self) -> ConnectionEnd {
-        self.taken.clear();
-        self.final_zxid = None;
-        ConnectionEnd::ClosedByServer(self.mailbox.take(&mut self.taken).unwrap_or(CloseReason::SlowReader))
     }
 }

@@ -4,12 +4,15 @@
 //! has begun a frame can always finish it, and frames that wait take only the kernel's memory.
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::Waker;
 
 use bytes::{Bytes, BytesMut};
 use proto::OpCode;
 use proto::jute::frame::{self, InvalidLength};
 use proto::limits::{CONNECTION_ALLOWANCE_BYTES, SOCKET_READ_BYTES_MAX};
+use tokio::time::Instant;
 
+use super::read_ahead::ReadAhead;
 use crate::budget::{Account, Charge, Pool};
 
 /// Size of the buffer of a client that sends little. An idle connection keeps this much.
@@ -46,6 +49,9 @@ pub(in crate::client) enum Next {
 pub(in crate::client) struct Inbox {
     /// The socket may be read into it after [`Self::make_room`].
     pub(in crate::client) buffer: BytesMut,
+    /// The bytes that follow those of the buffer.
+    ahead: ReadAhead,
+    was_filled: bool,
     pub(super) account: Account,
     /// Size of the buffer's allocation; 0 if that has only one frame, whose cost covers it.
     allocated: usize,
@@ -66,6 +72,8 @@ impl Inbox {
     pub(in crate::client) fn new(pool: &Arc<Pool>, first: &[u8]) -> Self {
         Self {
             buffer: first.into(),
+            ahead: ReadAhead::default(),
+            was_filled: false,
             account: Account::new(pool),
             allocated: first.len(),
             read_bytes: SMALL_READ_BYTES,
@@ -77,16 +85,27 @@ impl Inbox {
     }
 
     /// Takes the next request. If no other is unanswered, it waits for its turn.
-    pub(super) fn next_request(&mut self, bytes_max: usize) -> Result<Next, InvalidLength> {
-        self.next_frame(bytes_max, self.costs.is_empty())
+    pub(super) fn next_request(&mut self, bytes_max: usize, waker: &Waker) -> Result<Next, InvalidLength> {
+        self.next_frame(bytes_max, self.costs.is_empty().then_some(waker))
+    }
+
+    /// Continues an incomplete frame with bytes that were read ahead. Returns false without any.
+    pub(super) fn refill(&mut self) -> bool {
+        if self.ahead.is_empty() || !self.make_room() {
+            return false;
+        }
+        self.ahead.fill(&mut self.buffer);
+        self.update_account();
+        true
     }
 
     /// Takes the connect request. No real one is large, so it gets no turn.
     pub(in crate::client) fn connect_request(&mut self, bytes_max: usize) -> Result<Next, InvalidLength> {
-        self.next_frame(bytes_max, false)
+        self.next_frame(bytes_max, None)
     }
 
-    fn next_frame(&mut self, bytes_max: usize, may_queue: bool) -> Result<Next, InvalidLength> {
+    /// Without a `waker`, the frame gets only memory that nobody else needs.
+    fn next_frame(&mut self, bytes_max: usize, waker: Option<&Waker>) -> Result<Next, InvalidLength> {
         if self.admitted.is_none()
             && let Some(length) = frame::next_length(&self.buffer).filter(|length| *length <= bytes_max)
         {
@@ -96,9 +115,12 @@ impl Inbox {
             };
             let cost = cost(header, bytes);
             let is_small = SMALL_READ_BYTES + self.cost + cost <= CONNECTION_ALLOWANCE_BYTES;
-            if !(is_small
-                || if may_queue { self.account.take_turn(cost) } else { self.account.may_grow(cost) })
-            {
+            let is_admitted = is_small
+                || match waker {
+                    Some(waker) => self.account.admit(cost, waker),
+                    None => self.account.may_grow(cost),
+                };
+            if !is_admitted {
                 return Ok(Next::HeldBack);
             }
             self.admit(bytes, cost);
@@ -132,15 +154,15 @@ impl Inbox {
         self.admitted.is_some_and(|bytes| self.buffer.len() < bytes)
     }
 
-    /// Returns whether the buffer has room for a read. For frames that are not admitted, it grows
-    /// up to `bytes_max`. It always has room after [`Next::Incomplete`].
-    pub(in crate::client) fn make_room(&mut self, bytes_max: usize) -> bool {
+    /// Returns whether the buffer has room for a read. It always has room after
+    /// [`Next::Incomplete`].
+    pub(in crate::client) fn make_room(&mut self) -> bool {
         let len = self.buffer.len();
         if self.is_within_frame() || self.buffer.capacity() - len >= SPARE_BYTES_MIN {
             return true;
         }
         let wanted = self.read_bytes.max(2 * len);
-        if wanted <= bytes_max && self.may_allocate(wanted) {
+        if wanted <= SOCKET_READ_BYTES_MAX && self.may_allocate(wanted) {
             self.reallocate(wanted);
         } else if len < HEADER_BYTES {
             self.reallocate(SMALL_READ_BYTES);
@@ -148,15 +170,47 @@ impl Inbox {
         self.buffer.capacity() > len
     }
 
-    /// Records a read of the socket. Returns whether it has filled the buffer.
-    pub(super) fn record_read(&mut self, bytes: usize) -> bool {
-        let is_filled = self.buffer.len() == self.buffer.capacity();
-        if is_filled {
+    /// Returns whether the socket may be read although no further request can be decoded.
+    pub(super) fn make_room_ahead(&mut self, is_write_blocked: bool) -> bool {
+        if !is_write_blocked && !self.ahead.owes_chunk() {
+            return false;
+        }
+        if !is_full(self.read_buffer()) {
+            return true;
+        }
+
+        let has_room = self.account.may_grow(SOCKET_READ_BYTES_MAX);
+        if has_room {
+            self.ahead.add_chunk();
+            self.update_account();
+        }
+        has_room
+    }
+
+    /// The buffer that takes the next read.
+    pub(super) fn read_buffer(&mut self) -> &mut BytesMut {
+        self.ahead.last_chunk().unwrap_or(&mut self.buffer)
+    }
+
+    /// Whether the last read has filled its buffer, so that the client has probably sent more.
+    pub(super) const fn was_filled(&self) -> bool {
+        self.was_filled
+    }
+
+    /// Records that the socket has nothing more.
+    pub(super) const fn record_drained(&mut self) {
+        self.was_filled = false;
+    }
+
+    /// Records a read of the socket.
+    pub(super) fn record_read(&mut self, bytes: usize, now: Instant) {
+        self.account.transferred(bytes, now);
+        self.was_filled = is_full(self.read_buffer());
+        if self.was_filled {
             self.read_bytes = SOCKET_READ_BYTES_MAX.min(4 * self.read_bytes);
         } else if bytes < SPARE_BYTES_MIN {
             self.read_bytes = SMALL_READ_BYTES;
         }
-        is_filled
     }
 
     /// Releases the memory of all but the newest `unanswered` requests. Returns whether there were
@@ -177,11 +231,11 @@ impl Inbox {
         answered > 0
     }
 
-    /// Ends the inbox. Its requests and watches count until the result is dropped.
-    pub(super) fn into_charge(mut self) -> Charge {
+    /// Empties the inbox. Its requests and watches count until the result is dropped.
+    pub(super) fn take_charge(&mut self) -> Charge {
         let incomplete = self.admitted.and_then(|_| self.costs.pop_back()).unwrap_or(0);
-        self.account.set(0);
         let bytes = self.cost - incomplete + self.watch_bytes;
+        *self = Self::new(self.account.pool(), &[]);
         Charge::new(self.account.pool(), bytes)
     }
 
@@ -202,8 +256,12 @@ impl Inbox {
     }
 
     fn update_account(&mut self) {
-        self.account.set(self.allocated + self.cost + self.watch_bytes);
+        self.account.set(self.allocated + self.ahead.bytes() + self.cost + self.watch_bytes);
     }
+}
+
+fn is_full(buffer: &BytesMut) -> bool {
+    buffer.len() == buffer.capacity()
 }
 
 /// The memory that a request of these `bytes` takes until it is answered.
@@ -219,7 +277,7 @@ mod tests {
     use super::*;
     use crate::budget::ClientBudget;
 
-    const POOL_BYTES: usize = 64 << 10;
+    const POOL_BYTES: usize = 256 << 10;
     const FRAME_BYTES_MAX: usize = 1 << 16;
 
     /// Twenty clients send frames of all sizes in random pieces, and are answered at random.
@@ -239,24 +297,27 @@ mod tests {
             }
             for _ in 0..100_000 {
                 let (inbox, stream, frames, unanswered) = &mut clients[random.usize(..20)];
-                match inbox.next_request(FRAME_BYTES_MAX).unwrap() {
+                let reads = match inbox.next_request(FRAME_BYTES_MAX, Waker::noop()).unwrap() {
                     Next::Frame(frame) => {
                         assert_eq!(frame, frames.pop_front().unwrap(), "seed {seed}");
                         *unanswered += 1;
+                        false
                     }
-                    next if inbox.make_room(SOCKET_READ_BYTES_MAX) => {
-                        let room = inbox.buffer.capacity() - inbox.buffer.len();
-                        assert!(room > 0, "seed {seed}: {next:?}");
-                        let bytes = room.min(stream.len()).min(1 << random.u8(..18));
-                        inbox.buffer.extend_from_slice(&stream.split_to(bytes));
-                        inbox.record_read(bytes);
-                    }
-                    next => assert_eq!(next, Next::HeldBack, "seed {seed}"),
+                    Next::Incomplete => !inbox.refill() && inbox.make_room(),
+                    Next::HeldBack => inbox.make_room_ahead(random.bool()),
+                };
+                if reads {
+                    let buffer = inbox.read_buffer();
+                    let room = buffer.capacity() - buffer.len();
+                    assert!(room > 0, "seed {seed}");
+                    let bytes = room.min(stream.len()).min(1 << random.u8(..18));
+                    buffer.extend_from_slice(&stream.split_to(bytes));
+                    inbox.record_read(bytes, Instant::now());
                 }
                 *unanswered -= usize::from(*unanswered > 0 && random.u8(..4) == 0);
                 inbox.release_answered(*unanswered, 0);
                 inbox.account.end_pass();
-                assert!(budget.used() <= 2 * POOL_BYTES + 2 * FRAME_BYTES_MAX, "seed {seed}");
+                assert!(budget.used() <= 3 * POOL_BYTES + FRAME_BYTES_MAX, "seed {seed}");
             }
             assert!(
                 clients.iter().all(|(_, _, frames, _)| frames.is_empty()),

@@ -1,64 +1,68 @@
-//! Runs the loop of one connection: requests in, replies and events out.
+//! Decides what one connection does: requests in, replies and events out.
 //!
-//! Everything but an early ping reply reaches the socket through the mailbox, in its order. The
-//! work of one pass is bounded, and connections with a backlog take [`turns`], so they do not delay
-//! the other clients.
+//! A [`Connection`] has no socket and never waits. Its [`driver`] repeats one *pass*: it tries one
+//! read, calls [`Connection::advance`] with the time, and tries one write. No step can starve
+//! another, because each pass has all of them:
+//!
+//! ```text
+//! socket ─▶ inbox ─▶ pipeline ─▶ log or replica ─▶ mailbox ─▶ outbox ─▶ socket
+//!      read     decode      start                        encode     write
+//! ```
+//!
+//! * [`phase`] says how far the connection is from its end.
+//! * [`deadlines`] has everything that happens because time has passed.
+//! * [`requests`] decodes and starts requests, as far as their [`admission`] allows.
+//! * [`deliveries`] encodes the mailbox, and [`replay`] the missed events in it.
+//! * [`liveness`] decides whether the client lives, and [`keep_alive`] shows the client that its
+//!   member does. Everything but such an early ping reply has the order of the mailbox.
+//!
+//! Only starting and encoding need a [time slice](crate::budget). So a connection with a backlog
+//! hears its client and ends on time, however many others have a backlog too.
 
+mod admission;
+mod calls;
+mod deadlines;
 mod deliveries;
+mod driver;
 mod inbox;
 mod keep_alive;
+mod liveness;
 mod outbox;
-mod progress;
+mod phase;
+mod read_ahead;
+mod receive_window;
 mod replay;
-mod reply_turn;
 mod requests;
-mod session_end;
-mod shutdown;
-mod socket;
-mod turns;
 mod watch_updates;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
+use std::task::Waker;
 
-use bytes::{Buf, BytesMut};
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use bytes::BytesMut;
+use calls::Calls;
+pub(super) use driver::serve;
 pub(super) use inbox::{Inbox, Next};
 use keep_alive::KeepAlive;
+use liveness::Liveness;
 pub(super) use outbox::Outbox;
-use progress::Progress;
-use proto::limits::{CONNECTION_ALLOWANCE_BYTES, READ_AHEAD_BYTES_MAX, SOCKET_READ_BYTES_MAX};
+use phase::Phase;
 use proto::request::Dialect;
-use proto::{Attachment, Zxid};
 use requests::Intake;
-use session_end::EndTurn;
-use socket::TOUCHES_PER_TIMEOUT;
-use tokio::io::AsyncReadExt;
-use tokio::time::{Instant, sleep_until, timeout};
-use turns::WriteTurns;
+use tokio::time::Instant;
+use watch_updates::WatchUpdates;
 
-use super::authenticate::SaslOutcome;
 use super::client_state::ClientState;
-use super::close::{ConnectionEnd, lift_unsent_limit};
+use super::close::ConnectionEnd;
 use super::delivery_ack::DeliveryAck;
 use super::pipeline::Pipeline;
 use super::request_permits::RequestPermits;
-use super::session_lease::{Lease, SessionLease};
-use super::stream::ClientStream;
-use super::wait::{ReadIndexFuture, completed, sleep_until_some, write_or_flush};
-use crate::auth::SaslExchange;
-use crate::budget::BulkTurn;
+use super::session_lease::SessionLease;
+use crate::budget::{LogShare, Slice, TimeSlice};
 use crate::context::ServerContext;
 use crate::session::ConnectionSlot;
-use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
+use crate::session::mailbox::{ConnectResponse, Delivery, Mailbox};
 use crate::stats::{self, ConnectionTraffic};
-use crate::watch::UpdatePace;
-
-/// How long the server reads the last requests of a broken connection. Data that has arrived is
-/// available at once.
-const FINAL_READ_WAIT: Duration = Duration::from_millis(100);
 
 /// A client whose session was just opened or attached.
 pub(super) struct ConnectedClient {
@@ -77,352 +81,207 @@ pub(super) struct ConnectedClient {
     pub(super) slot: ConnectionSlot,
 }
 
-/// What the loop waits for after a pass.
-#[derive(Clone, Copy)]
-struct Pass {
-    /// When the pass began.
-    now: Instant,
-    /// Whether requests may be decoded and started.
-    accepts_requests: bool,
-    /// Whether the socket is read. If not, the client's own buffers fill, and it must wait.
-    reads: bool,
-    /// Whether the server would take up the next request. If not, it holds the client back.
-    awaits_request: bool,
-    /// Whether another pass can do more without any event.
-    has_more_work: bool,
-    /// Whether the connection ends after its last reply, because the member stops or is drained.
-    is_shutting_down: bool,
-}
-
 /// A connection with a session.
 pub(super) struct Connection<'a> {
     context: &'a ServerContext,
     dialect: Dialect,
-    attachment: Attachment,
-    /// Whether the session exists on this member only.
-    is_local: bool,
-    timeout: Duration,
-    lease: SessionLease,
+    session: ConnectResponse,
     client: ClientState,
+    phase: Phase,
+
+    // The way of a request.
+    inbox: Inbox,
     pipeline: Pipeline<stats::RequestInfo>,
-    permits: RequestPermits,
-    /// The number of unanswered requests that the statistics count for this connection.
-    reported_requests: usize,
+    calls: Calls<'a>,
+    /// Replies on their way to the mailbox. Empty between two passes.
+    replies: Vec<Delivery>,
     mailbox: Arc<Mailbox>,
     /// Deliveries taken from the mailbox and not encoded yet.
     taken: VecDeque<Delivery>,
-    /// Replies on their way to the mailbox. Empty between two passes.
-    replies: Vec<Delivery>,
-    /// When the client last counted as alive.
-    touched_at: Instant,
-    /// When the socket last took data, or a replay began.
-    written_at: Instant,
-    keep_alive: KeepAlive,
-    progress: Progress,
     outbox: Outbox,
-    /// Whether the stream may buffer data that it took from the outbox: see
-    /// [`ClientStream::NEEDS_FLUSH`].
-    needs_flush: bool,
-    read_index: Option<ReadIndexFuture>,
-    /// The check of a SASL token. It holds the client's exchange meanwhile.
-    token_check: Option<BoxFuture<'a, (SaslExchange, SaslOutcome)>>,
-    end_turn: EndTurn,
-    /// The connection's place in the queue for long work, and its turn during the next pass.
-    next_bulk_turn: Option<BoxFuture<'a, BulkTurn<'a>>>,
-    bulk_turn: Option<BulkTurn<'a>>,
-    /// Its work since it last had nothing to do, or waited for a turn.
-    busy_for: Duration,
-    write_turns: WriteTurns<'a>,
-    /// The deadline for sending the last deliveries before the server closes the connection.
-    close_deadline: Option<Instant>,
-    /// Whether the connection has begun to send its last deliveries.
-    is_ending: bool,
+
+    // What it shares with other connections.
+    time_slice: TimeSlice,
+    log_share: LogShare,
+    permits: RequestPermits,
+    /// Causes another pass.
+    waker: Waker,
+
+    // What the client and the ensemble know of each other.
+    liveness: Liveness,
+    lease: SessionLease,
+    keep_alive: KeepAlive,
     delivery_ack: DeliveryAck,
-    /// After an orderly close: the zxid up to which the mailbox has received all events.
-    final_zxid: Option<Zxid>,
-    watch_pace: UpdatePace,
-    /// When the next watch update is proposed, if one waits for its time.
-    watch_update_at: Option<Instant>,
-    /// The passes that have prepared the reply to the next read, which is a long list of children.
-    preparing_passes: usize,
-    /// The number of unreplicated watch changes that the metrics count for this connection.
-    reported_watch_changes: i64,
-    /// Whether the record of the connection says that the missed events are encoded.
-    is_caught_up: bool,
+    watch_updates: WatchUpdates,
+
     traffic: ConnectionTraffic,
     _slot: ConnectionSlot,
 }
 
 impl<'a> Connection<'a> {
-    pub(super) fn new(context: &'a ServerContext, dialect: Dialect, client: ConnectedClient) -> Self {
+    pub(super) fn new(
+        context: &'a ServerContext,
+        dialect: Dialect,
+        connected: ConnectedClient,
+        mut inbox: Inbox,
+        now: Instant,
+    ) -> Self {
         let ConnectedClient { session, arrived, responded_at, client, mailbox, taken, outbox, traffic, slot } =
-            client;
+            connected;
+        let timeout = session.timeout();
         let permits = RequestPermits::new(context.throttle.clone());
         let pipeline = Pipeline::new(permits.large_threshold());
-        let delivery_ack =
-            DeliveryAck::new(Instant::now().into_std(), session.timeout(), client.catch_up.client_zxid());
+
+        // The connect request is answered.
+        inbox.release_answered(0, 0);
+
         Self {
             context,
             dialect,
-            attachment: session.attachment,
-            is_local: session.read_only,
-            timeout: session.timeout(),
-            lease: SessionLease::new(session.timeout(), arrived),
-            client,
+            session,
+            phase: Phase::Serving,
+            inbox,
             pipeline: if session.read_only { pipeline.read_only() } else { pipeline },
-            permits,
-            reported_requests: 0,
-            mailbox,
-            taken,
+            calls: Calls::default(),
             replies: Vec::new(),
-            touched_at: Instant::now(),
-            written_at: responded_at.unwrap_or_else(Instant::now),
-            keep_alive: KeepAlive::new(responded_at),
-            progress: Progress::default(),
+            taken,
             outbox: Outbox::new(&context.budget.replies, outbox),
-            needs_flush: false,
-            read_index: None,
-            token_check: None,
-            end_turn: EndTurn::None,
-            next_bulk_turn: None,
-            bulk_turn: None,
-            busy_for: Duration::ZERO,
-            write_turns: WriteTurns::default(),
-            close_deadline: None,
-            is_ending: false,
-            delivery_ack,
-            final_zxid: None,
-            watch_pace: UpdatePace::new(Instant::now()),
-            watch_update_at: None,
-            preparing_passes: 0,
-            reported_watch_changes: 0,
-            is_caught_up: false,
+            time_slice: TimeSlice::new(&context.budget.threads),
+            log_share: LogShare::new(&context.budget.log, context.throttle.limits.outstanding),
+            permits,
+            waker: mailbox.waker(),
+            liveness: Liveness::new(timeout, now),
+            lease: SessionLease::new(timeout, arrived),
+            keep_alive: KeepAlive::new(timeout, responded_at, now),
+            delivery_ack: DeliveryAck::new(now.into_std(), timeout, client.catch_up.client_zxid()),
+            watch_updates: WatchUpdates::new(now),
+            client,
+            mailbox,
             traffic,
             _slot: slot,
         }
     }
 
-    /// Serves the client until its connection ends.
-    pub(super) async fn serve(mut self, stream: &mut impl ClientStream, mut inbox: Inbox) -> ConnectionEnd {
-        // The connect request is answered.
-        inbox.release_answered(0, 0);
-        let end = loop {
-            match self.run(stream, &mut inbox).await {
-                Ok(()) => lift_unsent_limit(stream),
-                Err(end) => break end,
-            }
-        };
-        (self.next_bulk_turn, self.bulk_turn, self.write_turns) = Default::default();
-        self.context.consensus.disconnected(self.client.session, self.attachment);
-        self.outbox.clear();
-        self.traffic.set_end(end.cause(), end.to_string());
-        if matches!(end, ConnectionEnd::Socket(_) | ConnectionEnd::ClientDisconnected) {
-            // A failed write ends the loop before it has read the client's last requests.
-            while let Ok(Intake::NeedsData) = self.queue_requests(&mut inbox)
-                && inbox.make_room(SOCKET_READ_BYTES_MAX)
-                && let Ok(Ok(1..)) = timeout(FINAL_READ_WAIT, stream.read_buf(&mut inbox.buffer)).await
-            {
-            }
-            self.propose_final_writes();
-        } else if self.end_turn.is_waiting() {
-            self.propose_final_writes();
+    /// Moves each request as far as it can go without waiting. Returns whether another pass can do
+    /// more without any event.
+    fn advance(&mut self, now: Instant) -> Result<bool, ConnectionEnd> {
+        self.check_deadlines(now)?;
+
+        let intake = self.decode_requests(now)?;
+        let waited_for_watches = self.waits_for_watches();
+
+        let mut has_more_work = false;
+        if self.time_slice.begin_pass(&self.waker) == Slice::Running {
+            self.outbox.begin_pass();
+            has_more_work |= !waited_for_watches && self.start_requests(now)?;
+            has_more_work |= self.encode(now)?;
+        } else {
+            // Only to learn of a close.
+            self.take_deliveries(now);
         }
-        self.end_turn = EndTurn::None;
-        // Every reply that the client received also confirmed its watches, on whichever member it
-        // continues.
-        self.replicate_all_watches();
-        self.context.consensus.keep_until_applied(inbox.into_charge());
-        if matches!(end, ConnectionEnd::ClosedByServer(CloseReason::Shutdown | CloseReason::Drained)) {
-            // Boxed, because its buffer would enlarge the task of every connection.
-            Box::pin(self.confirm_delivery(stream)).await;
-        }
-        self.context.metrics.watches.unreplicated_watches.dec_by(self.reported_watch_changes);
-        end
-    }
+        self.advance_phase(now)?;
 
-    /// The way of a request: it is read from the socket, decoded and started. Its reply comes
-    /// through the mailbox, is encoded, and is written to the socket.
-    ///
-    /// Returns `Ok` once, when the connection begins to end, to give the socket to the caller.
-    async fn run<W: ClientStream>(&mut self, stream: &mut W, inbox: &mut Inbox) -> Result<(), ConnectionEnd> {
-        // Each look at a token takes its lock, which all connections would share.
-        let shutdown = self.context.shutdown.child_token();
-        let (mut reader, mut writer) = stream.split_halves();
-        // One timer serves all deadlines. It is moved only when it is too late or has fired,
-        // because deadlines move with each request.
-        let timer = sleep_until(self.idle_at());
-        tokio::pin!(timer);
-        let mut is_dividing = false;
-        loop {
-            self.take_turn(inbox, is_dividing).await;
-            let pass = self.advance(inbox, shutdown.is_cancelled() || self.mailbox.is_asked_to_leave())?;
-            self.end_pass(pass, inbox);
-            // The kernel would keep the replies to a stalled client for minutes.
-            let closes = self.close_deadline.is_some() && !self.progress.is_stalled(pass.now);
-            if !self.is_ending && (pass.is_shutting_down || closes) {
-                self.is_ending = true;
-                return Ok(());
-            }
-            if self.close_deadline.is_some_and(|deadline| deadline <= pass.now) {
-                return Err(self.close_reason());
-            }
-            let wake_at = self.wake_at(pass);
-            if wake_at < timer.deadline() {
-                timer.as_mut().reset(wake_at);
-            }
-            // A connection that always has work must still let the other tasks of its thread run.
-            tokio::task::consume_budget().await;
-            let unsent_bytes = self.outbox.remaining();
-            let bytes_max = self.context.budget.bulk_lane.bytes_to_send(self.client.session, unsent_bytes);
-            is_dividing = bytes_max < unsent_bytes;
-            let request_turn = inbox.account.turn_may_be_due();
-            let reply_turn = self.outbox.account.turn_may_be_due();
-            tokio::select! {
-                biased;
-                // Other connections wait for this room.
-                () = self.write_turns.granted() => {}
-                // Writing comes before reading, because it frees the memory that reading takes.
-                written = write_or_flush(&mut writer, &mut self.outbox, bytes_max), if !self.is_all_sent() => {
-                    written?;
-                    self.on_written::<W>(unsent_bytes, pass);
-                    // This arm is always ready while a fast client has a backlog.
-                    if pass.reads && let Some(read) = reader.read_buf(&mut inbox.buffer).now_or_never() {
-                        self.on_read(read?, inbox)?;
-                    }
-                }
-                () = self.mailbox.wait() => {}
-                () = completed(&mut self.read_index) => self.pipeline.read_index_confirmed(),
-                (exchange, outcome) = completed(&mut self.token_check) => {
-                    self.client.sasl = exchange;
-                    self.pipeline.token_checked(outcome);
-                }
-                () = self.end_turn.granted() => self.propose_final_writes(),
-                () = request_turn => {}
-                () = reply_turn => {}
-                read = reader.read_buf(&mut inbox.buffer), if pass.reads => self.on_read(read?, inbox)?,
-                // After the read, so that a client which catches up is still heard.
-                turn = completed(&mut self.next_bulk_turn) => self.bulk_turn = Some(turn),
-                () = std::future::ready(()), if pass.has_more_work => {}
-                // After the read, so that data which arrived while the server was not reading
-                // counts as a sign of life.
-                () = &mut timer, if self.close_deadline.is_none() => timer.as_mut().reset(self.on_timer(pass, inbox)?),
-                () = sleep_until_some(self.permits.retry_at().map(Instant::from_std)), if pass.accepts_requests => {}
-                () = sleep_until_some(self.close_deadline) => return Err(self.close_reason()),
-                () = shutdown.cancelled(), if !pass.is_shutting_down => {}
-            }
-        }
-    }
+        self.replicate_due_watches(now);
+        self.publish_statistics();
+        let has_freed_memory = self.release_shares(now);
+        self.plan_io(intake, now);
 
-    /// Moves each request as far as it can go without waiting.
-    fn advance(&mut self, inbox: &mut Inbox, is_shutting_down: bool) -> Result<Pass, ConnectionEnd> {
-        let now = Instant::now();
-        // Backpressure: a client that does not read its replies gets no further ones.
-        self.outbox.begin_pass();
-        let outbox_has_space = self.outbox.space() > 0;
-        let waited_for_watches = self.waits_for_watches(inbox);
-        let accepts_requests = outbox_has_space && self.close_deadline.is_none() && !waited_for_watches;
-
-        // 1. Decode the received frames into the pipeline.
-        let unanswered = self.pipeline.len();
-        let intake = if accepts_requests { self.queue_requests(inbox)? } else { Intake::Paused };
-        // A request is a sign of life, however long it has waited in the inbox.
-        if self.pipeline.len() > unanswered && now - self.touched_at >= self.timeout / TOUCHES_PER_TIMEOUT {
-            self.touch();
-        }
-
-        // 2. Propose writes and answer reads, but only while the session is known to live.
-        let may_answer = self.check_lease(now);
-        let may_start_more = accepts_requests && may_answer && self.start_requests()?;
-        if is_shutting_down && !may_start_more && self.has_answered_all() {
-            self.close_mailbox_for_shutdown();
-        }
-
-        // 3. Encode the mailbox. The reply to a write releases the reads that wait behind it.
-        let has_released_requests = self.encode(may_answer)?;
-        if may_answer {
-            self.make_up_for_attach(now);
-        }
-
-        // 4. Tell all members of the watches that the reads have set.
-        self.replicate_due_watches();
-
-        // The capacity depends on the published number of requests, and on the released permits.
-        self.publish_statistics(outbox_has_space);
-        self.permits.release_completed(&self.pipeline);
-        let has_freed_memory = self.release_memory(inbox);
-        let has_capacity = self.may_accept_requests();
         let may_decode_more = match intake {
-            Intake::NeedsData => false,
-            Intake::PipelineFull => has_capacity,
+            Intake::NeedsData | Intake::Closed => false,
+            Intake::PipelineFull => self.pipeline.has_capacity(),
             Intake::NeedsMemory => has_freed_memory,
-            Intake::Paused => waited_for_watches && !self.waits_for_watches(inbox),
         };
+        Ok(has_more_work || may_decode_more || (waited_for_watches && !self.waits_for_watches()))
+    }
 
-        // 5. Read only if no whole request waits, or if the client may be blocked in a write.
-        let is_open = !is_shutting_down && self.close_deadline.is_none();
-        let awaits_request =
-            is_open && (inbox.is_within_frame() || (intake == Intake::NeedsData && has_capacity));
-        let reads_ahead = is_open && self.outbox.space() == 0;
-        let pass = Pass {
-            now,
-            accepts_requests,
-            reads: (awaits_request || reads_ahead) && inbox.make_room(READ_AHEAD_BYTES_MAX),
-            awaits_request,
-            has_more_work: may_start_more || has_released_requests || may_decode_more,
-            is_shutting_down,
-        };
-        self.progress.update(inbox.is_within_frame() || !self.is_all_sent(), now);
-        if self.next_touch_at(pass).is_some_and(|due| due <= now) {
+    /// The socket has added `bytes` to the inbox.
+    fn on_read(&mut self, bytes: usize, now: Instant) {
+        self.inbox.record_read(bytes, now);
+        self.liveness.received(bytes, now);
+        self.traffic.bytes_arrived();
+        self.touch();
+
+        // A client that fills the buffer has more to send, and that may be of any age.
+        if !self.inbox.was_filled()
+            && let Some(zxid) = self.delivery_ack.request_read(now.into_std())
+        {
+            self.client.watch_replicator.events_received(zxid);
+        }
+    }
+
+    /// The stream has taken `bytes` from the outbox, or was flushed.
+    fn on_written(&mut self, bytes: usize, now: Instant) {
+        let is_all_sent = self.outbox.is_all_sent();
+        self.outbox.account.transferred(bytes, now);
+        self.keep_alive.sent(now);
+        self.delivery_ack.sent(now.into_std(), bytes, is_all_sent);
+        if is_all_sent {
+            self.traffic.all_sent();
+        }
+
+        if self.liveness.sent(now) && !self.phase.is_closing() {
             self.touch();
         }
-        Ok(pass)
     }
 
-    /// Whether so many of the client's watches wait for replication that it may set no more.
-    fn waits_for_watches(&self, inbox: &Inbox) -> bool {
-        let replicator = &self.client.watch_replicator;
-        replicator.is_full()
-            || (replicator.memory_bytes() > CONNECTION_ALLOWANCE_BYTES && !inbox.account.may_grow(0))
+    /// Keeps the session alive.
+    fn touch(&mut self) {
+        if !self.session.read_only {
+            self.context.consensus.touch(self.client.session);
+        }
+
+        // The time of the pass would be too early. The lease relies on each report that begins
+        // after this time having the session.
+        let touched_at = Instant::now();
+        self.liveness.touched(touched_at);
+        self.lease.touched(touched_at);
     }
 
-    /// Brings the connection's accounts up to date. Returns whether a request has left them.
-    fn release_memory(&mut self, inbox: &mut Inbox) -> bool {
+    /// Gives back what the connection no longer needs. Returns whether a request has freed memory.
+    fn release_shares(&mut self, now: Instant) -> bool {
+        let has_backlog =
+            self.pipeline.queued_count() > 0 || !self.taken.is_empty() || self.outbox.has_large_message();
+        self.time_slice.end_pass(has_backlog || !self.inbox.buffer.is_empty());
+
+        self.release_log_share(now);
+        self.log_share.end_pass();
+        self.permits.release_completed(&self.pipeline);
         self.pipeline.shrink();
+
         self.outbox.update_account(self.pipeline.interleaved_reply_bytes());
         self.outbox.account.end_pass();
-        inbox.account.end_pass();
+        self.inbox.account.end_pass();
+
         // The reply to a multi takes no turn, so its request counts until it is sent.
         let unanswered = self.pipeline.len() + usize::from(self.outbox.has_large_message());
-        inbox.release_answered(unanswered, self.client.watch_replicator.memory_bytes())
+        self.inbox.release_answered(unanswered, self.client.watch_replicator.memory_bytes())
     }
 
-    fn publish_statistics(&mut self, outbox_has_space: bool) {
-        self.publish_pending_changes();
-        // If the client does not read its replies, only requests in flight count against the other
-        // clients.
-        self.reported_requests =
-            if outbox_has_space { self.pipeline.len() } else { self.pipeline.in_flight_count() };
-        self.traffic.publish(self.reported_requests);
-        if !self.is_caught_up && self.client.catch_up.is_complete() && self.taken.is_empty() {
-            self.is_caught_up = true;
+    /// Decides whether the next pass reads the socket, and notes who waits for whom.
+    fn plan_io(&mut self, intake: Intake, now: Instant) {
+        let waits_for_slice = self.time_slice.state() != Slice::Running;
+        // A ping never fills the buffer. Reading more than that is work like any other.
+        let postpones_read = waits_for_slice && self.inbox.was_filled();
+        let is_reading = match intake {
+            _ if self.phase != Phase::Serving || postpones_read => false,
+            Intake::NeedsData => self.inbox.make_room(),
+            _ => self.inbox.make_room_ahead(self.liveness.is_write_blocked()),
+        };
+        self.liveness.set_reading(is_reading, self.inbox.is_within_frame(), now);
+
+        let waits_for_turn = waits_for_slice
+            || self.inbox.account.is_waiting()
+            || self.outbox.account.is_waiting()
+            || self.log_share.is_waiting();
+        let is_replaying = matches!(self.taken.front(), Some(Delivery::MissedEvents(_)));
+        self.keep_alive.set_delayed(waits_for_turn || is_replaying, now);
+    }
+
+    fn publish_statistics(&mut self) {
+        self.publish_pending_changes(self.client.watch_replicator.pending_changes());
+        self.traffic.publish(self.pipeline.len());
+        if self.client.catch_up.is_complete() && self.taken.is_empty() {
             self.traffic.set_caught_up();
         }
-    }
-
-    /// Returns whether requests may be answered. Closes the connection if the lease is lost.
-    fn check_lease(&mut self, now: Instant) -> bool {
-        // No leader can end a session that exists on this member only.
-        let confirmed_at = if self.is_local { now } else { self.context.consensus.sessions_confirmed_at() };
-        let lease = self.lease.check(now, confirmed_at);
-        if lease == Lease::Lost && self.close_deadline.is_none() {
-            self.mailbox.close(CloseReason::NoLeader);
-            if self.context.lost_lease_log.allows(&()) {
-                tracing::warn!(
-                    unconfirmed_ms = (now - confirmed_at).as_millis() as u64,
-                    "no leader confirms that these sessions are alive: clients disconnected"
-                );
-            }
-        }
-        lease == Lease::Valid
     }
 }

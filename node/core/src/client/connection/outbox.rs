@@ -31,6 +31,8 @@ pub(in crate::client) struct Outbox {
     large: Option<LargeMessage>,
     /// The bytes after which nothing is added.
     bytes_max: usize,
+    /// Whether the stream may still buffer bytes that it has taken.
+    pub(super) needs_flush: bool,
 }
 
 #[derive(Debug)]
@@ -45,7 +47,14 @@ struct LargeMessage {
 impl Outbox {
     /// Creates an outbox that begins with the connect response.
     pub(super) fn new(pool: &Arc<Pool>, buffer: BytesMut) -> Self {
-        Self { account: Account::new(pool), buffer, sent: 0, large: None, bytes_max: SMALL_SEND_BYTES }
+        Self {
+            account: Account::new(pool),
+            buffer,
+            sent: 0,
+            large: None,
+            bytes_max: SMALL_SEND_BYTES,
+            needs_flush: false,
+        }
     }
 
     /// The bytes that may still be added; the last message may exceed them.
@@ -98,13 +107,13 @@ impl Outbox {
     /// Counts its memory in the pool, together with that of replies which apply will add.
     pub(super) fn update_account(&mut self, expected_bytes: usize) {
         let large_bytes = self.large.as_ref().map_or(0, |large| large.own_bytes);
-        self.account.set(self.buffer.capacity() + large_bytes + expected_bytes);
+        let shared_bytes = self.large.as_ref().map_or(0, |large| large.shared_bytes);
+        self.account.set_with_shared(self.buffer.capacity() + large_bytes + expected_bytes, shared_bytes);
     }
 
-    /// Whether it holds more than its share of an exhausted pool.
-    pub(super) fn exhausts_budget(&self) -> bool {
-        let shared_bytes = self.large.as_ref().map_or(0, |large| large.shared_bytes);
-        self.account.pool().is_exhausted_by(self.account.held() + shared_bytes)
+    /// Whether the socket has accepted all encoded data.
+    pub(super) fn is_all_sent(&self) -> bool {
+        !self.has_remaining() && !self.needs_flush
     }
 
     /// Drops all messages, and gives up the connection's turn.

@@ -3,7 +3,7 @@
 use bytes::Buf;
 use machine::{Machine, MissedEvent};
 use proto::Zxid;
-use tokio::time::Instant;
+use proto::limits::CONNECTION_TURN;
 
 use super::Connection;
 use crate::client::close::ConnectionEnd;
@@ -15,34 +15,22 @@ use crate::session::mailbox::{CloseReason, MissedEvents};
 const FIRST_STEP_DIVISOR: usize = 8;
 
 impl Connection<'_> {
-    /// Takes the next step of a replay if it has its turn, or else asks for one. Returns whether
-    /// the replay is finished.
-    pub(super) fn replay(
-        &mut self,
-        missed: &mut MissedEvents,
-        may_answer: bool,
-    ) -> Result<bool, ConnectionEnd> {
+    /// Takes the next step of a replay. Returns whether the replay is finished.
+    pub(super) fn replay(&mut self, missed: &mut MissedEvents) -> Result<bool, ConnectionEnd> {
         let context = self.context;
-        let lane = &context.budget.bulk_lane;
-        if !missed.has_begun || self.bulk_turn.is_some() {
-            let bytes = lane.step_bytes.div_ceil(if missed.has_begun { 1 } else { FIRST_STEP_DIVISOR });
-            context
-                .consensus
-                .read(|machine| self.step(machine, missed, bytes))
-                .map_err(ConnectionEnd::ClosedByServer)?;
-            self.bulk_turn = None;
+        let divisor = if missed.has_begun { 1 } else { FIRST_STEP_DIVISOR };
+        let bytes = context.budget.replay_step_bytes.div_ceil(divisor);
+        context
+            .consensus
+            .read(|machine| self.step(machine, missed, bytes))
+            .map_err(ConnectionEnd::ClosedByServer)?;
+
+        // Listeners return in crowds, so even their first slices would add up to a pause.
+        let is_finished = missed.replay.is_finished();
+        if !is_finished {
+            self.time_slice.spend(CONNECTION_TURN);
         }
-        if missed.replay.is_finished() {
-            return Ok(true);
-        }
-        if self.is_all_sent() {
-            self.next_bulk_turn.get_or_insert_with(|| Box::pin(lane.turn()));
-            // A long search may find nothing, while the replies to pings wait behind it.
-            if may_answer && self.written_at.elapsed() >= self.keep_alive.silence_max(self.timeout) {
-                self.send_early_ping_reply();
-            }
-        }
-        Ok(false)
+        Ok(is_finished)
     }
 
     fn step(
@@ -58,13 +46,12 @@ impl Connection<'_> {
             return Err(CloseReason::BeyondHistory);
         }
         let Self { client, outbox, traffic, .. } = self;
-        if !std::mem::replace(&mut missed.has_begun, true) {
-            self.written_at = Instant::now();
-            if missed.cause == Some(CatchUpCause::Late) {
-                // Other watches, or the same ones set again, have fired since the reconnect.
-                missed.replay.skip(client.watcher.sent_events());
-            }
+        let is_first_step = !std::mem::replace(&mut missed.has_begun, true);
+        if is_first_step && missed.cause == Some(CatchUpCause::Late) {
+            // Other watches, or the same ones set again, have fired since the reconnect.
+            missed.replay.skip(client.watcher.sent_events());
         }
+
         let (bytes_before, mut count, mut ids) = (outbox.remaining(), 0, Vec::new());
         missed.replay.step(machine, bytes.min(outbox.space()), &mut |event: MissedEvent<'_>| {
             let zxid = event.id.map_or(Zxid::ZERO, |id| id.zxid);

@@ -8,16 +8,16 @@ use proto::jute::{Malformed, frame, request};
 use proto::limits::{CHILDREN_PER_LOCK_MAX, READS_PER_LOCK_MAX};
 use proto::request::{Dialect, WatcherType};
 use proto::{Code, OpCode, Seq, Text};
+use tokio::time::Instant;
 
+use super::admission::admit_reply;
 use super::outbox::SMALL_SEND_BYTES;
-use super::{Connection, Inbox, Next, reply_turn};
-use crate::client::authenticate::check_sasl_token;
+use super::{Connection, Next};
 use crate::client::catch_up::{Due, catch_up};
 use crate::client::close::ConnectionEnd;
 use crate::client::own_requests;
 use crate::client::pipeline::{LocalRequest, Step};
 use crate::client::read::{answer, interleaved};
-use crate::client::wait::read_index;
 use crate::context::ServerContext;
 use crate::recorder::series::WriteStage;
 use crate::session::mailbox::{Delivery, WaitingReads};
@@ -35,30 +35,47 @@ pub(super) enum Intake {
     NeedsData,
     /// The budget has no room for the next frame.
     NeedsMemory,
-    /// This connection, or all together, have too many unanswered requests.
+    /// The connection has too many unanswered requests.
     PipelineFull,
-    /// The connection accepts no requests at present.
-    Paused,
+    /// The connection is closing.
+    Closed,
 }
 
 impl Connection<'_> {
+    /// Decodes what has arrived, unless the connection is closing.
+    pub(super) fn decode_requests(&mut self, now: Instant) -> Result<Intake, ConnectionEnd> {
+        if self.phase.is_closing() {
+            return Ok(Intake::Closed);
+        }
+        let unanswered = self.pipeline.len();
+        let intake = self.queue_requests(now)?;
+
+        // A request is a sign of life, however long it has waited in the inbox.
+        if self.pipeline.len() > unanswered && self.liveness.touch_ages_at() <= now {
+            self.touch();
+        }
+        Ok(intake)
+    }
+
     /// Parses the received frames and queues their requests.
-    pub(super) fn queue_requests(&mut self, inbox: &mut Inbox) -> Result<Intake, ConnectionEnd> {
-        let now = std::time::Instant::now();
+    pub(super) fn queue_requests(&mut self, now: Instant) -> Result<Intake, ConnectionEnd> {
         let bytes_max = self.context.config.clients.frame_bytes;
         let frame_bytes_max = match self.dialect {
             Dialect::ZooKeeper => bytes_max,
             Dialect::Keeper { request_bytes_max, .. } => request_bytes_max,
         };
-        while self.may_accept_requests() {
-            if let Some(bytes) = frame::next_length(&inbox.buffer) {
+
+        while self.pipeline.has_capacity() {
+            if let Some(bytes) = frame::next_length(&self.inbox.buffer) {
                 self.permits.acquire_large(bytes, &self.context.metrics)?;
             }
-            let frame = match inbox.next_request(frame_bytes_max)? {
+            let frame = match self.inbox.next_request(frame_bytes_max, &self.waker)? {
                 Next::Frame(frame) => frame,
+                Next::Incomplete if self.inbox.refill() => continue,
                 Next::Incomplete => return Ok(Intake::NeedsData),
                 Next::HeldBack => return Ok(Intake::NeedsMemory),
             };
+
             let bytes = frame.len();
             self.traffic.packet_received(bytes);
             let (xid, op, body) =
@@ -68,7 +85,8 @@ impl Connection<'_> {
             if op == OpCode::Ping.to_wire() {
                 self.keep_alive.ping_received();
             }
-            self.pipeline.push(xid, request, bytes, stats::RequestInfo { arrived: now, op });
+            self.pipeline.push(xid, request, bytes, stats::RequestInfo { arrived: now.into_std(), op });
+
             // Only Keeper's port reads such a frame.
             if bytes > bytes_max && op != OpCode::MultiRead.to_wire() {
                 self.client.report_large_request(bytes);
@@ -84,57 +102,49 @@ impl Connection<'_> {
 
     /// Starts the requests that the pipeline allows, with at most one read lock on the replica.
     /// Returns whether more may be allowed.
-    pub(super) fn start_requests(&mut self) -> Result<bool, ConnectionEnd> {
-        while self.permits.may_start(&mut self.pipeline, self.timeout, &self.context.metrics)? {
-            if self.pipeline.has_reached_fair_share()
-                && self.context.recent_writers.others_wrote(self.client.session)
-            {
-                break;
-            }
+    pub(super) fn start_requests(&mut self, now: Instant) -> Result<bool, ConnectionEnd> {
+        // Backpressure: a client that does not read its replies gets no further ones.
+        if self.phase.is_closing() || !self.lease.is_valid() || self.outbox.space() == 0 {
+            return Ok(false);
+        }
+
+        let timeout = self.session.timeout();
+        while self.permits.may_start(&mut self.pipeline, timeout, &self.context.metrics, now.into_std())? {
             if self.client.must_authenticate {
                 self.pipeline.reject_unauthenticated(Code::SessionClosedRequireSaslAuth);
             }
             if self.context.full_disks.rejects() {
                 self.reject_new_data();
             }
-            if self.waits_for_end_turn() || self.waits_for_write_turn() {
+
+            if !self.admit_catch_up() {
                 break;
             }
+            let Some(log_bytes) = self.admit_to_log() else { break };
+
             let first = self.pipeline.first_queued();
-            if first.is_some()
-                && self.client.catch_up.is_due()
-                && !reply_turn::may_catch_up(&mut self.outbox.account)
-            {
-                break;
-            }
             match self.pipeline.next_step() {
                 None if self.interleave_reads() => {}
                 None => break,
                 Some(Step::Propose { seq, op, body }) => {
-                    self.write_turns.proposed(seq);
+                    self.log_share.proposed(seq, log_bytes, now);
                     self.permits.acquire();
                     if let Some(first) = first.filter(|_| seq.get() % WRITES_PER_SAMPLE == 1) {
-                        self.context
-                            .recorder
-                            .stages
-                            .add(WriteStage::Connection, first.arrived.arrived.elapsed());
+                        let waited = now.into_std() - first.arrived.arrived;
+                        self.context.recorder.stages.add(WriteStage::Connection, waited);
                     }
                     self.propose(seq, op, body);
                 }
                 Some(Step::ReadIndex) => {
                     self.permits.acquire();
-                    self.read_index = Some(read_index(self.context.consensus.clone()));
+                    self.request_read_index();
                 }
                 Some(Step::ReplicateRemovals(removals)) => {
                     self.permits.acquire();
                     self.remove_watches(&removals);
                 }
-                Some(Step::CheckToken(token)) => {
-                    let (peer, exchange) =
-                        (self.client.address.clone(), std::mem::take(&mut self.client.sasl));
-                    self.token_check = Some(Box::pin(check_sasl_token(self.context, peer, exchange, token)));
-                }
-                Some(Step::AnswerLocal) => return Ok(self.answer_local_requests()),
+                Some(Step::CheckToken(token)) => self.check_token(token),
+                Some(Step::AnswerLocal) => return Ok(self.answer_local_requests(now)),
             }
         }
         Ok(false)
@@ -172,13 +182,6 @@ impl Connection<'_> {
         }
     }
 
-    /// Returns whether more requests may be read from the client.
-    pub(super) fn may_accept_requests(&self) -> bool {
-        let own = self.pipeline.len();
-        let others = self.context.stats.outstanding().saturating_sub(self.reported_requests);
-        self.pipeline.has_capacity() && self.permits.may_accept(own, others + own)
-    }
-
     /// Proposes a write. Missed events precede its reply. The client's earlier watches are proposed
     /// first, because that reply waits until they are replicated.
     fn propose(&mut self, seq: Seq, op: OpCode, body: Bytes) {
@@ -186,7 +189,7 @@ impl Connection<'_> {
         self.replicate_all_watches();
         self.context.consensus.propose(Proposal::Write {
             session: self.client.session,
-            attachment: self.attachment,
+            attachment: self.session.attachment,
             seq,
             identities: self.client.identities.clone(),
             op,
@@ -196,16 +199,16 @@ impl Connection<'_> {
 
     /// Answers requests until their replies fill the outbox. Returns false if the next one must
     /// wait for the socket or for its turn.
-    fn answer_local_requests(&mut self) -> bool {
-        let Self { context, client, pipeline, mailbox, outbox, replies, traffic, preparing_passes, .. } =
-            self;
+    fn answer_local_requests(&mut self, now: Instant) -> bool {
+        let Self { context, client, pipeline, mailbox, outbox, replies, traffic, calls, waker, .. } = self;
         let space = outbox.space().saturating_sub(mailbox.reply_bytes());
         if space == 0 {
             return false;
         }
+
         let mut may_go_on = true;
-        let now = std::time::Instant::now();
-        let (mut reply_bytes, mut measured) = (0, 0);
+        let mut reply_bytes = 0;
+        let mut measured = 0;
         context.consensus.read(|machine| {
             for _ in 0..READS_PER_LOCK_MAX {
                 if client.must_authenticate {
@@ -215,21 +218,21 @@ impl Connection<'_> {
                 // between undo some of the work.
                 if let Some(read) = pipeline.first_read()
                     && let Some(children) = machine.prepare_read(read, client.as_identities())
-                    && *preparing_passes < children / CHILDREN_PER_LOCK_MAX
+                    && calls.preparing_passes < children / CHILDREN_PER_LOCK_MAX
                 {
-                    *preparing_passes += 1;
+                    calls.preparing_passes += 1;
                     break;
                 }
-                // A catch-up that is due has had its turn.
-                may_go_on = client.catch_up.is_due()
-                    || reply_turn::may_answer(machine, client, pipeline.first_local(), &mut outbox.account);
+
+                may_go_on = admit_reply(machine, client, pipeline.first_local(), &mut outbox.account, waker);
                 if !may_go_on {
                     break;
                 }
-                *preparing_passes = 0;
+                calls.preparing_passes = 0;
+
                 let Some((info, request)) = pipeline.take_local_request() else { break };
                 let is_long = request.is_expensive();
-                traffic.request_answered(info.xid, info.arrived, machine.last_zxid(), now);
+                traffic.request_answered(info.xid, info.arrived, machine.last_zxid(), now.into_std());
                 let auth = &context.config.auth;
                 let outcome = answer(machine, client, traffic, auth, info, request, replies);
                 reply_bytes += replies.iter().skip(measured).map(Delivery::estimated_bytes).sum::<usize>();

@@ -4,24 +4,39 @@ use tokio::time::Instant;
 
 use super::Connection;
 use crate::session::mailbox::WatchNotice;
-use crate::watch::WatchUpdate;
+use crate::watch::{UpdatePace, WatchUpdate};
+
+/// The timing of one connection's updates.
+pub(super) struct WatchUpdates {
+    pace: UpdatePace,
+    /// When the next update is proposed, if one waits for its time.
+    pub(super) due_at: Option<Instant>,
+    /// The number of unreplicated changes that the metrics count for this connection.
+    reported_changes: i64,
+}
+
+impl WatchUpdates {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { pace: UpdatePace::new(now), due_at: None, reported_changes: 0 }
+    }
+}
 
 impl Connection<'_> {
     /// Proposes the next update if its time has come.
-    pub(super) fn replicate_due_watches(&mut self) {
+    pub(super) fn replicate_due_watches(&mut self, now: Instant) {
         let replicator = &mut self.client.watch_replicator;
         if !replicator.is_ready() {
-            self.watch_update_at = None;
+            self.watch_updates.due_at = None;
             return;
         }
-        let now = Instant::now();
-        let due_at = *self.watch_update_at.get_or_insert_with(|| {
-            self.watch_pace.schedule(&self.context.watch_pace, now, self.context.started)
+
+        let due_at = *self.watch_updates.due_at.get_or_insert_with(|| {
+            self.watch_updates.pace.schedule(&self.context.watch_pace, now, self.context.started)
         });
         if (now >= due_at || replicator.fills_update())
             && let Some(update) = replicator.next_update()
         {
-            self.watch_update_at = None;
+            self.watch_updates.due_at = None;
             self.propose_watch_update(update);
         }
     }
@@ -30,7 +45,7 @@ impl Connection<'_> {
     /// history moves on too far. Only a client that pings needs this, because the others take the
     /// zxids of their replies.
     pub(super) fn confirm_idleness(&mut self) {
-        if self.is_local || self.delivery_ack.has_unconfirmed_events() {
+        if self.session.read_only || self.delivery_ack.has_unconfirmed_events() {
             return;
         }
         let (session, zxid) = (self.client.session, self.delivery_ack.last_reply());
@@ -79,7 +94,7 @@ impl Connection<'_> {
         metrics.updated_watches.inc_by(update.changes.len() as u64);
         self.context.consensus.propose(Proposal::UpdateWatches {
             session: self.client.session,
-            attachment: self.attachment,
+            attachment: self.session.attachment,
             number: update.number,
             changes: update.changes,
             seen: update.received_zxid,
@@ -94,11 +109,11 @@ impl Connection<'_> {
     }
 
     /// Updates the metric of unreplicated watch changes, which sums over all connections.
-    pub(super) fn publish_pending_changes(&mut self) {
-        let pending = i64::try_from(self.client.watch_replicator.pending_changes()).unwrap_or(i64::MAX);
-        if pending != self.reported_watch_changes {
-            self.context.metrics.watches.unreplicated_watches.inc_by(pending - self.reported_watch_changes);
-            self.reported_watch_changes = pending;
+    pub(super) fn publish_pending_changes(&mut self, pending: usize) {
+        let pending = i64::try_from(pending).unwrap_or(i64::MAX);
+        let reported = std::mem::replace(&mut self.watch_updates.reported_changes, pending);
+        if pending != reported {
+            self.context.metrics.watches.unreplicated_watches.inc_by(pending - reported);
         }
     }
 }

@@ -23,9 +23,7 @@ use interleaving::InterleavedRead;
 pub(crate) use local_request::LocalRequest;
 use machine::QUOTAS;
 use memchr::memmem;
-use proto::limits::{
-    CONCURRENT_WRITES_BYTES_MAX, CONCURRENT_WRITES_MAX, PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX,
-};
+use proto::limits::{PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX};
 use proto::request::WatcherType;
 use proto::{Code, OpCode, Request, Seq, Text, Xid};
 use queued_request::{Progress, QueuedRequest, RequestKind};
@@ -77,7 +75,6 @@ pub(crate) struct RequestInfo<N> {
 #[derive(Debug)]
 pub(crate) struct Pipeline<N> {
     in_flight: VecDeque<(RequestInfo<N>, Seq, usize)>,
-    in_flight_bytes: usize,
     interleaved: VecDeque<InterleavedRead<N>>,
     /// Estimated bytes of the replies to the interleaved reads.
     interleaved_reply_bytes: usize,
@@ -105,7 +102,6 @@ impl<N: Copy> Pipeline<N> {
     pub(crate) const fn new(large_threshold: usize) -> Self {
         Self {
             in_flight: VecDeque::new(),
-            in_flight_bytes: 0,
             interleaved: VecDeque::new(),
             interleaved_reply_bytes: 0,
             queued: VecDeque::new(),
@@ -127,7 +123,7 @@ impl<N: Copy> Pipeline<N> {
         Self { read_only: true, ..self }
     }
 
-    /// Returns whether more requests may be accepted. If not, the socket must not be read.
+    /// Returns whether more requests may be accepted.
     pub(crate) fn has_capacity(&self) -> bool {
         !self.closing && self.len() < PIPELINE_REQUESTS_MAX && self.bytes < PIPELINE_BYTES_MAX
     }
@@ -142,10 +138,15 @@ impl<N: Copy> Pipeline<N> {
         self.in_flight.len() + usize::from(self.read_index_in_flight) + usize::from(self.removals_in_flight)
     }
 
-    /// Returns whether the writes in flight have reached the limit that applies while other
-    /// sessions write too. The next reply changes that.
-    pub(crate) fn has_reached_fair_share(&self) -> bool {
-        self.in_flight.len() >= CONCURRENT_WRITES_MAX || self.in_flight_bytes >= CONCURRENT_WRITES_BYTES_MAX
+    /// Returns the number of writes in flight.
+    pub(crate) fn writes_in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    /// Returns whether the first queued request is a write, or the removal of a watch.
+    pub(crate) fn needs_log_next(&self) -> bool {
+        let kind = self.queued.front().map(|queued| &queued.kind);
+        matches!(kind, Some(RequestKind::Write(..) | RequestKind::Removal(..)))
     }
 
     /// Returns the number of queued requests, which have not started.
@@ -301,7 +302,6 @@ impl<N: Copy> Pipeline<N> {
         let seq = self.next_seq;
         self.next_seq = seq.next();
         self.in_flight.push_back((info, seq, bytes));
-        self.in_flight_bytes += bytes;
         if op == OpCode::Reconfig || may_walk_a_subtree(op, &body) {
             self.blocking_write = Some(seq);
         }
@@ -346,7 +346,6 @@ impl<N: Copy> Pipeline<N> {
     /// of the log rules out.
     pub(crate) fn complete_write(&mut self, seq: Seq) -> Option<RequestInfo<N>> {
         let (info, _, bytes) = self.in_flight.pop_front_if(|(_, oldest, _)| *oldest == seq)?;
-        self.in_flight_bytes -= bytes;
         self.release_bytes(bytes);
         if self.blocking_write.take_if(|blocking| *blocking == seq).is_some() {
             self.reconfig_started = false;

@@ -432,32 +432,6 @@ fn pipeline_is_full_at_its_limits() {
 }
 
 #[test]
-fn fair_share_counts_writes_and_bytes() {
-    let write = || Ok(Request::Write(OpCode::SetData, Bytes::new()));
-    let mut pipeline = Pipeline::new(usize::MAX);
-    for _ in 0..=CONCURRENT_WRITES_MAX {
-        pipeline.push(Xid::new(1), write(), 10, ());
-    }
-    for _ in 0..CONCURRENT_WRITES_MAX {
-        assert!(!pipeline.has_reached_fair_share(), "queued writes do not count");
-        assert!(matches!(pipeline.next_step(), Some(Step::Propose { .. })));
-    }
-    assert!(pipeline.has_reached_fair_share());
-    assert!(pipeline.complete_write(Seq::new(1)).is_some());
-    assert!(!pipeline.has_reached_fair_share());
-
-    let mut pipeline = Pipeline::new(usize::MAX);
-    pipeline.push(Xid::new(1), write(), CONCURRENT_WRITES_BYTES_MAX, ());
-    assert!(
-        !pipeline.has_reached_fair_share()
-            && pipeline.next_step().is_some()
-            && pipeline.has_reached_fair_share()
-    );
-    assert!(pipeline.complete_write(Seq::new(1)).is_some());
-    assert!(!pipeline.has_reached_fair_share());
-}
-
-#[test]
 fn closed_pipeline_drops_queued_requests() {
     let mut pipeline = Pipeline::new(usize::MAX);
     pipeline.push(Xid::new(1), Ok(Request::Ping), 10, ());

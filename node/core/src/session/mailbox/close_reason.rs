@@ -63,3 +63,11 @@ pub enum CloseReason {
     #[error("an operator has drained the member")]
     Drained,
 }
+
+impl CloseReason {
+    /// Whether the connection ends without sending its backlog. A library takes each old event for
+    /// a sign that its session lives here. If the session does live, the catch-up sends the events.
+    pub(crate) const fn drops_backlog(self) -> bool {
+        matches!(self, Self::SessionExpired | Self::SessionMoved | Self::NoLeader | Self::SlowReader)
+    }
+}

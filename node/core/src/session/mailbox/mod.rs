@@ -6,10 +6,13 @@
 mod close_reason;
 mod delivery;
 mod missed_events;
+mod wakeup;
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Poll, Waker};
 
 pub use close_reason::CloseReason;
 pub(crate) use delivery::{ConnectResponse, Delivery, Interleaved, WaitingReads, WatchNotice, WatcherId};
@@ -18,9 +21,9 @@ pub(crate) use missed_events::MissedEvents;
 use parking_lot::{Mutex, MutexGuard};
 use proto::limits::{CATCH_UP_LIVE_EVENTS_MAX, MAILBOX_EVENTS_MAX};
 use proto::{Code, Reply, Seq, Zxid};
-use tokio::sync::Notify;
+use wakeup::Wakeup;
 
-use super::event_block::{BLOCK_BYTES, Events, Selection, StoredEvent};
+use super::event_block::{BLOCK_BYTES, Events, OpenSelection, Selection, StoredEvent};
 use crate::budget::{Account, ClientBudget};
 
 /// Deliveries for which an empty mailbox keeps its memory.
@@ -29,13 +32,16 @@ const MAILBOX_CAPACITY_KEPT: usize = 32;
 /// The outgoing queue of one connection.
 ///
 /// Invariants:
-/// * at most [`MAILBOX_EVENTS_MAX`] live events wait;
+/// * at most [`MAILBOX_EVENTS_MAX`] live events wait, and the rest of their last block;
 /// * a delivery counts in the [budget](crate::budget) until all taken with it are encoded;
 /// * nothing is enqueued after a close.
 #[derive(Debug)]
 pub struct Mailbox {
+    /// Only [`Self::lock`] may lock it.
     state: Mutex<State>,
-    wakeup: Notify,
+    /// Continues the last delivery of the queue.
+    newest_events: OpenSelection,
+    wakeup: Arc<Wakeup>,
     is_asked_to_leave: AtomicBool,
     /// The error that this connection's port has for a request beyond a limit.
     pub(crate) limit_error: Code,
@@ -91,7 +97,8 @@ impl Mailbox {
         };
         Self {
             state: Mutex::new(state),
-            wakeup: Notify::new(),
+            newest_events: OpenSelection::default(),
+            wakeup: Arc::default(),
             is_asked_to_leave: AtomicBool::new(false),
             limit_error,
         }
@@ -99,13 +106,22 @@ impl Mailbox {
 
     /// Enqueues a live event and wakes the connection.
     pub(crate) fn push_event(&self, event: &StoredEvent) {
-        self.push_and_unlock(self.state.lock(), |state| state.push_event(event));
+        if self.newest_events.try_push(event) {
+            return;
+        }
+
+        self.push_and_unlock(self.lock(), |state| {
+            state.push_event(event);
+            if state.closed.is_none() {
+                self.newest_events.open(event);
+            }
+        });
     }
 
     /// Enqueues a live event of a watch that is still catching up, as a place in the history. So a
     /// long catch-up cannot overflow the mailbox. Returns false while few events wait.
     pub(crate) fn defer_event(&self, scope: Arc<ReplayScope>, event: EventId) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         if state.closed.is_some()
             || !(CATCH_UP_LIVE_EVENTS_MAX..MAILBOX_EVENTS_MAX).contains(&state.queued.events)
         {
@@ -126,7 +142,7 @@ impl Mailbox {
 
     /// Enqueues one delivery and wakes the connection.
     pub fn push(&self, delivery: Delivery) {
-        self.push_and_unlock(self.state.lock(), |state| state.push_or_overflow(delivery));
+        self.push_and_unlock(self.lock(), |state| state.push_or_overflow(delivery));
     }
 
     /// Enqueues the reply to a write. Returns the reads that the caller must answer next.
@@ -136,7 +152,7 @@ impl Mailbox {
         zxid: Zxid,
         result: Result<Reply, Code>,
     ) -> Option<WaitingReads> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         state.last_write = Some(seq);
         let reads = state.waiting_reads.pop_front_if(|reads| reads.after == seq);
         self.push_and_unlock(state, |state| state.push(Delivery::WriteReply { seq, zxid, result }));
@@ -145,7 +161,7 @@ impl Mailbox {
 
     /// Leaves reads to the apply of the write before them. Returns `false` if that is over.
     pub(crate) fn leave_to_apply(&self, reads: WaitingReads) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         if state.last_write >= Some(reads.after) {
             return false;
         }
@@ -159,8 +175,17 @@ impl Mailbox {
 
     /// Adds a notice and wakes the connection.
     pub(crate) fn notify(&self, notice: WatchNotice) {
-        self.state.lock().notices.push(notice);
-        self.wakeup.notify_one();
+        self.lock().notices.push(notice);
+        self.wakeup.task.wake();
+    }
+
+    /// Locks the state, and completes its queue.
+    fn lock(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        if let Some(Delivery::Events(events)) = state.queue.back_mut() {
+            state.queued.events += self.newest_events.close_into(events);
+        }
+        state
     }
 
     fn push_and_unlock(&self, mut state: MutexGuard<'_, State>, push: impl FnOnce(&mut State)) {
@@ -171,14 +196,14 @@ impl Mailbox {
         drop(state);
         // The push that finds the mailbox empty wakes the connection, which then takes everything.
         if wake {
-            self.wakeup.notify_one();
+            self.wakeup.task.wake();
         }
     }
 
     /// Enqueues deliveries from the connection's own task. That task reads the mailbox next, so it
     /// is not woken.
     pub fn extend(&self, deliveries: impl IntoIterator<Item = Delivery>) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         for delivery in deliveries {
             state.push(delivery);
         }
@@ -187,18 +212,18 @@ impl Mailbox {
     /// Closes the connection after all deliveries that are already queued. Only the first reason
     /// counts.
     pub fn close(&self, reason: CloseReason) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         if state.closed.is_none() {
             state.closed = Some(reason);
             drop(state);
-            self.wakeup.notify_one();
+            self.wakeup.task.wake();
         }
     }
 
     /// Asks the connection to answer the requests that it has read, and then to close.
     pub fn ask_to_leave(&self) {
         self.is_asked_to_leave.store(true, Ordering::Release);
-        self.wakeup.notify_one();
+        self.wakeup.task.wake();
     }
 
     /// Returns whether [`Self::ask_to_leave`] was called.
@@ -208,24 +233,24 @@ impl Mailbox {
 
     /// Estimated bytes of the replies and missed events that are not encoded yet.
     pub(crate) fn reply_bytes(&self) -> usize {
-        self.state.lock().replies.held()
+        self.lock().replies.held()
     }
 
-    /// Whether the mailbox holds more than its share of an exhausted pool.
-    pub(crate) fn exhausts_budget(&self) -> bool {
-        let state = self.state.lock();
-        state.events.pool().is_exhausted_by(state.event_bytes()) || state.replies.exhausts_pool()
+    /// Whether its account for events or its account for replies has this property.
+    pub(crate) fn any_account(&self, has_property: impl Fn(&Account) -> bool) -> bool {
+        let state = self.lock();
+        has_property(&state.events) || has_property(&state.replies)
     }
 
     /// Returns whether deliveries are still enqueued.
     pub fn is_open(&self) -> bool {
-        self.state.lock().closed.is_none()
+        self.lock().closed.is_none()
     }
 
     /// Moves all waiting deliveries to `into` if it is empty: what was taken before must be sent
     /// first. Returns the reason if the connection closes after them.
     pub fn take(&self, into: &mut VecDeque<Delivery>) -> Option<CloseReason> {
-        self.state.lock().take(into)
+        self.lock().take(into)
     }
 
     /// As [`Self::take`], and returns all notices too. None of them is missing for the deliveries.
@@ -233,13 +258,28 @@ impl Mailbox {
         &self,
         into: &mut VecDeque<Delivery>,
     ) -> (Option<CloseReason>, Vec<WatchNotice>) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         (state.take(into), std::mem::take(&mut state.notices))
     }
 
     /// Waits until a delivery is enqueued or the connection is closed.
     pub async fn wait(&self) {
-        self.wakeup.notified().await;
+        let has_news = poll_fn(|cx| {
+            self.register(cx.waker());
+            let state = self.lock();
+            if state.queue.is_empty() && state.closed.is_none() { Poll::Pending } else { Poll::Ready(()) }
+        });
+        has_news.await;
+    }
+
+    /// Names the task that the next news wakes. The task must look at the mailbox afterwards.
+    pub(crate) fn register(&self, task: &Waker) {
+        self.wakeup.task.register(task);
+    }
+
+    /// Returns a waker for that task.
+    pub(crate) fn waker(&self) -> Waker {
+        self.wakeup.clone().into()
     }
 }
 
@@ -269,7 +309,7 @@ impl State {
     fn push_or_overflow(&mut self, delivery: Delivery) {
         let held_before = self.replies.held();
         self.push(delivery);
-        if self.replies.held() > held_before && self.replies.pool().is_overdrawn_by(self.replies.held()) {
+        if self.replies.held() > held_before && self.replies.overdraws_pool() {
             self.overflow();
         }
     }
@@ -278,8 +318,7 @@ impl State {
         if self.closed.is_some() {
             return;
         }
-        if self.queued.events == MAILBOX_EVENTS_MAX || self.events.pool().is_overdrawn_by(self.event_bytes())
-        {
+        if self.queued.events >= MAILBOX_EVENTS_MAX || self.events.overdraws_pool() {
             return self.overflow();
         }
         self.queued.events += 1;
@@ -306,134 +345,14 @@ impl State {
         self.update_accounts();
     }
 
-    /// The memory that the live events keep in use.
-    const fn event_bytes(&self) -> usize {
-        self.events.held() + self.queued.block_bytes + self.taken.block_bytes
-    }
-
     fn update_accounts(&mut self) {
         self.replies.set(self.queued.reply_bytes + self.taken.reply_bytes);
-        self.events.set(self.queued.reference_bytes + self.taken.reference_bytes);
+        self.events.set_with_shared(
+            self.queued.reference_bytes + self.taken.reference_bytes,
+            self.queued.block_bytes + self.taken.block_bytes,
+        );
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use proto::Xid;
-
-    use super::*;
-    use crate::session::event_block::EventBlocks;
-
-    fn answer(xid: i32) -> Delivery {
-        Delivery::Reply { xid: Xid::new(xid), zxid: Zxid::ZERO, result: Ok(Reply::Empty) }
-    }
-
-    #[test]
-    fn deliveries_are_taken_in_order() {
-        let mailbox = Mailbox::default();
-        mailbox.push(answer(1));
-        mailbox.extend([answer(2), answer(3)]);
-        let mut taken = VecDeque::new();
-        assert_eq!(mailbox.take(&mut taken), None);
-        assert_eq!(taken, [answer(1), answer(2), answer(3)]);
-        mailbox.push(answer(4));
-        assert_eq!(mailbox.take(&mut taken), None);
-        assert_eq!(taken.len(), 3, "deliveries taken before are not sent yet");
-        taken.clear();
-        mailbox.take(&mut taken);
-        assert_eq!(taken, [answer(4)]);
-    }
-
-    #[test]
-    fn closed_mailbox_accepts_no_deliveries() {
-        let mailbox = Mailbox::default();
-        mailbox.push(answer(1));
-        mailbox.close(CloseReason::ClosedByClient);
-        mailbox.close(CloseReason::SessionMoved);
-        mailbox.push(answer(2));
-        let mut taken = VecDeque::new();
-        assert_eq!(mailbox.take(&mut taken), Some(CloseReason::ClosedByClient));
-        assert_eq!(taken, [answer(1)]);
-    }
-
-    /// The first byte of each event, and `None` for each other delivery.
-    fn take_all(mailbox: &Mailbox) -> Vec<Option<u8>> {
-        let mut taken = VecDeque::new();
-        assert_eq!(mailbox.take(&mut taken), None);
-        let bytes = taken.into_iter().flat_map(|delivery| match delivery {
-            Delivery::Events(mut events) => std::iter::from_fn(|| Some(Some(events.pop()?[0]))).collect(),
-            _ => vec![None],
-        });
-        bytes.collect()
-    }
-
-    #[test]
-    fn each_mailbox_gets_its_own_events_of_the_shared_blocks_in_order() {
-        let mut random = fastrand::Rng::with_seed(1);
-        let mut blocks = EventBlocks::default();
-        let mut mailboxes = [1, 2, 100].map(|rarity| (rarity, Mailbox::default(), Vec::new()));
-        for number in (0..=u8::MAX).cycle().take(20_000) {
-            let event = blocks.store(vec![number; if number == 7 { 10_000 } else { 40 }].into());
-            for (rarity, mailbox, expected) in &mut mailboxes {
-                if random.u8(..*rarity) == 0 {
-                    mailbox.push_event(&event);
-                    expected.push(Some(number));
-                }
-                match random.u8(..) {
-                    0 => assert_eq!(take_all(mailbox), std::mem::take(expected)),
-                    1 => {
-                        mailbox.push(answer(1));
-                        expected.push(None);
-                    }
-                    _ => {}
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn slow_reader_is_disconnected_while_a_catch_up_can_replay_its_events() {
-        let mailbox = Mailbox::default();
-        let mut blocks = EventBlocks::default();
-        for _ in 0..=MAILBOX_EVENTS_MAX {
-            assert!(mailbox.is_open());
-            mailbox.push_event(&blocks.store("event".into()));
-        }
-        let mut taken = VecDeque::new();
-        assert_eq!(mailbox.take(&mut taken), Some(CloseReason::SlowReader));
-        assert!(taken.is_empty());
-    }
-
-    #[test]
-    fn overdrawn_pool_closes_the_slow_reader_and_not_the_quick_one() {
-        let budget = ClientBudget::with_pool_bytes(1 << 20);
-        let mut blocks = EventBlocks::new(budget.events.clone());
-        let [quick, slow] = [(); 2].map(|()| Mailbox::new(&budget, Code::SystemError));
-        for _ in 0..1_000 {
-            let event = blocks.store(vec![1; 10_000].into());
-            quick.push_event(&event);
-            slow.push_event(&event);
-            assert_eq!(take_all(&quick), [Some(1)]);
-            assert!(budget.used() <= 2 << 20);
-        }
-        assert!(!slow.is_open());
-        drop(blocks);
-        assert_eq!(budget.used(), 0);
-    }
-
-    #[tokio::test]
-    async fn push_before_wait_wakes_the_connection() {
-        let mailbox = Mailbox::default();
-        mailbox.push(answer(1));
-        mailbox.wait().await;
-    }
-
-    #[tokio::test]
-    async fn close_wakes_the_connection_when_deliveries_wait() {
-        let mailbox = Mailbox::default();
-        mailbox.push(answer(1));
-        mailbox.wait().await;
-        mailbox.close(CloseReason::SessionExpired);
-        mailbox.wait().await;
-    }
-}
+mod tests;

@@ -29,14 +29,15 @@ impl WatchManager {
     /// Returns whether a connection may set a further watch.
     pub(super) fn has_room(&self, state: &State, id: WatcherId) -> bool {
         let (_, own) = state.table.estimated_bytes(id);
-        let is_spared = || {
-            let connections = (state.watchers.len() - state.free_ids.len()) as u64;
-            let equal_share = self.bytes_max.unwrap_or(0) / connections.max(CONNECTION_WATCHES_DIVISOR);
-            own < state.table.peak_bytes(id).max(equal_share)
-        };
+        let is_spared = || own < state.table.peak_bytes(id).max(self.equal_share(state));
         own < CONNECTION_WATCH_BYTES_MIN
             || self.is_within_limit(state, id, 1)
             || is_spared() && self.is_within_limit(state, id, WATCH_OVERDRAFT_FACTOR)
+    }
+
+    fn equal_share(&self, state: &State) -> u64 {
+        let connections = (state.watchers.len() - state.free_ids.len()) as u64;
+        self.bytes_max.unwrap_or(0) / connections.max(CONNECTION_WATCHES_DIVISOR)
     }
 
     fn is_within_limit(&self, state: &State, id: WatcherId, factor: u64) -> bool {
@@ -54,12 +55,21 @@ impl Watcher {
 
     /// Returns whether a reconnected client may list more watches.
     pub(crate) fn may_restore(&self) -> bool {
-        self.manager.is_within_limit(&self.manager.state.lock(), self.id, WATCH_OVERDRAFT_FACTOR)
+        let state = self.manager.state.lock();
+        // Lists have as much room as the table, but do not count against the watches of others.
+        let lists_fit = self.manager.bytes_max.is_none_or(|max| state.list_bytes < max)
+            || self.list_bytes <= self.manager.equal_share(&state);
+        lists_fit && self.manager.is_within_limit(&state, self.id, WATCH_OVERDRAFT_FACTOR)
     }
 
-    /// Returns the estimated memory of this connection's watches.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.manager.state.lock().table.estimated_bytes(self.id).1
+    /// Counts the `bytes` that a catch-up keeps, as far as they exceed those of the watches.
+    pub(crate) fn set_list_bytes(&mut self, bytes: u64) {
+        let mut state = self.manager.state.lock();
+        let (_, watch_bytes) = state.table.estimated_bytes(self.id);
+
+        state.list_bytes -= self.list_bytes;
+        self.list_bytes = bytes.saturating_sub(watch_bytes);
+        state.list_bytes += self.list_bytes;
     }
 
     /// Makes room for watches of these bytes, which fired while the client was away.

@@ -46,6 +46,8 @@ struct State {
     watchers: Vec<Option<WatcherState>>,
     free_ids: Vec<WatcherId>,
     sent_memory: SentEventsMemory,
+    /// The sum of [`Watcher::list_bytes`].
+    list_bytes: u64,
     /// When the memory limit last rejected a watch.
     rejected_at: Option<tokio::time::Instant>,
     /// The number of the present trigger. A watcher that carries it has received the event.
@@ -76,6 +78,8 @@ struct WatcherState {
 pub(crate) struct Watcher {
     manager: Arc<WatchManager>,
     id: WatcherId,
+    /// What a catch-up keeps of the client's lists, beyond the size of its watches.
+    list_bytes: u64,
 }
 
 impl WatchManager {
@@ -129,7 +133,7 @@ impl WatchManager {
                 u32::try_from(state.watchers.len() - 1).unwrap_or(u32::MAX)
             }
         };
-        Watcher { manager: self.clone(), id }
+        Watcher { manager: self.clone(), id, list_bytes: 0 }
     }
 
     /// Sends the events of these changes to all watchers, in order. The caller holds the write lock
@@ -346,6 +350,7 @@ impl Drop for Watcher {
         if let Some(mut watcher) = state.watchers[self.id as usize].take() {
             watcher.sent.reset(false, &mut state.sent_memory);
         }
+        state.list_bytes -= self.list_bytes;
         let mut paths = state.table.take_paths(self.id);
         drop(state);
         loop {

@@ -1,0 +1,86 @@
+//! Lets connections with much work take turns, so that the others wait for only one of them.
+//!
+//! The runtime polls its tasks in order. If a thousand of them are always ready, a client with one
+//! small request waits for a thousand passes, however short each is. So they wait in the queue of a
+//! pool, where the runtime does not see them.
+
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+use proto::limits::CONNECTION_TURN;
+
+use super::{Charge, Pool, Turn};
+
+/// Whether a connection may work in this pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Slice {
+    /// It may.
+    Running,
+    /// It has used up its slice, and waits for its turn.
+    Queued,
+    /// It works in the next pass. Before that, the runtime must run its other tasks.
+    Granted,
+}
+
+/// The CPU time of one connection.
+#[derive(Debug)]
+pub(crate) struct TimeSlice {
+    /// The work since the connection last had no backlog, or got a turn.
+    used: Duration,
+    /// Whether the last pass has left work.
+    has_backlog: bool,
+    state: Slice,
+    /// Holds a thread from the grant until the end of the next pass.
+    thread: Charge,
+    turn: Turn,
+}
+
+impl TimeSlice {
+    /// Creates a whole slice.
+    pub(crate) fn new(threads: &Arc<Pool>) -> Self {
+        Self {
+            used: Duration::ZERO,
+            has_backlog: false,
+            state: Slice::Running,
+            thread: Charge::new(threads, 0),
+            turn: Turn::new(threads),
+        }
+    }
+
+    /// Decides whether the connection may work in this pass.
+    pub(crate) fn begin_pass(&mut self, waker: &Waker) -> Slice {
+        if !self.has_backlog || self.state == Slice::Granted {
+            self.used = Duration::ZERO;
+        }
+
+        self.state = if self.used < CONNECTION_TURN {
+            Slice::Running
+        } else if self.turn.take(waker) {
+            self.thread.set(1);
+            Slice::Granted
+        } else {
+            Slice::Queued
+        };
+        self.state
+    }
+
+    /// The last result of [`Self::begin_pass`].
+    pub(crate) const fn state(&self) -> Slice {
+        self.state
+    }
+
+    /// Lets the next connection follow, if this one has had its turn.
+    pub(crate) fn end_pass(&mut self, has_backlog: bool) {
+        self.has_backlog = has_backlog;
+        if self.state == Slice::Running {
+            self.thread.set(0);
+        }
+        self.turn.end_pass();
+    }
+
+    /// Counts time for which the connection has worked.
+    pub(crate) fn spend(&mut self, time: Duration) {
+        self.used += time;
+    }
+}

@@ -1,0 +1,115 @@
+//! Estimates what the next request takes of a pool, and asks the [budget](crate::budget) for it.
+
+use std::task::Waker;
+
+use machine::{Machine, WatchKind};
+use proto::OpCode;
+use proto::limits::{
+    CONNECTION_ALLOWANCE_BYTES, ENDING_ITEMS_MAX, MULTI_COST_FACTOR, WRITES_IN_FLIGHT_BYTES_MAX,
+};
+use tokio::time::Instant;
+
+use super::Connection;
+use crate::budget::Account;
+use crate::client::catch_up::Due;
+use crate::client::client_state::ClientState;
+use crate::client::pipeline::LocalRequest;
+
+/// What the end of a session counts in the log for each of its watches and ephemeral znodes.
+const ENDING_ITEM_BYTES: usize = WRITES_IN_FLIGHT_BYTES_MAX / ENDING_ITEMS_MAX;
+
+/// Estimated memory of a catch-up for each watch.
+const CATCH_UP_WATCH_BYTES: usize = 128;
+
+impl Connection<'_> {
+    /// Returns what the next request counts in the log, or `None` if it must wait for room there.
+    pub(super) fn admit_to_log(&mut self) -> Option<usize> {
+        let session = self.client.session;
+        let Some((op, body_bytes)) = self.pipeline.first_write() else { return Some(0) };
+        let bytes = match op {
+            OpCode::Multi | OpCode::KeeperMulti => body_bytes * MULTI_COST_FACTOR,
+            // When the instances of a service stop together, these remove millions of watches.
+            OpCode::CloseSession => {
+                self.context.consensus.read(|machine| machine.items_of_session(session)) * ENDING_ITEM_BYTES
+            }
+            _ => body_bytes,
+        };
+
+        // A session that writes alone delays nobody. Neither the end of a session nor a waiting
+        // write is among the recent writes.
+        let is_alone = || {
+            op != OpCode::CloseSession
+                && !self.log_share.has_waiters()
+                && !self.context.recent_writers.others_wrote(session)
+        };
+        let is_admitted =
+            self.log_share.has_room(bytes) || is_alone() || self.log_share.take_turn(bytes, &self.waker);
+        is_admitted.then_some(bytes)
+    }
+
+    /// Stops counting the writes that are answered, and the bytes of old ones.
+    pub(super) fn release_log_share(&mut self, now: Instant) {
+        self.log_share.release(self.pipeline.writes_in_flight(), self.pipeline.oldest_write(), now);
+    }
+
+    /// Runs the catch-up that must precede the next write or removal of a watch. Returns false if
+    /// it must wait. The catch-up of any other request counts together with its reply.
+    pub(super) fn admit_catch_up(&mut self) -> bool {
+        if self.client.catch_up.has_begun() || !self.pipeline.needs_log_next() {
+            return true;
+        }
+
+        let bytes = self.context.consensus.read(|machine| catch_up_bytes(machine, &self.client));
+        let is_admitted = self.outbox.account.admit(bytes, &self.waker);
+        if is_admitted {
+            self.catch_up(Due::BeforeReply);
+        }
+        is_admitted
+    }
+
+    /// Whether so many of the client's watches wait for replication that it may set no more.
+    pub(super) fn waits_for_watches(&self) -> bool {
+        let replicator = &self.client.watch_replicator;
+        replicator.is_full()
+            || (replicator.memory_bytes() > CONNECTION_ALLOWANCE_BYTES && !self.inbox.account.may_grow(0))
+    }
+}
+
+/// Returns whether the reply to this request may exist now.
+pub(super) fn admit_reply(
+    machine: &Machine,
+    client: &ClientState,
+    request: Option<&LocalRequest>,
+    account: &mut Account,
+    waker: &Waker,
+) -> bool {
+    if !account.pool().is_contended() {
+        return true;
+    }
+
+    let bytes = match request {
+        Some(LocalRequest::Read(read)) => match machine.estimate_reply(read, client.session) {
+            // The estimate assumes short names, so only the reply itself shows that it is small.
+            bytes if account.pool().is_within_share(bytes) => {
+                let reply = machine.read(read, client.session, client.as_identities());
+                reply.map_or(0, |reply| reply.estimated_bytes())
+            }
+            bytes => bytes,
+        },
+        Some(LocalRequest::SetWatches(list)) => {
+            WatchKind::lists(list).iter().map(|(_, paths)| paths.len() * CATCH_UP_WATCH_BYTES).sum()
+        }
+        Some(LocalRequest::Auth(_) | LocalRequest::Sasl(_)) => return true,
+        _ => 0,
+    };
+    account.admit(bytes + catch_up_bytes(machine, client), waker)
+}
+
+/// Estimates the memory for the search of the replicated watches, if that is still to come.
+fn catch_up_bytes(machine: &Machine, client: &ClientState) -> usize {
+    if client.catch_up.has_begun() {
+        0
+    } else {
+        machine.watch_count_of(client.session) * CATCH_UP_WATCH_BYTES
+    }
+}

@@ -1,0 +1,56 @@
+//! Holds the work that a request has begun, and that takes more than one pass.
+
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+use super::Connection;
+use crate::auth::SaslExchange;
+use crate::client::authenticate::{SaslOutcome, check_sasl_token};
+use crate::client::read_index::read_index;
+
+/// The unfinished calls of one connection. Writes are not among them, because apply answers those.
+#[derive(Default)]
+pub(super) struct Calls<'a> {
+    read_index: Option<BoxFuture<'a, ()>>,
+    /// The check of a SASL token. It holds the client's exchange meanwhile.
+    token_check: Option<BoxFuture<'a, (SaslExchange, SaslOutcome)>>,
+    /// The passes that have prepared the reply to the next read, which is a long list of children.
+    pub(super) preparing_passes: usize,
+}
+
+impl Connection<'_> {
+    /// Requests a read index.
+    pub(super) fn request_read_index(&mut self) {
+        self.calls.read_index = Some(Box::pin(read_index(&self.context.consensus)));
+    }
+
+    /// Begins the check of a SASL token.
+    pub(super) fn check_token(&mut self, token: Bytes) {
+        let peer = self.client.address.clone();
+        let exchange = std::mem::take(&mut self.client.sasl);
+        self.calls.token_check = Some(Box::pin(check_sasl_token(self.context, peer, exchange, token)));
+    }
+
+    /// Hands the results of finished calls to the pipeline. Returns whether there were any.
+    pub(super) fn poll_calls(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut has_result = false;
+        if take_result(&mut self.calls.read_index, cx).is_some() {
+            self.pipeline.read_index_confirmed();
+            has_result = true;
+        }
+        if let Some((exchange, outcome)) = take_result(&mut self.calls.token_check, cx) {
+            self.client.sasl = exchange;
+            self.pipeline.token_checked(outcome);
+            has_result = true;
+        }
+        has_result
+    }
+}
+
+fn take_result<T>(call: &mut Option<BoxFuture<'_, T>>, cx: &mut Context<'_>) -> Option<T> {
+    let Poll::Ready(result) = call.as_mut()?.as_mut().poll(cx) else { return None };
+    *call = None;
+    Some(result)
+}

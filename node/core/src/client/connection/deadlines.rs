@@ -1,0 +1,142 @@
+//! Lists everything that a connection does because time has passed.
+//!
+//! Each pass compares all deadlines with its own clock. The driver's timer only causes a pass.
+
+use proto::{Reply, Xid};
+use tokio::time::Instant;
+
+use super::{Connection, Phase};
+use crate::budget::Account;
+use crate::client::close::ConnectionEnd;
+use crate::client::session_lease::Lease;
+use crate::session::mailbox::CloseReason;
+
+#[derive(Clone, Copy, Debug)]
+enum Deadline {
+    /// The right to answer may have ended or returned.
+    Lease,
+    /// A closing connection drops what it has not sent.
+    Close,
+    /// The client has sent nothing for its session timeout, although its socket is read.
+    Silence,
+    /// The client has stopped within a message, and others may need its memory.
+    Stall,
+    /// The member holds the client back, and must keep its session alive.
+    Touch,
+    /// The client waits for the member, and would soon give up.
+    KeepAlive,
+    /// New watches have waited long enough to share an fsync.
+    WatchUpdate,
+    /// The bytes of a write in flight stop counting.
+    WriteHold,
+    /// A request asks again for a permit of `request_throttle_max_requests`.
+    Throttle,
+}
+
+const DEADLINES: [Deadline; 9] = [
+    Deadline::Lease,
+    Deadline::Close,
+    Deadline::Silence,
+    Deadline::Stall,
+    Deadline::Touch,
+    Deadline::KeepAlive,
+    Deadline::WatchUpdate,
+    Deadline::WriteHold,
+    Deadline::Throttle,
+];
+
+impl Connection<'_> {
+    /// Acts on each deadline that has passed.
+    pub(super) fn check_deadlines(&mut self, now: Instant) -> Result<(), ConnectionEnd> {
+        // A confirmation may arrive at any time, and the reply of `KeepAlive` needs the lease.
+        self.check_lease(now);
+
+        for deadline in DEADLINES {
+            if self.due_at(deadline).is_some_and(|due| due <= now) {
+                self.expire(deadline, now)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The time of the next pass, if nothing else happens.
+    pub(super) fn next_deadline(&self) -> Instant {
+        let times = DEADLINES.into_iter().filter_map(|deadline| self.due_at(deadline));
+        times.fold(self.lease.check_at(), Instant::min)
+    }
+
+    #[inline(always)]
+    fn due_at(&self, deadline: Deadline) -> Option<Instant> {
+        match (deadline, self.phase) {
+            (Deadline::Lease, _) => Some(self.lease.check_at()),
+            (Deadline::WatchUpdate, _) => self.watch_updates.due_at,
+            (Deadline::WriteHold, _) => self.log_share.deadline(),
+            (Deadline::Close, Phase::Closing { until, .. }) => Some(until),
+            (Deadline::Close, _) | (_, Phase::Closing { .. }) => None,
+            (Deadline::Silence, _) => self.liveness.silent_at(),
+            (Deadline::Stall, _) => self.liveness.stall_check_at(),
+            (Deadline::Touch, _) => self.liveness.touch_at(),
+            (Deadline::Throttle, _) => self.permits.retry_at().map(Instant::from_std),
+            (Deadline::KeepAlive, _) => {
+                let due_at = self.keep_alive.due_at(self.pipeline.len() > 0);
+                due_at.filter(|_| self.lease.is_valid() && self.outbox.is_all_sent())
+            }
+        }
+    }
+
+    /// Each action ends the connection, or moves or removes its deadline.
+    fn expire(&mut self, deadline: Deadline, now: Instant) -> Result<(), ConnectionEnd> {
+        match deadline {
+            Deadline::Lease => self.check_lease(now),
+            Deadline::Close => self.end_if_closing()?,
+            Deadline::Silence => return Err(ConnectionEnd::SessionTimeout),
+            Deadline::Stall => self.check_stall(now)?,
+            Deadline::Touch => self.touch(),
+            Deadline::KeepAlive => self.send_early_ping_reply(),
+            Deadline::WatchUpdate => self.replicate_due_watches(now),
+            Deadline::WriteHold => self.release_log_share(now),
+            Deadline::Throttle => self.permits.end_stall_time(),
+        }
+        Ok(())
+    }
+
+    /// Closes the mailbox if the lease is lost.
+    fn check_lease(&mut self, now: Instant) {
+        // No leader can end a session that exists on this member only.
+        let confirmed_at =
+            if self.session.read_only { now } else { self.context.consensus.sessions_confirmed_at() };
+        if self.lease.check(now, confirmed_at) != Lease::Lost || self.phase.is_closing() {
+            return;
+        }
+
+        self.mailbox.close(CloseReason::NoLeader);
+        if self.context.lost_lease_log.allows(&()) {
+            tracing::warn!(
+                unconfirmed_ms = (now - confirmed_at).as_millis() as u64,
+                "no leader confirms that these sessions are alive: clients disconnected"
+            );
+        }
+    }
+
+    /// Ends the connection of a stalled client if others need its memory.
+    fn check_stall(&mut self, now: Instant) -> Result<(), ConnectionEnd> {
+        let has_given_up = self.liveness.check_stall(now);
+        let must_yield = |account: &Account| {
+            if has_given_up { account.exhausts_pool() } else { account.blocks_pool(now) }
+        };
+
+        if must_yield(&self.inbox.account)
+            || must_yield(&self.outbox.account)
+            || self.mailbox.any_account(must_yield)
+        {
+            return Err(ConnectionEnd::ClosedByServer(CloseReason::Stalled));
+        }
+        Ok(())
+    }
+
+    /// Repeats the last zxid, because a newer one would promise events that are not sent yet.
+    fn send_early_ping_reply(&mut self) {
+        self.keep_alive.answer_early();
+        self.outbox.push_reply(Xid::PING, self.delivery_ack.last_reply(), &Ok(Reply::Empty));
+    }
+}

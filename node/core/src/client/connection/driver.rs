@@ -1,0 +1,187 @@
+//! Does the I/O of a [`Connection`], and waits when a pass can do nothing more.
+//!
+//! Whatever wakes the task causes a whole pass. So it does not matter what has woken it.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Buf;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::yield_now;
+use tokio::time::{Instant, Sleep, sleep_until, timeout};
+use tokio_util::sync::WaitForCancellationFutureOwned;
+
+use super::receive_window::ReceiveWindow;
+use super::{Connection, Intake};
+use crate::budget::Slice;
+use crate::client::close::{ConnectionEnd, close_with_confirmation, lift_unsent_limit};
+use crate::client::stream::ClientStream;
+
+/// How long the server reads the last requests of a broken connection. Data that has arrived is
+/// available at once.
+const FINAL_READ_WAIT: Duration = Duration::from_millis(100);
+
+/// Serves the client until its connection ends.
+pub(in crate::client) async fn serve(
+    connection: &mut Connection<'_>,
+    stream: &mut impl ClientStream,
+) -> ConnectionEnd {
+    // Each look at a token takes its lock, which all connections would share.
+    let shutdown = connection.context.shutdown.child_token();
+    let mut driver = Driver {
+        timer: pin!(sleep_until(connection.next_deadline())),
+        shutdown: pin!(shutdown.cancelled_owned()),
+        connection,
+        stream,
+        receive_window: ReceiveWindow::default(),
+        has_unsent_limit: true,
+        last_pass_at: None,
+    };
+
+    let end = loop {
+        match poll_fn(|cx| driver.poll_passes(cx)).await {
+            // The runtime now looks at the sockets, and runs the tasks that they wake.
+            Ok(SliceGranted) => yield_now().await,
+            // After a pause of this process, timers can fire before the sockets are reported.
+            Err(ConnectionEnd::SessionTimeout) if driver.stream.has_unread_bytes() => {
+                driver.connection.touch()
+            }
+            Err(end) => break end,
+        }
+    };
+
+    // Boxed, because its buffer would enlarge the task of every connection.
+    Box::pin(finish(driver.connection, driver.stream, &end)).await;
+    end
+}
+
+/// The connection has got its turn, and must let the other tasks run first.
+struct SliceGranted;
+
+struct Driver<'a, 'context, S> {
+    connection: &'a mut Connection<'context>,
+    stream: &'a mut S,
+    timer: Pin<&'a mut Sleep>,
+    shutdown: Pin<&'a mut WaitForCancellationFutureOwned>,
+    receive_window: ReceiveWindow,
+    has_unsent_limit: bool,
+    /// When the last pass began, unless the connection has waited since.
+    last_pass_at: Option<Instant>,
+}
+
+impl<S: ClientStream> Driver<'_, '_, S> {
+    fn poll_passes(&mut self, cx: &mut Context<'_>) -> Poll<Result<SliceGranted, ConnectionEnd>> {
+        self.connection.mailbox.register(cx.waker());
+        if self.shutdown.as_mut().poll(cx).is_ready() || self.connection.mailbox.is_asked_to_leave() {
+            self.connection.leave();
+        }
+
+        loop {
+            ready!(self.stream.poll_pass(cx));
+            let now = Instant::now();
+            if let Some(last_pass_at) = self.last_pass_at.replace(now) {
+                self.connection.time_slice.spend(now - last_pass_at);
+            }
+
+            let is_drained = self.try_read(cx, now)?;
+            let has_more_work = self.connection.advance(now)?;
+            let has_answer = self.connection.poll_calls(cx);
+            let has_write_news = self.try_write(cx, now)?;
+
+            let may_read_more = self.connection.liveness.is_reading() && !is_drained;
+            let goes_on = match self.connection.time_slice.state() {
+                Slice::Running => may_read_more || has_more_work || has_answer || has_write_news,
+                Slice::Queued => may_read_more,
+                Slice::Granted => return Poll::Ready(Ok(SliceGranted)),
+            };
+            if !goes_on {
+                self.last_pass_at = None;
+                ready!(self.poll_timer(cx));
+            }
+        }
+    }
+
+    /// Returns whether the stream was found empty. Only then does it wake the task for more.
+    fn try_read(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<bool, ConnectionEnd> {
+        let Self { connection, stream, .. } = self;
+        if !connection.liveness.is_reading() {
+            return Ok(false);
+        }
+        if stream.write_starves_read()
+            && !connection.taken.is_empty()
+            && !connection.liveness.is_write_blocked()
+        {
+            return Ok(true);
+        }
+
+        let read = pin!(stream.read_buf(connection.inbox.read_buffer())).poll(cx)?;
+        match read {
+            Poll::Pending => connection.inbox.record_drained(),
+            Poll::Ready(0) => return Err(ConnectionEnd::ClientDisconnected),
+            Poll::Ready(bytes) => connection.on_read(bytes, now),
+        }
+
+        if connection.inbox.was_filled()
+            && let Some(socket) = stream.socket()
+        {
+            self.receive_window.limit(socket, connection.inbox.account.pool())?;
+        }
+        Ok(read.is_pending())
+    }
+
+    /// Returns whether the stream has taken data, or has just begun to refuse it.
+    fn try_write(&mut self, cx: &mut Context<'_>, now: Instant) -> io::Result<bool> {
+        let Self { connection, stream, .. } = self;
+        if connection.outbox.is_all_sent() {
+            return Ok(false);
+        }
+        if connection.hands_rest_to_kernel(now) && std::mem::take(&mut self.has_unsent_limit) {
+            lift_unsent_limit(*stream);
+        }
+
+        let written = if connection.outbox.has_remaining() {
+            pin!(stream.write_buf(&mut connection.outbox)).poll(cx)?
+        } else {
+            pin!(stream.flush()).poll(cx)?.map(|()| 0)
+        };
+        let Poll::Ready(bytes) = written else { return Ok(connection.liveness.write_blocked()) };
+
+        connection.outbox.needs_flush = S::NEEDS_FLUSH && bytes > 0;
+        // The pass may have waited for the replica's lock, so its own time can be old.
+        connection.on_written(bytes, Instant::now());
+        Ok(true)
+    }
+
+    /// Moves the timer only if it is too late or has fired, because each request moves a deadline.
+    fn poll_timer(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let deadline = self.connection.next_deadline();
+        if deadline < self.timer.deadline() || self.timer.is_elapsed() {
+            self.timer.as_mut().reset(deadline);
+        }
+        self.timer.as_mut().poll(cx)
+    }
+}
+
+/// Takes from the stream what the session still needs after the last pass.
+async fn finish(connection: &mut Connection<'_>, stream: &mut impl ClientStream, end: &ConnectionEnd) {
+    connection.record_end(end, stream.has_unread_bytes());
+
+    // A failed write ends the loop before it has read the client's last requests.
+    while end.is_by_client()
+        && let Ok(Intake::NeedsData) = connection.queue_requests(Instant::now())
+        && connection.inbox.make_room()
+        && let Ok(Ok(1..)) = timeout(FINAL_READ_WAIT, stream.read_buf(&mut connection.inbox.buffer)).await
+    {
+    }
+    connection.propose_rest(end);
+
+    if let Some(zxid) = connection.confirmable_zxid()
+        && close_with_confirmation(stream).await
+    {
+        connection.client.watch_replicator.events_received(zxid);
+        connection.replicate_all_watches();
+    }
+}

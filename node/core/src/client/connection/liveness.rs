@@ -1,0 +1,191 @@
+//! Decides whether a client is alive, from what passes its socket.
+//!
+//! A client is silent only if the member listens. The pings of a client that the member holds back
+//! wait behind its other requests, so such a client counts as alive unless it stops reading.
+//!
+//! | the member reads | its write is blocked | sign of life |
+//! |---|---|---|
+//! | yes | no | bytes arrive |
+//! | yes | yes | bytes arrive, or the client reads steadily |
+//! | no | yes | the client reads |
+//! | no | no | none is needed |
+
+use std::time::Duration;
+
+use proto::limits::CLIENT_PROGRESS_TIMEOUT;
+use tokio::time::Instant;
+
+use crate::budget::Progress;
+
+/// How often the session of a client that is held back is touched, in each timeout.
+const TOUCHES_PER_TIMEOUT: u32 = 8;
+
+/// The time in which the server fills a window that has opened once.
+const BURST_TIME_MAX: Duration = Duration::from_millis(250);
+
+/// What one socket has shown of its client.
+#[derive(Debug)]
+pub(super) struct Liveness {
+    timeout: Duration,
+    /// When the client last counted as alive.
+    touched_at: Instant,
+    is_reading: bool,
+    is_write_blocked: bool,
+    /// Present while the member waits for the client to read, or to finish a request.
+    transfer: Option<Progress>,
+    stall_checked_at: Instant,
+    /// From when a write shows that the client reads steadily.
+    steady_from: Instant,
+}
+
+impl Liveness {
+    pub(super) const fn new(timeout: Duration, now: Instant) -> Self {
+        Self {
+            timeout,
+            touched_at: now,
+            is_reading: false,
+            is_write_blocked: false,
+            transfer: None,
+            stall_checked_at: now,
+            steady_from: now,
+        }
+    }
+
+    /// Whether the member reads the socket. If not, the client's own buffers fill.
+    pub(super) const fn is_reading(&self) -> bool {
+        self.is_reading
+    }
+
+    /// Whether the socket has refused the last write.
+    pub(super) const fn is_write_blocked(&self) -> bool {
+        self.is_write_blocked
+    }
+
+    /// Records whether the member reads the socket, and whether a request has begun to arrive.
+    pub(super) fn set_reading(&mut self, is_reading: bool, is_within_frame: bool, now: Instant) {
+        self.is_reading = is_reading;
+        let awaits_client = self.is_write_blocked || (is_reading && is_within_frame);
+        self.transfer = awaits_client.then(|| self.transfer.unwrap_or(Progress::new(now)));
+    }
+
+    /// Records bytes from the client.
+    pub(super) const fn received(&mut self, bytes: usize, now: Instant) {
+        if let Some(transfer) = &mut self.transfer {
+            transfer.add(bytes, now);
+        }
+    }
+
+    /// Records that the socket has refused a write. Returns whether that is new.
+    pub(super) const fn write_blocked(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_write_blocked, true)
+    }
+
+    /// Records that the socket has taken data. Returns whether that is a sign of life.
+    pub(super) fn sent(&mut self, now: Instant) -> bool {
+        if !std::mem::take(&mut self.is_write_blocked) {
+            return false;
+        }
+
+        // The kernel of a frozen client can accept one more burst, many seconds after the last one.
+        if self.transfer.take().is_some_and(|transfer| transfer.is_stalled(now)) {
+            self.steady_from = now + BURST_TIME_MAX;
+        }
+        !self.is_reading || now >= self.steady_from
+    }
+
+    /// Records that the session was touched.
+    pub(super) const fn touched(&mut self, now: Instant) {
+        self.touched_at = now;
+    }
+
+    /// The time from which another touch is worth its cost.
+    pub(super) fn touch_ages_at(&self) -> Instant {
+        self.touched_at + self.timeout / TOUCHES_PER_TIMEOUT
+    }
+
+    /// When the session is touched next, if the client waits only for the member.
+    pub(super) fn touch_at(&self) -> Option<Instant> {
+        (!self.is_reading && !self.is_write_blocked).then(|| self.touch_ages_at())
+    }
+
+    /// When the client has been silent for its session timeout.
+    pub(super) fn silent_at(&self) -> Option<Instant> {
+        self.is_reading.then(|| self.touched_at + self.timeout)
+    }
+
+    /// Whether the member has waited too long for the client to move.
+    pub(super) fn is_stalled(&self, now: Instant) -> bool {
+        self.transfer.is_some_and(|transfer| transfer.is_stalled(now))
+    }
+
+    /// A stalled client stays until its memory is needed, so this check repeats.
+    pub(super) fn stall_check_at(&self) -> Option<Instant> {
+        Some(self.transfer?.stalls_at().max(self.stall_checked_at + CLIENT_PROGRESS_TIMEOUT / 4))
+    }
+
+    /// Records that check. Returns whether the stall has lasted for two thirds of the timeout,
+    /// after which a running library gives up its connection by itself.
+    pub(super) fn check_stall(&mut self, now: Instant) -> bool {
+        self.stall_checked_at = now;
+        self.transfer.is_some_and(|transfer| now - transfer.moved_at >= self.timeout * 2 / 3)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::limits::CLIENT_PROGRESS_BYTES_MIN;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(8);
+
+    #[test]
+    fn client_is_silent_only_if_the_member_reads() {
+        for (is_reading, is_blocked, silent_after, touched_after) in [
+            (true, false, Some(8), None),
+            (true, true, Some(8), None),
+            (false, true, None, None),
+            (false, false, None, Some(1)),
+        ] {
+            let now = Instant::now();
+            let mut liveness = Liveness { is_write_blocked: is_blocked, ..Liveness::new(TIMEOUT, now) };
+            liveness.set_reading(is_reading, false, now);
+
+            let seconds = |at: Instant| (at - now).as_secs();
+            assert_eq!(liveness.silent_at().map(seconds), silent_after);
+            assert_eq!(liveness.touch_at().map(seconds), touched_after);
+        }
+    }
+
+    #[test]
+    fn only_steady_reading_is_a_sign_of_life() {
+        let mut now = Instant::now();
+        let mut liveness = Liveness::new(TIMEOUT, now);
+        assert!(!liveness.sent(now), "the kernel of a dead client takes data too");
+
+        for (after_ms, is_alive) in [(100, true), (6_000, false), (1, false), (500, true)] {
+            liveness.write_blocked();
+            liveness.set_reading(true, false, now);
+            now += Duration::from_millis(after_ms);
+            assert_eq!(liveness.sent(now), is_alive, "after {after_ms} ms");
+        }
+    }
+
+    #[test]
+    fn slow_request_makes_progress_and_a_trickle_does_not() {
+        for (bytes, stalls) in [(CLIENT_PROGRESS_BYTES_MIN / 2, false), (100, true), (0, true)] {
+            let mut now = Instant::now();
+            let mut liveness = Liveness::new(TIMEOUT, now);
+            for _ in 0..20 {
+                liveness.received(bytes, now);
+                liveness.set_reading(true, true, now);
+                now += CLIENT_PROGRESS_TIMEOUT / 4;
+            }
+            assert_eq!(liveness.is_stalled(now), stalls, "{bytes} bytes at a time");
+            assert_eq!(liveness.check_stall(now), stalls);
+
+            liveness.set_reading(true, false, now);
+            assert_eq!(liveness.stall_check_at(), None);
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Takes a connection from its service to its end.
+//!
+//! A member that stops or is drained closes the mailbox at a known zxid, sends what is left, and
+//! closes its side of the stream. A client that closes its own side in answer has read everything.
+//! The member then replicates that zxid, and the client's next member begins after it.
+//!
+//! But a proxy such as nginx closes both sides at once, whatever its client has read. No member can
+//! tell it from a client, so the close counts only with `corral.closeConfirmsDelivery`.
+
+use std::time::Duration;
+
+use proto::Zxid;
+use proto::limits::CLOSE_TIMEOUT;
+use tokio::time::Instant;
+
+use super::Connection;
+use crate::budget::TimeSlice;
+use crate::client::close::ConnectionEnd;
+use crate::session::mailbox::CloseReason;
+
+/// How far a connection is from its end. It never returns to an earlier phase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// It reads and answers requests.
+    Serving,
+    /// The member stops or is drained. The connection answers the requests that it has read.
+    Leaving,
+    /// The mailbox is closed. The connection sends what is left in it.
+    Closing {
+        reason: CloseReason,
+        /// When it drops the rest.
+        until: Instant,
+        /// The zxid up to which the mailbox has received all events, if that is known.
+        final_zxid: Option<Zxid>,
+    },
+}
+
+impl Phase {
+    pub(super) const fn is_closing(self) -> bool {
+        matches!(self, Self::Closing { .. })
+    }
+
+    pub(super) const fn close_reason(self) -> Option<CloseReason> {
+        if let Self::Closing { reason, .. } = self { Some(reason) } else { None }
+    }
+
+    /// Records that the mailbox is closed.
+    pub(super) fn close(&mut self, reason: CloseReason, now: Instant) {
+        if !self.is_closing() {
+            let grace = if reason.drops_backlog() { Duration::ZERO } else { CLOSE_TIMEOUT };
+            *self = Self::Closing { reason, until: now + grace, final_zxid: None };
+        }
+    }
+
+    /// Records whether the closed mailbox has all events up to a zxid.
+    pub(super) const fn set_final_zxid(&mut self, zxid: Option<Zxid>) {
+        if let Self::Closing { final_zxid, .. } = self {
+            *final_zxid = zxid;
+        }
+    }
+}
+
+impl Connection<'_> {
+    /// The member stops or is drained.
+    pub(super) fn leave(&mut self) {
+        if self.phase == Phase::Serving {
+            self.phase = Phase::Leaving;
+        }
+    }
+
+    /// Enters the next phase, or ends the connection, if the socket has taken all that is due.
+    pub(super) fn advance_phase(&mut self, now: Instant) -> Result<(), ConnectionEnd> {
+        if self.phase == Phase::Leaving && self.pipeline.len() == 0 && self.has_sent_all() {
+            self.close_between_transactions(now);
+        }
+
+        if self.has_sent_all() { self.end_if_closing() } else { Ok(()) }
+    }
+
+    /// Ends the connection at once if its mailbox is closed.
+    pub(super) const fn end_if_closing(&self) -> Result<(), ConnectionEnd> {
+        match self.phase.close_reason() {
+            Some(reason) => Err(ConnectionEnd::ClosedByServer(reason)),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the kernel should take all that is left, to deliver it after the end.
+    pub(super) fn hands_rest_to_kernel(&self, now: Instant) -> bool {
+        match self.phase {
+            Phase::Serving => false,
+            Phase::Leaving => true,
+            // The kernel would keep the replies to a stalled client for minutes.
+            Phase::Closing { reason, .. } => !reason.drops_backlog() && !self.liveness.is_stalled(now),
+        }
+    }
+
+    /// Records why the connection has ended, and gives back what other connections may wait for.
+    pub(super) fn record_end(&mut self, end: &ConnectionEnd, has_unread_bytes: bool) {
+        self.context.consensus.disconnected(self.client.session, self.session.attachment);
+        self.traffic.set_end(end.cause(), end.to_string(), has_unread_bytes);
+        if !self.has_sent_all() || end.is_by_client() {
+            self.phase.set_final_zxid(None);
+        }
+
+        self.time_slice = TimeSlice::new(&self.context.budget.threads);
+        self.log_share.clear();
+        self.outbox.clear();
+    }
+
+    /// Proposes what must outlast the connection.
+    pub(super) fn propose_rest(&mut self, end: &ConnectionEnd) {
+        if end.is_by_client() || self.pipeline.closes_next() {
+            self.propose_final_writes();
+        }
+
+        // Every reply that the client received also confirmed its watches, on whichever member it
+        // continues.
+        self.replicate_all_watches();
+        self.publish_pending_changes(0);
+        self.context.consensus.keep_until_applied(self.inbox.take_charge());
+    }
+
+    /// The zxid up to which the client confirms its events, if it answers the member's close.
+    pub(super) fn confirmable_zxid(&self) -> Option<Zxid> {
+        let Phase::Closing { final_zxid, .. } = self.phase else { return None };
+        let is_useful = self.delivery_ack.has_unconfirmed_events();
+        final_zxid.filter(|_| self.context.config.close_confirms_delivery && is_useful)
+    }
+
+    fn has_sent_all(&self) -> bool {
+        self.taken.is_empty() && self.outbox.is_all_sent()
+    }
+
+    fn close_between_transactions(&mut self, now: Instant) {
+        let reason =
+            if self.mailbox.is_asked_to_leave() { CloseReason::Drained } else { CloseReason::Shutdown };
+        let zxid = self.context.consensus.read(|machine| {
+            // A mailbox that was closed earlier has dropped events.
+            let zxid = self.mailbox.is_open().then(|| machine.last_zxid());
+            self.mailbox.close(reason);
+            zxid
+        });
+
+        self.take_deliveries(now);
+        self.phase.set_final_zxid(zxid.filter(|_| self.client.catch_up.is_complete()));
+    }
+}

@@ -1,0 +1,126 @@
+//! Tests that a client gets its share beside slow and paused clients, and that those are served too.
+
+use std::io::{Read, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use harness::connection::{ConnectRequest, encode_request};
+use harness::op::flags::PERSISTENT;
+use harness::tree::pipeline;
+use harness::{Connection, Op, wait};
+
+use super::{create, start, succeed};
+
+const TIMEOUT_MS: i32 = 600_000;
+const VALUE_BYTES: usize = 1_000_000;
+
+#[test]
+fn slow_readers_of_large_values_delay_no_smaller_read_and_no_reconnect() {
+    const READERS: usize = 20;
+    let ensemble = start(1, "corral.memoryMaxMiB=204");
+    let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    let value = vec![7; VALUE_BYTES];
+    succeed(&mut client, (0..READERS).map(|it| Op::create(&format!("/{it}"), &value, PERSISTENT)));
+    succeed(&mut client, [Op::create("/config", &value[..100_000], PERSISTENT)]);
+
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _done = wait::StopOnDrop(&is_done);
+        let readers: Vec<_> = (0..READERS).map(|_| ensemble.open(1).into_stream()).collect();
+        for (number, mut reader) in readers.into_iter().enumerate() {
+            rustix::net::sockopt::set_socket_recv_buffer_size(&reader, 64 << 10).unwrap();
+            reader.write_all(&encode_request(1, &Op::get_data(&format!("/{number}"), false))).unwrap();
+            reader.set_read_timeout(Some(wait::TIMEOUT)).unwrap();
+
+            let is_done = &is_done;
+            scope.spawn(move || {
+                for _ in 0..VALUE_BYTES / 10_000 {
+                    reader.read_exact(&mut [0; 10_000]).expect("a steady reader keeps its connection");
+                    if !is_done.load(Ordering::Relaxed) {
+                        std::thread::sleep(Duration::from_millis(100));
+                    }
+                }
+            });
+        }
+
+        // Seventeen replies exhaust the pool.
+        let waiting = || ensemble.metric(1, "outstanding_requests");
+        let is_exhausted = || ensemble.metric(1, "corral_client_buffer_bytes") >= 16 << 20;
+        wait::until("a large reply waited", || (is_exhausted() && waiting() > 0).then_some(()));
+        succeed(&mut client, [Op::get_data("/config", false)]);
+        let (mut returned, _) =
+            Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, 0));
+        succeed(&mut returned, [Op::ping()]);
+        assert!(waiting() > 0, "the small requests have waited for the large replies");
+    });
+}
+
+#[test]
+fn client_with_one_thread_reads_and_writes_many_large_values() {
+    const VALUES: usize = 30;
+    let ensemble = start(1, "corral.memoryMaxMiB=2048");
+    let mut client = ensemble.open(1);
+    let write = Op::set_data("/", &vec![7; VALUE_BYTES], -1);
+    succeed(&mut client, [write.clone()]);
+
+    for request in [vec![Op::get_data("/", false); VALUES], vec![write; VALUES]].concat() {
+        client.send(&request).unwrap();
+    }
+    assert!((0..2 * VALUES).all(|_| client.expect_reply().err == 0));
+    wait::until("the memory was free again", || {
+        (ensemble.metric(1, "corral_client_buffer_bytes") < 100_000).then_some(())
+    });
+}
+
+#[test]
+fn cache_that_pauses_in_its_catch_up_leaves_others_their_pipelines() {
+    const WRITES: usize = 200;
+    let ensemble = start(1, "globalOutstandingLimit=500\ncorral.syncDelayMs=10");
+    let mut writer = ensemble.open(1);
+    let path = format!("/{}", "x".repeat(1_000));
+    succeed(&mut writer, [Op::create(&path, b"", PERSISTENT), Op::set_data("/", &[7; 1_000], -1)]);
+
+    let (mut cache, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    succeed(&mut cache, [Op::add_watch(&path, 1)]);
+    let seen = cache.call(&create("/other")).zxid;
+    cache.disconnect();
+    succeed(&mut writer, vec![Op::multi(&vec![Op::set_data(&path, b"", -1); 500]); 8]);
+
+    let (mut cache, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
+    cache.write(&encode_request(1, &Op::get_data("/", false)).repeat(1_000)).unwrap();
+    wait::until("its reads waited", || (ensemble.metric(1, "outstanding_requests") > 500).then_some(()));
+
+    let before = ensemble.metric(1, "cnt_fsynctime");
+    pipeline(&mut writer, &vec![Op::set_data("/other", b"", -1); WRITES]).unwrap();
+    let fsyncs = ensemble.metric(1, "cnt_fsynctime") - before;
+    assert!(fsyncs < WRITES as i64 / 2, "{WRITES} writes took {fsyncs} fsyncs");
+}
+
+#[test]
+fn all_granted_watches_are_restored_after_a_reconnect() {
+    let ensemble = start(1, "corral.memoryMaxMiB=560");
+    let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    let paths = (0..).map(|number| format!("/{number:060000}"));
+    let is_granted = |path: &String| client.call(&Op::exists(path, true)).err == harness::codes::NO_NODE;
+    let granted: Vec<_> = paths.take_while(is_granted).collect();
+    let seen = client.call(&create("/last")).zxid;
+
+    let (mut client, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, seen));
+    let paths: Vec<_> = granted.iter().map(String::as_str).collect();
+    succeed(&mut client, paths.chunks(3).map(|part| Op::set_watches(seen, [&[], part, &[]])));
+
+    let last = granted.last().unwrap();
+    assert_eq!(client.call_with_events(&create(last)).0, [(1, last.clone())]);
+}
+
+#[test]
+fn endless_list_of_the_same_watches_is_refused() {
+    let ensemble = start(1, "corral.memoryMaxMiB=16");
+    let (_, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
+    let (mut client, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, 0));
+
+    let list = Op::set_watches(0, [&[], &[&format!("/{:060000}", 0)], &[]]);
+    let is_closed = (0..200).any(|_| client.send(&list).is_err() || client.receive().is_err());
+    assert!(is_closed);
+    assert_eq!(ensemble.metric(1, "corral_watches_refused"), 1);
+}
