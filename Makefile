@@ -138,7 +138,7 @@ check-starts: server ## search all states of three starting members, and replay 
 	@cargo test --locked --lib -- --ignored --nocapture after_any_accidents
 	@CORRAL_PATHS=$(or $(PATHS),0..200) cargo test --locked --test members -- --nocapture starts::replay
 
-faults: build ## check all replies while members fail: 10 minutes (ARGS="--minutes 240 --kinds kill,halves")
+faults: build ## check all replies while members fail or are overloaded: 15 minutes (ARGS="--minutes 240 --kinds kill,halves")
 	@$(TOOL) faults -- $(ARGS)
 
 audit-clients: build clients ## check the caches of Java, Curator, C, kazoo and Go under faults: 5 minutes (ARGS=--apache)

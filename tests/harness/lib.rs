@@ -43,6 +43,8 @@ mod clock;
 pub mod codes;
 pub mod connection;
 pub mod containers;
+#[path = "../crowd/mod.rs"]
+pub mod crowd;
 #[path = "../differential/mod.rs"]
 pub mod differential;
 pub mod disk_faults;

@@ -5,7 +5,11 @@
 //! The history of requests is checked with the log of an observer that suffers no faults. The
 //! program prints a table at the end. It stops with 1 at the first violation, and saves the history
 //! so that it can be checked again.
+//!
+//! Before these rounds, random [`crowds`] overload the members, with and without faults.
 #![allow(clippy::print_stdout, reason = "a program that prints what it found")]
+
+mod crowds;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -29,6 +33,9 @@ struct Arguments {
     /// Duration in minutes.
     #[arg(long, default_value_t = 10)]
     minutes: u64,
+    /// Number of crowds before those minutes. Each takes about half a minute.
+    #[arg(long, default_value_t = 6)]
+    crowds: u64,
     /// Kinds of faults. Default: all.
     #[arg(long, value_delimiter = ',')]
     kinds: Vec<FaultKind>,
@@ -78,6 +85,12 @@ fn main() -> ExitCode {
         return check_saved_history(path);
     }
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..));
+    let failed_crowds =
+        (0..arguments.crowds).filter(|number| !crowds::run(seed.wrapping_add(*number))).count();
+    if failed_crowds > 0 || arguments.minutes == 0 {
+        return u8::from(failed_crowds > 0).into();
+    }
+
     println!("seed {seed}; to repeat: {}", repeat_command(&arguments, seed, arguments.first_ensemble));
     let kinds = if arguments.kinds.is_empty() { FaultKind::ALL.to_vec() } else { arguments.kinds.clone() };
     let (started, time) = (Instant::now(), Duration::from_secs(arguments.minutes * 60));
@@ -244,7 +257,7 @@ fn repeat_command(arguments: &Arguments, seed: u64, ensemble_number: u64) -> Str
     let kinds = if kinds.is_empty() { String::new() } else { format!(" --kinds {}", kinds.join(",")) };
     let members = arguments.members.map_or_else(String::new, |members| format!(" --members {members}"));
     format!(
-        "make faults ARGS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} \
+        "make faults ARGS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} --crowds 0 \
          --clients {clients} --rest {rest} --round {round} --rounds {rounds}{kinds}{members} --tell\""
     )
 }

@@ -9,6 +9,8 @@
 mod applied;
 mod client;
 mod connection;
+mod cpu;
+mod crowds;
 mod invented;
 mod members;
 mod session_bounds;

@@ -14,15 +14,26 @@ use proto::MemberId;
 use tokio::io::DuplexStream;
 use tokio::time::{Instant, sleep};
 
+use crate::cpu::{Cpu, CpuCosts, MeteredStream};
+
 /// Buffer size of a stream in each direction.
 const STREAM_BYTES: usize = 16 << 10;
 
 /// At least as many members as any simulation has.
 const MEMBERS_MAX: u64 = 9;
 
+/// The sizes of a member's records and buffers.
+#[derive(Clone, Copy)]
+pub(crate) enum Stores {
+    Usual,
+    Tiny,
+    PoolsOf(usize),
+}
+
 /// All running members.
 pub(crate) struct Members {
-    has_tiny_stores: bool,
+    stores: Stores,
+    costs: CpuCosts,
     members: Mutex<BTreeMap<u64, Member>>,
 }
 
@@ -30,23 +41,23 @@ pub(crate) struct Members {
 enum Member {
     /// The process has started, but consensus is not running yet.
     Prepared(u64, Box<SimulatedServerBuilder>),
-    /// Consensus is running, and clients can connect. The last field counts the connections.
-    Open(MemberHandle, SimulatedServer, Arc<()>),
+    /// Consensus is running, and clients can connect. Each connection holds the `Cpu`.
+    Open(MemberHandle, SimulatedServer, Arc<Cpu>),
 }
 
 impl Members {
-    pub(crate) fn new(has_tiny_stores: bool) -> Self {
-        Self { has_tiny_stores, members: Mutex::default() }
+    pub(crate) fn new(stores: Stores, costs: CpuCosts) -> Self {
+        Self { stores, costs, members: Mutex::default() }
     }
 
     /// Creates a member process. Returns its listener for applied changes.
     pub(crate) fn prepare(&self, member: MemberId, boot: u64) -> Arc<dyn ApplyListener> {
         let mut loaded = node_config::load(Path::new("zoo.cfg"), &SimulatedHost(member)).unwrap();
         loaded.config.consensus.boot = boot;
-        let builder = if self.has_tiny_stores {
-            SimulatedServerBuilder::with_tiny_stores(loaded.config)
-        } else {
-            SimulatedServerBuilder::new(loaded.config)
+        let builder = match self.stores {
+            Stores::Usual => SimulatedServerBuilder::new(loaded.config),
+            Stores::Tiny => SimulatedServerBuilder::with_tiny_stores(loaded.config),
+            Stores::PoolsOf(bytes) => SimulatedServerBuilder::with_pool_bytes(loaded.config, bytes),
         };
         let listener = builder.apply_listener();
         self.members.lock().unwrap().insert(member.get(), Member::Prepared(boot, Box::new(builder)));
@@ -61,7 +72,7 @@ impl Members {
             Some(Member::Prepared(boot, builder)) if boot == handle.boot() => {
                 let (server, background_tasks) = builder.build(consensus);
                 drop(handle.spawn(background_tasks));
-                members.insert(member, Member::Open(handle, server, Arc::new(())));
+                members.insert(member, Member::Open(handle, server, Cpu::new(self.costs)));
             }
             Some(other) => drop(members.insert(member, other)),
             None => {}
@@ -98,12 +109,11 @@ impl Members {
     /// Does the same with a buffer of this size in each direction.
     pub(crate) fn dial_with_buffer(&self, member: u64, bytes: usize) -> Option<DuplexStream> {
         let members = self.members.lock().unwrap();
-        let Some(Member::Open(handle, server, connections)) = members.get(&member) else { return None };
+        let Some(Member::Open(handle, server, cpu)) = members.get(&member) else { return None };
         let (client_end, server_end) = tokio::io::duplex(bytes);
-        let (server, connection) = (server.clone(), connections.clone());
+        let serving = server.clone().serve(MeteredStream::new(server_end, cpu.clone()));
         drop(handle.spawn(async move {
-            let reason = server.serve(server_end).await;
-            drop(connection);
+            let reason = serving.await;
             assert_ne!(reason, "internal error: replies to writes are out of order");
         }));
         Some(client_end)

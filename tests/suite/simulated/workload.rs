@@ -14,8 +14,9 @@ use tokio::task::JoinHandle;
 
 use super::applied::{AppliedChanges, Recorder};
 use super::client::{Client, ClientContext};
+use super::cpu::CpuCosts;
 use super::invented::first_invented;
-use super::members::Members;
+use super::members::{Members, Stores};
 
 /// The watched znodes, parents first.
 const ZNODES: [&str; 7] = ["/w", "/w/a", "/w/b", "/w/a/x", "/w/a/y", "/w/b/x", "/v"];
@@ -47,6 +48,11 @@ struct State {
 
 impl SessionWorkload {
     pub(crate) fn new(seed: u64, has_bursts: bool, drops_events: bool) -> Self {
+        let stores = if has_tiny_stores(seed) { Stores::Tiny } else { Stores::Usual };
+        Self::with_members(Members::new(stores, CpuCosts::default()), has_bursts, drops_events)
+    }
+
+    pub(crate) fn with_members(members: Members, has_bursts: bool, drops_events: bool) -> Self {
         let mut paths = Paths::default();
         let znodes = ZNODES.map(|name| paths.add(name)).to_vec();
         let own_znodes: Vec<Vec<PathId>> = (0..if has_bursts { BURST_CLIENTS } else { 0 })
@@ -55,7 +61,7 @@ impl SessionWorkload {
         let (end, _) = watch::channel(0);
         let applied = Arc::new(AppliedChanges::new(paths, [znodes.clone(), own_znodes.concat()].concat()));
         Self {
-            members: Arc::new(Members::new(has_tiny_stores(seed))),
+            members: Arc::new(members),
             applied,
             znodes,
             own_znodes,

@@ -1,0 +1,112 @@
+//! Overloads slow members with [random crowds](harness::crowd), in half of the seeds with a fault.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::simulation::{Controls, SimContext, SimResult, SimRng, run_directed, run_seed, run_seeds};
+use harness::crowd::{self, CrowdSettings, CrowdStream, Dialing, Network};
+use tokio::time::sleep;
+
+use crate::cpu::CpuCosts;
+use crate::members::{Members, Stores};
+use crate::workload::SessionWorkload;
+
+/// Number of seeds in each test run.
+const SEEDS: u64 = 24;
+
+const TIMEOUT: Duration = Duration::from_secs(6);
+
+/// Five large values exhaust the pool for replies.
+const POOL_BYTES: usize = 240 << 10;
+const VALUE_BYTES: usize = 50_000;
+
+#[test]
+fn no_crowd_costs_a_healthy_client_its_session_or_an_event() {
+    let target = "simulate-sessions SIMULATION=no_crowd";
+    run_seeds(SEEDS, &|seed| run_seed(seed, target, |verbose| run(seed, false, verbose)));
+}
+
+#[test]
+fn connection_that_writes_instead_of_reading_is_found() {
+    let is_found =
+        |seed| run(seed, true, false).violation.is_some_and(|it| it.contains("has lost its session"));
+    assert!((0..SEEDS).any(is_found));
+}
+
+#[test]
+fn same_seed_gives_the_same_crowd() {
+    assert_eq!(run(1, false, false).trace_hash, run(1, false, false).trace_hash);
+}
+
+fn run(seed: u64, write_starves_read: bool, verbose: bool) -> SimResult {
+    let rng = SimRng::new(seed);
+    let costs = CpuCosts {
+        pass: Duration::from_micros(rng.in_range(200..2_000)),
+        sent_byte: Duration::from_nanos(rng.in_range(0..5_000)),
+        write_starves_read,
+    };
+    let members = Members::new(Stores::PoolsOf(POOL_BYTES), costs);
+    let workload = Arc::new(SessionWorkload::with_members(members, false, false));
+
+    run_directed(seed, None, verbose, workload.clone(), &|sim, controls| {
+        Box::pin(simulate(sim, controls, workload.members.clone()))
+    })
+}
+
+async fn simulate(sim: SimContext, controls: Controls, members: Arc<Members>) {
+    let rng = sim.rng();
+    let draw = |range| rng.in_range(range) as usize;
+    controls.set_fsync_time(rng.choose(&[1, 1, 20]));
+
+    let crowded = rng.in_range(1..sim.size() + 1);
+    let has_faults = rng.chance(500);
+    let settings = CrowdSettings {
+        members: sim.size() as usize,
+        crowded_member: crowded as usize - 1,
+        clients: draw(12..32),
+        heavy_clients: draw(0..12),
+        timeout: TIMEOUT,
+        value_bytes: VALUE_BYTES,
+        watches: draw(50..300),
+        changes: draw(500..1_700),
+        slow_bytes_per_second: 40_000..100_000,
+        has_faults,
+    };
+    let faults = async {
+        if has_faults {
+            inject_fault(&controls, &rng, crowded).await;
+        }
+    };
+    let report = crowd::run(rng.next_u64(), settings, Box::new(Streams(members)), faults).await;
+
+    sim.record("crowds", &[report.events as u64, report.disconnects as u64, report.ended_sessions as u64]);
+    if !report.violations.is_empty() {
+        sim.report_violation(&report.violations.join("\n"));
+    }
+}
+
+/// Lets the crowded member or the leader fail, perhaps for longer than a session's timeout.
+async fn inject_fault(controls: &Controls, rng: &SimRng, crowded: u64) {
+    sleep(rng.millis(0..2_000)).await;
+    let victim = controls.leader().filter(|_| rng.chance(300)).unwrap_or(crowded);
+    match rng.in_range(0..4) {
+        0 => controls.crash(victim),
+        1 => controls.set_paused(victim, true),
+        _ => controls.isolate(&[victim]),
+    }
+
+    sleep(rng.millis(500..10_000)).await;
+    controls.isolate(&[]);
+    controls.set_paused(victim, false);
+    controls.start(victim);
+}
+
+struct Streams(Arc<Members>);
+
+impl Network for Streams {
+    fn dial(&self, member: usize, is_narrow: bool) -> Dialing<'_> {
+        let bytes = if is_narrow { 16 << 10 } else { 1 << 20 };
+        let stream = self.0.dial_with_buffer(member as u64 + 1, bytes);
+        Box::pin(async { Some(Box::new(stream?) as Box<dyn CrowdStream>) })
+    }
+}
