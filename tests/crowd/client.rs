@@ -217,10 +217,10 @@ impl Client {
                 let (parent, name) = path.rsplit_once('/').unwrap_or_default();
                 match (parent, name.parse(), event_kind(kind)) {
                     ("/changed", Ok(index), Some(EventKind::DataChanged)) => {
-                        self.events.changed(zxid, index)?
+                        self.events.changed(zxid, index)?;
                     }
                     ("/awaited", Ok(index), Some(EventKind::Created)) => {
-                        _ = self.events.awaited.remove(&index)
+                        _ = self.events.awaited.remove(&index);
                     }
                     ("/locks", Ok(_), Some(EventKind::Created)) => {}
                     ("/locks", Ok(holder), Some(EventKind::Deleted)) => {

@@ -18,7 +18,7 @@ pub const CLIENT_POOL_BYTES_MAX: u64 = 128 << 20;
 
 /// Time in which a client must send or receive [`CLIENT_PROGRESS_BYTES_MIN`] of an unfinished
 /// message. On timeout: its connection is stalled. If it holds more than its share of an exhausted
-/// pool, the server closes it: at once if others wait and no large message moves, and otherwise
+/// pool, the server closes it: at once if others wait and few large messages move, and otherwise
 /// after two thirds of its session timeout. Counted in `corral_slow_clients_closed`.
 pub const CLIENT_PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -84,10 +84,11 @@ impl Account {
         self.turn.end_pass();
     }
 
-    /// Records that these bytes of the buffer have passed the socket.
-    pub(crate) fn transferred(&self, bytes: usize, now: Instant) {
-        if !self.pool().is_within_share(self.held) {
-            self.pool().progress.lock().add(bytes, now);
+    /// Records that these bytes of the buffer have passed a slow link.
+    pub(crate) fn transferred_slowly(&self, bytes: usize, now: Instant) {
+        let pool = self.pool();
+        if !pool.is_within_share(self.held) {
+            pool.progress.lock().add(bytes / pool.holders.load(Relaxed).max(1), now);
         }
     }
 
@@ -96,8 +97,8 @@ impl Account {
         self.pool().is_exhausted() && !self.pool().is_within_share(self.held)
     }
 
-    /// Whether the buffer exhausts a pool for which others wait, and in which no large message
-    /// moves. On a congested link, each connection stands still now and then, but not all at once.
+    /// Whether the buffer exhausts a pool for which others wait, and whose average holder has
+    /// stalled. On a congested link, each connection stands still now and then, but most move.
     pub(crate) fn blocks_pool(&self, now: Instant) -> bool {
         let pool = self.pool();
         self.exhausts_pool() && pool.queue.has_waiters() && pool.progress.lock().is_stalled(now)

@@ -23,7 +23,7 @@ pub struct Pool {
     /// The accounts that hold more than the allowance.
     pub(super) holders: AtomicUsize,
     pub(super) queue: TurnQueue,
-    /// The transfer of all messages that exceed their share.
+    /// The transfer of the average holder.
     pub(super) progress: Mutex<Progress>,
     pub(super) shared: SharedChunks,
 }

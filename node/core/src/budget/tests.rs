@@ -113,7 +113,7 @@ fn waiter_that_is_busy_or_gone_holds_up_nobody() {
 }
 
 #[test]
-fn holder_blocks_a_pool_only_if_somebody_waits_and_no_large_message_moves() {
+fn holder_blocks_a_pool_only_if_somebody_waits_and_few_holders_move() {
     let pool = pool();
     let large = fill(&pool, MIB);
     let now = Instant::now() + CLIENT_PROGRESS_TIMEOUT;
@@ -121,10 +121,10 @@ fn holder_blocks_a_pool_only_if_somebody_waits_and_no_large_message_moves() {
 
     let _waiting = waiter(&pool);
     let small = holder(&pool, 100_000);
-    small.transferred(100_000, now);
+    large[1].transferred_slowly(2 * CLIENT_PROGRESS_BYTES_MIN, now);
     assert!(large[0].blocks_pool(now) && !small.blocks_pool(now));
 
-    large[1].transferred(CLIENT_PROGRESS_BYTES_MIN, now);
+    large[2..].iter().for_each(|it| it.transferred_slowly(2 * CLIENT_PROGRESS_BYTES_MIN, now));
     assert!(!large[0].blocks_pool(now));
 }
 

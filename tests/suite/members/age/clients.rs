@@ -129,6 +129,8 @@ fn clients_that_stop_within_a_request_make_room() {
     let write = encode_request(1, &Op::set_data("/large", &large(1), -1));
     let pause = |writer| send_and_pause(writer, &write[..write.len() - 1]);
     let paused: Vec<_> = scene.crowd(300).into_iter().map(pause).collect();
+    // This write waits behind them all, so the member must close a whole pool of them at a time.
+    assert_eq!(scene.bystander.call(&Op::set_data("/large", &large(2), -1)).err, 0);
     scene.check(GROWTH_MIB_MAX);
     scene.ensemble.wait_for_line(1, &["Closing a slow client"]);
     drop(paused);

@@ -78,7 +78,7 @@ impl Connection<'_> {
             (Deadline::Touch, _) => self.liveness.touch_at(),
             (Deadline::Throttle, _) => self.permits.retry_at().map(Instant::from_std),
             (Deadline::KeepAlive, _) => {
-                let due_at = self.keep_alive.due_at(self.pipeline.len() > 0);
+                let due_at = self.keep_alive.due_at(self.pipeline.len() > 0, self.liveness.is_reading());
                 due_at.filter(|_| self.lease.is_valid() && self.outbox.is_all_sent())
             }
         }

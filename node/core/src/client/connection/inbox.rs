@@ -10,7 +10,6 @@ use bytes::{Bytes, BytesMut};
 use proto::OpCode;
 use proto::jute::frame::{self, InvalidLength};
 use proto::limits::{CONNECTION_ALLOWANCE_BYTES, SOCKET_READ_BYTES_MAX};
-use tokio::time::Instant;
 
 use super::read_ahead::ReadAhead;
 use crate::budget::{Account, Charge, Pool};
@@ -203,8 +202,7 @@ impl Inbox {
     }
 
     /// Records a read of the socket.
-    pub(super) fn record_read(&mut self, bytes: usize, now: Instant) {
-        self.account.transferred(bytes, now);
+    pub(super) fn record_read(&mut self, bytes: usize) {
         self.was_filled = is_full(self.read_buffer());
         if self.was_filled {
             self.read_bytes = SOCKET_READ_BYTES_MAX.min(4 * self.read_bytes);
@@ -312,7 +310,7 @@ mod tests {
                     assert!(room > 0, "seed {seed}");
                     let bytes = room.min(stream.len()).min(1 << random.u8(..18));
                     buffer.extend_from_slice(&stream.split_to(bytes));
-                    inbox.record_read(bytes, Instant::now());
+                    inbox.record_read(bytes);
                 }
                 *unanswered -= usize::from(*unanswered > 0 && random.u8(..4) == 0);
                 inbox.release_answered(*unanswered, 0);

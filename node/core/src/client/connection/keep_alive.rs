@@ -18,6 +18,8 @@ pub(super) struct KeepAlive {
     sent_at: Instant,
     /// Since when the connection has waited for a turn or for a search.
     delayed_since: Option<Instant>,
+    /// Whether that delay has caused an early reply.
+    is_repeating: bool,
     /// The time of an early connect response, until the first ping reply.
     early_response_at: Option<Instant>,
 }
@@ -25,7 +27,15 @@ pub(super) struct KeepAlive {
 impl KeepAlive {
     pub(super) fn new(timeout: Duration, early_response_at: Option<Instant>, now: Instant) -> Self {
         let sent_at = early_response_at.unwrap_or(now);
-        Self { timeout, unanswered: 0, answered_early: 0, sent_at, delayed_since: None, early_response_at }
+        Self {
+            timeout,
+            unanswered: 0,
+            answered_early: 0,
+            sent_at,
+            delayed_since: None,
+            is_repeating: false,
+            early_response_at,
+        }
     }
 
     pub(super) const fn ping_received(&mut self) {
@@ -40,25 +50,32 @@ impl KeepAlive {
     /// Records whether the connection waits for a turn or for a search.
     pub(super) fn set_delayed(&mut self, is_delayed: bool, now: Instant) {
         self.delayed_since = is_delayed.then(|| self.delayed_since.unwrap_or(now));
+        self.is_repeating &= is_delayed;
     }
 
     /// When an early ping reply is due.
-    pub(super) fn due_at(&self, has_requests: bool) -> Option<Instant> {
+    pub(super) fn due_at(&self, has_requests: bool, is_reading: bool) -> Option<Instant> {
         // The first requests get the time that they have lost to the attach. That happens once, so
         // a client still leaves a member at which its write is stuck.
         match self.early_response_at {
             Some(at) if self.unanswered > 0 => return Some(at),
-            Some(at) if at == self.sent_at && has_requests => return Some(at + self.silence_max()),
+            Some(at) if at == self.sent_at && has_requests => return Some(at + self.silence_max(false)),
             _ => {}
         }
 
+        // Pings behind a request that waits for memory stay unread. After its first early reply,
+        // the member assumes that there are some.
+        let delayed_since = self.delayed_since?;
+        let has_ping = self.unanswered > 0 || (!is_reading && self.is_repeating);
+
         // Most delays end at once, and must not cause a reply after a quiet time.
-        let is_long_from = self.delayed_since? + self.timeout / 8;
-        Some(is_long_from.max(self.sent_at + self.silence_max()))
+        let long_from = delayed_since + self.timeout / 8;
+        Some(long_from.max(self.sent_at + self.silence_max(has_ping)))
     }
 
     /// Records an early ping reply.
     pub(super) const fn answer_early(&mut self) {
+        self.is_repeating = true;
         self.early_response_at = None;
         if self.unanswered > 0 {
             self.unanswered -= 1;
@@ -78,9 +95,10 @@ impl KeepAlive {
     }
 
     /// The silence of the member after which a ping reply is due. A client gives up after two
-    /// thirds of its session timeout, and never pings while it keeps sending other requests.
-    fn silence_max(&self) -> Duration {
-        self.timeout / if self.unanswered > 0 { 3 } else { 2 }
+    /// thirds of its session timeout, and never pings while it keeps sending other requests. kazoo
+    /// gives up when a ping has had no reply for a little less than one third.
+    fn silence_max(&self, has_ping: bool) -> Duration {
+        self.timeout / if has_ping { 6 } else { 2 }
     }
 }
 
@@ -108,15 +126,27 @@ mod tests {
     }
 
     #[test]
+    fn pings_that_cannot_be_read_get_a_reply_within_a_third_of_the_timeout() {
+        let now = Instant::now();
+        let mut pings = KeepAlive::new(TIMEOUT, None, now);
+        pings.set_delayed(true, now);
+        assert_eq!(pings.due_at(false, false), Some(now + TIMEOUT / 2));
+
+        pings.answer_early();
+        assert_eq!(pings.due_at(false, false), Some(now + TIMEOUT / 6));
+        assert_eq!(pings.due_at(false, true), Some(now + TIMEOUT / 2), "it would see a ping");
+    }
+
+    #[test]
     fn only_a_long_delay_causes_an_early_reply() {
-        for (delayed_at, has_ping, due_at) in [(0, true, 8), (0, false, 12), (8, true, 11), (20, false, 23)] {
+        for (delayed_at, has_ping, due_at) in [(0, true, 4), (0, false, 12), (8, true, 11), (20, false, 23)] {
             let start = Instant::now();
             let at = |seconds| start + Duration::from_secs(seconds);
             let mut pings = KeepAlive { unanswered: has_ping.into(), ..KeepAlive::new(TIMEOUT, None, start) };
-            assert_eq!(pings.due_at(true), None);
+            assert_eq!(pings.due_at(true, true), None);
 
             pings.set_delayed(true, at(delayed_at));
-            assert_eq!(pings.due_at(true), Some(at(due_at)));
+            assert_eq!(pings.due_at(true, true), Some(at(due_at)));
         }
     }
 }

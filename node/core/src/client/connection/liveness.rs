@@ -23,6 +23,9 @@ const TOUCHES_PER_TIMEOUT: u32 = 8;
 /// The time in which the server fills a window that has opened once.
 const BURST_TIME_MAX: Duration = Duration::from_millis(250);
 
+/// Bytes that pass after a shorter wait may only fill or empty the buffers of a stopped client.
+const SLOW_WAIT_MIN: Duration = Duration::from_millis(100);
+
 /// What one socket has shown of its client.
 #[derive(Debug)]
 pub(super) struct Liveness {
@@ -111,6 +114,11 @@ impl Liveness {
     /// When the client has been silent for its session timeout.
     pub(super) fn silent_at(&self) -> Option<Instant> {
         self.is_reading.then(|| self.touched_at + self.timeout)
+    }
+
+    /// Whether bytes that pass now show a slow link, and not a burst of the kernel.
+    pub(super) fn is_slow(&self, now: Instant) -> bool {
+        self.transfer.is_some_and(|transfer| now - transfer.moved_at >= SLOW_WAIT_MIN)
     }
 
     /// Whether the member has waited too long for the client to move.

@@ -196,7 +196,10 @@ impl<'a> Connection<'a> {
 
     /// The socket has added `bytes` to the inbox.
     fn on_read(&mut self, bytes: usize, now: Instant) {
-        self.inbox.record_read(bytes, now);
+        if self.liveness.is_slow(now) {
+            self.inbox.account.transferred_slowly(bytes, now);
+        }
+        self.inbox.record_read(bytes);
         self.liveness.received(bytes, now);
         self.traffic.bytes_arrived();
         self.touch();
@@ -212,7 +215,9 @@ impl<'a> Connection<'a> {
     /// The stream has taken `bytes` from the outbox, or was flushed.
     fn on_written(&mut self, bytes: usize, now: Instant) {
         let is_all_sent = self.outbox.is_all_sent();
-        self.outbox.account.transferred(bytes, now);
+        if self.liveness.is_slow(now) {
+            self.outbox.account.transferred_slowly(bytes, now);
+        }
         self.keep_alive.sent(now);
         self.delivery_ack.sent(now.into_std(), bytes, is_all_sent);
         if is_all_sent {
