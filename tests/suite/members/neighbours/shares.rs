@@ -1,4 +1,4 @@
-//! Tests that a client gets its share beside slow and paused clients, and that those are served too.
+//! Tests that each client gets its share beside slow, paused and heavy ones.
 
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -120,7 +120,7 @@ fn endless_list_of_the_same_watches_is_refused() {
     let (mut client, _) = Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, 0));
 
     let list = Op::set_watches(0, [&[], &[&format!("/{:060000}", 0)], &[]]);
-    let is_closed = (0..200).any(|_| client.send(&list).is_err() || client.receive().is_err());
+    let is_closed = (0..400).any(|_| client.send(&list).is_err() || client.receive().is_err());
     assert!(is_closed);
     assert_eq!(ensemble.metric(1, "corral_watches_refused"), 1);
 }

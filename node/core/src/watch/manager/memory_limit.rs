@@ -57,8 +57,9 @@ impl Watcher {
     pub(crate) fn may_restore(&self) -> bool {
         let state = self.manager.state.lock();
         // Lists have as much room as the table, but do not count against the watches of others.
-        let lists_fit = self.manager.bytes_max.is_none_or(|max| state.list_bytes < max)
-            || self.list_bytes <= self.manager.equal_share(&state);
+        let lists_fit =
+            self.manager.bytes_max.is_none_or(|max| state.list_bytes < max * WATCH_OVERDRAFT_FACTOR)
+                || self.list_bytes <= self.manager.equal_share(&state);
         lists_fit && self.manager.is_within_limit(&state, self.id, WATCH_OVERDRAFT_FACTOR)
     }
 
