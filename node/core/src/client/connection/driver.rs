@@ -47,7 +47,7 @@ pub(in crate::client) async fn serve(
             Ok(SliceGranted) => yield_now().await,
             // After a pause of this process, timers can fire before the sockets are reported.
             Err(ConnectionEnd::SessionTimeout) if driver.stream.has_unread_bytes() => {
-                driver.connection.touch()
+                driver.connection.touch();
             }
             Err(end) => break end,
         }
