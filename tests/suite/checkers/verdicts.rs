@@ -23,7 +23,9 @@ fn no_verdict_contradicts_what_a_client_received_under_faults() {
         injected_bug: None,
     };
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays().with_admin());
-    let RoundResult { history, paths, .. } = run(&mut ensemble, &settings);
+    let RoundResult { history, paths, verdict } = run(&mut ensemble, &settings);
+    assert!(verdict.violations.is_empty(), "the events themselves are wrong: {:?}", verdict.violations);
+
     let (mut random, mut verdicts, mut contradictions) =
         (fastrand::Rng::with_seed(seed), BTreeMap::<String, u32>::new(), Vec::new());
     for log in &history.sessions {

@@ -116,6 +116,9 @@ pub struct WatchRequest {
     pub kind: WatchKind,
     /// Whether the watch was set. Otherwise it was removed.
     pub is_set: bool,
+    /// Whether the session had already left the connection of this request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_late: bool,
 }
 
 /// The latest events and watch requests of all sessions, in the order of the log.
@@ -185,10 +188,16 @@ impl SessionRecords {
                 // As in the state machine, a removal over an earlier attachment has no effect.
                 let changes = (0..).zip(changes).filter(|(_, it)| it.is_set || attachment == current);
                 for (place, change) in changes {
-                    let order = (attachment.get() as u32, number as u32, place);
-                    let (zxid, path, kind, is_set) =
-                        (change.zxid, change.path.clone(), change.kind, change.is_set);
-                    self.watch_requests.push(WatchRequest { at, session, order, zxid, path, kind, is_set });
+                    self.watch_requests.push(WatchRequest {
+                        at,
+                        session,
+                        order: (attachment.get() as u32, number as u32, place),
+                        zxid: change.zxid,
+                        path: change.path.clone(),
+                        kind: change.kind,
+                        is_set: change.is_set,
+                        is_late: attachment != current,
+                    });
                 }
                 if rejected == 0 {
                     return None;

@@ -81,6 +81,8 @@ pub(crate) enum Doubt<'a> {
     /// The watches that a member had not replicated when the session left it. With the transaction
     /// that has used up the last known watch.
     NewestWatches(Option<Zxid>),
+    /// Whether the client has ever learnt of this watch.
+    LateWatch(&'a WatchSpan),
     /// The record of a connection that could have sent the event of this watch.
     Connection(&'a WatchSpan),
 }
@@ -162,10 +164,12 @@ pub(super) fn judge_change<'a>(facts: &'a Facts<'_>, change: &PathChange) -> Eve
     let states: Vec<_> =
         states.filter(|(span, state)| *state != WatchState::Uncertain || is_last(span)).collect();
     let active = states.iter().filter(|(_, state)| *state == WatchState::Active);
-    let due = active.map(|(span, _)| (span.removal.is_some(), judge_due(facts, change, span)));
+    let due = active.map(|(span, _)| (span, judge_due(facts, change, span)));
     let is_sent = |verdict: &EventVerdict<'_>| matches!(verdict, EventVerdict::SentByInference(_));
     // One watch that has sent the event is enough, whatever has become of the others.
-    if let Some((_, verdict)) = due.min_by_key(|(is_removed, verdict)| (!is_sent(verdict), *is_removed)) {
+    if let Some((_, verdict)) =
+        due.min_by_key(|(span, verdict)| (!is_sent(verdict), span.is_late, span.removal.is_some()))
+    {
         return verdict;
     }
     if states.iter().any(|(_, state)| *state == WatchState::Uncertain) {
@@ -265,6 +269,9 @@ fn judge_not_due<'a>(
 fn judge_due<'a>(facts: &'a Facts<'_>, change: &PathChange, span: &'a WatchSpan) -> EventVerdict<'a> {
     let (story, zxid, coverage) = (&facts.story, change.zxid, facts.coverage(change.zxid, change.time));
     let unknown = EventVerdict::Unknown(Doubt::Connection(span));
+    if span.is_late {
+        return EventVerdict::Unknown(Doubt::LateWatch(span));
+    }
     match has_moved_without(facts, span) {
         Some(true) => return EventVerdict::PossiblyLost,
         // A catch-up may have lacked a change that has left the history.

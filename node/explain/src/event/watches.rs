@@ -16,6 +16,9 @@ pub(crate) struct WatchSpan {
     pub(super) time: Option<Millis>,
     /// The place of the last request that has set it among those of the session, if it is recorded.
     pub(super) last_request: Option<(u32, u32, u16)>,
+    /// Whether it was replicated only after the session had moved. Its client may then have got no
+    /// reply, and the list at the reconnect cannot have removed it.
+    pub(super) is_late: bool,
     /// The first removal after it.
     pub(super) removal: Option<WatchRequest>,
     /// If it is in the replicated table: the transaction that has fired it, if any has.
@@ -42,10 +45,12 @@ pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[Know
             |it: &&mut WatchSpan| it.removal.is_none() && it.is_in_slot(&request.path, request.kind);
         if !request.is_set {
             spans.iter_mut().filter(is_open).for_each(|span| span.removal = Some(request.clone()));
-        } else if let Some(span) = spans.iter_mut().find(is_open).filter(|_| !is_one_shot(request.kind)) {
+        } else if let Some(span) =
+            spans.iter_mut().filter(is_open).find(|it| !it.is_late && !is_one_shot(it.kind))
+        {
             span.last_request = Some(request.order);
         } else {
-            let WatchRequest { path, kind, zxid, at, order, .. } = request.clone();
+            let WatchRequest { path, kind, zxid, at, order, is_late, .. } = request.clone();
             let (time, last_request) = (Some(at.time), Some(order));
             spans.push(WatchSpan {
                 path,
@@ -53,6 +58,7 @@ pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[Know
                 set_at: zxid,
                 time,
                 last_request,
+                is_late,
                 removal: None,
                 fired_in_table: None,
             });
@@ -69,6 +75,7 @@ pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[Know
                 set_at,
                 time: None,
                 last_request: None,
+                is_late: false,
                 removal: None,
                 fired_in_table: Some(fired),
             }),

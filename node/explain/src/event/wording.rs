@@ -179,6 +179,10 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
                 "Its last known watch had fired by zxid {fired}. No event was due unless the client set it again."
             ))
         }
+        Doubt::LateWatch(span) => Conclusion::unknown(
+            "the watch was replicated only after the session had moved, so its client may never have had it",
+        )
+        .because(timeline(story).into_iter().chain([span.evidence()])),
         Doubt::Connection(span) if span.removal.is_none() && awaits_reconnect(facts, zxid) => {
             let lack =
                 format!("the event for zxid {zxid} was due, but its member is gone or has no record of it");

@@ -349,7 +349,31 @@ impl World {
             for (event, _) in std::mem::take(&mut self.missed).into_iter().filter(|(it, _)| it.is_readable) {
                 self.send(event, true);
             }
+            if self.random.u8(..4) == 0 {
+                self.repeat_unanswered_watch();
+            }
         }
+    }
+
+    /// Lets the client set a watch for which its last member has sent no reply. That member was
+    /// frozen, and replicates the first request only afterwards.
+    fn repeat_unanswered_watch(&mut self) {
+        let path = ZnodePath::parse(PATHS[0]).unwrap();
+        let kind = WatchKind::Recursive;
+        if self.watches.contains(&(path.clone(), kind)) {
+            return;
+        }
+        self.watches.push((path.clone(), kind));
+        self.update_watch(path.clone(), kind, true, self.applied.zxid);
+
+        self.note("its last member replicates that watch too");
+        self.apply(Action::UpdateWatches {
+            session: self.session,
+            attachment: Attachment::new(self.attachment.get() - 1),
+            number: u32::MAX.into(),
+            changes: vec![WatchChange { path, kind, zxid: self.seen, is_set: true }],
+            seen: self.seen,
+        });
     }
 
     /// Lets the client have a watch that its member has not replicated before the crash.
