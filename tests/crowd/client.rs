@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use fastrand::Rng;
 use proto::EventKind;
 use tokio::time::{Instant, sleep};
 
@@ -31,6 +32,7 @@ pub(super) struct Client {
     scene: Arc<Scene>,
     number: usize,
     profile: Profile,
+    random: Rng,
     request: ConnectRequest,
     member: usize,
     link: Option<Link>,
@@ -52,6 +54,7 @@ impl Client {
             scene,
             number,
             profile,
+            random: Rng::with_seed(number as u64),
             request: ConnectRequest::new(timeout_ms),
             member: profile.first_member,
             link: None,
@@ -68,7 +71,11 @@ impl Client {
     /// Runs until the crowd or the session ends. Returns itself, because the connection of a dead
     /// client must stay open.
     pub(super) async fn run(mut self) -> Self {
-        if let Err(Expired) = self.live().await {
+        self.scene.board().running.insert(self.number, self.profile);
+        let outcome = self.live().await;
+        self.scene.board().running.remove(&self.number);
+
+        if let Err(Expired) = outcome {
             self.scene.board().report.ended_sessions += 1;
             if self.profile.keeps_session(self.scene.settings.has_faults) {
                 self.has_violation = false;
@@ -154,6 +161,12 @@ impl Client {
                 self.report(format!("has lost its connection: {error}"));
             }
             self.choose_next_member();
+
+            // kazoo waits for a random time. Without that, clients whose batches fit into a member
+            // only one at a time would repeat them together for ever.
+            if self.profile.pace == Pace::OneThread {
+                sleep(self.scene.settings.timeout.mul_f32(self.random.f32() / 8.0)).await;
+            }
             return Ok(());
         }
 

@@ -19,7 +19,8 @@ use crate::connection::{
 };
 use crate::{ConnectResponse, Op};
 
-const FAST_READ_BYTES: usize = 256 << 10;
+/// A thousand clients may share one thread, and each waits for a read of all others.
+const FAST_READ_BYTES: usize = 64 << 10;
 
 /// One connection.
 pub(super) struct Link {
@@ -31,6 +32,8 @@ pub(super) struct Link {
     sent_at: Instant,
     /// When bytes last arrived.
     pub(super) heard_at: Instant,
+    /// When the socket first took bytes after that.
+    asked_at: Option<Instant>,
     next_read_at: Instant,
 }
 
@@ -55,6 +58,7 @@ impl Link {
             unsent,
             sent_at: now,
             heard_at: now,
+            asked_at: None,
             next_read_at: now,
         };
 
@@ -85,15 +89,20 @@ impl Link {
         let until = if self.next_read_at > now { until.min(self.next_read_at) } else { until };
         match timeout_at(until, poll_fn(|cx| self.poll_transfer(cx))).await {
             Ok(moved) => moved?,
-            Err(_) if self.heard_at.elapsed() > self.timeout * 2 / 3 => {
-                return Err(ErrorKind::TimedOut.into());
-            }
+            Err(_) if self.is_member_silent() => return Err(ErrorKind::TimedOut.into()),
             Err(_) => {}
         }
 
         // A client with a backlog must not delay the pings of the others.
         tokio::task::yield_now().await;
         Ok(())
+    }
+
+    /// A library pings after a third of its timeout, and waits another third for the reply. A ping
+    /// that this process was too busy to send in time gets that third too.
+    fn is_member_silent(&self) -> bool {
+        self.heard_at.elapsed() > self.timeout * 2 / 3
+            && self.asked_at.is_none_or(|at| at.elapsed() > self.timeout / 3)
     }
 
     fn poll_transfer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -103,6 +112,7 @@ impl Link {
         if let Some(request) = self.unsent.front_mut() {
             if pin!(self.stream.write_buf(request)).poll(cx)?.is_ready() {
                 self.sent_at = now;
+                self.asked_at.get_or_insert(now);
                 has_moved = true;
             }
             is_within_request = self.unsent.pop_front_if(|request| request.is_empty()).is_none();
@@ -125,6 +135,7 @@ impl Link {
                 _ => break,
             }
             self.heard_at = now;
+            self.asked_at = None;
             self.next_read_at = now + interval;
             has_moved = true;
         }

@@ -104,6 +104,8 @@ struct Board {
     report: CrowdReport,
     /// The number of clients that have their lock and their watches.
     ready: usize,
+    /// The clients that have not finished, by their numbers.
+    running: BTreeMap<usize, Profile>,
     /// When the load began.
     began_at: Option<Instant>,
     /// Whether all changes are written, and all faults are over.
@@ -133,7 +135,13 @@ pub async fn run(
     match outcome {
         Ok(Ok(())) => {}
         Ok(Err(client::Expired)) => report.violations.push("the writer has lost its session".to_owned()),
-        Err(_) => report.violations.push(format!("some clients still wait after {time_max:?}")),
+        Err(_) => {
+            let waits = |(number, profile)| format!("client {number} waits after {time_max:?}: {profile:?}");
+            report
+                .violations
+                .push(format!("the crowd does not end, with {} disconnects", report.disconnects));
+            report.violations.extend(scene.board().running.iter().map(waits));
+        }
     }
     report
 }
