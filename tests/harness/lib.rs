@@ -35,21 +35,12 @@
 
 mod build_once;
 pub mod certificates;
-#[path = "../checker/mod.rs"]
-pub mod checker;
-#[path = "../client_audit/mod.rs"]
-pub mod client_audit;
 mod clock;
 pub mod codes;
 pub mod connection;
 pub mod containers;
-#[path = "../crowd/mod.rs"]
-pub mod crowd;
-#[path = "../differential/mod.rs"]
-pub mod differential;
 pub mod disk_faults;
 pub mod ensemble;
-#[path = "../faults/mod.rs"]
 pub mod faults;
 pub mod full_history;
 pub mod idle_sessions;
@@ -71,8 +62,6 @@ mod stalls;
 pub mod tracked_changes;
 pub mod tree;
 pub mod wait;
-#[path = "../watch_checker/mod.rs"]
-pub mod watch_checker;
 pub mod watcher;
 pub mod watches;
 
@@ -87,10 +76,9 @@ pub use proto::op;
 pub use proto::op::Op;
 pub use realm::Realm;
 pub use seed::test_seed;
-use server::tests_directory;
 pub use server::{
     SHADED_PREFIX, ServerKind, build_directory, corral_binary, is_apache, jars_of, java_class_path,
-    scratch_directory,
+    scratch_directory, tests_directory,
 };
 pub use session::{CallOutcome, Session};
 pub use signals::send_signal;

@@ -158,7 +158,7 @@ pub fn jars_of(version: &str) -> Result<String> {
 }
 
 /// The folder `tests` of this checkout.
-pub(crate) fn tests_directory() -> &'static Path {
+pub fn tests_directory() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the harness is below `tests`")
 }
 

@@ -7,8 +7,8 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
+use checkers::client_audit::{Audit, Fault};
 use clap::{Parser, ValueEnum};
-use harness::client_audit::{Audit, Fault};
 use harness::{Ensemble, EnsembleOptions, ServerKind};
 
 /// Compares the caches and events of Java, Curator, C, kazoo and Go clients with the tree.

@@ -1,12 +1,12 @@
-//! Runs a [random crowd](harness::crowd) against three real members of 1 GiB.
+//! Runs a [random crowd](checkers::crowd) against three real members of 1 GiB.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use checkers::crowd::{self, CrowdSettings, CrowdStream, Dialing, Network};
 use fastrand::Rng;
 use harness::certificates::Certificates;
-use harness::crowd::{self, CrowdSettings, CrowdStream, Dialing, Network};
 use harness::faults::{FaultKind, inject_faults};
 use harness::idle_sessions::take_all_file_descriptors;
 use harness::{Ensemble, EnsembleOptions, is_apache};

@@ -10,12 +10,12 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use checkers::differential::coverage::Coverage;
+use checkers::differential::generate::{Area, steps};
+use checkers::differential::runner::{ServerPair, server_options};
+use checkers::differential::shrink::shorten;
 use clap::{Parser, ValueEnum};
 use harness::ServerKind;
-use harness::differential::coverage::Coverage;
-use harness::differential::generate::{Area, steps};
-use harness::differential::runner::{ServerPair, server_options};
-use harness::differential::shrink::shorten;
 
 /// Sends the same requests to ZooKeeper and Corral, and compares their replies.
 #[derive(Debug, Parser)]

@@ -16,11 +16,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use checkers::history_checker::round::{self, RoundResult, RoundSettings};
+use checkers::history_checker::violations::OperationCounts;
+use checkers::history_checker::{check, history_file};
 use clap::Parser;
 use fastrand::Rng;
-use harness::checker::round::{self, RoundResult, RoundSettings};
-use harness::checker::violations::OperationCounts;
-use harness::checker::{check, history_file};
 use harness::faults::{FaultKind, InjectedFault, RECONFIG_CONFIG_LINES, inject_faults};
 use harness::{Ensemble, EnsembleOptions};
 

@@ -9,12 +9,12 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use checkers::watch_checker::counts::EventCounts;
+use checkers::watch_checker::explain::explain;
+use checkers::watch_checker::history::ReconnectBehavior;
+use checkers::watch_checker::round::{self, FAULTS, RoundSettings};
 use clap::{Parser, ValueEnum};
 use harness::faults::FaultKind;
-use harness::watch_checker::counts::EventCounts;
-use harness::watch_checker::explain::explain;
-use harness::watch_checker::history::ReconnectBehavior;
-use harness::watch_checker::round::{self, FAULTS, RoundSettings};
 use harness::{Ensemble, EnsembleOptions, ServerKind};
 
 /// Compares the watch events that sessions receive with the expected ones, while members fail.

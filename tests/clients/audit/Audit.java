@@ -19,7 +19,7 @@ import org.apache.zookeeper.WatchedEvent;
 import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.ZooKeeper;
 
-/** Watches a tree with the Java client or with Curator. tests/client_audit has the protocol. */
+/** Watches a tree with the Java client or with Curator. tests/checkers/client_audit has the protocol. */
 public final class Audit {
     private static final AtomicLong CALLS = new AtomicLong();
 

@@ -1,4 +1,4 @@
-// Watches a tree with the C client. tests/client_audit has the protocol.
+// Watches a tree with the C client. tests/checkers/client_audit has the protocol.
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdbool.h>

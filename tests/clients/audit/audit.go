@@ -1,4 +1,4 @@
-// Watches a tree with the Go client. tests/client_audit has the protocol.
+// Watches a tree with the Go client. tests/checkers/client_audit has the protocol.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""Watches a tree with kazoo's DataWatch and ChildrenWatch. tests/client_audit has the protocol."""
+"""Watches a tree with kazoo's DataWatch and ChildrenWatch. tests/checkers/client_audit has the protocol."""
 
 import functools
 import itertools

@@ -165,7 +165,8 @@ impl Reply {
     }
 }
 
-pub(crate) fn read_stat(r: &mut Reader) -> Result<Stat, Malformed> {
+/// Reads the stat of a znode.
+pub fn read_stat(r: &mut Reader) -> Result<Stat, Malformed> {
     Ok(Stat {
         czxid: r.long()?,
         mzxid: r.long()?,

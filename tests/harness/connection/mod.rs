@@ -12,12 +12,11 @@ use bytes::{Bytes, BytesMut};
 pub use frame_stream::FrameStream;
 pub use messages::{
     ConnectRequest, ConnectResponse, Packet, Reply, create_with_acl_entries, decode_connect_response,
-    decode_packet, encode_connect_request, encode_request,
+    decode_packet, encode_connect_request, encode_request, read_stat,
 };
 pub use pending_connect::PendingConnect;
 use proto::jute::frame;
 
-pub(crate) use self::messages::read_stat;
 use crate::Op;
 
 /// Xid of pings and of their replies.
@@ -279,7 +278,7 @@ impl Connection {
     }
 
     /// Reads the next frame. The errors are those of [`Self::receive`].
-    pub(crate) fn read_frame(&mut self, timeout: Duration) -> io::Result<Bytes> {
+    pub fn read_frame(&mut self, timeout: Duration) -> io::Result<Bytes> {
         let end = Instant::now() + timeout;
         loop {
             let next = frame::take(&mut self.receive_buffer, REPLY_BYTES_MAX)

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use harness::checker::check;
-use harness::checker::history::History;
-use harness::checker::injected_bugs::InjectedBug;
-use harness::checker::round::{RoundSettings, run};
+use checkers::history_checker::check;
+use checkers::history_checker::history::History;
+use checkers::history_checker::injected_bugs::InjectedBug;
+use checkers::history_checker::round::{RoundSettings, run};
 use harness::{Ensemble, EnsembleOptions, ServerKind, test_seed};
 
 /// Runs clients while each member is killed once, and asserts that the replies are consistent.

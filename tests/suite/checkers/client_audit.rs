@@ -1,6 +1,6 @@
 //! Runs the audit of real client libraries with one round of most faults.
 
-use harness::client_audit::{Audit, Fault};
+use checkers::client_audit::{Audit, Fault};
 use harness::{Ensemble, test_seed};
 
 #[test]

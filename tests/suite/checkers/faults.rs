@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use checkers::history_checker::history_file;
+use checkers::history_checker::round::{RoundSettings, run};
 use fastrand::Rng;
-use harness::checker::history_file;
-use harness::checker::round::{RoundSettings, run};
 use harness::faults::{FaultKind, inject_faults};
 use harness::{Ensemble, EnsembleOptions, ServerKind, test_seed};
 

@@ -2,8 +2,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use harness::watch_checker::history::{Observation, ReconnectBehavior};
-use harness::watch_checker::round::{FAULTS, RoundResult, RoundSettings, run};
+use checkers::watch_checker::history::{Observation, ReconnectBehavior};
+use checkers::watch_checker::round::{FAULTS, RoundResult, RoundSettings, run};
 use harness::{Ensemble, EnsembleOptions, test_seed};
 
 /// Questions for each session: half about events that it received, half about any change.

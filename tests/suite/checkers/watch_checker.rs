@@ -4,12 +4,12 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use checkers::watch_checker::check::{Violation, ViolationKind};
+use checkers::watch_checker::explain::explain;
+use checkers::watch_checker::history::ReconnectBehavior;
+use checkers::watch_checker::injected_bugs::EventBug;
+use checkers::watch_checker::round::{FAULTS, RoundResult, RoundSettings, run};
 use harness::faults::FaultKind;
-use harness::watch_checker::check::{Violation, ViolationKind};
-use harness::watch_checker::explain::explain;
-use harness::watch_checker::history::ReconnectBehavior;
-use harness::watch_checker::injected_bugs::EventBug;
-use harness::watch_checker::round::{FAULTS, RoundResult, RoundSettings, run};
 use harness::{Ensemble, EnsembleOptions, ServerKind, test_seed};
 
 fn settings(seed: u64, seconds: u64) -> RoundSettings {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use checkers::watch_checker::history;
+use checkers::watch_checker::history::{Change, Observation};
+use checkers::watch_checker::paths::{PathId, Paths};
 use consensus::{ApplyListener, Measurement};
-use harness::watch_checker::history;
-use harness::watch_checker::history::{Change, Observation};
-use harness::watch_checker::paths::{PathId, Paths};
 use machine::{Action, Applied, ChangeKind, Machine, Outcome};
 use tokio::time::Instant;
 

@@ -1,10 +1,10 @@
-//! Overloads slow members with [random crowds](harness::crowd), in half of the seeds with a fault.
+//! Overloads slow members with [random crowds](checkers::crowd), in half of the seeds with a fault.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use checkers::crowd::{self, CrowdSettings, CrowdStream, Dialing, Network};
 use consensus::simulation::{Controls, SimContext, SimResult, SimRng, run_directed, run_seed, run_seeds};
-use harness::crowd::{self, CrowdSettings, CrowdStream, Dialing, Network};
 use tokio::time::sleep;
 
 use crate::cpu::CpuCosts;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use harness::watch_checker::history::{Change, ChangeKind, Observation, ReconnectBehavior, SessionLog};
-use harness::watch_checker::paths::Paths;
+use checkers::watch_checker::history::{Change, ChangeKind, Observation, ReconnectBehavior, SessionLog};
+use checkers::watch_checker::paths::Paths;
 use proto::EventKind;
 
 /// Returns the first event without a change that its client could have missed. Inferred deletions

@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, Mutex};
 
+use checkers::watch_checker::check::check;
+use checkers::watch_checker::history::{FaultRecord, History, Millis, SessionLog};
+use checkers::watch_checker::paths::{PathId, Paths};
 use consensus::simulation::{MemberHandle, SimContext, Workload, has_tiny_stores};
 use consensus::{ApplyListener, Consensus};
 use futures_util::future::BoxFuture;
-use harness::watch_checker::check::check;
-use harness::watch_checker::history::{FaultRecord, History, Millis, SessionLog};
-use harness::watch_checker::paths::{PathId, Paths};
 use proto::MemberId;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

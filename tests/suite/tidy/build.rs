@@ -23,7 +23,7 @@ fn dependencies(selection: &[&str]) -> BTreeSet<String> {
 #[test]
 fn no_selection_of_packages_compiles_a_dependency_again() {
     let all = dependencies(&["--workspace"]);
-    let packages = crates().map(|(name, _)| name).into_iter().chain(["harness", "tests"]);
+    let packages = crates().map(|(name, _)| name).into_iter().chain(["checkers", "harness", "tests"]);
     // `cargo run` has no dev-dependencies.
     let selections = packages.map(|name| ["--package", name]).chain([["--edges", "no-dev"]]);
     let mut violations = Vec::new();

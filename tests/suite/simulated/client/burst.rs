@@ -1,9 +1,9 @@
 //! Sends bursts of writes and reads without waiting, as the threads of an application do that share
 //! one session.
 
+use checkers::watch_checker::history::{Observation, ReconnectBehavior, Watch};
+use checkers::watch_checker::paths::PathId;
 use harness::connection::Reply;
-use harness::watch_checker::history::{Observation, ReconnectBehavior, Watch};
-use harness::watch_checker::paths::PathId;
 use tokio::time::{Instant, sleep};
 
 use super::Client;

@@ -11,9 +11,9 @@
 
 use std::collections::BTreeSet;
 
+use checkers::watch_checker::history::Watch;
+use checkers::watch_checker::paths::{PathId, Paths};
 use harness::codes::NO_NODE;
-use harness::watch_checker::history::Watch;
-use harness::watch_checker::paths::{PathId, Paths};
 use proto::EventKind;
 
 use super::request::{Answer, Request, Write};

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use checkers::watch_checker::history::{Millis, Observation, ReconnectBehavior, SessionLog, Watch};
+use checkers::watch_checker::paths::PathId;
 use consensus::simulation::{SimContext, SimRng};
 use harness::codes::{
     BAD_VERSION, NO_CHILDREN_FOR_EPHEMERALS, NO_NODE, NO_WATCHER, NODE_EXISTS, NOT_EMPTY, event_kind,
 };
 use harness::connection::{ConnectRequest, Reply};
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
-use harness::watch_checker::history::{Millis, Observation, ReconnectBehavior, SessionLog, Watch};
-use harness::watch_checker::paths::PathId;
 use harness::{ConnectResponse, Op, Packet};
 use proto::EventKind;
 use tokio::time::{Instant, sleep};

@@ -1,10 +1,10 @@
 //! Defines the requests of a burst, and the part of their replies that is checked.
 
+use checkers::watch_checker::history::Watch;
+use checkers::watch_checker::paths::{PathId, Paths};
 use harness::Op;
 use harness::connection::Reply;
 use harness::op::flags::PERSISTENT;
-use harness::watch_checker::history::Watch;
-use harness::watch_checker::paths::{PathId, Paths};
 
 /// A write to one of the client's own znodes. The data of a znode is a number.
 #[derive(Clone, Copy, Debug)]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use checkers::watch_checker::paths::{PathId, Paths};
 use harness::codes::{BAD_VERSION, NO_NODE, NODE_EXISTS, NOT_EMPTY};
-use harness::watch_checker::paths::{PathId, Paths};
 
 use super::request::{Answer, Read, Write};
 

@@ -1,0 +1,86 @@
+//! Injects the fault of one round.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use fastrand::Rng;
+use harness::Ensemble;
+use harness::relay::Direction;
+use rustix::process::Signal;
+
+use super::library::{Program, SESSION_TIMEOUT_MS};
+use super::proxy::Proxy;
+
+/// What goes wrong in a round. No fault is long enough to end a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub enum Fault {
+    /// Each member in turn is stopped and started.
+    RollingRestart,
+    /// A member is killed.
+    Kill,
+    /// The proxies pass nothing to the clients, and then close the connections.
+    StallEvents,
+    /// The proxies pass nothing to the members, and then close the connections.
+    StallRequests,
+    /// A proxy passes nothing to its clients, and its member stops meanwhile.
+    StallAndStop,
+    /// The proxies pass nothing to the clients, until these time out.
+    StallUntilTimeout,
+    /// The programs are frozen, and lose their connections meanwhile.
+    FreezeClients,
+}
+
+impl Fault {
+    /// Injects the fault and ends it. Calls `at_worst` when events are being missed.
+    pub(super) fn inject(
+        self,
+        ensemble: &mut Ensemble,
+        proxies: &[Proxy],
+        programs: &[Program],
+        rng: &mut Rng,
+        at_worst: impl FnOnce(),
+    ) {
+        let member = rng.usize(1..=proxies.len());
+        let stall_all = |direction| proxies.iter().for_each(|proxy| proxy.stall(direction));
+        let signal_all = |signal| programs.iter().for_each(|program| program.signal(signal));
+        let pause = Duration::from_millis(rng.u64(300..1_500));
+        match self {
+            Self::RollingRestart => {
+                for member in ensemble.ids() {
+                    ensemble.stop(member);
+                    restart(ensemble, member);
+                    sleep(pause);
+                }
+                return at_worst();
+            }
+            Self::Kill => ensemble.kill(member),
+            Self::StallEvents => stall_all(Direction::Backward),
+            Self::StallRequests => stall_all(Direction::Forward),
+            Self::StallAndStop => {
+                proxies[member - 1].stall(Direction::Backward);
+                sleep(pause);
+                ensemble.stop(member);
+            }
+            Self::StallUntilTimeout => {
+                stall_all(Direction::Backward);
+                sleep(Duration::from_millis(SESSION_TIMEOUT_MS * 2 / 3));
+            }
+            Self::FreezeClients => {
+                signal_all(Signal::STOP);
+                stall_all(Direction::Backward);
+            }
+        }
+        sleep(pause);
+        at_worst();
+        proxies.iter().for_each(Proxy::cut_stalled);
+        signal_all(Signal::CONT);
+        if ensemble.pid(member).is_none() {
+            restart(ensemble, member);
+        }
+    }
+}
+
+fn restart(ensemble: &mut Ensemble, member: usize) {
+    ensemble.start_member(member);
+    ensemble.wait_until_serving();
+}

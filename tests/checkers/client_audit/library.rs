@@ -1,0 +1,137 @@
+//! Builds and starts the program of each client library.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use anyhow::{Context, Result};
+use harness::python::python_with_kazoo;
+use harness::{build_once, java_class_path, scratch_directory};
+use rustix::process::Signal;
+
+use super::application::Application;
+use super::writer::{FOLDERS, LEAVES, Tree};
+
+/// The session timeout of all programs.
+pub(super) const SESSION_TIMEOUT_MS: u64 = 12_000;
+
+/// A client library, and the way in which an application uses it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Library {
+    /// The Java client with a persistent recursive watch, and no reads.
+    JavaListener,
+    /// The Java client with one-shot watches.
+    Java,
+    /// Curator's `CuratorCache`.
+    CuratorCache,
+    /// Curator's `TreeCache`.
+    TreeCache,
+    /// Curator's `PathChildrenCache`.
+    PathChildrenCache,
+    /// The C client with one-shot watches.
+    C,
+    /// kazoo's `DataWatch` and `ChildrenWatch`.
+    Kazoo,
+    /// The Go client with one-shot watches.
+    Go,
+}
+
+impl Library {
+    pub(super) const ALL: [Self; 8] = [
+        Self::JavaListener,
+        Self::Java,
+        Self::CuratorCache,
+        Self::TreeCache,
+        Self::PathChildrenCache,
+        Self::C,
+        Self::Kazoo,
+        Self::Go,
+    ];
+
+    /// Returns the command that starts the program, and builds the program if necessary.
+    fn command(self) -> Result<Command> {
+        let sources = harness::tests_directory().join("clients/audit");
+        let build = |source: &str, compiler: &mut Command| {
+            let (source, output) = (sources.join(source), scratch_directory().join(source.replace('.', "-")));
+            compiler.arg(&output).arg(&source);
+            if self == Self::C {
+                compiler.arg("-lzookeeper_mt");
+            }
+            build_once(&output, &[source], &mut [compiler]).map(|()| output)
+        };
+        let java_mode = match self {
+            Self::C => {
+                let flags = ["-DTHREADED", "-Wall", "-Werror", "-o"];
+                return Ok(Command::new(build("audit.c", Command::new("cc").args(flags))?));
+            }
+            Self::Go => {
+                let mut go = Command::new("go");
+                go.args(["build", "-o"]).env("GO111MODULE", "off").env("GOPATH", "/usr/share/gocode");
+                return Ok(Command::new(build("audit.go", &mut go)?));
+            }
+            Self::Kazoo => {
+                let mut python = Command::new(python_with_kazoo());
+                python.arg(sources.join("audit.py"));
+                return Ok(python);
+            }
+            Self::JavaListener => "listener",
+            Self::Java => "one-shot",
+            Self::CuratorCache => "curator-cache",
+            Self::TreeCache => "tree-cache",
+            Self::PathChildrenCache => "path-children-cache",
+        };
+        let jars = java_class_path()?;
+        let classes = build("Audit.java", Command::new("javac").args(["-proc:none", "-cp", &jars, "-d"]))?;
+        let mut java = Command::new("java");
+        // Ten JVMs share the machine with the members.
+        java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]);
+        java.arg(format!("{jars}:{}", classes.display())).args(["Audit", java_mode]);
+        Ok(java)
+    }
+}
+
+/// A running program, killed when dropped.
+#[derive(Debug)]
+pub(super) struct Program {
+    pub(super) library: Library,
+    pub(super) tree: Tree,
+    application: Arc<Mutex<Application>>,
+    child: Child,
+}
+
+impl Program {
+    /// Starts a program. Its error output goes to a file in `logs`.
+    pub(super) fn start(library: Library, tree: Tree, servers: &str, logs: &Path) -> Result<Self> {
+        fs::create_dir_all(logs)?;
+        let mut command = library.command()?;
+        command.args([servers, &SESSION_TIMEOUT_MS.to_string(), tree.credentials(), tree.root()]);
+        command.args([FOLDERS, LEAVES].map(|count| count.to_string()));
+        command.stdout(Stdio::piped()).stderr(File::create(logs.join(format!("{library:?}-{tree:?}")))?);
+        let mut child = command.spawn().with_context(|| format!("start {command:?}"))?;
+        let output = BufReader::new(child.stdout.take().context("the program has no output")?);
+        let application = Arc::<Mutex<Application>>::default();
+        let shared = application.clone();
+        std::thread::spawn(move || {
+            for line in output.lines().map_while(Result::ok).chain(["failed by its exit".into()]) {
+                shared.lock().unwrap_or_else(PoisonError::into_inner).record(&line);
+            }
+        });
+        Ok(Self { library, tree, application, child })
+    }
+
+    pub(super) fn application(&self) -> MutexGuard<'_, Application> {
+        self.application.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        harness::send_signal(&self.child, signal);
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        let _ended = self.child.kill().and_then(|()| self.child.wait());
+    }
+}

@@ -1,0 +1,314 @@
+//! Keeps one session of a crowd, and applies the oracles to all that it receives.
+
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use fastrand::Rng;
+use harness::codes::{NO_NODE, NODE_EXISTS, event_kind};
+use harness::connection::{ConnectRequest, PING_XID, decode_packet};
+use harness::op::flags::EPHEMERAL;
+use harness::{Op, Packet};
+use proto::EventKind;
+use tokio::time::{Instant, sleep};
+
+use super::events::{ReceivedEvents, awaited_path, value_path};
+use super::link::Link;
+use super::profile::{Fate, Pace, Profile};
+use super::{Board, Scene};
+
+const SET_WATCHES_XID: i32 = -8;
+const RECURSIVE: i32 = 1;
+
+/// For how long a member may send after it knows that the session has ended.
+const LATE_DATA_MAX: Duration = Duration::from_secs(1);
+
+/// The session has ended.
+pub(super) struct Expired;
+
+/// One client of a crowd.
+pub(super) struct Client {
+    scene: Arc<Scene>,
+    number: usize,
+    profile: Profile,
+    random: Rng,
+    request: ConnectRequest,
+    member: usize,
+    link: Option<Link>,
+    next_xid: i32,
+    /// A new connection repeats these requests.
+    unanswered: VecDeque<(i32, Op)>,
+    recursive_watches: Vec<&'static str>,
+    events: ReceivedEvents,
+    has_met_fate: bool,
+    /// When its member gave the session to a second connection.
+    ousted_at: Arc<OnceLock<Instant>>,
+    has_violation: bool,
+}
+
+impl Client {
+    pub(super) fn new(scene: Arc<Scene>, number: usize, profile: Profile) -> Self {
+        let timeout_ms = scene.settings.timeout.as_millis().try_into().expect("a timeout is short");
+        Self {
+            scene,
+            number,
+            profile,
+            random: Rng::with_seed(number as u64),
+            request: ConnectRequest::new(timeout_ms),
+            member: profile.first_member,
+            link: None,
+            next_xid: 1,
+            unanswered: VecDeque::new(),
+            recursive_watches: Vec::new(),
+            events: ReceivedEvents::default(),
+            has_met_fate: false,
+            ousted_at: Arc::default(),
+            has_violation: false,
+        }
+    }
+
+    /// Runs until the crowd or the session ends. Returns itself, because the connection of a dead
+    /// client must stay open.
+    pub(super) async fn run(mut self) -> Self {
+        self.scene.board().running.insert(self.number, self.profile);
+        let outcome = self.live().await;
+        self.scene.board().running.remove(&self.number);
+
+        if let Err(Expired) = outcome {
+            self.scene.board().report.ended_sessions += 1;
+            if self.profile.keeps_session(self.scene.settings.has_faults) {
+                self.has_violation = false;
+                self.report("has lost its session");
+            }
+        }
+        self.scene.board().report.events += self.events.changes;
+        self
+    }
+
+    async fn live(&mut self) -> Result<(), Expired> {
+        let prepared = self.prepare().await;
+        self.scene.board().ready += 1;
+        prepared?;
+        self.idle_until(|board| board.began_at.is_some()).await?;
+
+        let path = value_path(self.number);
+        let value_bytes = self.scene.settings.value_bytes;
+        let reads = (0..self.profile.reads).map(|_| Op::get_data(&path, false));
+        let writes = (0..self.profile.writes).map(|_| Op::set_data(&path, &vec![7; value_bytes], -1));
+        let batch: Vec<_> = reads.chain(writes).collect();
+        while !self.scene.board().is_over {
+            self.call_all(batch.clone()).await?;
+            let rest_until = Instant::now() + self.scene.settings.timeout / 2;
+            self.idle_until(|board| board.is_over || Instant::now() >= rest_until).await?;
+        }
+
+        self.call_all(vec![Op::sync("/"), Op::exists("/", false)]).await?;
+        let expected = if self.profile.listens { self.scene.settings.changes } else { 0 };
+        let ReceivedEvents { changes, awaited, .. } = &self.events;
+        if *changes != expected || !awaited.is_empty() {
+            self.report(format!(
+                "has {changes} of {expected} changes, and {} unfired watches",
+                awaited.len()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Takes the lock, and sets the watches. The clients without a backlog watch all locks.
+    pub(super) async fn prepare(&mut self) -> Result<(), Expired> {
+        let watched = if self.profile.listens { "/changed" } else { "/locks" };
+        let mut requests = vec![Op::sync("/"), Op::add_watch(watched, RECURSIVE)];
+        requests.extend((0..self.profile.watches).map(|index| Op::exists(&awaited_path(index), true)));
+        requests.push(Op::create(&format!("/locks/{}", self.number), b"", EPHEMERAL));
+
+        self.recursive_watches.push(watched);
+        self.events.awaited.extend(0..self.profile.watches);
+        self.call_all(requests).await
+    }
+
+    /// Sends the requests without waiting, and returns when all are answered.
+    pub(super) async fn call_all(&mut self, requests: Vec<Op>) -> Result<(), Expired> {
+        for op in requests {
+            if let Some(link) = &mut self.link {
+                link.send(self.next_xid, &op);
+            }
+            self.unanswered.push_back((self.next_xid, op));
+            self.next_xid += 1;
+        }
+
+        while !self.unanswered.is_empty() {
+            self.step().await?;
+        }
+        Ok(())
+    }
+
+    /// Only reads and pings.
+    pub(super) async fn idle_until(&mut self, is_done: impl Fn(&Board) -> bool) -> Result<(), Expired> {
+        while !is_done(&self.scene.board()) {
+            self.step().await?;
+        }
+        Ok(())
+    }
+
+    async fn step(&mut self) -> Result<(), Expired> {
+        self.meet_fate().await?;
+        let Some(mut link) = self.link.take() else { return self.connect().await };
+
+        if let Err(error) = link.transfer(Instant::now() + self.scene.settings.timeout / 16).await {
+            self.scene.board().report.disconnects += 1;
+            if self.profile.keeps_connection(self.scene.settings.has_faults) {
+                self.report(format!("has lost its connection: {error}"));
+            }
+            self.choose_next_member();
+
+            // kazoo waits for a random time. Without that, clients whose batches fit into a member
+            // only one at a time would repeat them together for ever.
+            if self.profile.pace == Pace::OneThread {
+                sleep(self.scene.settings.timeout.mul_f32(self.random.f32() / 8.0)).await;
+            }
+            return Ok(());
+        }
+
+        while let Some(frame) = link.next_frame() {
+            if let Err(violation) = self.receive(decode_packet(frame).expect("the member sends packets")) {
+                self.report(violation);
+            }
+        }
+        self.check_last_data(link.heard_at);
+        self.link = Some(link);
+        Ok(())
+    }
+
+    async fn connect(&mut self) -> Result<(), Expired> {
+        self.request.last_zxid = self.events.last_zxid;
+        let opened = Link::open(&self.scene, self.member, self.profile.pace, &self.request).await;
+        let Some((mut link, response)) = opened else {
+            self.choose_next_member();
+            sleep(Duration::from_millis(100)).await;
+            return Ok(());
+        };
+        if response.timeout_ms <= 0 {
+            return Err(Expired);
+        }
+
+        if self.request.session != 0 {
+            let awaited: Vec<_> = self.events.awaited.iter().copied().map(awaited_path).collect();
+            let awaited: Vec<_> = awaited.iter().map(String::as_str).collect();
+            let lists = [&[][..], &awaited, &[], &[], &self.recursive_watches];
+            link.send(SET_WATCHES_XID, &Op::set_watches2(self.events.last_zxid, lists));
+        }
+        self.unanswered.iter().for_each(|(xid, op)| link.send(*xid, op));
+
+        self.request = ConnectRequest::resume(&response, 0);
+        self.events.reconnected();
+        self.link = Some(link);
+        Ok(())
+    }
+
+    fn choose_next_member(&mut self) {
+        if self.profile.fate != Fate::Stays {
+            self.member = (self.member + 1) % self.scene.settings.members;
+        }
+    }
+
+    fn receive(&mut self, packet: Packet) -> Result<(), String> {
+        match packet {
+            // Java takes no zxid from the reply to a ping.
+            Packet::Reply(reply) if reply.xid < 0 && reply.err == 0 => {}
+            Packet::Reply(reply) => {
+                self.events.last_zxid = self.events.last_zxid.max(reply.zxid);
+                let expected = self.unanswered.pop_front().map(|(xid, _)| xid);
+                if expected != Some(reply.xid) || ![0, NO_NODE, NODE_EXISTS].contains(&reply.err) {
+                    return Err(format!(
+                        "expected reply {expected:?}, and got {} with {}",
+                        reply.xid, reply.err
+                    ));
+                }
+            }
+            Packet::Event { zxid, kind, path } => {
+                let (parent, name) = path.rsplit_once('/').unwrap_or_default();
+                match (parent, name.parse(), event_kind(kind)) {
+                    ("/changed", Ok(index), Some(EventKind::DataChanged)) => {
+                        self.events.changed(zxid, index)?;
+                    }
+                    ("/awaited", Ok(index), Some(EventKind::Created)) => {
+                        _ = self.events.awaited.remove(&index);
+                    }
+                    ("/locks", Ok(_), Some(EventKind::Created)) => {}
+                    ("/locks", Ok(holder), Some(EventKind::Deleted)) => {
+                        self.scene.board().freed_at.entry(holder).or_insert_with(Instant::now);
+                    }
+                    _ => return Err(format!("received an invented event {kind} at {path}")),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A library takes any data for a sign that it still holds its lock.
+    fn check_last_data(&mut self, heard_at: Instant) {
+        if !self.profile.is_prompt() {
+            return;
+        }
+
+        if self.profile.fate == Fate::IsOusted {
+            if self.ousted_at.get().is_some_and(|at| heard_at > *at + LATE_DATA_MAX) {
+                self.report("receives data long after its session has left the connection");
+            }
+        } else if self.scene.board().freed_at.get(&self.number).is_some_and(|at| heard_at > *at) {
+            self.report("hears from its member while its lock is free, so that has two holders");
+        }
+    }
+
+    async fn meet_fate(&mut self) -> Result<(), Expired> {
+        let fate = self.profile.fate;
+        if self.has_met_fate {
+            return if fate == Fate::IsOusted && self.link.is_none() { Err(Expired) } else { Ok(()) };
+        }
+        if self.scene.board().began_at.is_none_or(|at| at.elapsed() < self.profile.fate_after) {
+            return Ok(());
+        }
+
+        self.has_met_fate = true;
+        match fate {
+            Fate::Lives | Fate::Stays => {}
+            Fate::Pauses => sleep(self.scene.settings.timeout / 4).await,
+            Fate::Moves => self.link = None,
+            Fate::IsOusted if self.link.is_some() => drop(tokio::spawn(self.oust())),
+            Fate::IsOusted | Fate::Dies => return Err(Expired),
+        }
+        Ok(())
+    }
+
+    /// Takes the session at the same member, so that the response shows what that member knows.
+    fn oust(&self) -> impl Future<Output = ()> + use<> {
+        let scene = self.scene.clone();
+        let request = self.request.clone();
+        let ousted_at = self.ousted_at.clone();
+        let member = self.member;
+
+        async move {
+            let Some((mut link, _)) = Link::open(&scene, member, Pace::Fast, &request).await else { return };
+            link.send(1, &Op::close_session());
+            while link.transfer(Instant::now() + LATE_DATA_MAX).await.is_ok() {
+                while let Some(frame) = link.next_frame() {
+                    // The connect response and the reply to a ping can precede the attach.
+                    if !frame.starts_with(&PING_XID.to_be_bytes()) {
+                        ousted_at.get_or_init(Instant::now);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reports the first violation of this client.
+    fn report(&mut self, violation: impl Display) {
+        if !std::mem::replace(&mut self.has_violation, true) {
+            let mut board = self.scene.board();
+            let after = board.began_at.map(|at| at.elapsed()).unwrap_or_default();
+            let text = format!("client {} {violation}, after {after:.1?}: {:?}", self.number, self.profile);
+            board.report.violations.push(text);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Moves the bytes of one connection at the pace of its client, and pings as a library does.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use harness::connection::{
+    ConnectRequest, PING_XID, decode_connect_response, encode_connect_request, encode_request,
+};
+use harness::{ConnectResponse, Op};
+use proto::jute::frame;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout_at};
+
+use super::profile::Pace;
+use super::{CrowdStream, Scene};
+
+/// A thousand clients may share one thread, and each waits for a read of all others.
+const FAST_READ_BYTES: usize = 64 << 10;
+
+/// One connection.
+pub(super) struct Link {
+    stream: Box<dyn CrowdStream>,
+    pace: Pace,
+    timeout: Duration,
+    received: BytesMut,
+    unsent: VecDeque<BytesMut>,
+    sent_at: Instant,
+    /// When bytes last arrived.
+    pub(super) heard_at: Instant,
+    /// When the socket first took bytes after that.
+    asked_at: Option<Instant>,
+    next_read_at: Instant,
+}
+
+impl Link {
+    /// Sends a connect request, and waits for the response.
+    pub(super) async fn open(
+        scene: &Scene,
+        member: usize,
+        pace: Pace,
+        request: &ConnectRequest,
+    ) -> Option<(Self, ConnectResponse)> {
+        let timeout = scene.settings.timeout;
+        let now = Instant::now();
+        let until = now + timeout / 3;
+        let stream = timeout_at(until, scene.network.dial(member, pace != Pace::Fast)).await.ok()??;
+        let unsent = [encode_connect_request(request)].into();
+        let mut link = Self {
+            stream,
+            pace,
+            timeout,
+            received: BytesMut::new(),
+            unsent,
+            sent_at: now,
+            heard_at: now,
+            asked_at: None,
+            next_read_at: now,
+        };
+
+        while Instant::now() < until {
+            link.transfer(until).await.ok()?;
+            if let Some(frame) = link.next_frame() {
+                return Some((link, decode_connect_response(frame).ok()?));
+            }
+        }
+        None
+    }
+
+    pub(super) fn send(&mut self, xid: i32, op: &Op) {
+        self.unsent.push_back(encode_request(xid, op));
+    }
+
+    pub(super) fn next_frame(&mut self) -> Option<Bytes> {
+        frame::take(&mut self.received, 16 << 20).expect("the member sends frames")
+    }
+
+    /// Returns when bytes have moved, or at `until`. Fails if a library would give up.
+    pub(super) async fn transfer(&mut self, until: Instant) -> io::Result<()> {
+        let now = Instant::now();
+        if self.unsent.is_empty() && now - self.sent_at >= self.timeout / 4 {
+            self.send(PING_XID, &Op::ping());
+        }
+
+        let until = if self.next_read_at > now { until.min(self.next_read_at) } else { until };
+        match timeout_at(until, poll_fn(|cx| self.poll_transfer(cx))).await {
+            Ok(moved) => moved?,
+            Err(_) if self.is_member_silent() => return Err(ErrorKind::TimedOut.into()),
+            Err(_) => {}
+        }
+
+        // A client with a backlog must not delay the pings of the others.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// A library pings after a third of its timeout, and waits another third for the reply. A ping
+    /// that this process was too busy to send in time gets that third too.
+    fn is_member_silent(&self) -> bool {
+        self.heard_at.elapsed() > self.timeout * 2 / 3
+            && self.asked_at.is_none_or(|at| at.elapsed() > self.timeout / 3)
+    }
+
+    fn poll_transfer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let now = Instant::now();
+        let mut has_moved = false;
+        let mut is_within_request = false;
+        if let Some(request) = self.unsent.front_mut() {
+            if pin!(self.stream.write_buf(request)).poll(cx)?.is_ready() {
+                self.sent_at = now;
+                self.asked_at.get_or_insert(now);
+                has_moved = true;
+            }
+            is_within_request = self.unsent.pop_front_if(|request| request.is_empty()).is_none();
+        }
+        let _unflushed = pin!(self.stream.flush()).poll(cx)?;
+
+        let (mut bytes_left, interval) = match self.pace {
+            Pace::OneThread if is_within_request => (0, Duration::ZERO),
+            Pace::Limited { .. } if now < self.next_read_at => (0, Duration::ZERO),
+            Pace::Limited { bytes, interval } => (bytes, interval),
+            Pace::Fast | Pace::OneThread => (FAST_READ_BYTES, Duration::ZERO),
+        };
+        while bytes_left > 0 {
+            self.received.reserve(bytes_left.min(32 << 10));
+            let mut buffer = (&mut self.received).limit(bytes_left);
+            let read = pin!(self.stream.read_buf(&mut buffer)).poll(cx);
+            match read {
+                Poll::Ready(Ok(bytes @ 1..)) => bytes_left -= bytes,
+                Poll::Ready(_) if !has_moved => return Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
+                _ => break,
+            }
+            self.heard_at = now;
+            self.asked_at = None;
+            self.next_read_at = now + interval;
+            has_moved = true;
+        }
+
+        if has_moved { Poll::Ready(Ok(())) } else { Poll::Pending }
+    }
+}

@@ -1,0 +1,311 @@
+//! A session that sets watches, disconnects now and then, and continues.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use harness::codes::{NO_NODE, NO_WATCHER};
+use harness::session::SessionLost;
+use harness::{Op, wait};
+
+use super::client::{Disconnected, RecordingClient};
+use super::history::{Change, ChangeKind, Millis, Observation, ReconnectBehavior, SessionLog, Watch};
+use super::paths::PathId;
+use super::tracked_writes::TrackedWrites;
+
+/// Age up to which a watch may not be replicated yet, unless a write was acknowledged afterwards. A
+/// client that does not resend its watches must set such a watch again after a reconnect.
+const REPLICATION_CERTAIN_MS: Millis = 10_000;
+
+/// Delay before a patient client sets such a watch again. By then the previous member has
+/// replicated it, if it is alive.
+const RESET_DELAY_MS: Millis = 8_000;
+
+/// Limits for the watches of a session, by kind.
+const ONE_SHOT_MAX: usize = 24;
+const PERSISTENT_MAX: usize = 3;
+const RECURSIVE_MAX: usize = 1;
+
+/// Paths to watch.
+#[derive(Clone, Debug)]
+pub(super) struct WatchTargets {
+    /// Any znode.
+    pub(super) znodes: Vec<PathId>,
+    /// Znodes with many changes below them.
+    pub(super) busy_subtrees: Vec<PathId>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ActiveWatch {
+    watch: Watch,
+    zxid: i64,
+    at: Millis,
+    /// Whether a write was acknowledged afterwards. Then all members know the watch.
+    is_replicated: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Watcher {
+    client: RecordingClient,
+    writes: TrackedWrites,
+    own_znode: PathId,
+    targets: WatchTargets,
+    /// Watches that are set as far as the client knows, by path and mode.
+    active: HashMap<(PathId, Watch), ActiveWatch>,
+    /// Watches to set: the reply was lost, or the watch may not exist any more.
+    to_set: Vec<(Watch, PathId)>,
+    /// Watches to set again, and when.
+    to_set_later: Vec<(Watch, PathId, Millis)>,
+    /// Whether the client sets unreplicated watches again at once, as recipes do, or waits for the
+    /// previous member first.
+    sets_at_once: bool,
+    /// Watches to remove: the reply to the removal was lost.
+    to_remove: Vec<(Watch, PathId)>,
+    /// Number of steps in a thousand that disconnect, and that write.
+    disconnect_rate: u32,
+    write_rate: u32,
+}
+
+impl Watcher {
+    pub(super) fn new(mut client: RecordingClient, own_znode: PathId, targets: WatchTargets) -> Self {
+        let disconnect_rate = client.rng.u32(..20);
+        let write_rate = [10, 60, 200][client.rng.usize(..3)];
+        // Set one watch at the start, so that there are events from the beginning.
+        let first = match client.log.reconnect_behavior {
+            ReconnectBehavior::SetWatches => {
+                (Watch::Exists, targets.znodes[client.rng.usize(..targets.znodes.len())])
+            }
+            _ => (Watch::Recursive, targets.busy_subtrees[client.rng.usize(..targets.busy_subtrees.len())]),
+        };
+        let (active, to_set, to_remove) = (HashMap::new(), vec![first], Vec::new());
+        let (to_set_later, sets_at_once) = (Vec::new(), client.rng.bool());
+        Self {
+            client,
+            writes: TrackedWrites::new(own_znode),
+            own_znode,
+            targets,
+            active,
+            to_set,
+            to_set_later,
+            sets_at_once,
+            to_remove,
+            disconnect_rate,
+            write_rate,
+        }
+    }
+
+    /// Runs until `end` is set and all changes up to that zxid are visible. Returns the log and the
+    /// session's own changes.
+    pub(super) fn run(mut self, end: &AtomicI64) -> (SessionLog, Vec<Change>) {
+        if self.run_until(end).is_ok() {
+            let _closed = self.client.call(&Op::close_session());
+        }
+        self.client.disconnect();
+        (self.client.log, self.writes.changes)
+    }
+
+    fn run_until(&mut self, end: &AtomicI64) -> Result<(), SessionLost> {
+        loop {
+            let end = end.load(Ordering::SeqCst);
+            if !self.client.session.is_connected() {
+                self.client.connect()?;
+                if self.restore_session().is_err() {
+                    continue;
+                }
+            }
+            if end == 0 {
+                // After a disconnect, the next iteration reconnects.
+                let _broken = self.step();
+            } else if self.wait_until_visible(end).is_ok() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Waits until all changes up to `end` are visible and late events have had time to arrive.
+    fn wait_until_visible(&mut self, end: i64) -> Result<(), Disconnected> {
+        self.client.receive_events(Duration::from_millis(500))?;
+        let path = self.client.context.paths.name(self.own_znode).to_owned();
+        let result = wait::within(wait::TIMEOUT, || {
+            let reply = self.client.call(&Op::sync(&path));
+            reply.map_or_else(
+                |disconnected| Some(Err(disconnected)),
+                |reply| (reply.zxid >= end).then_some(Ok(())),
+            )
+        });
+        result.unwrap_or_else(|| {
+            self.client.log.violations.push(format!("the acknowledged zxid {end:#x} never became visible"));
+            Ok(())
+        })
+    }
+
+    fn step(&mut self) -> Result<(), Disconnected> {
+        if let Some((watch, path)) = self.to_set.pop() {
+            return self.set_watch(watch, path);
+        }
+        let now = self.client.context.now();
+        if let Some(position) = self.to_set_later.iter().position(|(.., due_at)| *due_at <= now) {
+            let (watch, path, _) = self.to_set_later.swap_remove(position);
+            // If the watch is gone, it has fired, so it was replicated.
+            return if self.active.contains_key(&(path, watch.slot())) {
+                self.set_watch(watch, path)
+            } else {
+                Ok(())
+            };
+        }
+        let roll = self.client.rng.u32(..1_000);
+        let result = match roll {
+            _ if roll < self.disconnect_rate => {
+                self.client.disconnect();
+                Ok(())
+            }
+            _ if roll < self.disconnect_rate + self.write_rate => self.write(),
+            500..510 => {
+                // The client is busy. Events wait in the socket and may never be read.
+                std::thread::sleep(Duration::from_millis(self.client.rng.u64(50..600)));
+                if self.client.rng.bool() {
+                    self.client.disconnect();
+                }
+                Ok(())
+            }
+            510..530 => self.client.call(&Op::ping()).map(drop),
+            530..550 => self.remove_random_watch(),
+            600..1_000 => self.set_random_watch(),
+            _ => {
+                let duration = Duration::from_millis(self.client.rng.u64(2..40));
+                self.client.receive_events(duration)
+            }
+        };
+        self.remove_fired_watches();
+        result
+    }
+
+    fn write(&mut self) -> Result<(), Disconnected> {
+        self.writes.write(&mut self.client, &[(self.own_znode, ChangeKind::DataChanged)])?;
+        self.active.values_mut().for_each(|active| active.is_replicated = true);
+        Ok(())
+    }
+
+    fn set_random_watch(&mut self) -> Result<(), Disconnected> {
+        let rng = &mut self.client.rng;
+        let watch = match self.client.log.reconnect_behavior {
+            ReconnectBehavior::SetWatches => Watch::ALL[rng.usize(..3)],
+            ReconnectBehavior::SetWatches2 | ReconnectBehavior::Nothing => Watch::ALL[rng.usize(..5)],
+        };
+        let path = match watch {
+            Watch::Recursive => self.targets.busy_subtrees[rng.usize(..self.targets.busy_subtrees.len())],
+            _ => self.targets.znodes[rng.usize(..self.targets.znodes.len())],
+        };
+        let count =
+            |fits: fn(Watch) -> bool| self.active.values().filter(|active| fits(active.watch)).count();
+        let has_enough = match watch {
+            Watch::Persistent => count(|watch| watch == Watch::Persistent) >= PERSISTENT_MAX,
+            Watch::Recursive => count(|watch| watch == Watch::Recursive) >= RECURSIVE_MAX,
+            _ => count(Watch::is_one_shot) >= ONE_SHOT_MAX,
+        };
+        if has_enough || self.active.contains_key(&(path, watch.slot())) {
+            return self.client.receive_events(Duration::from_millis(5));
+        }
+        self.set_watch(watch, path)
+    }
+
+    fn set_watch(&mut self, watch: Watch, path: PathId) -> Result<(), Disconnected> {
+        let op = watch.set_request(self.client.context.paths.name(path));
+        self.client.log.observations.push(Observation::SettingWatch(watch, path));
+        let reply = self.client.call(&op).inspect_err(|_| self.to_set.push((watch, path)))?;
+        let Some(watch) = watch.after_reply(reply.err) else {
+            if reply.err != NO_NODE || !watch.is_one_shot() {
+                self.client.log.violations.push(format!("cannot set watch {watch:?}: {reply:?}"));
+            }
+            self.client.log.observations.push(Observation::RequestFailed);
+            return Ok(());
+        };
+        // Events before the reply belong to an older watch.
+        self.remove_fired_watches();
+        let (zxid, at) = (reply.zxid, self.client.context.now());
+        self.client.log.observations.push(Observation::WatchSet { watch, path, zxid, at });
+        self.active.insert((path, watch.slot()), ActiveWatch { watch, zxid, at, is_replicated: false });
+        Ok(())
+    }
+
+    fn remove_random_watch(&mut self) -> Result<(), Disconnected> {
+        let mut active: Vec<(PathId, Watch)> = self.active.keys().copied().collect();
+        active.sort_unstable();
+        match self.client.rng.choice(active) {
+            Some((path, watch)) => self.remove_watch(watch, path),
+            None => Ok(()),
+        }
+    }
+
+    fn remove_watch(&mut self, watch: Watch, path: PathId) -> Result<(), Disconnected> {
+        let op = watch.remove_request(self.client.context.paths.name(path));
+        self.active.remove(&(path, watch.slot()));
+        self.client.log.observations.push(Observation::RemovingWatch(watch, path));
+        let reply = self.client.call(&op).inspect_err(|_| self.to_remove.push((watch, path)))?;
+        if ![0, NO_WATCHER].contains(&reply.err) {
+            self.client.log.violations.push(format!("cannot remove watch {watch:?}: {reply:?}"));
+        }
+        let (zxid, at) = (reply.zxid, self.client.context.now());
+        self.client.log.observations.push(Observation::WatchRemoved { watch, path, zxid, at });
+        Ok(())
+    }
+
+    /// Removes the one-shot watches that have fired.
+    fn remove_fired_watches(&mut self) {
+        for (zxid, kind, path) in self.client.events.drain(..) {
+            for slot in [Watch::Data, Watch::Child] {
+                let is_older = |active: &ActiveWatch| zxid <= 0 || zxid > active.zxid;
+                if slot.is_fired_by(kind) && self.active.get(&(path, slot)).is_some_and(is_older) {
+                    self.active.remove(&(path, slot));
+                }
+            }
+        }
+    }
+
+    /// Steps of a client after a reconnect.
+    fn restore_session(&mut self) -> Result<(), Disconnected> {
+        self.resend_watches()?;
+        self.remove_fired_watches();
+        self.writes.resolve_unanswered(&mut self.client)?;
+        self.remove_fired_watches();
+        let now = self.client.context.now();
+        let is_recent = |at: Millis| now.saturating_sub(at) < REPLICATION_CERTAIN_MS;
+        while let Some((watch, path)) = self.to_remove.pop() {
+            self.remove_watch(watch, path)?;
+            self.remove_fired_watches();
+        }
+        if self.client.log.reconnect_behavior == ReconnectBehavior::Nothing {
+            let unreplicated = self.active.values().zip(self.active.keys());
+            let unreplicated =
+                unreplicated.filter(|(active, _)| !active.is_replicated && is_recent(active.at));
+            let mut unreplicated: Vec<_> =
+                unreplicated.map(|(active, (path, _))| (active.watch, *path)).collect();
+            unreplicated.sort_unstable();
+            if self.sets_at_once {
+                self.to_set.extend(unreplicated);
+            } else {
+                let due_at = now + RESET_DELAY_MS;
+                self.to_set_later.extend(unreplicated.into_iter().map(|(watch, path)| (watch, path, due_at)));
+            }
+        }
+        while let Some((watch, path)) = self.to_set.pop() {
+            // The watch may have fired in the meantime. Setting it again does no harm.
+            let result = self.set_watch(watch, path);
+            self.remove_fired_watches();
+            result?;
+        }
+        Ok(())
+    }
+
+    fn resend_watches(&mut self) -> Result<(), Disconnected> {
+        let paths = &self.client.context.paths;
+        let watches = self.active.iter().map(|((path, _), active)| (active.watch, paths.name(*path)));
+        let request = self.client.log.reconnect_behavior.request(self.client.session.last_zxid(), watches);
+        let Some(op) = request else { return Ok(()) };
+        let reply = self.client.call(&op)?;
+        if reply.err != 0 {
+            self.client.log.violations.push(format!("cannot resend the watches: {reply:?}"));
+        }
+        Ok(())
+    }
+}
