@@ -32,7 +32,6 @@ pub enum Bug {
     /// Calls in flight continue after the peer was replaced by another machine.
     ReplacedPeerKeepsCalls,
     /// Term and index count as the proof of a common history. Every other bug includes this one.
-    #[cfg(test)]
     HistoryNotChecked,
     /// A majority of new logs begins to serve with the one that is left.
     LostMajorityIgnored,

@@ -146,7 +146,6 @@ impl SimProcess {
     }
 
     /// How often its tasks were woken.
-    #[cfg(test)]
     pub(crate) fn wakeups(&self) -> u64 {
         self.wakeups.load(Ordering::Relaxed)
     }

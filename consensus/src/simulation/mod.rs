@@ -15,8 +15,7 @@
 //! within a number of seeds, the others in scenarios. `make simulate BUG=name` shows a failure.
 //!
 //! Old copies of disks break Raft's assumptions, and with them those invariants. Their seeds
-//! (`tests/copies.rs`) have another oracle: members that serve in one ensemble have one history.
-#![cfg_attr(not(test), allow(dead_code, reason = "only this crate's tests use scenarios and injected bugs"))]
+//! (`scenarios/copies.rs`) have another oracle: members that serve together have one history.
 
 mod apply_recorder;
 mod builds;
@@ -35,16 +34,15 @@ mod member;
 mod membership_changes;
 mod requests;
 mod run;
+mod scenarios;
 mod seed_runner;
 mod view_oracles;
 mod workload;
 
-#[cfg(test)]
-mod tests;
-
 pub use crate::runtime::tiny_stores::has_tiny_stores;
 pub use directed::{Controls, SESSION_CLOCK_BUGS, run_directed};
 pub use run::{SESSION_BUGS, SimResult, run_with_workload};
+pub use scenarios::Scenario;
 pub use seed_runner::{run_seed, run_seeds, selected_bug};
 pub use workload::{MemberHandle, SimContext, Workload};
 

@@ -1,7 +1,7 @@
 //! Tests ensembles whose members are far from each other.
 //!
 //! These tests check outcomes only. How long elections and writes take, and that an idle leader
-//! stays, is checked in simulated time: `consensus/src/simulation/tests/distance.rs`.
+//! stays, is checked in simulated time: `consensus/src/simulation/scenarios/distance.rs`.
 
 use std::time::Duration;
 

@@ -2,8 +2,8 @@
 //! crash, freeze and are partitioned, and must receive every watch event. Some clients also send
 //! bursts of writes and reads, and each read must show exactly the writes before it.
 //!
-//! The members are those of the `consensus` simulation, with all of `node` except sockets. The
-//! tests need the feature `corral/simulation`, and `make simulate-sessions` runs more seeds.
+//! The members are those of the `consensus` simulation, with all of `node` except sockets.
+//! `make simulate-sessions` runs more seeds.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 mod applied;

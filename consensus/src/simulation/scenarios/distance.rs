@@ -8,12 +8,19 @@ use proto::MemberId;
 use proto::limits::LEADER_TRANSFER_TIMEOUT;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::super::run::runtime;
-use super::scenario::{all_serve, all_votes_recovered, create, ensemble, others, start, status, write};
+use super::steps::{all_serve, all_votes_recovered, create, ensemble, others, start, status, write};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
+use crate::simulation::run::runtime;
 use crate::{ElectionTimeouts, Status};
+
+scenarios![
+    distant_members_elect_a_leader_and_keep_it,
+    distant_observer_keeps_its_leader,
+    shutdown_without_a_quorum_does_not_grow_with_the_distance,
+    named_successor_wins_although_it_is_distant_or_slow
+];
 
 /// Round trips in milliseconds, each with the two members that it is between.
 type RoundTrips = [(u64, u64, u64); 3];
@@ -99,7 +106,6 @@ async fn elect_keep_and_replace(
     Ok(())
 }
 
-#[test]
 fn distant_members_elect_a_leader_and_keep_it() {
     let run = |bug, round_trips, seconds| {
         runtime().block_on(elect_keep_and_replace(bug, round_trips, Duration::from_secs(seconds)))
@@ -109,7 +115,6 @@ fn distant_members_elect_a_leader_and_keep_it() {
     assert!(run(Some(Bug::RoundTripsIgnored), CONTINENTS, 10).is_err());
 }
 
-#[test]
 fn distant_observer_keeps_its_leader() {
     runtime().block_on(async {
         let cluster = start_distant(None, 1, [(1, 4, 300), (2, 4, 300), (3, 4, 300)]);
@@ -119,7 +124,6 @@ fn distant_observer_keeps_its_leader() {
     });
 }
 
-#[test]
 fn shutdown_without_a_quorum_does_not_grow_with_the_distance() {
     runtime().block_on(async {
         let cluster = start_distant(None, 0, CONTINENTS);
@@ -135,7 +139,6 @@ fn shutdown_without_a_quorum_does_not_grow_with_the_distance() {
     });
 }
 
-#[test]
 fn named_successor_wins_although_it_is_distant_or_slow() {
     for (round_trip, sync) in [(150, 1), (300, 1), (1, 200), (1, 400), (150, 150)] {
         runtime().block_on(async {

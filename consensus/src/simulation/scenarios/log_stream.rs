@@ -9,11 +9,13 @@ use machine::Machine;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
-use super::super::run::runtime;
-use super::scenario::{others, start_voters, three_members};
+use super::steps::{others, start_voters, three_members};
 use crate::peer::simulated::NetworkFaults;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
+use crate::simulation::run::runtime;
+
+scenarios![ended_log_stream_takes_no_entries_from_its_successor];
 
 /// Only some orders of the last messages of a load leave the follower behind: about one in 200.
 const ROUNDS: u64 = 300;
@@ -62,7 +64,6 @@ async fn follower_receives_the_last_entry() -> bool {
     true
 }
 
-#[test]
 fn ended_log_stream_takes_no_entries_from_its_successor() {
     assert!(runtime().block_on(follower_receives_the_last_entry()));
 }

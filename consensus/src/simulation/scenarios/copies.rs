@@ -7,7 +7,7 @@ use std::time::Duration;
 use machine::Machine;
 use tokio::time::{Instant, sleep};
 
-use super::scenario::{
+use super::steps::{
     TIMEOUT, all_serve, all_votes_recovered, commits_within, ensemble, leader, others, start,
     start_at_newest_level, status, wait_for_status, write,
 };
@@ -24,6 +24,17 @@ use crate::simulation::run::{SimResult, record_run, runtime, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds, selected_bug};
 use crate::simulation::view_oracles::check_read_indexes;
 use crate::simulation::workload::NoWorkload;
+
+scenarios![
+    history_of_the_majority_prevails_also_over_a_later_term,
+    two_histories_without_a_majority_elect_nobody_and_say_why,
+    majority_of_new_logs_waits_for_the_operator,
+    clone_that_no_member_calls_wins_no_election,
+    old_copies_and_clones_leave_one_history,
+    rare_restores_leave_one_history,
+    forks_are_checked_until_a_restore_and_after_the_members_agree_again,
+    oracle_finds_a_history_that_is_not_checked
+];
 
 /// How long a test watches for a forbidden event.
 const OBSERVATION_TIME: Duration = Duration::from_secs(5);
@@ -69,7 +80,6 @@ async fn leave_third_with_another_history(elections: u64) -> Arc<SimCluster> {
     cluster
 }
 
-#[test]
 fn history_of_the_majority_prevails_also_over_a_later_term() {
     for elections in [0, 1, 3] {
         runtime().block_on(async {
@@ -90,7 +100,6 @@ fn history_of_the_majority_prevails_also_over_a_later_term() {
     }
 }
 
-#[test]
 fn two_histories_without_a_majority_elect_nobody_and_say_why() {
     for elections in [0, 3] {
         runtime().block_on(async {
@@ -126,7 +135,6 @@ async fn serves_without_two_disks(bug: Option<Bug>) -> bool {
     serves
 }
 
-#[test]
 fn majority_of_new_logs_waits_for_the_operator() {
     assert!(!runtime().block_on(serves_without_two_disks(None)));
     assert!(runtime().block_on(serves_without_two_disks(Some(Bug::LostMajorityIgnored))));
@@ -146,7 +154,6 @@ async fn clone_forms_a_quorum(bug: Option<Bug>) -> bool {
     commits_within(&cluster, &[SPARE], OBSERVATION_TIME).await
 }
 
-#[test]
 fn clone_that_no_member_calls_wins_no_election() {
     assert!(!runtime().block_on(clone_forms_a_quorum(None)));
     assert!(runtime().block_on(clone_forms_a_quorum(Some(Bug::CloneAdmitted))));
@@ -260,7 +267,6 @@ fn run_copies(seed: u64, bug: Option<Bug>) -> Result<SimResult, String> {
     })
 }
 
-#[test]
 fn old_copies_and_clones_leave_one_history() {
     let bug = selected_bug(&BUGS);
     run_seeds(30, &|seed| run_copies(seed, bug));
@@ -269,14 +275,12 @@ fn old_copies_and_clones_leave_one_history() {
 /// These seeds have found defects: a restored member heard of a commit that the next leader lacked,
 /// and a serving member went on under a leader with another history. Their runs change with the
 /// timing of the code, so run thousands of seeds after a change to these rules.
-#[test]
 fn rare_restores_leave_one_history() {
     for seed in [103, 142, 1_563, 1_909] {
         assert_eq!(run_copies(seed, None).err(), None);
     }
 }
 
-#[test]
 fn forks_are_checked_until_a_restore_and_after_the_members_agree_again() {
     runtime().block_on(async {
         let (cluster, leader) = start_three(None).await;
@@ -295,7 +299,6 @@ fn forks_are_checked_until_a_restore_and_after_the_members_agree_again() {
     });
 }
 
-#[test]
 fn oracle_finds_a_history_that_is_not_checked() {
     let has_two_histories = |failure: String| failure.contains("serve in one ensemble");
     assert!(

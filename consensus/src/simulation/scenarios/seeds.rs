@@ -7,6 +7,8 @@ use crate::runtime::lower_priority;
 use crate::simulation::run::{SimResult, run};
 use crate::simulation::seed_runner::{self, env_number, selected_bug};
 
+scenarios![no_fault_loses_acknowledged_writes, same_seed_repeats_the_run, injected_bugs_are_found];
+
 /// Seeds in each test run.
 const SEEDS: u64 = 120;
 
@@ -16,13 +18,11 @@ fn run_seed(seed: u64, bug: Option<Bug>) -> Result<SimResult, String> {
 }
 
 /// The environment selects seeds, threads and an injected bug, see `make simulate`.
-#[test]
 fn no_fault_loses_acknowledged_writes() {
     let bug = selected_bug(&findable_bugs());
     seed_runner::run_seeds(SEEDS, &|seed| run_seed(seed, bug));
 }
 
-#[test]
 fn same_seed_repeats_the_run() {
     for seed in 1_000_000..1_000_004 {
         let (first, second) = (run(seed, None, false), run(seed, None, false));
@@ -70,7 +70,6 @@ pub(super) fn findable_bugs() -> Vec<Bug> {
 }
 
 /// Checks that the simulation can find bugs at all.
-#[test]
 fn injected_bugs_are_found() {
     lower_priority();
     let mut missed = Vec::new();

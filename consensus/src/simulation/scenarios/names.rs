@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::super::run::runtime;
-use super::scenario::{commits_within, others, start, start_voters, three_members};
+use super::steps::{commits_within, others, start, start_voters, three_members};
 use crate::peer::simulated::Lookups;
 use crate::runtime::injected_bugs::Bug;
+use crate::simulation::run::runtime;
+
+scenarios![members_recover_after_their_addresses_were_exchanged, members_reconnect_without_a_name_server];
 
 /// Time for a few elections.
 const RECOVERY_MAX: Duration = Duration::from_secs(4);
@@ -34,7 +36,6 @@ async fn recovers_from_stale_names(machines: [u64; 3], bug: Option<Bug>) -> bool
     true
 }
 
-#[test]
 fn members_recover_after_their_addresses_were_exchanged() {
     for machines in [[2, 3, 1], [2, 1, 3], [1, 1, 1]] {
         assert!(runtime().block_on(recovers_from_stale_names(machines, None)), "{machines:?}");
@@ -61,7 +62,6 @@ async fn follower_returns_without_names(lookups: Lookups, bug: Option<Bug>) -> b
     commits_within(&cluster, &[follower], RECOVERY_MAX).await
 }
 
-#[test]
 fn members_reconnect_without_a_name_server() {
     for lookups in [Lookups::Fail, Lookups::Hang] {
         for (bug, expected) in [(None, true), (Some(Bug::LastAddressForgotten), false)] {

@@ -3,8 +3,10 @@
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::super::run::runtime;
-use super::scenario::{all_serve, leader, others, start, three_members};
+use super::steps::{all_serve, leader, others, start, three_members};
+use crate::simulation::run::runtime;
+
+scenarios![concurrent_read_indexes_share_round_trips];
 
 /// Number of concurrent requests.
 const REQUESTS: usize = 1_000;
@@ -13,7 +15,6 @@ const REQUESTS: usize = 1_000;
 /// before the others have arrived, and the latency of the network is random.
 const ROUND_TRIPS_MAX: usize = 10;
 
-#[test]
 fn concurrent_read_indexes_share_round_trips() {
     runtime().block_on(async {
         let cluster = three_members(None, |_| true);

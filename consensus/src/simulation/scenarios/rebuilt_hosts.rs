@@ -7,14 +7,20 @@ use proto::MemberId;
 use proto::peer::{NewLog, RecallRequest};
 use tokio::time::sleep;
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     all_serve, all_votes_recovered, commits_within, ensemble, leader, start, start_at_newest_level, status,
     wait_for_status, write,
 };
 use crate::LogRetention;
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
+use crate::simulation::run::runtime;
+
+scenarios![
+    voter_without_its_vote_serves_and_counts_for_no_quorum,
+    learner_with_data_still_counts_as_a_lost_log_after_its_restart,
+    leader_stays_while_its_quorum_receives_snapshots
+];
 
 /// How long a test watches for a forbidden event.
 const OBSERVATION_TIME: Duration = Duration::from_secs(5);
@@ -57,13 +63,11 @@ async fn learner_completes_a_quorum(bug: Option<Bug>) -> bool {
     false
 }
 
-#[test]
 fn voter_without_its_vote_serves_and_counts_for_no_quorum() {
     assert!(!runtime().block_on(learner_completes_a_quorum(None)));
     assert!(runtime().block_on(learner_completes_a_quorum(Some(Bug::LearnerCompletesQuorum))));
 }
 
-#[test]
 fn learner_with_data_still_counts_as_a_lost_log_after_its_restart() {
     runtime().block_on(async {
         let (cluster, [.., learner, _]) = lose_two_disks(None).await;
@@ -86,7 +90,6 @@ fn learner_with_data_still_counts_as_a_lost_log_after_its_restart() {
     });
 }
 
-#[test]
 fn leader_stays_while_its_quorum_receives_snapshots() {
     runtime().block_on(async {
         let (cluster, all @ [first, second, third, one, other]) = lose_two_disks(None).await;

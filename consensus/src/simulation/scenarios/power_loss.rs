@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::super::run::runtime;
-use super::scenario::{TIMEOUT, all_serve, leader, start, three_members, write};
+use super::steps::{TIMEOUT, all_serve, leader, start, three_members, write};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::{RunningMember, SimCluster};
+use crate::simulation::run::runtime;
+
+scenarios![replayed_entries_stay_in_the_log_until_durable];
 
 /// How often all members crash.
 const CRASHES: usize = 3;
@@ -56,7 +58,6 @@ async fn members_survive_crashes(bug: Option<Bug>) -> bool {
 }
 
 /// The log is not compacted beyond the durable state.
-#[test]
 fn replayed_entries_stay_in_the_log_until_durable() {
     assert!(runtime().block_on(members_survive_crashes(None)));
     assert!(!runtime().block_on(members_survive_crashes(Some(Bug::PurgedAtStart))));

@@ -5,14 +5,19 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     all_serve, all_votes_recovered, leader, others, start, three_and_spare_members, wait_for, write,
 };
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::RunningMember;
 use crate::simulation::membership_changes::reconfigure;
+use crate::simulation::run::runtime;
+
+scenarios![
+    new_leader_keeps_a_change_that_it_has_not_applied,
+    reconfiguration_is_finished_once_its_joint_entry_is_in_the_log
+];
 
 /// How long the added member may take to serve.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -69,7 +74,6 @@ async fn added_member_remains(bug: Option<Bug>) -> bool {
     false
 }
 
-#[test]
 fn new_leader_keeps_a_change_that_it_has_not_applied() {
     assert!(runtime().block_on(added_member_remains(None)));
     assert!(!runtime().block_on(added_member_remains(Some(Bug::ReconcilesBeforeApply))));
@@ -77,7 +81,6 @@ fn new_leader_keeps_a_change_that_it_has_not_applied() {
 
 /// Two voters are replaced, and the leader dies after the joint entry. Its successor commits an
 /// entry with the new voters. They then stay away for longer than it would wait for them.
-#[test]
 fn reconfiguration_is_finished_once_its_joint_entry_is_in_the_log() {
     runtime().block_on(async {
         let cluster = three_and_spare_members(None, 2, |retention| retention.snapshot_every >= 1_000);

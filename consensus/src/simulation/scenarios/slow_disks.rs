@@ -5,13 +5,21 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     commits_within, connect, create, others, start_voters, status, wait_for_status, with_defaults,
 };
 use crate::Work;
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
+use crate::simulation::run::runtime;
+
+scenarios![
+    leader_is_elected_after_the_disks_became_slow,
+    slow_disks_keep_their_leader,
+    write_waits_for_two_slow_syncs_at_most,
+    clients_of_a_member_with_a_slow_disk_do_not_wait_for_it,
+    leader_with_a_hung_disk_hands_over
+];
 
 fn slow_down(cluster: &SimCluster, members: impl IntoIterator<Item = u64>, millis: u64) {
     for member in members {
@@ -30,7 +38,6 @@ async fn leader_is_elected_in_time(bug: Option<Bug>, voters: u64, fast: usize, m
     commits_within(&cluster, &rest, Duration::from_millis(1_000 + 5 * millis)).await
 }
 
-#[test]
 fn leader_is_elected_after_the_disks_became_slow() {
     for (voters, fast) in [(3, 0), (3, 1), (5, 0), (5, 2)] {
         for millis in [150, 250, 2_000, 5_000] {
@@ -64,7 +71,6 @@ async fn leader_stays(bug: Option<Bug>, millis: u64) -> bool {
     }
 }
 
-#[test]
 fn slow_disks_keep_their_leader() {
     for millis in [400, 2_000, 8_000] {
         assert!(runtime().block_on(leader_stays(None, millis)), "syncs of {millis} ms");
@@ -73,7 +79,6 @@ fn slow_disks_keep_their_leader() {
 }
 
 /// As in ZooKeeper, a write waits for the sync in progress and then for its own.
-#[test]
 fn write_waits_for_two_slow_syncs_at_most() {
     runtime().block_on(async {
         let cluster = with_defaults(None, 3);
@@ -93,7 +98,6 @@ fn write_waits_for_two_slow_syncs_at_most() {
     });
 }
 
-#[test]
 fn clients_of_a_member_with_a_slow_disk_do_not_wait_for_it() {
     for is_leader in [false, true] {
         runtime().block_on(async {
@@ -127,7 +131,6 @@ async fn hung_leader_is_replaced(bug: Option<Bug>) -> bool {
     status(&cluster, follower).leader.is_some_and(|it| it.get() != leader)
 }
 
-#[test]
 fn leader_with_a_hung_disk_hands_over() {
     assert!(runtime().block_on(hung_leader_is_replaced(None)));
     assert!(!runtime().block_on(hung_leader_is_replaced(Some(Bug::NoHandover))));

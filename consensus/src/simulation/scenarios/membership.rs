@@ -7,15 +7,27 @@ use proto::limits::RECONFIG_SYNC_TIMEOUT;
 use proto::{Code, Id, MemberId, OpCode, Reply};
 use tokio::time::{Instant, sleep};
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     all_serve, all_votes_recovered, answer, connect, create, ensemble, leader, others, start,
     start_at_newest_level, status, wait_for, wait_for_status, write,
 };
 use crate::simulation::client_connection::ClientConnection;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::requests::{reconfig, server_line};
+use crate::simulation::run::runtime;
 use crate::{Role, Unavailable};
+
+scenarios![
+    observer_replicates_everything_and_does_not_vote,
+    new_member_joins_as_observer_becomes_voter_and_can_lead,
+    removed_follower_does_not_disturb_the_others,
+    removed_leader_is_replaced,
+    leader_can_become_observer,
+    all_members_can_be_replaced_at_once,
+    failed_member_is_replaced_at_a_new_address_with_an_empty_disk,
+    reconfiguration_without_quorum_of_new_voters_is_rejected,
+    new_leader_completes_pending_reconfiguration
+];
 
 /// Starts three voters and this many observers. Returns the leader too.
 async fn start_ensemble(observers: u64) -> (Arc<SimCluster>, u64) {
@@ -77,7 +89,6 @@ async fn restart(cluster: &Arc<SimCluster>, members: &[u64]) {
     start(cluster, members.to_vec());
 }
 
-#[test]
 fn observer_replicates_everything_and_does_not_vote() {
     runtime().block_on(async {
         let (cluster, leader) = start_ensemble(1).await;
@@ -105,7 +116,6 @@ fn observer_replicates_everything_and_does_not_vote() {
     });
 }
 
-#[test]
 fn new_member_joins_as_observer_becomes_voter_and_can_lead() {
     runtime().block_on(async {
         let (cluster, leader) = start_ensemble(0).await;
@@ -132,7 +142,6 @@ fn new_member_joins_as_observer_becomes_voter_and_can_lead() {
     });
 }
 
-#[test]
 fn removed_follower_does_not_disturb_the_others() {
     runtime().block_on(async {
         let (cluster, leader) = start_ensemble(0).await;
@@ -153,7 +162,6 @@ fn removed_follower_does_not_disturb_the_others() {
     });
 }
 
-#[test]
 fn removed_leader_is_replaced() {
     runtime().block_on(async {
         let (cluster, leader) = start_ensemble(0).await;
@@ -164,7 +172,6 @@ fn removed_leader_is_replaced() {
     });
 }
 
-#[test]
 fn leader_can_become_observer() {
     runtime().block_on(async {
         let (cluster, leader) = start_ensemble(0).await;
@@ -175,7 +182,6 @@ fn leader_can_become_observer() {
     });
 }
 
-#[test]
 fn all_members_can_be_replaced_at_once() {
     runtime().block_on(async {
         let (cluster, _) = start_ensemble(0).await;
@@ -189,7 +195,6 @@ fn all_members_can_be_replaced_at_once() {
     });
 }
 
-#[test]
 fn failed_member_is_replaced_at_a_new_address_with_an_empty_disk() {
     runtime().block_on(async {
         let (cluster, leader) = start_ensemble(0).await;
@@ -209,7 +214,6 @@ fn failed_member_is_replaced_at_a_new_address_with_an_empty_disk() {
     });
 }
 
-#[test]
 fn reconfiguration_without_quorum_of_new_voters_is_rejected() {
     runtime().block_on(async {
         let (cluster, leader) = start_ensemble(0).await;
@@ -222,7 +226,6 @@ fn reconfiguration_without_quorum_of_new_voters_is_rejected() {
     });
 }
 
-#[test]
 fn new_leader_completes_pending_reconfiguration() {
     runtime().block_on(async {
         let (cluster, leader) = start_ensemble(0).await;

@@ -1,49 +1,20 @@
-//! Runs random seeds, and scenarios for what random faults would rarely reveal.
-
-mod chapters;
-mod cluster_id;
-mod copies;
-mod disk_loss;
-mod distance;
-mod election;
-mod feature_level;
-mod half_broken;
-mod idle;
-mod log_stream;
-mod log_truncation;
-mod membership;
-mod moves;
-mod names;
-mod outages;
-mod overrides;
-mod power_loss;
-mod read_index;
-mod rebuilt_hosts;
-mod reconfiguration;
-mod scenario;
-mod second_machine;
-mod seeds;
-mod session_expiry;
-mod shutdown;
-mod slow_disks;
-mod snapshot_transfer;
-mod stale_view;
-mod voter_recovery;
+//! A member whose disk fails stops without a panic.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::client_connection::SessionClient;
-use super::cluster::{RunningMember, SimCluster};
-use super::run::runtime;
-use super::workload::NoWorkload;
 use crate::runtime::invariant_checker::InvariantChecker;
 use crate::runtime::rng::SimRng;
 use crate::runtime::spawn_unowned;
+use crate::simulation::client_connection::SessionClient;
+use crate::simulation::cluster::{RunningMember, SimCluster};
+use crate::simulation::run::runtime;
+use crate::simulation::workload::NoWorkload;
 
-#[test]
+scenarios![member_with_failed_disk_stops_and_answers_read_indexes];
+
 fn member_with_failed_disk_stops_and_answers_read_indexes() {
     runtime().block_on(async {
         let cluster = SimCluster::new(

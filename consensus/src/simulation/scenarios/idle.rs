@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::super::run::runtime;
-use super::scenario::{all_serve, all_votes_recovered, start, three_members};
+use super::steps::{all_serve, all_votes_recovered, start, three_members};
+use crate::simulation::run::runtime;
+
+scenarios![idle_members_sleep];
 
 /// How long the members are observed.
 const OBSERVATION_TIME: Duration = Duration::from_secs(60);
@@ -14,7 +16,6 @@ const OBSERVATION_TIME: Duration = Duration::from_secs(60);
 /// the two tasks on each follower that watch openraft's server metrics.
 const WAKEUPS_MAX: u64 = 44;
 
-#[test]
 fn idle_members_sleep() {
     runtime().block_on(async {
         let cluster = three_members(None, |_| true);

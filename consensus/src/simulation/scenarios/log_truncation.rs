@@ -7,10 +7,12 @@ use futures_util::future::join_all;
 use proto::limits::BATCH_HOLD_MAX;
 use tokio::time::{Instant, sleep};
 
-use super::super::run::runtime;
-use super::scenario::{TIMEOUT, all_serve, all_votes_recovered, leader, others, start, three_members, write};
+use super::steps::{TIMEOUT, all_serve, all_votes_recovered, leader, others, start, three_members, write};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
+use crate::simulation::run::runtime;
+
+scenarios![overwritten_entries_do_not_return_after_power_loss];
 
 /// The number of entries that an isolated leader appends. The next leader seldom appends fewer by
 /// chance before the power fails.
@@ -69,7 +71,6 @@ async fn restart_failure(bug: Option<Bug>) -> Option<String> {
     cluster.checker.violation()
 }
 
-#[test]
 fn overwritten_entries_do_not_return_after_power_loss() {
     assert_eq!(runtime().block_on(restart_failure(None)), None);
     let violation = runtime().block_on(restart_failure(Some(Bug::TruncationNotFlushed))).unwrap();

@@ -6,13 +6,15 @@ use std::time::Duration;
 use proto::SessionId;
 use tokio::time::sleep;
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     all_serve, fill_log, others, start, start_voters, status, wait_for, wait_for_status, with_defaults,
 };
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
+use crate::simulation::run::runtime;
+
+scenarios![sessions_outlive_a_catch_up, regained_quorum_gives_full_timeouts];
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -43,7 +45,6 @@ async fn session_outlives_a_catch_up(bug: Option<Bug>) -> bool {
     !has_ended(&cluster, current, session)
 }
 
-#[test]
 fn sessions_outlive_a_catch_up() {
     assert!(runtime().block_on(session_outlives_a_catch_up(None)));
     assert!(!runtime().block_on(session_outlives_a_catch_up(Some(Bug::SessionsAgeInOutage))));
@@ -68,7 +69,6 @@ async fn session_has_its_full_timeout(bug: Option<Bug>) -> bool {
     has_lived
 }
 
-#[test]
 fn regained_quorum_gives_full_timeouts() {
     assert!(runtime().block_on(session_has_its_full_timeout(None)));
     assert!(!runtime().block_on(session_has_its_full_timeout(Some(Bug::SessionsAgeInOutage))));

@@ -6,15 +6,19 @@ use machine::Machine;
 use proto::ClusterId;
 use tokio::time::sleep;
 
-use super::super::run::runtime;
-use super::scenario::{TIMEOUT, all_serve, ensemble, others, start_voters, status, three_members, write};
+use super::steps::{TIMEOUT, all_serve, ensemble, others, start_voters, status, three_members, write};
 use crate::simulation::cluster::SimCluster;
+use crate::simulation::run::runtime;
+
+scenarios![
+    cluster_id_is_equal_on_all_members_and_permanent,
+    member_of_another_ensemble_neither_votes_nor_accepts_entries
+];
 
 fn cluster_id(cluster: &SimCluster, member: u64) -> ClusterId {
     cluster.running(member).unwrap().consensus.read(Machine::cluster).expect("the member has a cluster id")
 }
 
-#[test]
 fn cluster_id_is_equal_on_all_members_and_permanent() {
     runtime().block_on(async {
         let cluster = ensemble(None, 3, 0);
@@ -32,7 +36,6 @@ fn cluster_id_is_equal_on_all_members_and_permanent() {
     });
 }
 
-#[test]
 fn member_of_another_ensemble_neither_votes_nor_accepts_entries() {
     runtime().block_on(async {
         let ours = ensemble(None, 3, 0);

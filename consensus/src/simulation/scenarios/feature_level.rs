@@ -5,13 +5,17 @@ use std::time::Duration;
 use machine::{FeatureLevel, Machine};
 use tokio::time::sleep;
 
-use super::super::run::runtime;
-use super::scenario::{all_serve, all_votes_recovered, ensemble, leader, start, three_members, wait_for};
+use super::steps::{all_serve, all_votes_recovered, ensemble, leader, start, three_members, wait_for};
+use crate::simulation::run::runtime;
+
+scenarios![
+    founding_leader_leaves_time_to_go_back_after_a_late_upgrade,
+    new_ensemble_has_the_newest_level_despite_a_late_observer_and_an_early_crash
+];
 
 /// The time for going back to the older build.
 const RAISE_AFTER: Duration = Duration::from_secs(60);
 
-#[test]
 fn founding_leader_leaves_time_to_go_back_after_a_late_upgrade() {
     runtime().block_on(async {
         let (cluster, all) = (three_members(None, |_| true), [1, 2, 3]);
@@ -36,7 +40,6 @@ fn founding_leader_leaves_time_to_go_back_after_a_late_upgrade() {
     });
 }
 
-#[test]
 fn new_ensemble_has_the_newest_level_despite_a_late_observer_and_an_early_crash() {
     for millis in (0..300).step_by(20) {
         runtime().block_on(async {

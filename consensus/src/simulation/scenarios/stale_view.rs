@@ -6,14 +6,21 @@ use std::time::Duration;
 use machine::Machine;
 use tokio::time::sleep;
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     TIMEOUT, all_serve, commits_within, five_members, leader, others, start_voters, three_members, wait_for,
     write,
 };
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::{SYNC_LIMIT, SimCluster};
 use crate::simulation::link_faults::deliver_replies_late;
+use crate::simulation::run::runtime;
+
+scenarios![
+    deposed_leader_confirms_no_read_index_with_late_replies,
+    follower_without_entries_stops_serving_until_they_arrive,
+    member_serves_only_with_a_commit_index_of_the_current_term,
+    replicated_clock_follows_a_corrected_clock
+];
 
 /// Whether a deposed leader confirms a stale read index, in one of several rounds.
 async fn late_replies_confirm_a_read_index(cluster: impl FnOnce() -> Arc<SimCluster>) -> bool {
@@ -27,7 +34,6 @@ async fn late_replies_confirm_a_read_index(cluster: impl FnOnce() -> Arc<SimClus
     cluster.checker.violation().inspect(|text| assert!(text.contains("stale read index"), "{text}")).is_some()
 }
 
-#[test]
 fn deposed_leader_confirms_no_read_index_with_late_replies() {
     for (bug, is_stale) in [(None, false), (Some(Bug::AcknowledgementsMisdated), true)] {
         let three = || three_members(bug, |_| true);
@@ -53,7 +59,6 @@ async fn view_of_a_follower_without_entries(bug: Option<Bug>) -> (bool, usize) {
     (serves, followers_in_sync)
 }
 
-#[test]
 fn follower_without_entries_stops_serving_until_they_arrive() {
     assert_eq!(runtime().block_on(view_of_a_follower_without_entries(None)), (false, 1));
     assert_eq!(runtime().block_on(view_of_a_follower_without_entries(Some(Bug::LagIgnored))), (true, 2));
@@ -84,13 +89,11 @@ async fn has_the_last_write_when_it_serves(bug: Option<Bug>) -> bool {
     last_zxid(other) >= acknowledged
 }
 
-#[test]
 fn member_serves_only_with_a_commit_index_of_the_current_term() {
     assert!(runtime().block_on(has_the_last_write_when_it_serves(None)));
     assert!(!runtime().block_on(has_the_last_write_when_it_serves(Some(Bug::OldCommitIndexTrusted))));
 }
 
-#[test]
 fn replicated_clock_follows_a_corrected_clock() {
     for minutes in [1, 30, 59, 90] {
         runtime().block_on(async {

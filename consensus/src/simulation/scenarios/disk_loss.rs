@@ -4,13 +4,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     all_serve, all_votes_recovered, leader, others, start, start_voters, three_members, wait_for, write,
 };
 use crate::Role;
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
+use crate::simulation::run::runtime;
+
+scenarios![
+    leader_refills_a_follower_that_lost_its_disk,
+    member_with_lost_disk_does_not_elect_a_leader_without_acknowledged_writes
+];
 
 /// How long the member may take. Without writes nothing is purged, so it must be filled from the
 /// log and not by a snapshot.
@@ -56,7 +61,6 @@ async fn emptied_member_recovers(bug: Option<Bug>) -> bool {
     is_accepted
 }
 
-#[test]
 fn leader_refills_a_follower_that_lost_its_disk() {
     assert!(runtime().block_on(emptied_member_recovers(None)));
     assert!(!runtime().block_on(emptied_member_recovers(Some(Bug::ReversionForbidden))));
@@ -85,7 +89,6 @@ async fn lagging_member_is_elected(bug: Option<Bug>) -> bool {
     false
 }
 
-#[test]
 fn member_with_lost_disk_does_not_elect_a_leader_without_acknowledged_writes() {
     assert!(!runtime().block_on(lagging_member_is_elected(None)));
     assert!(runtime().block_on(lagging_member_is_elected(Some(Bug::EmptyDiskVotes))));

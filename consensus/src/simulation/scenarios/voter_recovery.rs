@@ -7,18 +7,28 @@ use std::time::Duration;
 use proto::limits::VOTE_TIMEOUT_MAX;
 use tokio::time::{Instant, sleep};
 
-use super::super::run::runtime;
 use super::scenario;
-use super::scenario::{all_serve, all_votes_recovered, leader, others, start, wait_for, write};
+use super::steps::{all_serve, all_votes_recovered, leader, others, start, wait_for, write};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
+use crate::simulation::run::runtime;
+
+scenarios![
+    emptied_member_does_not_confirm_a_deposed_leader,
+    emptied_member_waits_for_votes_in_flight_before_it_acknowledges,
+    emptied_member_does_not_lead_before_it_has_caught_up,
+    new_ensemble_starts_with_any_number_of_first_entries,
+    new_ensemble_waits_for_all_voters,
+    two_emptied_members_begin_no_ensemble_of_their_own,
+    state_ahead_of_its_log_overrules_the_log
+];
 
 /// How long the test watches for a forbidden event.
 const OBSERVATION_TIME: Duration = Duration::from_secs(4);
 
 /// Creates three members that keep their whole log.
 fn three(bug: Option<Bug>) -> Arc<SimCluster> {
-    scenario::three_members(bug, |retention| retention.snapshot_every >= 1_000)
+    steps::three_members(bug, |retention| retention.snapshot_every >= 1_000)
 }
 
 /// Whether a deposed leader gets its leadership confirmed by a member that has lost its disk.
@@ -58,7 +68,6 @@ async fn deposed_leader_is_confirmed(bug: Option<Bug>) -> bool {
     confirmed
 }
 
-#[test]
 fn emptied_member_does_not_confirm_a_deposed_leader() {
     assert!(!runtime().block_on(deposed_leader_is_confirmed(None)));
     assert!(runtime().block_on(deposed_leader_is_confirmed(Some(Bug::EmptyDiskAcknowledges))));
@@ -66,10 +75,9 @@ fn emptied_member_does_not_confirm_a_deposed_leader() {
 
 /// The emptied member may have voted for the isolated one, which would win without the entries that
 /// are acknowledged now.
-#[test]
 fn emptied_member_waits_for_votes_in_flight_before_it_acknowledges() {
     runtime().block_on(async {
-        let cluster = scenario::five_members(None);
+        let cluster = steps::five_members(None);
         start(&cluster, 1..=5);
         all_serve(&cluster, &[1, 2, 3, 4, 5]).await;
         for member in 1..=5 {
@@ -135,7 +143,6 @@ async fn partly_refilled_member_leads(bug: Option<Bug>) -> bool {
     led
 }
 
-#[test]
 fn emptied_member_does_not_lead_before_it_has_caught_up() {
     assert!(!runtime().block_on(partly_refilled_member_leads(None)));
     assert!(runtime().block_on(partly_refilled_member_leads(Some(Bug::EmptyDiskCampaigns))));
@@ -166,14 +173,12 @@ async fn restart_new_ensemble(members_with_entry: usize) {
 }
 
 /// A new ensemble begins, whichever members have received the first entry of its first leader.
-#[test]
 fn new_ensemble_starts_with_any_number_of_first_entries() {
     for members_with_entry in 1..=3 {
         runtime().block_on(restart_new_ensemble(members_with_entry));
     }
 }
 
-#[test]
 fn new_ensemble_waits_for_all_voters() {
     runtime().block_on(async {
         let cluster = three(None);
@@ -185,7 +190,6 @@ fn new_ensemble_waits_for_all_voters() {
     });
 }
 
-#[test]
 fn two_emptied_members_begin_no_ensemble_of_their_own() {
     runtime().block_on(async {
         let cluster = three(None);
@@ -201,14 +205,13 @@ fn two_emptied_members_begin_no_ensemble_of_their_own() {
         sleep(OBSERVATION_TIME).await;
         assert_eq!(cluster.leader(), None);
         start(&cluster, [3]);
-        let knows_of_loss = |member| scenario::status(&cluster, member).is_majority_lost();
+        let knows_of_loss = |member| steps::status(&cluster, member).is_majority_lost();
         wait_for(&cluster, "both report the loss", || (knows_of_loss(1) && knows_of_loss(2)).then_some(()))
             .await;
         assert_eq!(cluster.running(3).unwrap().consensus.read(|machine| machine.stats().sessions), 4);
     });
 }
 
-#[test]
 fn state_ahead_of_its_log_overrules_the_log() {
     runtime().block_on(async {
         let cluster = three(None);

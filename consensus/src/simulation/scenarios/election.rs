@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     all_serve, all_votes_recovered, leader, others, start, status, three_members, wait_for, write,
 };
 use crate::peer::simulated::NetworkFaults;
 use crate::runtime::injected_bugs::Bug;
+use crate::simulation::run::runtime;
+
+scenarios![candidate_waits_for_a_slow_vote, simultaneous_pre_votes_elect_a_leader];
 
 /// How long they may be without a leader.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,7 +48,6 @@ async fn leader_is_elected() -> bool {
     false
 }
 
-#[test]
 fn candidate_waits_for_a_slow_vote() {
     assert!(runtime().block_on(leader_is_elected()));
 }
@@ -84,7 +85,6 @@ async fn repeated_elections(bug: Option<Bug>) -> usize {
 }
 
 /// Two candidates do not block each other.
-#[test]
 fn simultaneous_pre_votes_elect_a_leader() {
     assert!(runtime().block_on(repeated_elections(None)) <= REPEATED_ELECTIONS_MAX);
     assert!(runtime().block_on(repeated_elections(Some(Bug::NoPreVoteTiebreak))) > REPEATED_ELECTIONS_MAX);

@@ -8,10 +8,18 @@ use machine::Machine;
 use proto::Zxid;
 use tokio::time::sleep;
 
-use super::super::run::runtime;
-use super::scenario::{all_serve, leader, others, start, three_members, wait_for, write};
+use super::steps::{all_serve, leader, others, start, three_members, wait_for, write};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::{RunningMember, SimCluster};
+use crate::simulation::run::runtime;
+
+scenarios![
+    returning_member_receives_one_snapshot_under_load,
+    snapshot_may_take_half_an_hour,
+    snapshot_that_never_ends_is_sent_again,
+    member_that_cannot_store_a_snapshot_receives_it_again,
+    returning_member_accepts_clients_after_it_has_caught_up
+];
 
 /// How long reading a whole state for a snapshot takes, in milliseconds. Many entries are written
 /// meanwhile.
@@ -67,7 +75,6 @@ async fn snapshots_received(bug: Option<Bug>) -> u64 {
     installed() - before
 }
 
-#[test]
 fn returning_member_receives_one_snapshot_under_load() {
     assert_eq!(runtime().block_on(snapshots_received(None)), 1);
     assert!(runtime().block_on(snapshots_received(Some(Bug::LogNotHeldForSnapshot))) > 1);
@@ -78,7 +85,6 @@ fn isolate(cluster: &SimCluster, member: u64) {
 }
 
 /// With a shorter time limit, a member with a slow network would never receive a large state.
-#[test]
 fn snapshot_may_take_half_an_hour() {
     const HALF_AN_HOUR: Duration = Duration::from_secs(1_800);
     runtime().block_on(async {
@@ -92,7 +98,6 @@ fn snapshot_may_take_half_an_hour() {
     });
 }
 
-#[test]
 fn snapshot_that_never_ends_is_sent_again() {
     runtime().block_on(async {
         let (cluster, leader, absent) = member_lacks_purged_log(None, SimCluster::crash).await;
@@ -107,7 +112,6 @@ fn snapshot_that_never_ends_is_sent_again() {
     });
 }
 
-#[test]
 fn member_that_cannot_store_a_snapshot_receives_it_again() {
     runtime().block_on(async {
         let (cluster, _, absent) = member_lacks_purged_log(None, isolate).await;
@@ -156,7 +160,6 @@ async fn zxid_before_and_after_return(absence: Absence) -> (Zxid, Zxid) {
     (before, running.consensus.read(Machine::last_zxid))
 }
 
-#[test]
 fn returning_member_accepts_clients_after_it_has_caught_up() {
     for absence in [Absence::Down, Absence::Emptied, Absence::Partitioned] {
         let (before, after) = runtime().block_on(zxid_before_and_after_return(absence));

@@ -4,6 +4,8 @@ use super::{copies, seeds};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::{SESSION_BUGS, SESSION_CLOCK_BUGS};
 
+scenarios![each_chapter_names_bugs_that_its_simulation_finds];
+
 const CHAPTERS: [&str; 6] = ["writes", "sessions", "watches", "elections", "storage", "membership"];
 
 /// The bugs that the command in this line accepts. A `BUG=` without a command is for `simulate`.
@@ -19,7 +21,6 @@ fn accepted_bugs(line: &str) -> Vec<Bug> {
     }
 }
 
-#[test]
 fn each_chapter_names_bugs_that_its_simulation_finds() {
     for chapter in CHAPTERS {
         let path = format!("{}/../docs/internals/{chapter}.md", env!("CARGO_MANIFEST_DIR"));

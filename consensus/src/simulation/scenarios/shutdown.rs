@@ -4,13 +4,20 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     all_serve, answer, connect, ensemble, leader, others, propose_create, start_voters, status,
     wait_for_status,
 };
 use crate::simulation::cluster::{RunningMember, SimCluster};
+use crate::simulation::run::runtime;
 use crate::{Role, Unavailable};
+
+scenarios![
+    leader_transfer_does_not_interrupt_clients,
+    graceful_shutdown_waits_for_writes_in_flight,
+    leader_without_quorum_steps_down,
+    member_without_a_leader_stops_at_once
+];
 
 /// Number of writes that a client has in flight.
 const WRITES: usize = 50;
@@ -20,7 +27,6 @@ async fn transfer_leadership(cluster: &SimCluster, member: u64) {
     process.spawn(async move { consensus.transfer_leadership().await }).await.unwrap();
 }
 
-#[test]
 fn leader_transfer_does_not_interrupt_clients() {
     runtime().block_on(async {
         let cluster = ensemble(None, 3, 0);
@@ -51,7 +57,6 @@ fn leader_transfer_does_not_interrupt_clients() {
     });
 }
 
-#[test]
 fn graceful_shutdown_waits_for_writes_in_flight() {
     for stops_leader in [false, true] {
         runtime().block_on(async {
@@ -70,7 +75,6 @@ fn graceful_shutdown_waits_for_writes_in_flight() {
     }
 }
 
-#[test]
 fn leader_without_quorum_steps_down() {
     runtime().block_on(async {
         let cluster = ensemble(None, 3, 0);
@@ -90,7 +94,6 @@ fn leader_without_quorum_steps_down() {
     });
 }
 
-#[test]
 fn member_without_a_leader_stops_at_once() {
     runtime().block_on(async {
         let cluster = ensemble(None, 3, 0);

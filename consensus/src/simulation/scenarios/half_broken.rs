@@ -4,10 +4,18 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::super::run::runtime;
-use super::scenario::{all_serve, commits_within, fill_log, others, start_voters, status, with_defaults};
+use super::steps::{all_serve, commits_within, fill_log, others, start_voters, status, with_defaults};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::lasting_faults::LastingFault;
+use crate::simulation::run::runtime;
+
+scenarios![
+    leader_that_cannot_work_is_replaced_in_time,
+    new_leader_on_a_slow_link_does_not_send_its_log_again,
+    follower_that_does_not_serve_lets_its_confirmation_age,
+    leader_that_nobody_can_call_does_not_return,
+    right_to_serve_ends_without_a_quorum_also_after_a_slow_start
+];
 
 /// If one member is hit, the clients of the others write again within this time.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -19,7 +27,6 @@ async fn others_write(bug: Option<Bug>, fault: LastingFault) -> bool {
     commits_within(&cluster, &<[u64; 2]>::from(others(leader)), PAUSE_MAX).await
 }
 
-#[test]
 fn leader_that_cannot_work_is_replaced_in_time() {
     use LastingFault::{BlockedRaft, ClosedInbound, ClosedOutbound, Isolated, LargeMessagesLost};
     for fault in [BlockedRaft, ClosedInbound, ClosedOutbound, Isolated, LargeMessagesLost] {
@@ -29,7 +36,6 @@ fn leader_that_cannot_work_is_replaced_in_time() {
 }
 
 /// The log has 2 MB, and the link carries 20 kB in a second.
-#[test]
 fn new_leader_on_a_slow_link_does_not_send_its_log_again() {
     runtime().block_on(async {
         let cluster = with_defaults(None, 3);
@@ -43,7 +49,6 @@ fn new_leader_on_a_slow_link_does_not_send_its_log_again() {
 }
 
 /// It can still call the leader, which answers its reports.
-#[test]
 fn follower_that_does_not_serve_lets_its_confirmation_age() {
     runtime().block_on(async {
         let cluster = with_defaults(None, 3);
@@ -56,7 +61,6 @@ fn follower_that_does_not_serve_lets_its_confirmation_age() {
 }
 
 /// It can call all voters, so it would win an election.
-#[test]
 fn leader_that_nobody_can_call_does_not_return() {
     runtime().block_on(async {
         let cluster = with_defaults(None, 3);
@@ -82,7 +86,6 @@ async fn confirmation_ages(fault: LastingFault) -> bool {
     cluster.running(leader).unwrap().consensus.sessions_confirmed_at().elapsed() > Duration::from_millis(500)
 }
 
-#[test]
 fn right_to_serve_ends_without_a_quorum_also_after_a_slow_start() {
     for fault in [LastingFault::Isolated, LastingFault::BlockedRaft] {
         assert!(runtime().block_on(confirmation_ages(fault)), "{fault:?}");

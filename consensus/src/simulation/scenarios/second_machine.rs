@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::scenario::{
+use super::steps::{
     all_serve, all_votes_recovered, leader, others, start, start_at_newest_level, three_and_spare_members,
     wait_for, write,
 };
@@ -19,6 +19,13 @@ use crate::simulation::faults::{FaultSchedule, end_faults};
 use crate::simulation::run::{record_run, runtime, start_clients, supervise};
 use crate::simulation::seed_runner::{run_seed, run_seeds};
 use crate::simulation::workload::NoWorkload;
+
+scenarios![
+    replaced_machine_forms_no_quorum_when_it_returns,
+    replaced_machine_commits_nothing_through_an_open_stream,
+    machine_that_no_member_calls_replaces_none,
+    two_machines_with_one_id_lose_no_acknowledged_write
+];
 
 /// How long a test watches for a forbidden event.
 const OBSERVATION_TIME: Duration = Duration::from_secs(4);
@@ -61,7 +68,6 @@ async fn replaced_machine_forms_a_quorum(bug: Option<Bug>) -> bool {
     serves(&cluster, replaced) || serves(&cluster, stale)
 }
 
-#[test]
 fn replaced_machine_forms_no_quorum_when_it_returns() {
     assert!(!runtime().block_on(replaced_machine_forms_a_quorum(None)));
     assert!(runtime().block_on(replaced_machine_forms_a_quorum(Some(Bug::IncarnationNotSaved))));
@@ -86,7 +92,6 @@ async fn open_stream_commits(replaces_leader: bool, bug: Option<Bug>) -> bool {
     SessionClient::new(0, 20_000).connect(&cluster, running).await.unwrap().is_some()
 }
 
-#[test]
 fn replaced_machine_commits_nothing_through_an_open_stream() {
     for replaces_leader in [false, true] {
         assert!(!runtime().block_on(open_stream_commits(replaces_leader, None)));
@@ -94,7 +99,6 @@ fn replaced_machine_commits_nothing_through_an_open_stream() {
     }
 }
 
-#[test]
 fn machine_that_no_member_calls_replaces_none() {
     runtime().block_on(async {
         let cluster = start_three(None).await;
@@ -145,7 +149,6 @@ async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
     }
 }
 
-#[test]
 fn two_machines_with_one_id_lose_no_acknowledged_write() {
     run_seeds(20, &|seed| {
         run_seed(seed, "simulate SIMULATION=two_machines", |verbose| {

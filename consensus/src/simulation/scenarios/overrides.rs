@@ -3,10 +3,16 @@
 
 use std::time::Duration;
 
-use super::super::run::runtime;
-use super::scenario::{all_serve, commits_within, others, start_voters, three_members, write};
+use super::steps::{all_serve, commits_within, others, start_voters, three_members, write};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::{RunningMember, SimCluster};
+use crate::simulation::run::runtime;
+
+scenarios![
+    failover_does_not_wait_for_the_lease_of_openraft,
+    votes_may_take_longer_than_an_election_timeout,
+    leader_stands_again_when_no_voter_accepts_its_transfer
+];
 
 /// Longer than two elections, and shorter than openraft's lease of three seconds.
 const FAILOVER_MAX: Duration = Duration::from_millis(2_500);
@@ -27,7 +33,6 @@ async fn fails_over_in_time(bug: Option<Bug>) -> bool {
     commits_within(&cluster, &<[u64; 2]>::from(others(leader)), FAILOVER_MAX).await
 }
 
-#[test]
 fn failover_does_not_wait_for_the_lease_of_openraft() {
     assert!(runtime().block_on(fails_over_in_time(None)));
     for bug in
@@ -47,7 +52,6 @@ async fn fails_over_between_distant_members() -> bool {
     commits_within(&cluster, &[one, other], Duration::from_secs(60)).await
 }
 
-#[test]
 fn votes_may_take_longer_than_an_election_timeout() {
     assert!(runtime().block_on(fails_over_between_distant_members()));
 }
@@ -63,7 +67,6 @@ async fn commits_after_a_refused_transfer(bug: Option<Bug>) -> bool {
     commits_within(&cluster, &[leader], Duration::from_secs(20)).await
 }
 
-#[test]
 fn leader_stands_again_when_no_voter_accepts_its_transfer() {
     assert!(runtime().block_on(commits_after_a_refused_transfer(None)));
     assert!(!runtime().block_on(commits_after_a_refused_transfer(Some(Bug::TransferNeverEnds))));

@@ -9,13 +9,15 @@ use proto::MemberId;
 use tokio::time::sleep;
 
 use super::membership::{lines, reconfigure};
-use super::scenario::{
+use super::steps::{
     all_serve, all_votes_recovered, ensemble, start, start_at_newest_level, status, wait_for, write,
 };
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::requests::server_line_at;
 use crate::simulation::run::runtime;
+
+scenarios![copies_leave_the_original_alone, moved_ensemble_has_its_new_addresses_in_the_log];
 
 /// The copy of member 1 runs on machine 4, and so on.
 const OFFSET: u64 = 3;
@@ -47,7 +49,6 @@ async fn copies_reach_the_original(bug: Option<Bug>, has_reconfig: bool, copied:
     cluster.running(3).unwrap().consensus.member.sync_check.peers.identity().processes.is_reachable()
 }
 
-#[test]
 fn copies_leave_the_original_alone() {
     for (has_reconfig, copied) in [(true, &[1, 2, 3][..]), (true, &[1, 2]), (false, &[1, 2])] {
         assert!(!runtime().block_on(copies_reach_the_original(None, has_reconfig, copied)), "{copied:?}");
@@ -55,7 +56,6 @@ fn copies_leave_the_original_alone() {
     assert!(runtime().block_on(copies_reach_the_original(Some(Bug::FileEditsIgnored), true, &[1, 2, 3])));
 }
 
-#[test]
 fn moved_ensemble_has_its_new_addresses_in_the_log() {
     for has_reconfig in [false, true] {
         runtime().block_on(async {

@@ -6,13 +6,15 @@ use futures_util::future::join_all;
 use machine::Outcome;
 use tokio::time::{sleep, timeout};
 
-use super::super::run::runtime;
-use super::scenario::{
+use super::steps::{
     all_serve, all_votes_recovered, ensemble, leader, others, start, start_voters, three_members,
 };
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
+use crate::simulation::run::runtime;
+
+scenarios![reattached_session_survives_a_pending_expiry, single_member_expires_sessions];
 
 /// The session timeout in milliseconds.
 const SESSION_TIMEOUT: u64 = 1_000;
@@ -74,7 +76,6 @@ async fn resumed_sessions(bug: Option<Bug>) -> Result<u64, String> {
     resumed.into_iter().map(|resumed| resumed.map(u64::from)).sum()
 }
 
-#[test]
 fn reattached_session_survives_a_pending_expiry() {
     let resumed = runtime().block_on(resumed_sessions(None)).unwrap();
     assert!((1..CLIENTS).contains(&resumed), "{resumed} of {CLIENTS} came back");
@@ -83,7 +84,6 @@ fn reattached_session_survives_a_pending_expiry() {
 }
 
 /// A single member has no followers that could confirm its leadership.
-#[test]
 fn single_member_expires_sessions() {
     runtime().block_on(async {
         let cluster = ensemble(None, 1, 0);

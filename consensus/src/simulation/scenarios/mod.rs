@@ -1,0 +1,98 @@
+//! Runs random seeds, and scenarios for what random faults would rarely reveal.
+//!
+//! These are tests, and they need the private parts of this crate. As unit tests, they would make
+//! the compiler generate all of Raft a second time. So the library lists them, and
+//! `tests/suite/scenarios.rs` runs them. The compiler reports an unlisted scenario as dead code.
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a scenario is a test")]
+
+/// Lists the scenarios of a module.
+macro_rules! scenarios {
+    ($($function:ident),* $(,)?) => {
+        pub(super) const SCENARIOS: &[super::Scenario] = &[$(super::Scenario {
+            path: concat!(module_path!(), "::", stringify!($function)),
+            run: $function,
+        }),*];
+    };
+}
+
+mod chapters;
+mod cluster_id;
+mod copies;
+mod disk_loss;
+mod distance;
+mod election;
+mod failed_disk;
+mod feature_level;
+mod half_broken;
+mod idle;
+mod log_stream;
+mod log_truncation;
+mod membership;
+mod moves;
+mod names;
+mod outages;
+mod overrides;
+mod power_loss;
+mod read_index;
+mod rebuilt_hosts;
+mod reconfiguration;
+mod second_machine;
+mod seeds;
+mod session_expiry;
+mod shutdown;
+mod slow_disks;
+mod snapshot_transfer;
+mod stale_view;
+mod steps;
+mod voter_recovery;
+
+/// A test in simulated time.
+#[derive(Clone, Copy, Debug)]
+pub struct Scenario {
+    path: &'static str,
+    /// Panics if the promise is broken.
+    pub run: fn(),
+}
+
+impl Scenario {
+    /// Lists all scenarios.
+    pub fn all() -> Vec<Self> {
+        [
+            chapters::SCENARIOS,
+            cluster_id::SCENARIOS,
+            copies::SCENARIOS,
+            disk_loss::SCENARIOS,
+            distance::SCENARIOS,
+            election::SCENARIOS,
+            failed_disk::SCENARIOS,
+            feature_level::SCENARIOS,
+            half_broken::SCENARIOS,
+            idle::SCENARIOS,
+            log_stream::SCENARIOS,
+            log_truncation::SCENARIOS,
+            membership::SCENARIOS,
+            moves::SCENARIOS,
+            names::SCENARIOS,
+            outages::SCENARIOS,
+            overrides::SCENARIOS,
+            power_loss::SCENARIOS,
+            read_index::SCENARIOS,
+            rebuilt_hosts::SCENARIOS,
+            reconfiguration::SCENARIOS,
+            second_machine::SCENARIOS,
+            seeds::SCENARIOS,
+            session_expiry::SCENARIOS,
+            shutdown::SCENARIOS,
+            slow_disks::SCENARIOS,
+            snapshot_transfer::SCENARIOS,
+            stale_view::SCENARIOS,
+            voter_recovery::SCENARIOS,
+        ]
+        .concat()
+    }
+
+    /// Its module and its function, such as `seeds::injected_bugs_are_found`.
+    pub fn name(&self) -> &'static str {
+        self.path.trim_start_matches(concat!(module_path!(), "::"))
+    }
+}
