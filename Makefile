@@ -190,10 +190,6 @@ failover: build ## measure the pause after a kill (ARGS="--times 50"), and the t
 	@$(if $(TABLE),,$(TOOL) failover-gap -- $(ARGS))
 	@$(if $(ARGS),,CORRAL_BIN=$(BUILT) tests/bench/fault_table/run.sh $(TABLE))
 
-kerberos-logins: build zookeeper ## measure how fast 1,000 Kerberos clients log in again after a kill (ARGS="--kills 3")
-	@$(NEED) kerberos
-	@$(TOOL) kerberos-logins -- $(ARGS)
-
 system-calls: build ## count the system calls and context switches for a write; needs perf and root
 	@CORRAL_BIN=$(BUILT) tests/bench/system_calls.sh
 

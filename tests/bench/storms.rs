@@ -44,12 +44,7 @@ fn main() -> ExitCode {
         "choose from {:?}",
         all.each_ref().map(|it| it.0)
     );
-    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-    rustix::process::setrlimit(
-        rustix::process::Resource::Nofile,
-        rustix::process::Rlimit { current: files.maximum, ..files },
-    )
-    .expect("the hard limit is allowed");
+    harness::idle_sessions::take_all_file_descriptors();
     println!("| storm | Corral: read / write in ms | ZooKeeper |\n|---|---:|---:|");
     for storm in all.iter().filter(|it| names.is_empty() || names.iter().any(|name| name == it.0)) {
         let [own, peer] = [ServerKind::Corral, ServerKind::Apache39].map(|server| measure(server, storm));

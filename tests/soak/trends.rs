@@ -138,15 +138,10 @@ fn median(series: &Series, days: &Range<f64>) -> f64 {
 }
 
 /// The CPU time of each thread of the members, except for those of the hourly comparison.
-fn cpu_nanos(ensemble: &Ensemble) -> BTreeMap<PathBuf, u64> {
-    let threads =
-        ensemble.ids().filter_map(|id| ensemble.pid(id)).flat_map(|pid| entries(format!("/proc/{pid}/task")));
-    let measure = |thread: PathBuf| {
-        let read = |file| fs::read_to_string(thread.join(file)).ok();
-        let nanos = read("schedstat")?.split(' ').next()?.parse().ok()?;
-        (!["digest", "snapshot"].contains(&read("comm")?.trim())).then_some((thread, nanos))
-    };
-    threads.filter_map(measure).collect()
+fn cpu_nanos(ensemble: &Ensemble) -> BTreeMap<u32, u64> {
+    let threads = ensemble.ids().filter_map(|id| harness::process::threads(ensemble.pid(id)?)).flatten();
+    let counted = threads.filter(|thread| !["digest", "snapshot"].contains(&thread.name.as_str()));
+    counted.map(|thread| (thread.id, thread.cpu_time.as_nanos() as u64)).collect()
 }
 
 fn file_bytes(path: &Path) -> u64 {

@@ -1,13 +1,10 @@
 //! Reads the kernel's counters of the members, precisely enough for short loads.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use harness::Ensemble;
-
-use crate::resource_usage::{TICKS_PER_SECOND, process_cpu_s};
+use harness::{Ensemble, process};
 
 /// The members are idle when they use less than this many cores for one interval.
 const IDLE_CORES: f64 = 0.1;
@@ -31,8 +28,8 @@ struct CpuTimes {
     /// Includes the threads that have ended, but is rounded down to clock ticks.
     process: f64,
     /// The JVM's compiler threads, and all other threads, by their ids. These times are exact.
-    compilers: BTreeMap<String, f64>,
-    others: BTreeMap<String, f64>,
+    compilers: BTreeMap<u32, f64>,
+    others: BTreeMap<u32, f64>,
 }
 
 impl Counters {
@@ -40,11 +37,11 @@ impl Counters {
     pub(crate) fn read(ensemble: &Ensemble) -> Result<Self> {
         let mut counters =
             Self { members: Vec::new(), written_bytes: 0.0, resident_bytes: 0.0, peak_resident_bytes: 0.0 };
-        for pid in ensemble.ids().filter_map(|id| ensemble.pid(id)) {
-            counters.members.push(CpuTimes::read(pid)?);
-            counters.written_bytes += read_field(pid, "io", "write_bytes:")?;
-            counters.resident_bytes += read_field(pid, "status", "VmRSS:")? * 1024.0;
-            counters.peak_resident_bytes += read_field(pid, "status", "VmHWM:")? * 1024.0;
+        for (id, pid) in ensemble.ids().filter_map(|id| Some((id, ensemble.pid(id)?))) {
+            counters.members.push(CpuTimes::read(pid).with_context(|| format!("member {id} has ended"))?);
+            counters.written_bytes += ensemble.process_figure(id, "io", "write_bytes") as f64;
+            counters.resident_bytes += (ensemble.process_figure(id, "status", "VmRSS") << 10) as f64;
+            counters.peak_resident_bytes += (ensemble.process_figure(id, "status", "VmHWM") << 10) as f64;
         }
         Ok(counters)
     }
@@ -73,44 +70,27 @@ impl Counters {
 }
 
 impl CpuTimes {
-    fn read(pid: u32) -> Result<Self> {
-        let mut times =
-            Self { process: process_cpu_s(pid)?, compilers: BTreeMap::new(), others: BTreeMap::new() };
-        for entry in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-            let entry = entry?;
-            // The thread may have ended since the directory was listed.
-            let Some((name, seconds)) = read_thread(&entry.path()) else { continue };
-            let threads =
-                if name.contains("CompilerThre") { &mut times.compilers } else { &mut times.others };
-            threads.insert(entry.file_name().to_string_lossy().into_owned(), seconds);
+    fn read(pid: u32) -> Option<Self> {
+        let process = process::cpu_times(pid)?.iter().sum::<Duration>().as_secs_f64();
+        let mut times = Self { process, compilers: BTreeMap::new(), others: BTreeMap::new() };
+        for thread in process::threads(pid)? {
+            let is_compiler = thread.name.contains("CompilerThre");
+            let threads = if is_compiler { &mut times.compilers } else { &mut times.others };
+            threads.insert(thread.id, thread.cpu_time.as_secs_f64());
         }
-        Ok(times)
+        Some(times)
     }
 
     /// The sum of the threads lacks those that have ended, such as ZooKeeper's for a snapshot. The
     /// time of the process, less its rounding error, is the better lower bound then.
     fn since(&self, before: &Self) -> f64 {
-        let used = |now: &BTreeMap<String, f64>, before: &BTreeMap<String, f64>| -> f64 {
+        let used = |now: &BTreeMap<u32, f64>, before: &BTreeMap<u32, f64>| -> f64 {
             now.iter().map(|(id, seconds)| seconds - before.get(id).unwrap_or(&0.0)).sum()
         };
         // User time and system time are rounded separately.
-        let process = self.process - before.process - 2.0 / TICKS_PER_SECOND;
+        let process = self.process - before.process - 2.0 * process::TICK.as_secs_f64();
         used(&self.others, &before.others).max(process - used(&self.compilers, &before.compilers))
     }
-}
-
-/// Returns the name of a thread, and its CPU time in seconds.
-fn read_thread(directory: &Path) -> Option<(String, f64)> {
-    let read = |file| std::fs::read_to_string(directory.join(file)).ok();
-    let nanoseconds: f64 = read("schedstat")?.split_whitespace().next()?.parse().ok()?;
-    Some((read("comm")?, nanoseconds / 1e9))
-}
-
-fn read_field(pid: u32, file: &str, key: &str) -> Result<f64> {
-    let path = format!("/proc/{pid}/{file}");
-    let text = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-    let value = text.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok());
-    value.with_context(|| format!("{path} lacks `{key}`; has the member ended?"))
 }
 
 #[cfg(test)]
@@ -118,8 +98,7 @@ mod tests {
     use super::*;
 
     fn times(process: f64, compiler: f64, other: f64) -> CpuTimes {
-        let thread = |id: &str, seconds| BTreeMap::from([(id.to_owned(), seconds)]);
-        CpuTimes { process, compilers: thread("1", compiler), others: thread("2", other) }
+        CpuTimes { process, compilers: [(1, compiler)].into(), others: [(2, other)].into() }
     }
 
     #[test]

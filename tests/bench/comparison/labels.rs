@@ -18,7 +18,6 @@ pub(crate) fn figure_name(figure: Figure) -> &'static str {
         Figure::Expired => "expired sessions",
         Figure::ReconnectMs => "until all are connected again",
         Figure::RateKept => "remaining throughput",
-        Figure::P50Times => "p50, as a multiple of the undisturbed one",
         Figure::P99Times => "p99, as a multiple of the undisturbed one",
     }
 }
@@ -36,7 +35,7 @@ pub(crate) fn format_value(figure: Figure, value: f64) -> String {
         Figure::ResidentPerZnode => format!("{value:.0} bytes"),
         Figure::RestartMs | Figure::ReconnectMs => format!("{value:.0} ms"),
         Figure::RateKept => format!("{:.0} %", value * 100.0),
-        Figure::P50Times | Figure::P99Times => format!("{value:.2}"),
+        Figure::P99Times => format!("{value:.2}"),
     }
 }
 

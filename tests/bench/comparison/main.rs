@@ -24,7 +24,6 @@ mod load;
 mod many_watches;
 mod measure;
 mod member_join;
-mod noisy_neighbor;
 mod plots;
 mod report;
 mod resource_table;

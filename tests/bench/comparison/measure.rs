@@ -12,9 +12,7 @@ use crate::load::{self, LoadOptions};
 use crate::resource_usage::{largest_memory, total_cpu_s};
 use crate::results::{Measured, Side};
 use crate::scenarios::{Figure, Scenario, Workload};
-use crate::{
-    conntrack, crowd, ensemble, etcd, floor, large_tree, many_watches, member_join, noisy_neighbor, slow_disk,
-};
+use crate::{conntrack, crowd, ensemble, etcd, floor, large_tree, many_watches, member_join, slow_disk};
 
 /// Longest warm-up of the servers that compile no code while they run.
 const NATIVE_WARMUP_MAX: Duration = Duration::from_secs(3);
@@ -112,9 +110,6 @@ pub(crate) fn measure(
             many_watches::measure(&start(environment)?, sessions, per_session, scale)?
         }
         Workload::Crowd { sessions } => crowd::measure(&mut start(environment)?, sessions, scale)?,
-        Workload::LargeWriter { connections, bytes } => {
-            noisy_neighbor::measure(&start(environment)?, connections, bytes, scale)?
-        }
         Workload::MemberJoin { connections, depth, znodes } => {
             if side == Side::ZooKeeper {
                 return Ok(None);

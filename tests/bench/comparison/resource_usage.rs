@@ -2,14 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
+use harness::process;
 use serde::{Deserialize, Serialize};
 
 /// Sampling interval.
 pub(crate) const SAMPLING_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Clock ticks per second in `/proc`, the same on all common Linux systems.
-pub(crate) const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Resources that a member used.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -107,45 +105,16 @@ impl UsageLog {
     }
 }
 
-/// Returns the CPU time of a process since its start, in seconds.
-pub(crate) fn process_cpu_s(pid: u32) -> Result<f64> {
-    read_usage(pid).map(|used| used.user_s + used.system_s)
-}
-
 fn read_usage(pid: u32) -> Result<ProcessUsage> {
-    let read = |file: &str| {
-        let path = format!("/proc/{pid}/{file}");
-        std::fs::read_to_string(&path).with_context(|| format!("read {path}; has the process ended?"))
-    };
-    parse_usage(&read("stat")?, &read("status")?).with_context(|| format!("parse /proc/{pid}"))
-}
-
-fn parse_usage(stat: &str, status: &str) -> Result<ProcessUsage> {
-    // The fields follow the name in parentheses, which may contain anything.
-    let (_, fields) = stat.rsplit_once(')').context("stat lacks the process name")?;
-    let fields: Vec<&str> = fields.split_whitespace().collect();
-    let (Some(user), Some(system)) = (fields.get(11), fields.get(12)) else { bail!("stat is too short") };
+    let [user, system] = process::cpu_times(pid).with_context(|| format!("process {pid} has ended"))?;
     // A process that has ended but was not reaped has no memory.
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
-    Ok(ProcessUsage {
-        user_s: user.parse::<u64>()? as f64 / TICKS_PER_SECOND,
-        system_s: system.parse::<u64>()? as f64 / TICKS_PER_SECOND,
-        resident_bytes: resident.unwrap_or("0").trim().parse::<u64>()? << 10,
-    })
+    let resident_bytes = process::figure(pid, "status", "VmRSS").unwrap_or(0) << 10;
+    Ok(ProcessUsage { user_s: user.as_secs_f64(), system_s: system.as_secs_f64(), resident_bytes })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn process_name_may_contain_parentheses() {
-        let stat = "7 (a (b) c) S 1 7 7 0 -1 4194304 1 0 0 0 150 25 0 0 20 0 1 0 4 5 6";
-        let used = parse_usage(stat, "Name:\tx\nVmHWM:\t  9000 kB\nVmRSS:\t    2048 kB\n").unwrap();
-        assert_eq!(used, ProcessUsage { user_s: 1.5, system_s: 0.25, resident_bytes: 2 << 20 });
-        assert_eq!(parse_usage(stat, "Name:\tx\n").unwrap().resident_bytes, 0);
-        assert!(parse_usage("7 (a) S", "VmRSS: 1 kB").is_err());
-    }
 
     #[test]
     fn usage_outside_the_interval_is_excluded() {

@@ -39,9 +39,6 @@ pub(crate) enum Workload {
     ManyWatches { sessions: u32, per_session: u32 },
     /// Expired sessions and memory after a failover.
     Crowd { sessions: usize },
-    /// Writes, one at a time, while another client writes this many bytes at a time as fast as it
-    /// can.
-    LargeWriter { connections: u32, bytes: usize },
     /// Writes while members with empty disks join and receive this many znodes.
     MemberJoin { connections: u32, depth: u32, znodes: u32 },
     /// Writes with a follower whose syncs take this much longer.
@@ -76,8 +73,6 @@ pub(crate) enum Figure {
     ReconnectMs,
     /// Rate as a fraction of the rate without the disturbance.
     RateKept,
-    /// Median latency divided by the one without the disturbance.
-    P50Times,
     /// 99th percentile of the latency divided by the one without the disturbance.
     P99Times,
 }
@@ -252,14 +247,6 @@ pub(crate) const SCENARIOS: [Scenario; 20] = [
         figures: FAILOVER,
     },
     Scenario {
-        id: "beside",
-        description: "set, 4 clients, one at a time, while another client has 1,000 sets of 10 kB in flight",
-        workload: Workload::LargeWriter { connections: 4, bytes: 10_000 },
-        cpu_unit: "requests",
-        waits_for_syncs: true,
-        figures: &[Figure::P50Us, Figure::P99Us, Figure::P50Times],
-    },
-    Scenario {
         id: "join",
         description: "set, 32 connections, 16 in flight, while members join and receive 1.46 million znodes",
         workload: Workload::MemberJoin { connections: 32, depth: 16, znodes: TREE_ZNODES },
@@ -300,7 +287,6 @@ impl Workload {
             Self::LargeTree { .. } => Self::LargeTree { znodes: 2_000 },
             Self::ManyWatches { .. } => Self::ManyWatches { sessions: 10, per_session: 200 },
             Self::Crowd { .. } => Self::Crowd { sessions: 50 },
-            Self::LargeWriter { connections, .. } => Self::LargeWriter { connections, bytes: 1_000 },
             Self::MemberJoin { connections, depth, .. } => {
                 Self::MemberJoin { connections, depth, znodes: 20_000 }
             }

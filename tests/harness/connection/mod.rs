@@ -43,6 +43,7 @@ impl Connection {
     /// If the connection cannot be opened.
     pub fn dial(address: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
+        stream.set_write_timeout(Some(crate::wait::TIMEOUT))?;
         stream.set_nodelay(true)?;
         Ok(Self { stream, receive_buffer: BytesMut::new(), next_xid: 1 })
     }
@@ -275,6 +276,11 @@ impl Connection {
     /// If the connection is broken.
     pub fn close_write(&self) -> io::Result<()> {
         self.stream.shutdown(Shutdown::Write)
+    }
+
+    /// Whether the next message can be taken without reading the socket.
+    pub fn has_whole_frame(&self) -> bool {
+        frame::next_length(&self.receive_buffer).is_some_and(|length| self.receive_buffer.len() >= 4 + length)
     }
 
     /// Reads the next frame. The errors are those of [`Self::receive`].

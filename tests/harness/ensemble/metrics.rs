@@ -1,7 +1,7 @@
 //! Reads metrics of the members.
 
 use super::Ensemble;
-use crate::{stalls, wait};
+use crate::{process, stalls, wait};
 
 /// Answer of a member that does not serve clients.
 const NOT_SERVING: &str = "not currently serving requests";
@@ -65,10 +65,8 @@ impl Ensemble {
     /// If the process has ended.
     #[track_caller]
     pub fn process_figure(&self, id: usize, file: &str, key: &str) -> u64 {
-        let text = self.pid(id).and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok());
-        let value =
-            |line: &str| line.strip_prefix(key)?.strip_prefix(':')?.split_whitespace().next()?.parse().ok();
-        text.and_then(|text| text.lines().find_map(value)).unwrap_or_else(|| panic!("member {id} has ended"))
+        let figure = self.pid(id).and_then(|pid| process::figure(pid, file, key));
+        figure.unwrap_or_else(|| panic!("member {id} has ended"))
     }
 
     /// The resident memory of a member.

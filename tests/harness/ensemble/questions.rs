@@ -2,9 +2,21 @@
 use serde_json::Value;
 
 use super::Ensemble;
-use crate::{output_text, run_corral, stalls, wait};
+use crate::{http, output_text, run_corral, stalls, wait};
 
 impl Ensemble {
+    /// The body of a page of the member's `AdminServer`.
+    ///
+    /// # Panics
+    /// If the status is not 200.
+    #[track_caller]
+    pub fn page(&self, id: usize, path: &str) -> String {
+        let server = self.admin_address(id).expect("the member has an AdminServer");
+        let (status, body) = http::call(server, &format!("GET {path}"), &[], "");
+        assert_eq!(status, 200, "{path}: {body}");
+        body
+    }
+
     /// Runs a command with `--json` against one member, which it finds by its client address.
     ///
     /// The command waits 2 s for the member, and the member 1 s for its peers. A stall of the whole

@@ -247,11 +247,9 @@ fn ask_all(questions: &[(SocketAddr, (&String, &Truth))], context: &str) -> Vec<
 
 /// Asks without the command line, whose start would take most of the time.
 fn ask(member: SocketAddr, question: &str) -> Value {
-    let (mut stream, mut response) = (TcpStream::connect(member).unwrap(), String::new());
-    stream.set_read_timeout(Some(wait::TIMEOUT)).unwrap();
-    let request = format!("GET /api/v1/{question} HTTP/1.0\r\nAuthorization: ip\r\n\r\n");
-    stream.write_all(request.as_bytes()).and_then(|()| stream.read_to_string(&mut response)).unwrap();
-    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
+    let (_, body) =
+        harness::http::call(member, &format!("GET /api/v1/{question}"), &["Authorization: ip"], "");
+    serde_json::from_str(&body).unwrap()
 }
 
 fn run(client: &mut Connection, requests: &[Op]) {

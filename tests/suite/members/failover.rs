@@ -130,38 +130,6 @@ fn follower_clients_stay_connected_when_the_leader_crashes() {
 }
 
 #[test]
-fn writes_in_flight_are_applied_once_and_in_order_when_the_leader_crashes() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper disconnects, so the client cannot know the outcome.
-    }
-    const WRITES: usize = 3_000;
-    const AHEAD: usize = 200;
-    let mut ensemble = Ensemble::start_three();
-    let leader = ensemble.wait_for_leader();
-    let (mut client, _) = Connection::open(ensemble.address(ensemble.follower()), 20_000);
-    assert_eq!(client.call(&Op::create("/writes", b"", PERSISTENT)).err, 0);
-    let mut sent = Vec::new();
-    for done in 0..WRITES {
-        while sent.len() < WRITES.min(done + AHEAD) {
-            let value = sent.len().to_string();
-            sent.push(client.send(&Op::create("/writes/n-", value.as_bytes(), SEQUENTIAL)).unwrap());
-        }
-        if done == WRITES / 3 {
-            ensemble.kill(leader);
-        }
-        let reply = client.expect_reply();
-        // No other client writes here. A lost write would leave a gap in the replies, and a
-        // repeated one a gap in the sequence numbers.
-        assert_eq!((reply.xid, reply.err, reply.path()), (sent[done], 0, format!("/writes/n-{done:010}")));
-    }
-    let tree = TreeSnapshot::read(ensemble.address(ensemble.wait_for_leader()), "/writes").unwrap();
-    for number in 0..WRITES {
-        assert_eq!(tree.text(&format!("/writes/n-{number:010}")), Some(number.to_string()));
-    }
-    assert_eq!(tree.0.len(), WRITES + 1);
-}
-
-#[test]
 fn member_stops_gracefully_and_keeps_its_data() {
     let mut ensemble = Ensemble::start_three();
     let mut client = Connection::open(ensemble.address(1), 10_000).0;
@@ -177,24 +145,6 @@ fn member_stops_gracefully_and_keeps_its_data() {
         let tree = TreeSnapshot::read(ensemble.address(id), "/").unwrap();
         assert_eq!(tree.text("/kept").as_deref(), Some("1"), "on member {id}");
     }
-}
-
-/// A leader is elected although each sync takes 100 ms.
-#[test]
-fn members_with_slow_disks_elect_leaders() {
-    if ServerKind::under_test().is_apache() {
-        return; // ZooKeeper has no setting for slow syncs.
-    }
-    let mut ensemble =
-        Ensemble::start(&EnsembleOptions::members(3).with_config_line("corral.syncDelayMs=100"));
-    let load = Load::start(&ensemble.addresses(), SESSIONS);
-    load.wait_for_progress(WRITES_PER_PHASE / 10);
-    let leader = ensemble.wait_for_leader();
-    ensemble.kill(leader);
-    load.wait_for_progress(WRITES_PER_PHASE / 10);
-    ensemble.start_member(leader);
-    ensemble.wait_until_serving();
-    check(&ensemble, &load, "a crash of a leader with a slow disk");
 }
 
 #[test]

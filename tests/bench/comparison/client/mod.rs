@@ -5,27 +5,17 @@
 
 mod group;
 
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::{Bytes, BytesMut};
-use harness::connection::{
-    ConnectRequest, Reply, decode_connect_response, decode_packet, encode_connect_request,
-};
-use harness::{Connection, Op, Packet};
-use proto::jute::frame;
+use bytes::BytesMut;
+use harness::connection::{ConnectRequest, Reply, decode_connect_response, encode_connect_request};
+use harness::{Connection, Op, Packet, wait};
 
 pub(crate) use group::ClientGroup;
 
 /// Longer than any load.
 pub(crate) const SESSION_TIMEOUT_MS: i32 = 600_000;
-
-/// Time for which a member may be silent, or refuse to read, before the load fails.
-const SILENCE_MAX: Duration = Duration::from_secs(120);
-
-const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// Operations in a multi of [`Client::run_in_multis`], and multis in flight.
 const MULTI_OPERATIONS: usize = 500;
@@ -34,8 +24,7 @@ const MULTIS_IN_FLIGHT: usize = 4;
 /// A session at one member. A reply with an error code fails the call that receives it.
 #[derive(Debug)]
 pub(crate) struct Client {
-    stream: TcpStream,
-    received: BytesMut,
+    connection: Connection,
     last_xid: i32,
     in_flight: usize,
     /// Events that have arrived, and that no call of [`Self::wait_for_events`] has counted yet.
@@ -65,7 +54,7 @@ impl Client {
             self.in_flight += 1;
             request.put(&mut frames, self.last_xid);
         }
-        self.stream.write_all(&frames).context("send requests")
+        self.connection.write(&frames).context("send requests")
     }
 
     /// Waits for all replies, and returns the last one.
@@ -92,7 +81,7 @@ impl Client {
                 return Ok((self.last_xid - first_xid) as usize);
             }
             self.receive()?;
-            while self.has_whole_frame() {
+            while self.connection.has_whole_frame() {
                 self.receive()?;
             }
         }
@@ -123,29 +112,21 @@ impl Client {
     }
 
     fn request_session(server: SocketAddr) -> Result<Self> {
-        let mut stream = Connection::dial(server).with_context(|| format!("dial {server}"))?.into_stream();
-        stream.set_read_timeout(Some(SILENCE_MAX))?;
-        stream.set_write_timeout(Some(SILENCE_MAX))?;
-        stream.write_all(&encode_connect_request(&ConnectRequest::new(SESSION_TIMEOUT_MS)))?;
-        Ok(Self {
-            stream,
-            received: BytesMut::new(),
-            last_xid: 0,
-            in_flight: 0,
-            events: 0,
-            expected_error: 0,
-        })
+        let mut connection = Connection::dial(server).with_context(|| format!("dial {server}"))?;
+        connection.write(&encode_connect_request(&ConnectRequest::new(SESSION_TIMEOUT_MS)))?;
+        Ok(Self { connection, last_xid: 0, in_flight: 0, events: 0, expected_error: 0 })
     }
 
     fn wait_for_session(&mut self) -> Result<()> {
-        let timeout_ms = decode_connect_response(self.read_frame().context("open a session")?)?.timeout_ms;
+        let response = self.connection.read_frame(wait::TIMEOUT).context("open a session")?;
+        let timeout_ms = decode_connect_response(response)?.timeout_ms;
         ensure!(timeout_ms == SESSION_TIMEOUT_MS, "the member granted a session timeout of {timeout_ms} ms");
         Ok(())
     }
 
     /// Reads the next message. Returns `None` for an event.
     fn receive(&mut self) -> Result<Option<Reply>> {
-        let Packet::Reply(reply) = decode_packet(self.read_frame()?)? else {
+        let Packet::Reply(reply) = self.connection.receive().context("wait for the member")? else {
             self.events += 1;
             return Ok(None);
         };
@@ -154,21 +135,5 @@ impl Client {
         ensure!(!reply.body.starts_with(&[0xff, 0xff, 0xff, 0xff, 0]), "a multi failed");
         self.in_flight = self.in_flight.checked_sub(1).context("a reply arrived without a request")?;
         Ok(Some(reply))
-    }
-
-    fn has_whole_frame(&self) -> bool {
-        frame::next_length(&self.received).is_some_and(|length| self.received.len() >= 4 + length)
-    }
-
-    fn read_frame(&mut self) -> Result<Bytes> {
-        loop {
-            if let Some(frame) = frame::take(&mut self.received, REPLY_BYTES_MAX)? {
-                return Ok(frame);
-            }
-            let mut chunk = [0; 64 << 10];
-            let count = self.stream.read(&mut chunk).context("wait for the member")?;
-            ensure!(count > 0, "the member closed the connection");
-            self.received.extend_from_slice(&chunk[..count]);
-        }
     }
 }

@@ -8,11 +8,6 @@ use harness::containers::{root, run_successfully};
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, EnsembleOptions, Op};
 
-fn get(ensemble: &Ensemble, id: usize, path: &str) -> String {
-    let url = format!("http://{}{path}", ensemble.admin_address(id).unwrap());
-    run_successfully(Command::new("curl").args(["--fail", "--noproxy", "*", &url]))
-}
-
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && !"_*…".contains(c))
 }
@@ -21,11 +16,11 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 fn each_documented_metric_exists() {
     let ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     let leader = ensemble.wait_for_leader();
-    let prometheus = get(&ensemble, leader, "/metrics");
+    let prometheus = ensemble.page(leader, "/metrics");
     let mntr = ensemble.four_letter(leader, "mntr").unwrap();
     // The pages also name commands, and fields of their answers.
     let answers = ["", "/stats", "/watches", "/watch_summary", "/zabstate"]
-        .map(|command| get(&ensemble, leader, &format!("/commands{command}")))
+        .map(|command| ensemble.page(leader, &format!("/commands{command}")))
         .concat();
     let [prometheus, mntr, answers] =
         [&prometheus, &mntr, &answers].map(|text| words(text).collect::<BTreeSet<_>>());
@@ -79,7 +74,7 @@ fn long_names_do_not_inflate_the_metrics() {
     }
     assert_ne!(client.call(&Op::create(&format!("/{name}/a"), b"", PERSISTENT)).err, 0);
     assert_eq!(client.call(&Op::get_data(&format!("/{name}"), false)).err, 0);
-    for text in [get(&ensemble, 1, "/metrics"), get(&ensemble, 1, "/commands/monitor"), ensemble.log(1)] {
+    for text in [ensemble.page(1, "/metrics"), ensemble.page(1, "/commands/monitor"), ensemble.log(1)] {
         assert!(text.len() < name.len(), "{} bytes", text.len());
     }
 }

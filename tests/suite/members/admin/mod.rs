@@ -112,15 +112,7 @@ impl AdminEnsemble {
 
 /// Sends an HTTP request without a body. Returns status and body of the response.
 fn http(address: SocketAddr, method: &str, path: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    // HTTP/1.0, so that the body is not chunked and ends with the connection.
-    stream.write_all(format!("{method} {path} HTTP/1.0\r\n\r\n").as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no head in {answer:?}"));
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    (status.unwrap_or_else(|| panic!("no status in {head}")), body.to_owned())
+    harness::http::call(address, &format!("{method} {path}"), &[], "")
 }
 
 #[test]

@@ -19,8 +19,7 @@ fn is_accepted(ensemble: &Ensemble, certificates: &Certificates, identity: &Path
 }
 
 fn certificate_metric(ensemble: &Ensemble, name: &str, port: &str) -> i64 {
-    let url = format!("http://{}/metrics", ensemble.admin_address(1).unwrap());
-    let metrics = run_successfully(Command::new("curl").args(["--noproxy", "*", &url]));
+    let metrics = ensemble.page(1, "/metrics");
     let series = format!("corral_certificate_{name}{{key=\"{port}\"}} ");
     metrics.lines().find_map(|line| line.strip_prefix(&series)).unwrap().parse().unwrap()
 }
@@ -154,8 +153,7 @@ fn connections_lists_clients_with_and_without_tls_apart() {
     let ensemble = Ensemble::start(&unified_port_options(1, &certificates).with_admin());
     let tunnel = tunnel_to(&ensemble, 1, &certificates, Some(&certificates.issue("alice", "/CN=alice")));
     let clients = [ensemble.address(1), tunnel.address].map(|address| Connection::open(address, TIMEOUT_MS));
-    let url = format!("http://{}/commands/connections", ensemble.admin_address(1).unwrap());
-    let lists = run_successfully(Command::new("curl").args(["--noproxy", "*", &url]));
+    let lists = ensemble.page(1, "/commands/connections");
     let lists: serde_json::Value = serde_json::from_str(&lists).unwrap();
     for (name, (_, response)) in ["connections", "secure_connections"].into_iter().zip(&clients) {
         let sessions = lists[name].as_array().unwrap().iter().filter_map(|it| it["session_id"].as_i64());

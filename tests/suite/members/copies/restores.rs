@@ -64,9 +64,9 @@ fn different_histories_show_everywhere_until_a_majority_cures_them() {
     });
     let health = output_text(&run_corral(&["health", &ensemble.address(1).to_string()]));
     assert!(health.contains("members 1 and 3 have different histories"), "{health}");
-    let metrics = format!("http://{}/metrics", ensemble.admin_address(1).unwrap());
+    let admin = ensemble.admin_address(1).unwrap();
     let has_alarm = |value: u8| {
-        let page = output_text(&std::process::Command::new("curl").args(["-s", &metrics]).output().unwrap());
+        let (_, page) = harness::http::call(admin, "GET /metrics", &[], "");
         page.lines().any(|line| line.starts_with(&format!("corral_members_differ {value}"))).then_some(())
     };
     wait::until("the metric showed the difference", || has_alarm(1));

@@ -39,10 +39,7 @@ fn state_bytes(ensemble: &Ensemble) -> usize {
 #[test]
 fn large_value_is_written_once_to_the_log_and_once_to_the_state() {
     let (ensemble, mut client) = start();
-    let written = || -> usize {
-        let io = fs::read_to_string(format!("/proc/{}/io", ensemble.pid(1).unwrap())).unwrap();
-        io.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse().unwrap()
-    };
+    let written = || ensemble.process_figure(1, "io", "wchar") as usize;
     let (before, count) = (written(), 500);
     (0..count).for_each(|number| drop(create(&mut client, number)));
     wait::until("the state had the values", || {

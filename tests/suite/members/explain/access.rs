@@ -9,13 +9,7 @@ pub(super) const IP: &str = "Authorization: ip";
 
 /// Status and body of `METHOD path`.
 pub(super) fn call(ensemble: &Ensemble, request: &str, headers: &[&str], body: &str) -> (u16, String) {
-    let (method, path) = request.split_once(' ').unwrap();
-    let mut curl = Command::new("curl");
-    curl.args(["-s", "--noproxy", "*", "-X", method, "-w", "%{http_code}", "--data-raw", body]);
-    curl.args(headers.iter().flat_map(|header| ["-H", header]))
-        .arg(format!("http://{}{path}", ensemble.admin_address(1).unwrap()));
-    let mut text = String::from_utf8(curl.output().unwrap().stdout).unwrap();
-    (text.split_off(text.len() - 3).parse().unwrap(), text)
+    harness::http::call(ensemble.admin_address(1).unwrap(), request, headers, body)
 }
 
 #[test]

@@ -122,10 +122,7 @@ impl Target {
 
     /// Returns the resident memory of the member in bytes.
     pub(crate) fn resident_memory(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).unwrap_or_default();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default();
-        let kilobytes: u64 = line.trim().trim_end_matches(" kB").parse().unwrap_or_default();
-        kilobytes << 10
+        harness::process::figure(self.pid, "status", "VmRSS").unwrap_or(0) << 10
     }
 }
 

@@ -119,20 +119,18 @@ fn member_says_the_version_of_its_build_everywhere() {
 
 #[test]
 fn admin_server_answers_other_hosts_only_their_probes_by_default() {
-    for (line, remote_status) in [("", "403"), ("admin.serverAddress=0.0.0.0", "200")] {
+    for (line, remote_status) in [("", 403), ("admin.serverAddress=0.0.0.0", 200)] {
         let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin().with_config_line(line));
         // The second loopback address stands for the address of the host.
         for (host, path, status) in [
-            ("127.0.0.1", "/commands/dump", "200"),
-            ("127.0.0.2", "/commands/ruok", "200"),
+            ("127.0.0.1", "/commands/dump", 200),
+            ("127.0.0.2", "/commands/ruok", 200),
             ("127.0.0.2", "/commands/snapshot?streaming=false", remote_status),
             ("127.0.0.2", "/metrics", remote_status),
         ] {
-            let mut stream = TcpStream::connect((host, ensemble.admin_address(1).unwrap().port())).unwrap();
-            write!(stream, "GET {path} HTTP/1.0\r\nAuthorization: ip\r\n\r\n").unwrap();
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer).unwrap();
-            assert_eq!(answer.split(' ').nth(1), Some(status), "{host}{path} with `{line}`");
+            let server = format!("{host}:{}", ensemble.admin_address(1).unwrap().port()).parse().unwrap();
+            let (found, _) = harness::http::call(server, &format!("GET {path}"), &["Authorization: ip"], "");
+            assert_eq!(found, status, "{host}{path} with `{line}`");
         }
     }
 }

@@ -9,12 +9,7 @@ use super::{create, start_standalone};
 
 /// Returns the CPU time that a process has used.
 fn cpu_time(process: u32) -> Duration {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
-    // The process name may contain blanks, so parse after its closing parenthesis. User and system
-    // time are fields 14 and 15, in ticks of 10 ms.
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
-    let ticks: u64 = [11, 12].iter().map(|&index| fields[index].parse::<u64>().unwrap()).sum();
-    Duration::from_millis(ticks * 10)
+    harness::process::cpu_times(process).unwrap().iter().sum()
 }
 
 #[test]

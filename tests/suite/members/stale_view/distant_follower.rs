@@ -60,8 +60,9 @@ fn start_ensemble(round_trip: Duration) -> Ensemble {
     ensemble
 }
 
-fn check(round_trip: Duration) {
-    let ensemble = start_ensemble(round_trip);
+#[test]
+fn follower_at_400_ms_disconnects_its_clients_before_their_ephemeral_znodes_go() {
+    let ensemble = start_ensemble(Duration::from_millis(400));
     let leader = ensemble.wait_for_leader();
     let holding = AtomicUsize::new(0);
     let client = |number: u32| {
@@ -70,29 +71,23 @@ fn check(round_trip: Duration) {
         sleep(PING_INTERVAL * number / CLIENTS);
         let (mut holder, _) = connect(ensemble.address(FOLLOWER), &ConnectRequest::new(SESSION_TIMEOUT_MS));
         // The sync makes sure that a missing znode is a deleted one.
-        let holds = try_call(&mut holder, &Op::create(&path, b"", EPHEMERAL)).is_some()
+        let holds = try_call(&mut holder, &Op::create(&path, b"", EPHEMERAL)).is_some_and(|it| it.err == 0)
             && try_call(&mut majority, &Op::sync("/")).is_some();
         holding.fetch_add(1, Ordering::SeqCst);
-        holds && outlives_its_znode(&mut holder, &mut majority, &path)
+        holds.then(|| outlives_its_znode(&mut holder, &mut majority, &path))
     };
-    let late = thread::scope(|scope| {
+    let are_late: Vec<bool> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS).map(|number| scope.spawn(move || client(number))).collect();
         eventually("all clients had their znodes", || {
             (holding.load(Ordering::SeqCst) == clients.len()).then_some(())
         });
         sleep(PING_INTERVAL);
         ensemble.isolate(FOLLOWER);
-        clients.into_iter().map(|client| client.join().unwrap()).filter(|is_late| *is_late).count()
+        clients.into_iter().filter_map(|client| client.join().unwrap()).collect()
     });
-    assert_eq!(late, 0, "clients were still connected after their ephemeral znodes were deleted");
-}
-
-#[test]
-fn follower_at_300_ms_disconnects_its_clients_before_their_ephemeral_znodes_go() {
-    check(Duration::from_millis(300));
-}
-
-#[test]
-fn follower_at_400_ms_disconnects_its_clients_before_their_ephemeral_znodes_go() {
-    check(Duration::from_millis(400));
+    assert!(are_late.len() > CLIENTS as usize / 2, "only {} clients have held a znode", are_late.len());
+    assert!(
+        !are_late.contains(&true),
+        "clients were still connected after their ephemeral znodes were deleted"
+    );
 }

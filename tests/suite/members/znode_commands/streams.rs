@@ -10,9 +10,7 @@ use super::{command, expect, start, write_dump};
 fn peak_mib(ensemble: &Ensemble, line: &str) -> u64 {
     let (mut child, mut peak) = (command(ensemble, line).spawn().unwrap(), 0);
     while child.try_wait().unwrap().is_none() {
-        let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
-        let kib = status.split_once("RssAnon:").and_then(|(_, rest)| rest.split_whitespace().next());
-        peak = peak.max(kib.map_or(0, |it| it.parse().unwrap()));
+        peak = peak.max(harness::process::figure(child.id(), "status", "RssAnon").unwrap_or(0));
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
     assert!(child.wait().unwrap().success(), "{line}: {}", output_text(&child.wait_with_output().unwrap()));

@@ -20,16 +20,14 @@ const ORDERS: [&str; 4] =
     ["move_leader?member=9", "drain?member=9", "undo_drain?member=9", "end_session?session=9"];
 
 /// The status of an order that has passed the checks of the caller. Its target does not exist.
-const ALLOWED: &str = "409";
+const ALLOWED: u16 = 409;
 
 #[track_caller]
-fn assert_status(ensemble: &Ensemble, method: &str, host: &str, headers: &[&str], status: &str) {
+fn assert_status(ensemble: &Ensemble, method: &str, host: &str, headers: &[&str], status: u16) {
     let port = ensemble.admin_address(1).unwrap().port();
+    let server = format!("{host}:{port}").parse().unwrap();
     for order in ORDERS {
-        let mut curl = Command::new("curl");
-        curl.args(["-s", "--noproxy", "*", "-X", method, "-o", "/dev/null", "-w", "%{http_code}"]);
-        curl.args(headers.iter().flat_map(|header| ["-H", header]));
-        let found = run_successfully(curl.arg(format!("http://{host}:{port}/commands/{order}")));
+        let (found, _) = harness::http::call(server, &format!("{method} /commands/{order}"), headers, "");
         assert_eq!(found, status, "{method} {host} {order} {headers:?}");
     }
 }
@@ -39,11 +37,11 @@ fn orders_need_localhost_or_a_configured_administrator() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
     for (method, host, headers, status) in [
         ("POST", "127.0.0.1", &[NO_LOGIN][..], ALLOWED),
-        ("GET", "127.0.0.1", &[NO_LOGIN], "405"),
-        ("POST", "127.0.0.1", &[], "401"),
-        ("POST", "127.0.0.1", &[NO_LOGIN, "Origin: http://site.example"], "403"),
-        ("POST", "127.0.0.1", &[NO_LOGIN, "Host: rebound.example"], "421"),
-        ("POST", REMOTE, &[NO_LOGIN], "403"),
+        ("GET", "127.0.0.1", &[NO_LOGIN], 405),
+        ("POST", "127.0.0.1", &[], 401),
+        ("POST", "127.0.0.1", &[NO_LOGIN, "Origin: http://site.example"], 403),
+        ("POST", "127.0.0.1", &[NO_LOGIN, "Host: rebound.example"], 421),
+        ("POST", REMOTE, &[NO_LOGIN], 403),
     ] {
         assert_status(&ensemble, method, host, headers, status);
     }
@@ -51,17 +49,17 @@ fn orders_need_localhost_or_a_configured_administrator() {
     // Neither an open root nor one that a client has claimed is enough for other hosts.
     ensemble.restart_with(1, "admin.serverAddress=0.0.0.0");
     ensemble.wait_until_serving();
-    assert_status(&ensemble, "POST", REMOTE, &[NO_LOGIN], "403");
+    assert_status(&ensemble, "POST", REMOTE, &[NO_LOGIN], 403);
     assert_eq!(ensemble.open(1).call(&Op::set_acl("/", 31, "digest", USER)).err, 0);
-    assert_status(&ensemble, "POST", REMOTE, &[LOGIN], "403");
-    assert_status(&ensemble, "POST", "127.0.0.1", &[NO_LOGIN], "403");
+    assert_status(&ensemble, "POST", REMOTE, &[LOGIN], 403);
+    assert_status(&ensemble, "POST", "127.0.0.1", &[NO_LOGIN], 403);
     assert_status(&ensemble, "POST", "127.0.0.1", &[LOGIN], ALLOWED);
     expect(&ensemble, 1, "leader 1", 1, "Use --auth");
 
     ensemble.restart_with(1, &format!("corral.adminUser.ops=digest:{USER}"));
     ensemble.wait_until_serving();
     assert_status(&ensemble, "POST", REMOTE, &[LOGIN], ALLOWED);
-    assert_status(&ensemble, "POST", REMOTE, &["Authorization: digest super:wrong"], "403");
+    assert_status(&ensemble, "POST", REMOTE, &["Authorization: digest super:wrong"], 403);
 }
 
 #[test]

@@ -10,9 +10,15 @@ static char data[] = "server.1=host:1:2";
 static atomic_int disconnects;
 static sem_t completed;
 static int completed_with;
+static sem_t fired;
+static char fired_path[256];
 
 static void observe(zhandle_t *client, int type, int state, const char *path, void *context) {
     disconnects += type == ZOO_SESSION_EVENT && state != ZOO_CONNECTED_STATE;
+    if (type != ZOO_SESSION_EVENT) {
+        snprintf(fired_path, sizeof fired_path, "%s", path);
+        sem_post(&fired);
+    }
 }
 
 static void complete(int code, const void *context) {
@@ -52,6 +58,7 @@ static int perform(zhandle_t *client, const char *request, const char *argument)
 
 int main(int count, char **arguments) {
     sem_init(&completed, 0, 0);
+    sem_init(&fired, 0, 0);
     zoo_set_debug_level(ZOO_LOG_LEVEL_ERROR);
     zhandle_t *client = zookeeper_init(arguments[1], observe, 60000, NULL, NULL, 0);
     if (create(client, "/lock/held", &ZOO_OPEN_ACL_UNSAFE, ZOO_EPHEMERAL) != ZOK) return 1;
@@ -62,6 +69,9 @@ int main(int count, char **arguments) {
         const char *lock = state == ZOO_CONNECTED_STATE ? "held" : "unsure";
         if (argument) {
             printf("%d\n", perform(client, request, argument));
+        } else if (!strcmp(request, "event")) {
+            sem_wait(&fired);
+            puts(fired_path);
         } else {
             printf("%d %s\n", disconnects, state == ZOO_EXPIRED_SESSION_STATE ? "expired" : lock);
         }

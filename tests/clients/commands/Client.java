@@ -3,7 +3,9 @@ import java.io.InputStreamReader;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
@@ -18,6 +20,7 @@ import org.apache.zookeeper.data.ACL;
 /** Performs the requests that limits.rs describes, with any Java client from 3.4 on. */
 public class Client {
     private static final byte[] DATA = "server.1=host:1:2".getBytes();
+    private static final BlockingQueue<String> events = new LinkedBlockingQueue<>();
     private static volatile KeeperState state = KeeperState.SyncConnected;
     private static volatile int disconnects;
 
@@ -28,7 +31,11 @@ public class Client {
         for (String line; (line = input.readLine()) != null; ) {
             String[] words = line.split(" ");
             try {
-                System.out.println(words.length == 1 ? describe() : perform(client, words[0], words[1]));
+                System.out.println(switch (line) {
+                    case "state" -> describe();
+                    case "event" -> events.take();
+                    default -> String.valueOf(perform(client, words[0], words[1]));
+                });
             } catch (KeeperException error) {
                 System.out.println(error.code().intValue());
             }
@@ -39,6 +46,8 @@ public class Client {
         if (event.getType() == EventType.None) {
             disconnects += event.getState() == KeeperState.SyncConnected ? 0 : 1;
             state = event.getState();
+        } else {
+            events.add(event.getPath());
         }
     }
 

@@ -17,6 +17,8 @@ var (
 	open = zk.WorldACL(zk.PermAll)
 	// The library has no error of its own for SystemError (-1) or BadArguments (-8).
 	codes = map[error]int{nil: 0, zk.ErrUnknown: -1, zk.ErrInvalidACL: -114}
+	// The event of the last watch.
+	fired <-chan zk.Event
 )
 
 func perform(client *zk.Conn, request string, argument string) (err error) {
@@ -29,7 +31,7 @@ func perform(client *zk.Conn, request string, argument string) (err error) {
 		check := &zk.CheckVersionRequest{Path: "/lock", Version: -1}
 		_, err = client.Multi(check, &zk.CreateRequest{Path: argument, Data: data, Acl: open})
 	case "watch":
-		_, _, _, err = client.ExistsW(argument)
+		_, _, fired, err = client.ExistsW(argument)
 	case "auth":
 		err = client.AddAuth("digest", []byte(argument))
 	case "acl":
@@ -68,6 +70,8 @@ func main() {
 			} else {
 				fmt.Println(err)
 			}
+		} else if words[0] == "event" {
+			fmt.Println((<-fired).Path)
 		} else if hasExpired.Load() {
 			fmt.Println(disconnects.Load(), "expired")
 		} else if client.State() == zk.StateHasSession {
