@@ -24,7 +24,10 @@
 //!   disconnect their clients. So members keep their files in `/dev/shm` if it has 4 GiB free,
 //!   except in tests of disks and in benchmarks.
 //! * **New ensembles.** A member that is stopped within the first moments has no vote after its
-//!   restart until it has reached all others. Call `Ensemble::wait_until_recovered` first.
+//!   restart until it has reached all others. `Ensemble::start` waits for that. After
+//!   `Ensemble::prepare`, call `wait_until_recovered`.
+//! * **Records follow replies.** A member counts and logs after it has answered. So wait for a
+//!   metric, a line or a verdict. `tidy` refuses an assertion that reads one only once.
 //! * **Session expiry.** Sessions do not age without a leader. So a test that waits for
 //!   expiries starts to wait again when the leader changes.
 //! * **Digests at the same zxid** can differ, because entries without a zxid advance the replicated

@@ -21,6 +21,14 @@ pub const SHARED: &str = "/load/shared";
 /// Session timeout, longer than any injected fault.
 const TIMEOUT_MS: i32 = 20_000;
 
+/// The writes that a session makes at full speed beyond those that a test has waited for. So the
+/// fault that follows meets writes in flight.
+const FURTHER_WRITES: u64 = 50;
+
+/// Its pause between two steps afterwards. A load at full speed would starve the members of other
+/// tests, and cause elections there.
+const STEP_PAUSE: Duration = Duration::from_millis(50);
+
 /// The writes of one session, as far as the client knows their outcome.
 #[derive(Clone, Debug, Default)]
 pub struct WriteRecord {
@@ -91,6 +99,8 @@ struct Worker {
 struct WorkerState {
     record: Mutex<WriteRecord>,
     acknowledged: AtomicU64,
+    /// The number of acknowledged writes that the test has last waited for.
+    awaited: AtomicU64,
     is_idle: AtomicBool,
     has_ended: AtomicBool,
 }
@@ -152,15 +162,18 @@ impl Load {
     #[track_caller]
     pub fn wait_for_progress(&self, more: u64) {
         let count = |worker: &Worker| worker.shared.acknowledged.load(Ordering::SeqCst);
-        let start: Vec<u64> = self.workers.iter().map(count).collect();
-        for (worker, start) in self.workers.iter().zip(start) {
+        for worker in &self.workers {
+            worker.shared.awaited.store(count(worker) + more, Ordering::SeqCst);
+        }
+
+        for worker in &self.workers {
             let condition = format!("a session had {more} more acknowledged writes");
             wait::until(&condition, || {
                 let ended = worker.shared.has_ended.load(Ordering::SeqCst);
                 let violations =
                     &worker.shared.record.lock().unwrap_or_else(PoisonError::into_inner).violations;
                 assert!(!ended, "a session of the load ended unexpectedly: {violations:?}");
-                (count(worker) >= start + more).then_some(())
+                (count(worker) >= worker.shared.awaited.load(Ordering::SeqCst)).then_some(())
             });
         }
     }
@@ -248,6 +261,11 @@ impl LoadWriter {
     }
 
     fn write(&mut self) -> Result<(), SessionLost> {
+        let WorkerState { acknowledged, awaited, .. } = &*self.shared;
+        if acknowledged.load(Ordering::SeqCst) > awaited.load(Ordering::SeqCst) + FURTHER_WRITES {
+            std::thread::sleep(STEP_PAUSE);
+        }
+
         self.step += 1;
         let root = session_root(self.number);
         self.write_named(format!("{root}/n{}", self.step), flags::PERSISTENT)?;

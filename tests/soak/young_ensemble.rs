@@ -16,7 +16,7 @@ pub(crate) struct YoungEnsemble {
 impl YoungEnsemble {
     pub(crate) fn start() -> Self {
         let options = EnsembleOptions { tick_ms: 2_000, ..EnsembleOptions::members(3) }.on_disk();
-        let (ensemble, mut workload) = (Ensemble::start_voting(&options), Workload::default());
+        let (ensemble, mut workload) = (Ensemble::start(&options), Workload::default());
         Client::open(&ensemble.addresses()).run(&workload.create());
         Self { ensemble, workload }
     }

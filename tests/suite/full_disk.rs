@@ -155,7 +155,7 @@ fn full_disks_stop_no_member() {
     for id in ensemble.ids() {
         // Two low disks are enough to reject writes. The third member may measure its disk later.
         ensemble.wait_for_metric(id, "corral_disk_low", 1);
-        assert!(ensemble.metric(id, "corral_disk_free_bytes") < RESERVE_BYTES as i64, "member {id}");
+        ensemble.wait_for_metric_in(id, "corral_disk_free_bytes", ..RESERVE_BYTES as i64);
         // New sessions, reads and deletes do not need the space that is missing.
         let (mut client, _) = Connection::open(ensemble.address(id), TIMEOUT_MS);
         for number in 100 * id..100 * id + 100 {
@@ -189,7 +189,7 @@ fn disk_is_low_for_a_moment() {
 fn leader_with_a_low_disk(tenths: i64) {
     let (ensemble, disks) = start(&[]);
     let leader = ensemble.wait_for_leader();
-    assert!(ensemble.log(leader).contains("the log is limited to a quarter of its disk"));
+    ensemble.wait_for_line(leader, &["the log is limited to a quarter of its disk"]);
     let (mut client, _) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     disks[leader - 1].fill(RESERVE_BYTES as i64 * tenths / 10);
     let mut created = 0;

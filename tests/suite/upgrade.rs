@@ -139,13 +139,13 @@ fn keeps_full_history() {
     create(member, "/topics/old-build");
 
     let (ensemble, load) = upgrade_and_return(ensemble, &old);
-    assert_eq!(ensemble.metric(1, "corral_feature_level"), 2);
+    ensemble.wait_for_metric(1, "corral_feature_level", 2);
     create(member, "/topics/new-build");
     wait::until("the leader had heard of the new version", || level(&ensemble, &["raise"]).0.then_some(()));
     create(member, "/topics/new-level");
     churn(member, 100);
     assert_eq!(ensemble.compare_digests(), Ok(()));
-    assert_eq!(ensemble.metric(1, "corral_feature_level"), 3);
+    ensemble.wait_for_metric(1, "corral_feature_level", 3);
 
     let paths = listener.missed_paths(ensemble.address(3));
     assert_eq!(paths, ["/topics/old-build", "/topics/new-build", "/topics/new-level"]);

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use proto::limits::DIGEST_TIMEOUT;
 use proto::peer::{ComparisonReport, DigestRequest, MarkRequest};
 use proto::{MemberId, Zxid};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Code;
 use tracing::error;
 
@@ -54,16 +54,20 @@ impl DigestComparison {
     /// memory or a disk is broken.
     pub(crate) async fn run_repeatedly(self) {
         let (mut status, mut repeat_after) = (self.status.clone(), REPEAT_PAUSE_MIN);
+        let mut due_at = Instant::now() + COMPARISON_INTERVAL;
         loop {
             let differs =
                 status.wait_for(|status| status.role == Role::Leader && !status.other_data.is_empty());
-            match timeout(COMPARISON_INTERVAL, differs).await.map(|found| found.is_ok()) {
+            match timeout_at(due_at, differs).await.map(|found| found.is_ok()) {
                 Ok(true) => sleep(repeat_after).await,
                 Ok(false) => return,
                 Err(_) => {}
             }
+
+            // The interval includes the comparison, which waits for members that do not answer.
+            let started_at = Instant::now();
+            due_at = started_at + COMPARISON_INTERVAL;
             if self.leadership.borrow().is_self {
-                let started_at = Instant::now();
                 // The result goes into the log, and a failed attempt changes nothing.
                 let _ = self.run().await;
                 repeat_after = REPEAT_PAUSE_MIN.max(REPEAT_PAUSE_FACTOR * started_at.elapsed());

@@ -1,22 +1,22 @@
 //! Reads metrics of the members.
 
+use std::fmt::Debug;
+use std::ops::RangeBounds;
+
 use super::Ensemble;
-use crate::{process, stalls, wait};
+use crate::{process, wait};
 
 /// Answer of a member that does not serve clients.
 const NOT_SERVING: &str = "not currently serving requests";
 
 impl Ensemble {
-    /// Value of a metric in the member's `mntr` answer. Waits for the election after a stall.
+    /// Value of a metric in the member's `mntr` answer. Waits while the member has no leader.
     ///
     /// # Panics
     /// If the member does not answer, or the metric is missing.
     #[track_caller]
     pub fn metric(&self, id: usize, name: &str) -> i64 {
-        let answer = wait::until("the machine ran without a stall", || {
-            Some(self.mntr(id)).filter(|answer| !(answer.contains(NOT_SERVING) && stalls::is_recent()))
-        });
-        parse_metric(&answer, name)
+        wait::until(&format!("member {id} served"), || self.metric_if_serving(id, name))
     }
 
     /// Waits until a metric has the value `expected`. A member may count an event after its client
@@ -26,9 +26,18 @@ impl Ensemble {
     /// If the metric does not get this value in time.
     #[track_caller]
     pub fn wait_for_metric(&self, id: usize, name: &str, expected: i64) {
-        let value =
-            wait::within(wait::TIMEOUT, || self.metric_if_serving(id, name).filter(|&now| now == expected));
-        assert_eq!(value.unwrap_or_else(|| self.metric(id, name)), expected, "{name} of member {id}");
+        self.wait_for_metric_in(id, name, expected..=expected);
+    }
+
+    /// The same for a range of values.
+    #[track_caller]
+    pub fn wait_for_metric_in(&self, id: usize, name: &str, expected: impl RangeBounds<i64> + Debug) {
+        let mut last = None;
+        let found = wait::within(wait::TIMEOUT, || {
+            last = self.metric_if_serving(id, name);
+            last.filter(|value| expected.contains(value))
+        });
+        assert!(found.is_some(), "{name} of member {id} is {last:?}, and not in {expected:?}");
     }
 
     /// Like [`Self::metric`], but returns `None` if the member does not serve clients.
@@ -54,7 +63,8 @@ impl Ensemble {
         }
         for id in self.ids() {
             wait::until(&format!("member {id} finished recovering with an empty disk"), || {
-                self.four_letter(id, "mntr").ok().filter(|answer| answer.contains("zk_corral_log_new\t0\n"))
+                let answer = self.four_letter(id, "mntr").ok()?;
+                (!answer.contains(NOT_SERVING) && !answer.contains("zk_corral_log_new\t1\n")).then_some(())
             });
         }
     }

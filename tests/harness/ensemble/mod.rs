@@ -75,19 +75,10 @@ impl Ensemble {
     /// If they do not start.
     #[track_caller]
     pub fn start_three() -> Self {
-        Self::start_voting(&EnsembleOptions::members(3))
+        Self::start(&EnsembleOptions::members(3))
     }
 
-    /// Like [`Self::start`], and waits until the members can vote.
-    #[track_caller]
-    pub fn start_voting(options: &EnsembleOptions) -> Self {
-        let ensemble = Self::start(options);
-        // Without this, a test that fails the first leader at once may find no majority that votes.
-        ensemble.wait_until_recovered();
-        ensemble
-    }
-
-    /// Starts the members and waits until they serve.
+    /// Starts the members, and waits until they serve and can vote.
     ///
     /// # Panics
     /// If they do not start.
@@ -95,6 +86,10 @@ impl Ensemble {
     pub fn start(options: &EnsembleOptions) -> Self {
         let mut ensemble = Self::prepare(options);
         ensemble.start_all();
+        // Without this, a test that fails the first leader at once may find no majority that votes.
+        if options.members > 1 {
+            ensemble.wait_until_recovered();
+        }
         ensemble
     }
 

@@ -55,7 +55,7 @@ struct Incidents {
 fn no_verdict_is_false_under_faults_restarts_and_wrapped_rings() {
     let options =
         EnsembleOptions::members(3).with_relays().with_admin().with_config_line("corral.recorderMiB=2");
-    let mut ensemble = Ensemble::start_voting(
+    let mut ensemble = Ensemble::start(
         &options.with_config_line("maxSessionTimeout=3600000").with_config_line("maxClientCnxns=0"),
     );
     let (mut random, mut incidents) = (Rng::with_seed(test_seed()), Incidents::default());

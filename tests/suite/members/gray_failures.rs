@@ -98,7 +98,7 @@ fn leader_with_a_blocked_log_output_goes_on_and_says_so() {
 
 #[test]
 fn hung_disk_of_the_leader_is_named_and_another_member_takes_over() {
-    let ensemble = Ensemble::start_voting(&options().with_disk_faults());
+    let ensemble = Ensemble::start(&options().with_disk_faults());
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
     ensemble.set_disk_fault(leader, Some((DiskFault::Hang, LOG_DISK)));
@@ -117,7 +117,7 @@ fn hung_disk_of_the_leader_is_named_and_another_member_takes_over() {
 
 #[test]
 fn writes_that_wait_for_hung_disks_are_explained() {
-    let ensemble = Ensemble::start_voting(&options().with_disk_faults());
+    let ensemble = Ensemble::start(&options().with_disk_faults());
     let (mut client, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     for id in ensemble.ids() {
         ensemble.set_disk_fault(id, Some((DiskFault::Hang, LOG_DISK)));
@@ -152,7 +152,7 @@ fn member_with_a_hung_disk_ends_when_it_is_stopped() {
 
 #[test]
 fn disks_that_become_slow_still_elect_a_leader() {
-    let mut ensemble = Ensemble::start_voting(&options().with_disk_faults());
+    let mut ensemble = Ensemble::start(&options().with_disk_faults());
     for id in ensemble.ids() {
         ensemble.set_disk_fault(id, Some((DiskFault::SlowSync(Duration::from_millis(400)), LOG_DISK)));
     }
@@ -163,7 +163,7 @@ fn disks_that_become_slow_still_elect_a_leader() {
 
 #[test]
 fn leader_that_nobody_can_call_is_replaced_and_its_links_are_named() {
-    let ensemble = Ensemble::start_voting(&options().with_relays());
+    let ensemble = Ensemble::start(&options().with_relays());
     let leader = ensemble.wait_for_leader();
     let others = ensemble.others(leader);
     for other in &others {
@@ -175,7 +175,7 @@ fn leader_that_nobody_can_call_is_replaced_and_its_links_are_named() {
 
 #[test]
 fn large_write_passes_a_slow_link() {
-    let ensemble = Ensemble::start_voting(&options().with_relays().with_slow_elections());
+    let ensemble = Ensemble::start(&options().with_relays().with_slow_elections());
     let leader = ensemble.wait_for_leader();
     for other in ensemble.others(leader) {
         ensemble.relay(leader, other).unwrap().limit_bandwidth(250_000);

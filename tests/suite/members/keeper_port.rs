@@ -165,7 +165,7 @@ fn only_a_multi_read_may_exceed_the_limits_of_the_client_port() {
 
 #[test]
 fn keepers_writes_survive_a_kill_and_their_missed_events_reach_a_client_of_the_ordinary_port() {
-    let mut ensemble = Ensemble::start_voting(&options(3));
+    let mut ensemble = Ensemble::start(&options(3));
     let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
     let (mut watcher, session) = Connection::open(ensemble.address(leader), TIMEOUT_MS);
     assert_eq!(watcher.call(&Op::add_watch("/a", 1)).err, 0);

@@ -131,7 +131,7 @@ fn writes_in_flight_are_limited_while_others_write() {
     // ZooKeeper accepts one request more than the limit, and so does Corral.
     let fsyncs = ensemble.metric(1, "cnt_fsynctime") - fsyncs_before;
     assert!(fsyncs >= 60 / 6 - 1, "60 writes took only {fsyncs} fsyncs");
-    assert_eq!(ensemble.metric(1, "outstanding_requests"), 0);
+    ensemble.wait_for_metric(1, "outstanding_requests", 0);
 }
 
 #[test]
@@ -152,8 +152,8 @@ fn connect_requests_are_rate_limited() {
     };
     // The health probe of the harness has taken some of the tokens.
     assert!(accepted.len() > 5, "{}: {refused}", accepted.len());
-    assert!(ensemble.metric(1, "connection_rejected") > 0);
-    assert!(ensemble.metric(1, "cnt_connection_token_deficit") > 0);
+    ensemble.wait_for_metric_in(1, "connection_rejected", 1..);
+    ensemble.wait_for_metric_in(1, "cnt_connection_token_deficit", 1..);
     assert!(accepted.iter_mut().all(|connection| connection.call(&Op::ping()).err == 0));
     assert!(
         ensemble.four_letter(1, "srvr").unwrap().contains("Mode: standalone"),
@@ -179,8 +179,8 @@ fn throttled_requests_wait_and_are_then_answered() {
             assert_eq!((reply.xid, reply.err), (xid, 0));
         }
     }
-    assert!(ensemble.metric(1, "request_throttle_wait_count") > 0);
-    assert_eq!(ensemble.metric(1, "throttled_ops"), 0);
+    ensemble.wait_for_metric_in(1, "request_throttle_wait_count", 1..);
+    ensemble.wait_for_metric(1, "throttled_ops", 0);
     assert_eq!(ensemble.open(1).call(&Op::get_children("/", false)).children().len(), 11);
 }
 
@@ -208,7 +208,7 @@ fn requests_throttled_for_too_long_are_rejected_in_order() {
     assert_eq!(errors, [0, THROTTLED, THROTTLED, THROTTLED, 0, 0, 0]);
     assert_eq!(client.call(&Op::exists("/done", false)).err, 0);
     assert_eq!(client.call(&Op::exists("/refused", false)).err, NO_NODE);
-    assert_eq!(ensemble.metric(1, "throttled_ops"), 3);
+    ensemble.wait_for_metric(1, "throttled_ops", 3);
     assert_eq!(client.call(&Op::close_session()).err, 0);
 }
 
@@ -238,9 +238,9 @@ fn requests_of_a_closed_connection_are_dropped() {
         }
     }
     ensemble.set_disk_fault(1, None);
-    assert!(ensemble.metric(1, "stale_requests") > 0);
+    ensemble.wait_for_metric_in(1, "stale_requests", 1..);
     // The pings that followed are dropped too.
-    assert!(ensemble.metric(1, "stale_requests_dropped") >= 2);
+    ensemble.wait_for_metric_in(1, "stale_requests_dropped", 2..);
     let mut other = ensemble.open(1);
     for path in ["/stale", "/next"] {
         assert_eq!(other.call(&Op::exists(path, false)).err, NO_NODE, "{path}");
@@ -260,7 +260,7 @@ fn total_size_of_large_requests_is_limited() {
     // The length prefix is enough for the rejection.
     greedy.write(&5_001_u32.to_be_bytes()).unwrap();
     greedy.expect_disconnect();
-    assert_eq!(ensemble.metric(1, "large_requests_rejected"), 1);
+    ensemble.wait_for_metric(1, "large_requests_rejected", 1);
 
     let (mut one, mut other) = (ensemble.open(1), ensemble.open(1));
     let large = || Op::set_data("/", &[7; 2_000], -1);
@@ -276,7 +276,7 @@ fn total_size_of_large_requests_is_limited() {
         third?.err()
     });
     assert_ne!(end.kind(), ErrorKind::TimedOut, "the client was not disconnected");
-    assert_eq!(ensemble.metric(1, "large_requests_rejected"), 2);
+    ensemble.wait_for_metric(1, "large_requests_rejected", 2);
     // Answered and rejected requests release their share of the limit.
     for number in 4..10 {
         assert_eq!(ensemble.open(1).call(&create(&format!("/large-{number}"), 4_000)).err, 0);
@@ -309,10 +309,10 @@ fn replies_over_jute_maxbuffer_are_sent_and_counted() {
     for number in 0..100 {
         assert_eq!(client.call(&create(&format!("/parent/{number:060}"), 1)).err, 0);
     }
-    assert_eq!(ensemble.metric(1, "corral_large_replies"), 0);
+    ensemble.wait_for_metric(1, "corral_large_replies", 0);
     // The reply is sent in full, because the client may have a higher `jute.maxbuffer`.
     assert_eq!(client.call(&Op::get_children("/parent", false)).children().len(), 100);
-    assert_eq!(ensemble.metric(1, "corral_large_replies"), 1);
+    ensemble.wait_for_metric(1, "corral_large_replies", 1);
     ensemble.wait_for_line(1, &["larger than jute.maxbuffer"]);
 }
 

@@ -299,7 +299,7 @@ fn memory_limit_of_the_leader_applies_to_all_members() {
     if ServerKind::under_test().is_apache() {
         return;
     }
-    let mut ensemble = Ensemble::start_voting(
+    let mut ensemble = Ensemble::start(
         &EnsembleOptions::members(3)
             .with_slow_elections()
             .with_admin()

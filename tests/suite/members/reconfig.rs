@@ -303,7 +303,7 @@ fn replaced_log_is_rejected_when_it_returns() {
     if ServerKind::under_test().is_apache() {
         return; // ZooKeeper accepts it.
     }
-    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_slow_elections());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_slow_elections());
     harness::wait::until("the feature level was raised", || {
         ensemble
             .ids()

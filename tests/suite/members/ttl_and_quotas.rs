@@ -6,7 +6,7 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind, wai
 
 /// Starts three members that check for expired znodes twice a second, and waits until all can vote.
 fn start_ensemble() -> Ensemble {
-    Ensemble::start_voting(
+    Ensemble::start(
         &EnsembleOptions::members(3)
             .with_config_line("enforceQuota=true")
             .with_config_line("extendedTypesEnabled=true")

@@ -23,7 +23,7 @@ fn watch_memory_is_limited_but_reconnecting_clients_keep_their_watches() {
     assert!((100..130).contains(&count), "{count} watches of 9 kB were accepted");
     assert_eq!(greedy.call(&Op::add_watch("/y", 1)).err, SYSTEM_ERROR);
     assert_eq!(greedy.call(&Op::exists("/y", false)).err, NO_NODE, "a read without a watch must be answered");
-    assert!(ensemble.metric(1, "corral_watches_refused") >= 2);
+    ensemble.wait_for_metric_in(1, "corral_watches_refused", 2..);
     ensemble.wait_for_line(1, &["memory limit for watches reached", "corral.memoryMaxMiB"]);
     let (mut modest, _) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     assert_eq!(set(&mut modest, 1_000), NO_NODE, "another connection must be able to watch");

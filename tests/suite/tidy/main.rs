@@ -5,6 +5,7 @@ mod build;
 mod documents;
 mod layers;
 mod links;
+mod races;
 mod source;
 mod style;
 

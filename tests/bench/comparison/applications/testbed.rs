@@ -69,7 +69,7 @@ impl<'a> TreeShape<'a> {
 impl Testbed {
     /// Starts three members.
     pub(super) fn start(side: Side, scale: Scale, environment: &mut Environment) -> Result<Self> {
-        let ensemble = Ensemble::start_voting(&ensemble::options_for_clients(side));
+        let ensemble = Ensemble::start(&ensemble::options_for_clients(side));
         environment.record_server(side, &ensemble)?;
         let testbed = Self { ensemble, scale, is_warming_up: true, trees: BTreeMap::new() };
         testbed.create([Op::create(BYSTANDER_PATH, VALUE, PERSISTENT)])?;

@@ -105,7 +105,7 @@ fn start(side: Side, about: &mut Environment) -> Result<Ensemble> {
         // ZooKeeper puts the paths of all ephemerals into the transaction that closes their
         // session, and its followers reject a transaction above this size.
         .with_jvm_flag("-Djute.maxbuffer=16777216");
-    let ensemble = Ensemble::start_voting(&options);
+    let ensemble = Ensemble::start(&options);
     about.record_server(side, &ensemble)?;
     Ok(ensemble)
 }

@@ -107,7 +107,7 @@ fn thousand_readers_of_one_large_value_all_get_it() {
         assert!(reader.expect_reply().data().0.unwrap() == expected);
     }
     scene.check(GROWTH_MIB_MAX);
-    assert_eq!(scene.ensemble.metric(1, CLOSED), 0);
+    scene.ensemble.wait_for_metric(1, CLOSED, 0);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn paused_readers_of_replaced_values_make_room() {
         paused.push(send_and_pause(reader, &reads));
     }
     scene.check(GROWTH_MIB_MAX);
-    assert!(scene.ensemble.metric(1, CLOSED) > 0);
+    scene.ensemble.wait_for_metric_in(1, CLOSED, 1..);
 }
 
 #[test]

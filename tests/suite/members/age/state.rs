@@ -34,7 +34,7 @@ fn quiet_hours_with_a_full_history_take_no_memory() {
 /// Three members whose log is soon too short for a member that is away.
 fn members_with_a_short_log() -> (Ensemble, usize, usize) {
     let options = chart_members(3).with_slow_elections().with_admin().with_config_line("corral.logMaxMiB=8");
-    let ensemble = Ensemble::start_voting(&options.with_config_line("corral.recorderMiB=0"));
+    let ensemble = Ensemble::start(&options.with_config_line("corral.recorderMiB=0"));
     let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
     create(&mut open(&ensemble, leader), "/large", b"");
     (ensemble, leader, follower)
@@ -103,7 +103,7 @@ fn leader_reads_no_snapshot_until_an_absent_member_returns() {
 #[test]
 fn large_entries_that_wait_for_apply_take_no_memory() {
     let options = chart_members(3).with_slow_elections().with_admin().with_disk_faults();
-    let ensemble = Ensemble::start_voting(&options.with_config_line("syncLimit=10000"));
+    let ensemble = Ensemble::start(&options.with_config_line("syncLimit=10000"));
     let follower = ensemble.follower();
     let mut client = open(&ensemble, ensemble.wait_for_leader());
     create(&mut client, "/large", b"");

@@ -62,7 +62,7 @@ fn events_are_those_of_zookeeper() {
 
 #[test]
 fn each_member_records_its_own_clients_also_across_a_crash() {
-    let mut ensemble = Ensemble::start_voting(&audited(3));
+    let mut ensemble = Ensemble::start(&audited(3));
     for id in ensemble.ids() {
         assert_eq!(ensemble.open(id).call(&Op::create(&format!("/at-{id}"), b"", PERSISTENT)).err, 0);
     }
@@ -90,7 +90,7 @@ fn unwritable_file_is_counted_and_prevents_the_next_start() {
     fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
     assert_eq!(ensemble.open(1).call(&Op::create("/a", b"", PERSISTENT)).err, 0);
     ensemble.wait_for_line(1, &["audit lines are lost"]);
-    assert_eq!(ensemble.metric(1, "corral_audit_lines_lost"), 1);
+    ensemble.wait_for_metric(1, "corral_audit_lines_lost", 1);
 
     ensemble.stop(1);
     ensemble.start_member(1);

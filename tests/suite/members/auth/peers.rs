@@ -41,7 +41,7 @@ fn traffic_shows_data(ensemble: &Ensemble) -> bool {
 /// Adds the lines of each step in a rolling restart under load. The flag says whether the traffic
 /// is encrypted afterwards.
 fn check_rollout(options: EnsembleOptions, steps: &[(&str, bool)]) {
-    let mut ensemble = Ensemble::start_voting(&options.with_relays());
+    let mut ensemble = Ensemble::start(&options.with_relays());
     let load = Load::start(&ensemble.addresses(), 3);
     for (lines, is_encrypted) in steps {
         for id in ensemble.ids() {
@@ -92,7 +92,7 @@ fn wrong_certificates_are_rejected_in_both_directions_until_they_are_renewed() {
         (others.file("server.pem"), "UnknownIssuer"),
     ];
     let lines = format!("sslQuorum=true\ncorral.crlFiles={}", certificates.revoke(&["stolen"]).display());
-    let mut ensemble = Ensemble::start_voting(&with_stores(&certificates).with_config_line(&lines));
+    let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line(&lines));
     for (store, cause) in rows {
         ensemble.restart_with(3, &certificates.quorum_lines(&store));
         ensemble.wait_for_line(1, &["rejected a", cause]);
@@ -114,7 +114,7 @@ fn renewal_that_peers_would_reject_is_not_used() {
     let stolen = certificates.issue("stolen", "/CN=stolen");
     fs::copy(certificates.revoke(&["stolen"]), &list).unwrap();
     let lines = format!("sslQuorum=true\ncorral.crlFiles={}", list.display());
-    let mut ensemble = Ensemble::start_voting(&with_stores(&certificates).with_config_line(&lines));
+    let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line(&lines));
     let for_servers = "IP:127.0.0.1\nextendedKeyUsage=serverAuth";
     for (file, renewed, cause) in [
         (
@@ -153,7 +153,7 @@ fn common_name_cannot_escape_name_constraints() {
         "{new_key} -subj /CN=apps -CA authority.pem -CAkey authority.key -keyout apps.key -out apps.crt \
          -addext nameConstraints=critical,permitted;DNS:apps.example,permitted;IP:10.0.0.0/255.0.0.0"
     ));
-    let mut ensemble = Ensemble::start_voting(&with_stores(&certificates).with_config_line("sslQuorum=true"));
+    let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line("sslQuorum=true"));
     for (name, cause) in [
         ("127.0.0.1", "permitted subtree violation"),
         ("localhost", "names no host"),
@@ -176,7 +176,7 @@ fn connections_without_a_call_of_a_member_are_closed() {
     let certificates = Certificates::new();
     let application = certificates.issue_for("application", "/CN=application", "DNS:application", 2);
     for line in ["sslQuorum=true", "sslQuorum=false"] {
-        let mut ensemble = Ensemble::start_voting(&with_stores(&certificates).with_config_line(line));
+        let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line(line));
         let peer_port = SocketAddr::from(([127, 0, 0, 1], ensemble.peer_ports().0));
         let tunnel = Tunnel::new(peer_port, &certificates.file("authority.pem"), Some(&application));
         let address = if line.ends_with("true") { tunnel.address } else { peer_port };
@@ -199,7 +199,7 @@ fn connections_without_a_call_of_a_member_are_closed() {
 #[test]
 fn member_of_another_ensemble_is_rejected_despite_its_certificate() {
     let certificates = Certificates::new();
-    let mut ensemble = Ensemble::start_voting(&with_stores(&certificates).with_config_line("sslQuorum=true"));
+    let mut ensemble = Ensemble::start(&with_stores(&certificates).with_config_line("sslQuorum=true"));
     // Member 3 keeps the data of the first ensemble, and all three begin another one.
     ensemble.stop_all();
     let [data, kept] = ["data", "kept"].map(|name| ensemble.directory(3).join(name));
@@ -222,7 +222,7 @@ fn member_of_another_ensemble_is_rejected_despite_its_certificate() {
 fn member_without_the_secret_is_rejected_and_warns_of_its_open_port() {
     let folder = Certificates::new();
     let options = EnsembleOptions::members(3).with_config_line("quorumListenOnAllIPs=true");
-    let mut ensemble = Ensemble::start_voting(&options.with_config_line(&secret_line(&folder, &["right"])));
+    let mut ensemble = Ensemble::start(&options.with_config_line(&secret_line(&folder, &["right"])));
     for (line, cause) in [
         (&*secret_line(&folder, &["wrong"]), "has another secret"),
         ("corral.peerSecretFile=", "does not prove the secret"),

@@ -86,7 +86,7 @@ fn clients_that_return_together_shake_hands_once() {
     let handshakes = counts.handshakes.load(Ordering::SeqCst);
     eprintln!("{count} clients returned within {:?}, with {handshakes} handshakes", start.elapsed());
     assert_eq!(handshakes, count);
-    assert_eq!(ensemble.metric(1, "unsuccessful_handshake"), 0);
+    ensemble.wait_for_metric(1, "unsuccessful_handshake", 0);
 }
 
 struct Client {

@@ -33,7 +33,7 @@ fn listeners_hear_of_true_deletions_only_and_idle_ones_stay_within_the_history()
     let check = |client: &mut Client, watch, expected: &[&str], losses| {
         client.reconnect(&ensemble);
         assert_eq!(client.call(&list(client, watch)), expected);
-        assert_eq!(ensemble.metric(1, LOSSES), losses, "{expected:?}");
+        ensemble.wait_for_metric(1, LOSSES, losses);
     };
     check(&mut idle, &watches[0], &["/quiet"], 0);
     check(&mut unconcerned, &watches[1], &[], 0);

@@ -52,7 +52,7 @@ fn listener_receives_900_000_missed_events_although_it_disconnects_among_them() 
     send_list(client);
     expect_thousands(client, 900);
     client.connection.expect_reply();
-    assert_eq!(ensemble.metric(1, "corral_catch_ups_not_whole"), 0);
+    ensemble.wait_for_metric(1, "corral_catch_ups_not_whole", 0);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn returning_listeners_take_no_memory_for_their_events() {
     assert!(grown < 40, "{grown} MiB");
     let sent = ensemble.metric(1, "packets_sent");
     assert!(sent < 100 * 100_000, "{sent} events were prepared for clients that do not read");
-    assert_eq!(ensemble.metric(1, "corral_slow_clients_closed"), 0);
+    ensemble.wait_for_metric(1, "corral_slow_clients_closed", 0);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::{create, data_dir, force_new_ensemble, run_on, tree};
 #[test]
 fn two_lost_disks_use_no_zxid_twice_and_name_the_way_out() {
     for uses_recover in [false, true] {
-        let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+        let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
         create(&ensemble, 1, "/kept");
         ensemble.stop(1);
         let seen = create(&ensemble, 2, "/lost");

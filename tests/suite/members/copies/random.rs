@@ -92,7 +92,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
     let mut rng = Rng::with_seed(seed);
     let log = if rng.bool() { "snapCount=10\ncorral.logKeep=2" } else { "" };
     let options = EnsembleOptions::members(3).with_admin().with_config_line(log);
-    let mut run = Run { ensemble: Ensemble::start_voting(&options), rng, written: 0 };
+    let mut run = Run { ensemble: Ensemble::start(&options), rng, written: 0 };
     let mut order = [1, 2, 3];
     run.rng.shuffle(&mut order);
     let snapshots = order.map(|id| {

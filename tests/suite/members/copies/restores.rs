@@ -10,7 +10,7 @@ use super::{copy, create, data_dir, run_on, take_snapshot, tree, wait_until_serv
 
 /// Members 1 and 2 return to snapshots from before `/lost`, and go on without member 3.
 fn restore_majority(options: EnsembleOptions) -> Ensemble {
-    let mut ensemble = Ensemble::start_voting(&options.with_admin());
+    let mut ensemble = Ensemble::start(&options.with_admin());
     create(&ensemble, 1, "/kept");
     let snapshots = [1, 2].map(|id| take_snapshot(&mut ensemble, id, "snapshot"));
     create(&ensemble, 3, "/lost");
@@ -78,7 +78,7 @@ fn different_histories_show_everywhere_until_a_majority_cures_them() {
 
 #[test]
 fn last_write_of_an_idle_ensemble_is_kept_aside_and_can_be_served_again() {
-    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     let mut client = ensemble.open(3);
     let snapshots = [1, 2].map(|id| take_snapshot(&mut ensemble, id, "snapshot"));
     assert_eq!(client.call(&Op::create("/only", b"", PERSISTENT)).err, 0);

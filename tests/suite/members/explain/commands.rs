@@ -126,8 +126,7 @@ fn every_client_command_logs_in_by_its_certificate() {
 #[test]
 fn every_command_passes_over_a_frozen_member_of_its_connect_string() {
     // Some commands report an election as an error, and a stall of the machine would cause one.
-    let mut ensemble =
-        Ensemble::start_voting(&EnsembleOptions::members(3).with_admin().with_slow_elections());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin().with_slow_elections());
     ensemble.pause(1);
     ensemble.wait_for_leader();
     ensemble.open(2);

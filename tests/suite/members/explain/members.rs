@@ -55,7 +55,7 @@ fn status_and_its_exit_code_follow_the_failures_of_members() {
 #[test]
 fn member_that_is_cut_off_gives_no_verdict_about_the_present_and_commands_prefer_another() {
     let options = EnsembleOptions::members(3).with_admin().with_relays();
-    let ensemble = Ensemble::start_voting(&options.with_config_line("maxSessionTimeout=600000"));
+    let ensemble = Ensemble::start(&options.with_config_line("maxSessionTimeout=600000"));
     let (mut client, closed, _) = open(&ensemble, 2, 600_000);
     succeed(&mut client, &[create("/job"), create("/old")]);
     ensemble.wait_for_verdict(1, &["explain", "znode", "/old"], "created");
@@ -109,7 +109,7 @@ fn slow_disk_is_blamed_only_if_the_quorum_needs_it() {
 #[test]
 fn distance_between_members_is_named() {
     let ensemble =
-        Ensemble::start_voting(&EnsembleOptions::members(3).with_admin().with_relays().with_slow_elections());
+        Ensemble::start(&EnsembleOptions::members(3).with_admin().with_relays().with_slow_elections());
     let (distant, round_trip) = (ensemble.follower(), Duration::from_millis(100));
     let near = ensemble.others(distant);
     near.iter().for_each(|other| ensemble.set_round_trip(distant, *other, round_trip));
@@ -157,7 +157,7 @@ fn large_transactions_make_the_apply_slow() {
 #[test]
 fn member_that_gets_no_cpu_is_named() {
     let options = EnsembleOptions::members(3).with_admin().with_slow_elections();
-    let mut ensemble = Ensemble::start_voting(&options.with_config_line("maxSessionTimeout=600000"));
+    let mut ensemble = Ensemble::start(&options.with_config_line("maxSessionTimeout=600000"));
     let starved = ensemble.follower();
     let mut client = open(&ensemble, starved, TIMEOUT_MS).0;
     succeed(&mut client, &[create("/a")]);

@@ -24,7 +24,7 @@ const SHORT_MS: i32 = 10_000;
 /// Starts members with an AdminServer and these lines.
 fn start(members: usize, lines: &[&str]) -> Ensemble {
     let options = EnsembleOptions::members(members).with_admin().with_config_line("maxSessionTimeout=600000");
-    Ensemble::start_voting(&lines.iter().fold(options, |options, line| options.with_config_line(line)))
+    Ensemble::start(&lines.iter().fold(options, |options, line| options.with_config_line(line)))
 }
 
 /// Opens a session, and returns its id as operators write it.

@@ -154,7 +154,7 @@ fn member_without_records_asks_the_others() {
 
 #[test]
 fn archive_on_a_hung_full_or_damaged_disk_stops_no_request_and_no_start() {
-    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(1).with_admin().with_disk_faults());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin().with_disk_faults());
     let delete = |ensemble: &Ensemble, path: &str| {
         let mut client: Connection = ensemble.open(1);
         succeed(&mut client, &[create(path), Op::delete(path)]);

@@ -9,7 +9,7 @@ use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
 fn start(members: usize, line: &str) -> Ensemble {
     let options = EnsembleOptions::members(members).with_admin().with_config_line("maxSessionTimeout=600000");
-    Ensemble::start_voting(&options.with_config_line(line))
+    Ensemble::start(&options.with_config_line(line))
 }
 
 fn create(path: &str) -> Op {

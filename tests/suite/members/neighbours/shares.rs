@@ -122,5 +122,5 @@ fn endless_list_of_the_same_watches_is_refused() {
     let list = Op::set_watches(0, [&[], &[&format!("/{:060000}", 0)], &[]]);
     let is_closed = (0..400).any(|_| client.send(&list).is_err() || client.receive().is_err());
     assert!(is_closed);
-    assert_eq!(ensemble.metric(1, "corral_watches_refused"), 1);
+    ensemble.wait_for_metric(1, "corral_watches_refused", 1);
 }

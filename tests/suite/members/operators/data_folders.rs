@@ -106,7 +106,6 @@ fn ensemble_continues_without_its_logs_only_after_a_clean_stop() {
 #[test]
 fn logs_that_all_voters_had_lost_can_be_restored() {
     let mut ensemble = Ensemble::start_three();
-    ensemble.wait_until_recovered();
     create(&ensemble, 1, "/only-in-the-logs");
     ensemble.kill_all();
     let folders: Vec<_> = ensemble.ids().map(|id| ensemble.directory(id)).collect();

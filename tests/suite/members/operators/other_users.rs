@@ -19,7 +19,7 @@ fn as_root(program: &str) -> Command {
 #[test]
 #[ignore = "needs root or sudo: run `make test-all`"]
 fn offline_commands_of_root_leave_only_files_of_the_service_user() {
-    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     let folder = ensemble.directory(1);
     let backup = folder.join("backup").display().to_string();
     assert!(run_corral(&["backup", "--server", &ensemble.address(1).to_string(), &backup]).status.success());

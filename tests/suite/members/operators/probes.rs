@@ -71,9 +71,9 @@ fn monitors_find_the_forms_of_zookeeper() {
     for (name, expected) in
         [("znode_count", 5), ("diff_count", 0), ("cnt_startup_snap_load_time", 1), ("dbinittime_count", 1)]
     {
-        assert_eq!(ensemble.metric(1, name), expected, "{name}");
+        ensemble.wait_for_metric(1, name, expected);
     }
-    assert!(ensemble.metric(1, "fsynctime{quantile=\"0.5\"}") >= 0);
+    ensemble.wait_for_metric_in(1, "fsynctime{quantile=\"0.5\"}", 0..);
 }
 
 #[test]
@@ -174,8 +174,7 @@ fn readiness_waits_while_another_member_recovers() {
 
 #[test]
 fn readiness_of_a_rollout_needs_all_voters_to_reach_each_other() {
-    let mut ensemble =
-        Ensemble::start_voting(&EnsembleOptions::members(3).with_relays().with_slow_elections());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_relays().with_slow_elections());
     let leader = ensemble.wait_for_leader();
     let followers = ensemble.others(leader);
     let expect = |ensemble: &Ensemble, scope: &str, code, answer: &str| {

@@ -28,7 +28,7 @@ fn writes_share_fsyncs_although_reads_with_watches_stand_between_them() {
 fn writes_share_fsyncs_whatever_stands_between_them() {
     const WRITES: usize = 200;
     let options = EnsembleOptions { has_keeper_port: true, ..three_members() };
-    let ensemble = Ensemble::start_voting(&options.with_config_line("corral.syncDelayMs=20"));
+    let ensemble = Ensemble::start(&options.with_config_line("corral.syncDelayMs=20"));
     let follower = ensemble.follower();
     let with_root = |opcode| Op { opcode, ..Op::get_acl("/") };
     let multi_read =
@@ -73,7 +73,7 @@ fn writes_share_fsyncs_whatever_stands_between_them() {
 
 #[test]
 fn watch_between_writes_fires_for_exactly_those_before_its_removal() {
-    let ensemble = Ensemble::start_voting(&three_members().with_config_line("corral.syncDelayMs=20"));
+    let ensemble = Ensemble::start(&three_members().with_config_line("corral.syncDelayMs=20"));
     let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
     let set = Op::set_data("/", b"", -1);
     let round = [set.clone(), Op::add_watch("/", 0), set.clone(), Op::remove_watches("/", 3), set.clone()];
@@ -92,7 +92,7 @@ fn watch_between_writes_fires_for_exactly_those_before_its_removal() {
 
 #[test]
 fn new_watches_of_many_sessions_share_fsyncs() {
-    let ensemble = Ensemble::start_voting(&three_members());
+    let ensemble = Ensemble::start(&three_members());
     let follower = ensemble.follower();
     let mut clients: Vec<_> = (0..50).map(|_| ensemble.open(follower)).collect();
     let (began, before) = (Instant::now(), ensemble.metric(follower, FSYNCS));
@@ -108,7 +108,7 @@ fn new_watches_of_many_sessions_share_fsyncs() {
 
 #[test]
 fn watches_of_consecutive_reads_share_fsyncs_and_are_replicated_without_a_write() {
-    let mut ensemble = Ensemble::start_voting(&three_members());
+    let mut ensemble = Ensemble::start(&three_members());
     let follower = ensemble.follower();
     let (mut client, session) = Connection::open(ensemble.address(follower), TIMEOUT_MS);
     let paths: Vec<String> = (0..600).map(|number| format!("/{number}")).collect();
@@ -195,7 +195,7 @@ fn credentials_in_a_burst_apply_only_to_the_reads_after_them() {
 /// Sends all pairs at once to a follower, and checks the replies and events. Returns the number of
 /// the follower's fsyncs.
 fn fsyncs_for_pairs_of_set_and_get(pairs: i32, watch: bool) -> i64 {
-    let ensemble = Ensemble::start_voting(&three_members().with_config_line("corral.syncDelayMs=2"));
+    let ensemble = Ensemble::start(&three_members().with_config_line("corral.syncDelayMs=2"));
     let follower = ensemble.follower();
     let mut client = ensemble.open(follower);
     create(&mut client, "/a", "");

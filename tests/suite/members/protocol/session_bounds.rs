@@ -22,7 +22,7 @@ fn options(members: usize) -> EnsembleOptions {
 
 #[test]
 fn lock_of_a_dead_client_ends_although_the_leader_keeps_changing() {
-    let mut ensemble = Ensemble::start_voting(&options(3));
+    let mut ensemble = Ensemble::start(&options(3));
     let mut living = Session::open(&ensemble.addresses(), LONG_MS).unwrap();
     let (mut dead, _) = Connection::open(ensemble.address(1), 8_000);
     let heard_at = Instant::now();
@@ -42,7 +42,7 @@ fn lock_of_a_dead_client_ends_although_the_leader_keeps_changing() {
 
 #[test]
 fn each_connection_closes_by_its_own_timeout() {
-    let ensemble = Ensemble::start_voting(&options(3).with_relays());
+    let ensemble = Ensemble::start(&options(3).with_relays());
     let member = ensemble.follower();
     let (mut long, _) = Connection::open(ensemble.address(member), LONG_MS);
     let (mut short, _) = Connection::open(ensemble.address(member), 14_000);

@@ -84,7 +84,7 @@ fn single_servers_with_writes_wait_until_the_operator_chooses() {
 
 #[test]
 fn emptied_ensemble_begins_again_although_a_new_member_has_met_an_old_one() {
-    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     create(&ensemble, 1, "/old");
     let last = ensemble.wait_for_leader();
     let [first, second] = ensemble.others(last)[..] else { unreachable!() };
@@ -102,7 +102,7 @@ fn emptied_ensemble_begins_again_although_a_new_member_has_met_an_old_one() {
 
 #[test]
 fn member_returns_to_its_own_volume_again_and_again() {
-    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     let (data, volume) = (data_dir(&ensemble, 3), ensemble.directory(3).join("volume"));
     for round in 1..=2 {
         ensemble.stop(3);
@@ -117,12 +117,12 @@ fn member_returns_to_its_own_volume_again_and_again() {
         ensemble.wait_until_recovered();
     }
     assert_eq!(ensemble.log(3).matches("was moved aside").count(), 2);
-    assert_eq!(ensemble.metric(3, "corral_histories_aside"), 0, "no write was lost");
+    ensemble.wait_for_metric(3, "corral_histories_aside", 0);
 }
 
 #[test]
 fn majority_that_has_started_without_its_volumes_serves_again_with_them() {
-    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3));
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3));
     create(&ensemble, 1, "/kept");
     let volumes = [2, 3].map(|id| (id, ensemble.directory(id).join("volume")));
     for (id, volume) in &volumes {
@@ -143,7 +143,7 @@ fn majority_that_has_started_without_its_volumes_serves_again_with_them() {
 #[test]
 fn first_of_two_rebuilt_hosts_serves_without_its_vote() {
     let options = EnsembleOptions::members(5).with_admin().with_config_line("snapCount=10\ncorral.logKeep=1");
-    let mut ensemble = Ensemble::start_voting(&options);
+    let mut ensemble = Ensemble::start(&options);
     (0..15).for_each(|number| _ = create(&ensemble, 1, &format!("/{number}")));
     for id in [4, 5] {
         ensemble.kill(id);
@@ -175,7 +175,7 @@ fn observer_that_the_leader_cannot_call_says_so() {
 
 #[test]
 fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
-    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3));
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3));
     create(&ensemble, 1, "/real");
     for id in [2, 3] {
         ensemble.stop(id);
@@ -189,7 +189,7 @@ fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
 
 #[test]
 fn status_of_a_forced_ensemble_names_an_old_member_that_returns() {
-    let mut ensemble = Ensemble::start_voting(&EnsembleOptions::members(3).with_admin());
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
     create(&ensemble, 3, "/kept");
     ensemble.stop_all();
     run_on(&ensemble, 1, &["recover", "--force-new-ensemble", "--accept-data-loss"]);

@@ -30,7 +30,7 @@ const AS_ALICE: &str = "--auth digest:alice:secret";
 fn start(members: usize, lines: &str) -> Ensemble {
     let common = format!("DigestAuthenticationProvider.superDigest={SUPER_ID}\nmaxSessionTimeout=3600000");
     let options = EnsembleOptions::members(members).with_admin().with_config_line(&common);
-    Ensemble::start_voting(&options.with_config_line(lines))
+    Ensemble::start(&options.with_config_line(lines))
 }
 
 /// A command for this ensemble, in the folder of member 1. Spaces separate its arguments.

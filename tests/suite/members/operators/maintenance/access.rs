@@ -64,7 +64,7 @@ fn orders_need_localhost_or_a_configured_administrator() {
 
 #[test]
 fn orders_and_their_results_are_audited() {
-    let ensemble = Ensemble::start_voting(&options().with_config_line("audit.enable=true"));
+    let ensemble = Ensemble::start(&options().with_config_line("audit.enable=true"));
     expect(&ensemble, 1, "drain 2 --auth digest:alice:secret", 0, "is drained");
     expect(&ensemble, 1, "leader 2", 1, "it is draining");
     expect(&ensemble, 1, "drain --undo 2", 0, "is not draining");

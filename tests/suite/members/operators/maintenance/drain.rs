@@ -20,7 +20,7 @@ fn health(ensemble: &Ensemble, id: usize, option: Option<&str>) -> (bool, String
 
 #[test]
 fn drained_leader_loses_no_write_session_or_event() {
-    let ensemble = Ensemble::start_voting(&options());
+    let ensemble = Ensemble::start(&options());
     let (drained, asked) = (ensemble.wait_for_leader(), ensemble.follower());
     let records = under_load(&ensemble, |load| {
         expect(&ensemble, asked, &format!("drain {drained}"), 0, "is drained");
@@ -29,7 +29,7 @@ fn drained_leader_loses_no_write_session_or_event() {
         let status = ensemble.wait_for_verdict(asked, &["status"], "degraded");
         let row = &status["members"][drained - 1];
         assert!(row["health"] == "draining" && row["connections"] == 0, "{status:#}");
-        assert_eq!(ensemble.metric(drained, "corral_draining"), 1);
+        ensemble.wait_for_metric(drained, "corral_draining", 1);
         assert!(!accepts_sessions(ensemble.address(drained)));
         expect(&ensemble, asked, &format!("leader {drained}"), 1, "it is draining");
 
@@ -41,7 +41,7 @@ fn drained_leader_loses_no_write_session_or_event() {
 
         expect(&ensemble, drained, &format!("drain --undo {drained}"), 0, "is not draining");
         assert!(accepts_sessions(ensemble.address(drained)));
-        assert_eq!(ensemble.metric(drained, "corral_draining"), 0);
+        ensemble.wait_for_metric(drained, "corral_draining", 0);
     });
     for record in records {
         let was_on_drained = record.number % 3 + 1 == drained;
@@ -52,7 +52,7 @@ fn drained_leader_loses_no_write_session_or_event() {
 #[test]
 fn drain_closes_few_connections_at_a_time_and_outlives_its_command() {
     const SESSIONS: usize = 600;
-    let mut ensemble = Ensemble::start_voting(&options());
+    let mut ensemble = Ensemble::start(&options());
     let drained = ensemble.follower();
     let idle = IdleSessionOptions {
         sessions: SESSIONS,
@@ -81,12 +81,12 @@ fn drain_closes_few_connections_at_a_time_and_outlives_its_command() {
     ensemble.stop(drained);
     ensemble.start_member(drained);
     ensemble.wait_until_serving();
-    assert_eq!(ensemble.metric(drained, "corral_draining"), 0);
+    ensemble.wait_for_metric(drained, "corral_draining", 0);
 }
 
 #[test]
 fn client_with_one_address_returns_with_its_session() {
-    let ensemble = Ensemble::start_voting(&options());
+    let ensemble = Ensemble::start(&options());
     let (drained, leader) = (ensemble.follower(), ensemble.wait_for_leader());
     let address = ensemble.address(drained);
     let watcher = Watcher::start(&[address], TIMEOUT_MS, "/", ReconnectBehavior::Nothing);
@@ -107,7 +107,7 @@ fn client_with_one_address_returns_with_its_session() {
 
 #[test]
 fn draining_member_is_ready_until_its_last_session_has_left() {
-    let ensemble = Ensemble::start_voting(&options());
+    let ensemble = Ensemble::start(&options());
     let (drained, leader) = (ensemble.follower(), ensemble.wait_for_leader());
     let is_ready = || {
         let probe = || unless_stalled(|| health(&ensemble, drained, Some("--in-sync=own")).0);
@@ -140,7 +140,7 @@ fn draining_member_is_ready_until_its_last_session_has_left() {
 
 #[test]
 fn drain_yields_while_no_other_member_accepts_clients() {
-    let mut ensemble = Ensemble::start_voting(&options());
+    let mut ensemble = Ensemble::start(&options());
     for (id, code) in [(1, 0), (2, 3)] {
         expect(&ensemble, id, &format!("drain {id}"), code, "is drained");
     }
@@ -160,7 +160,7 @@ fn drain_yields_while_no_other_member_accepts_clients() {
 
 #[test]
 fn drain_warns_if_the_quorum_needs_its_member() {
-    let mut ensemble = Ensemble::start_voting(&options());
+    let mut ensemble = Ensemble::start(&options());
     let leader = ensemble.wait_for_leader();
     let followers = ensemble.others(leader);
     ensemble.kill(followers[0]);
@@ -169,7 +169,7 @@ fn drain_warns_if_the_quorum_needs_its_member() {
 
 #[test]
 fn drain_relies_on_no_voter_that_is_drained_or_has_a_hung_disk() {
-    let ensemble = Ensemble::start_voting(&options().with_disk_faults());
+    let ensemble = Ensemble::start(&options().with_disk_faults());
     let leader = ensemble.wait_for_leader();
     let [first, second] = ensemble.others(leader)[..] else { unreachable!() };
     expect(&ensemble, leader, &format!("drain {first}"), 0, "is drained");

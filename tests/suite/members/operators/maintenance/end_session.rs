@@ -8,7 +8,7 @@ use super::{expect, options, run};
 
 #[test]
 fn session_ends_without_a_writable_console_but_not_in_a_dry_run() {
-    let ensemble = Ensemble::start_voting(&options());
+    let ensemble = Ensemble::start(&options());
     let asked = ensemble.follower();
     let (mut client, response) = Connection::open(ensemble.address(asked), TIMEOUT_MS);
     assert_eq!(client.call(&Op::create("/lock", b"", EPHEMERAL)).err, 0);

@@ -7,7 +7,7 @@ use super::{expect, options, under_load};
 
 #[test]
 fn leader_moves_through_any_member_and_no_client_is_disconnected() {
-    let ensemble = Ensemble::start_voting(&options());
+    let ensemble = Ensemble::start(&options());
     let records = under_load(&ensemble, |load| {
         // The member that is asked is the leader, the successor, and the third one.
         for asked in 0..3 {
