@@ -19,7 +19,9 @@ TARGET = "$${CARGO_TARGET_DIR:-$(CURDIR)/target}"
 BUILT = $(TARGET)/release/corral
 NEED = deploy/build/prerequisites.sh
 COMPOSE = $$(docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
-NEXTEST = CORRAL_BIN=$${CORRAL_BIN:-$(TARGET)/debug/corral} cargo nextest run --locked
+UNDER_TEST = CORRAL_BIN=$${CORRAL_BIN:-$(TARGET)/debug/corral} $(if $(SEED),CORRAL_SEED=$(SEED))
+TESTS = $(UNDER_TEST) tests/run.sh
+NEXTEST = $(UNDER_TEST) cargo nextest run --locked
 TOOL = CORRAL_BIN=$${CORRAL_BIN:-$(BUILT)} cargo run --locked --release -p tools --bin
 # Some targets also take their arguments under these names.
 ARGS ?= $(AUDIT)$(BENCH)$(COMPARE)$(FAILOVER)$(FAULTS)
@@ -40,14 +42,13 @@ run: server ## start three members of the development build; Ctrl-C stops them
 	@echo 'This is the development build. For benchmarks, run `make build && target/release/corral ensemble`.'
 	@exec $(TARGET)/debug/corral ensemble
 
-test-quick: ## run unit tests, traces of the state machine and 20 simulated seeds
-	@$(NEED) build members nextest
-	@CORRAL_SEEDS=20 $(NEXTEST) --lib --test suite --test generated --test tidy --test fuzz_seeds \
-		-E 'not test(simulation::) | test(no_fault_loses_acknowledged_writes)' $(ONLY)
+test-quick: ## run the unit tests and the traces of the state machine, unoptimized (CRATE=consensus selects one crate)
+	@$(NEED) build members
+	@$(TESTS) --config .cargo/unoptimized.toml --lib $(if $(CRATE),--package $(CRATE),--test suite) $(ONLY)
 
-test: ## also run both simulations and real members (ONLY=failover selects by name)
-	@$(NEED) build members nextest
-	@$(NEXTEST) $(ONLY)
+test: ## also run the simulations and real members (ONLY=failover selects by name, SEED=1000 other seeds)
+	@$(NEED) build members
+	@$(TESTS) $(ONLY)
 
 test-all: test test-rest ## also run the tests that need Java, Docker or root
 
@@ -70,26 +71,26 @@ down: ## stop the containers and keep their volumes
 
 ##@ More tests
 
-test-rest: server test-packages ## run only what test-all adds to test (ONLY=kerberos, or PART=short or long)
+test-integration: server integration-packages ## run the part of test-rest that CI runs: real clients, an upgrade, a package, compose
+	@deploy/build/released.sh previous >/dev/null
+	@deploy/build/static.sh --debug
+	@source <(tests/packages/containers.sh $(TARGET)/static/corral --basic) && \
+		$(TESTS) --profile integration $(REST) $(ONLY)
+
+test-rest: server test-packages ## run only what test-all adds to test (ONLY=kerberos)
 	@for version in 3.4.14 3.5.9 3.6.3; do tests/packages/jars.sh $$version || exit 1; done >/dev/null
-ifeq ($(PART),short)
-	@$(NEXTEST) --workspace $(REST) -E 'not ($(LONG))' $(ONLY)
-else
-	@if deploy/build/released.sh --check previous; then deploy/build/released.sh previous; fi >/dev/null
+	@deploy/build/released.sh previous >/dev/null
 	@deploy/build/static.sh --debug
 	@cargo build --locked --workspace --bin comparison
 	@source <(tests/packages/containers.sh $(TARGET)/static/corral) && \
-		$(NEXTEST) --workspace $(REST) $(if $(filter long,$(PART)),-E '$(LONG)') $(ONLY)
-endif
-ifneq ($(PART),long)
-	@$(if $(ONLY),,$(NEXTEST) --test members --run-ignored only)
+		$(TESTS) --workspace $(REST) --bin comparison --bin soak $(ONLY)
+	@$(if $(ONLY),,$(TESTS) --test members --run-ignored only)
 	@$(if $(ONLY),,cargo test --locked --doc --quiet)
-endif
 
-REST = $(addprefix --test ,checkers containers full_disk third_party upgrade) --bin comparison --bin soak
-# These tests take minutes each, or need images, packages or another build.
-LONG = binary(containers) | binary(upgrade) | test(load_generator::comparison_) | test(questions::) \
-	| test(installations_with_) | test(every_view_opens_under_load) | test(curator_hears_each_event_once)
+REST = $(addprefix --test ,checkers containers full_disk third_party upgrade)
+
+test-full-size: ## run `make test` with the sizes of production, and with more seeds
+	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=6 $(MAKE) test
 
 test-stalled: test-programs ## run `make test`, and pause its processes for 2 s every 30 s (EVERY=30)
 	@tests/stall.sh 2 $(or $(EVERY),30) $(MAKE) test
@@ -128,7 +129,7 @@ SIMULATE = CORRAL_SEED=$(or $(SEED),0) CORRAL_SEEDS=$(or $(SEEDS),100000) \
 	cargo test --locked $(if $(BUG),,--profile simulation)
 
 simulate: ## simulate ensembles with faults (SEED=0 SEEDS=100000 THREADS=2 FOR=seconds BUG=LocalClock VERBOSE=1)
-	@$(SIMULATE) -p consensus --features simulation --lib -- --nocapture $(or $(SIMULATION),no_fault_loses_acknowledged)
+	@$(SIMULATE) -p tests --test scenarios -- --nocapture $(or $(SIMULATION),no_fault_loses_acknowledged)
 
 simulate-sessions: ## simulate ensembles with client sessions and watches (options as for simulate)
 	@$(NEED) build
@@ -216,11 +217,11 @@ advisories: ## check the dependencies for known vulnerabilities; needs the inter
 	@$(NEED) deny
 	@cargo deny check advisories
 
-check-release: ## run all checks of a release that this commit has not passed yet: hours (ONLY="soak solr")
+check-release: ## run all checks of a release whose inputs have changed: hours (ONLY="soak solr")
 	@deploy/build/checklist.sh $(ONLY)
 
 check-packages: test-packages packages ## test optimized packages, `cargo install` and all upgrades
-	@for build in first second third previous; do deploy/build/released.sh $$build || exit 1; done >/dev/null
+	@for build in first second third fourth previous; do deploy/build/released.sh $$build || exit 1; done >/dev/null
 	@consensus/rocksdb_build/compare_bindings.sh
 	@source <(tests/packages/containers.sh $(TARGET)/static/corral) && export CORRAL_BIN=$(TARGET)/static/corral && \
 		$(NEXTEST) --run-ignored all --test containers --test upgrade
@@ -236,8 +237,12 @@ server:
 	@deploy/build/stamp.sh $(TARGET)/debug/corral
 
 test-programs:
-	@$(NEED) build members nextest
+	@$(NEED) build members
 	@cargo test --locked --no-run
+
+integration-packages: clients
+	@$(NEED) image members packages notices installation nextest
+	@tests/packages/debian-image.sh >/dev/null
 
 zookeeper:
 	@$(NEED) java python

@@ -3,35 +3,64 @@
 #
 #     checklist.sh [STEP]…    by default all steps
 #
-# Together they take hours. So a step that has passed for this commit is not run again, and a failed
-# step does not keep the others from running. The exit code is 1 if any step has failed.
+# Together they take hours. So a step that has passed is not run again until its inputs change, and a
+# failed step does not keep the others from running. The exit code is 1 if any step has failed.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-commit=$(git rev-parse --short=10 HEAD)
-results=${CARGO_TARGET_DIR:-$PWD/target}/checks/$commit
+results=${CARGO_TARGET_DIR:-$PWD/target}/checks
 mkdir -p "$results"
+commit=$(git rev-parse --short=10 HEAD)
+
+hash_of() { git hash-object --stdin | cut -c -12; }
+files() { git ls-files --stage -- "$@" | hash_of; }
+
+# The inputs of the steps. Only the lints and the tiers of tests read the manual.
+no_code=(':!*.md' ':!docs' ':!.github' ':!.ci')
+everything=$(files .)
+code=$(files "${no_code[@]}")
+programs=$(files "${no_code[@]}" ':!tests/suite' ':!tests/traces')
+dependencies_today=$(files Cargo.lock deny.toml)-$(date +%F)
+compiler=$(rustc --version)
 
 names=()
-declare -A arguments
-step() { # step NAME ARGUMENTS_OF_MAKE
+declare -A arguments keys
+step() { # step NAME INPUTS [ARGUMENTS_OF_MAKE]: by default the name is the target
     names+=("$1")
-    arguments[$1]=$2
+    arguments[$1]=${3:-$1}
+    keys[$1]=$(hash_of <<<"$2 ${arguments[$1]} $compiler")
 }
 
-for target in lint test test-rest check-packages advisories faults check-watches; do
-    step $target $target
+step lint "$everything"
+step test "$everything"
+step test-rest "$everything"
+step test-full-size "$code"
+step check-packages "$code"
+step advisories "$dependencies_today"
+step simulate "$code" "simulate SEEDS=2000"
+step simulate-sessions "$code" "simulate-sessions SEEDS=2000"
+for simulation in two_machines old_copies; do
+    step $simulation "$code" "simulate SEEDS=2000 SIMULATION=$simulation"
 done
-step fuzz "fuzz FUZZ=60"
+for simulation in recurring no_crowd; do
+    step $simulation "$code" "simulate-sessions SEEDS=2000 SIMULATION=$simulation"
+done
+step check-starts "$code"
+step check-switches "$code"
+step faults "$programs"
+step check-watches "$programs"
+step differential "$programs"
+step go-zookeeper "$programs"
+step fuzz "$programs" "fuzz FUZZ=60"
 for scenario in $(sed -nE '/^SCENARIOS = /,/^]/s/^    (.*),$/\1/p' tests/kubernetes/scenarios.py); do
-    step "$scenario" "check-kubernetes ONLY=$scenario"
+    step "$scenario" "$programs" "check-kubernetes ONLY=$scenario"
 done
 for application in $(sed -nE 's/^    "(.*)": .*/\1/p' tests/applications/drivers/__init__.py); do
-    step "$application" "check-applications ONLY=$application"
+    step "$application" "$programs" "check-applications ONLY=$application"
 done
-step soak soak
-export TABLE="--jobs 6 --resume --output $results/fault-table"
-step fault-table failover
+step soak "$programs"
+step fault-table "$programs" failover
+export TABLE="--jobs 6 --resume --output $results/fault-table-${keys[fault-table]}"
 
 for name in "$@"; do
     [ -n "${arguments[$name]:-}" ] || { echo "no step $name; choose from ${names[*]}" >&2; exit 2; }
@@ -45,18 +74,19 @@ require_unchanged() {
 
 status=0
 for name in "${names[@]}"; do
-    log=$results/$name.log
+    require_unchanged
+    result=$results/$name-${keys[$name]}
+    log=$result.log
     printf '%s  %-18s ' "$commit" "$name"
-    if [ -e "$results/$name.passed" ]; then
+    if [ -e "$result.passed" ]; then
         echo "passed earlier"
         continue
     fi
-    require_unchanged
     # The selection of steps must not reach their targets, which have an option of the same name.
     # shellcheck disable=SC2086
     if env -u ONLY -u MAKEFLAGS make ${arguments[$name]} >"$log" 2>&1; then
         require_unchanged
-        touch "$results/$name.passed"
+        touch "$result.passed"
         echo passed
     else
         status=1

@@ -7,8 +7,6 @@
 All texts come from the sources and packages that the build uses, so they cannot fall behind.
 """
 
-import fcntl
-import hashlib
 import json
 import os
 import re
@@ -19,10 +17,6 @@ from collections import defaultdict
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-CACHE = Path(
-    os.environ.get("CORRAL_CACHE")
-    or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "corral"
-)
 
 README = """\
 Corral contains software of others, or is shipped with it. This folder has their licences.
@@ -35,7 +29,7 @@ Each file in system/ names a source package and its version. The distribution of
 publishes the source code under that name.
 """
 
-# Licences of code that a crate bundles below its top folder, where the tool does not look.
+# Licences of code that a crate bundles below its top folder.
 BUNDLED = {
     "librocksdb-sys": ["rocksdb/LICENSE.Apache", "rocksdb/LICENSE.leveldb", "rocksdb/util/xxhash.h"],
     "lz4-sys": ["liblz4/lib/LICENSE"],
@@ -50,7 +44,7 @@ def output(*command, **options):
 
 def write_server(folder, binary):
     (folder / "README").write_text(README)
-    shutil.copyfile(cached_crate_notices(), folder / "crates.txt")
+    (folder / "crates.txt").write_text(crate_notices(linked_crates()), encoding="utf-8")
     (folder / "rust").mkdir(exist_ok=True)
     for file in [rust_documents() / "COPYRIGHT-library.html", *rust_documents().glob("licenses/*")]:
         shutil.copyfile(file, folder / "rust" / file.name)
@@ -69,54 +63,34 @@ def static_libraries():
     return [output(compiler, f"-print-file-name=lib{name}.a") for name in ["c", "gcc", "stdc++", *openssl]]
 
 
-def cached_crate_notices():
-    """The tool takes seconds, so all packages and images with the same crates share its result."""
+def linked_crates():
+    """The name and the version of each crate in the server."""
     tree = ["cargo", "tree", "--locked", "--package=corral", "--edges=normal", "--prefix=none"]
     # The lines of this project's own crates have a path.
     lines = [line for line in output(*tree, cwd=ROOT).splitlines() if "(/" not in line]
-    crates = sorted({(name, version[1:]) for name, version, *_ in map(str.split, lines)})
-    key = hashlib.sha256(repr(crates).encode() + Path(__file__).read_bytes()).hexdigest()[:16]
-    file = CACHE / f"notices-{key}.txt"
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with open(CACHE / "notices.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not file.exists():
-            draft = file.with_suffix(".part")
-            draft.write_text(crate_notices(crates), encoding="utf-8")
-            draft.rename(file)
-    return file
+    return sorted({(name, version[1:]) for name, version, *_ in map(str.split, lines)})
 
 
 def crate_notices(crates):
     """Each distinct text once, below the crates to which it applies."""
-    output(ROOT / "deploy/build/prerequisites.sh", "notices")
     metadata = json.loads(output("cargo", "metadata", "--locked", "--format-version=1", cwd=ROOT))
     packages = {(it["name"], it["version"]): it for it in metadata["packages"]}
-    # The tool warns about crates without a licence file, for which `licence_texts` has a remedy.
-    environment = {**os.environ, "PATH": f"{CACHE}/tools/bin:{os.environ['PATH']}", "RUST_LOG": "error"}
-    bundle = output("cargo-bundle-licenses", "--format=json", cwd=ROOT / "node", env=environment)
-    found = {
-        (it["package_name"], it["package_version"]): it["licenses"]
-        for it in json.loads(bundle)["third_party_libraries"]
-    }
 
     users = defaultdict(list)
     for crate in crates:
         package = packages[crate]
         source = package["repository"] or ", ".join(package["authors"])
-        for text in licence_texts(package, found[crate]):
+        for text in licence_texts(package):
             users[text].append(f"{package['name']} {package['version']} ({package['license']}) {source}")
     return "".join("\n".join(["=" * 100, *names, "-" * 100, text, "", ""]) for text, names in users.items())
 
 
-def licence_texts(package, found):
+def licence_texts(package):
     folder = Path(package["manifest_path"]).parent
-    texts = [it["text"] for it in found if it["text"] != "NOT FOUND"]
-    # The tool finds one file for each licence. It leaves out notices and further licence files.
-    files = [it for it in sorted(folder.iterdir()) if re.match("licen[cs]e|copy|notice", it.name.lower())]
-    texts += [file.read_text(encoding="utf-8") for file in files if file.is_file()]
+    files = [it for it in sorted(folder.iterdir()) if re.search("licen[cs]e|^copy|^notice", it.name.lower())]
+    texts = [file.read_text(encoding="utf-8") for file in files if file.is_file()]
     if not texts:
-        texts = standard_texts(package, [it["license"] for it in found])
+        texts = standard_texts(package, re.split(" OR | AND |/", re.sub("[()]", "", package["license"])))
     for name in BUNDLED.get(package["name"], []):
         text = (folder / name).read_text(encoding="utf-8")
         if name.endswith(".h"):

@@ -23,6 +23,17 @@ tool() { # tool COMMAND CRATE@VERSION OPTIONS...: the options are those of `carg
         cargo install --locked --quiet --debug --root "$root" "${@:2}")
 }
 
+binary_tool() { # binary_tool COMMAND VERSION: from conda-forge if micromamba is there, or else built
+    local root=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/tools
+    if command -v micromamba >/dev/null; then
+        [ -x "$root/$1-$2/bin/$1" ] || micromamba create --quiet --yes --prefix "$root/$1-$2" --channel conda-forge "$1=$2" >&2
+        mkdir -p "$root/bin"
+        ln -sf "$root/$1-$2/bin/$1" "$root/bin"
+    else
+        tool "$1" "$1@$2"
+    fi
+}
+
 has_llvm_profdata() {
     compgen -G "$(rustc --print sysroot)/lib/rustlib/*/bin/llvm-profdata" || command -v llvm-profdata-{22,21,20,19}
 }
@@ -48,7 +59,6 @@ for purpose in "$@"; do
             ;;
         notices)
             need python3 command -v python3
-            tool cargo-bundle-licenses cargo-bundle-licenses@5.0.0
             ;;
         members)
             need curl command -v curl
@@ -107,7 +117,7 @@ for purpose in "$@"; do
             tool bindgen bindgen-cli@0.72.1
             ;;
         nextest) tool cargo-nextest cargo-nextest@0.9.143 --no-default-features ;;
-        deny) tool cargo-deny cargo-deny@0.22.3 ;;
+        deny) binary_tool cargo-deny 0.19.0 ;;
         fuzz) tool cargo-fuzz cargo-fuzz@0.13.2 ;;
         profile) need llvm-19 has_llvm_profdata ;;
         installation)

@@ -2,7 +2,7 @@
 # Builds the server of an earlier commit for the tests of upgrades, and prints the path of the binary.
 # It is built once and kept in the cache.
 # With --check it only prints the commit, and fails unless this clone has its source or its binary.
-# Usage: released.sh [--check] first|second|third|previous
+# Usage: released.sh [--check] first|second|third|fourth|previous
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -11,8 +11,9 @@ case ${!#} in
     first) commit=dd4e82473d7b24c1166b24b62c966fa6f00a4a9e ;;
     second) commit=d418bb7210a15b49d7c81443a2ac6da711a555d6 ;;
     third) commit=812f0ac7ad2f05f17bacfb37418b4c06ecda2b8f ;;
-    previous) commit=4bcfed4dea35deac314638bf9ab7d4c27b9be2be ;;
-    *) echo "usage: released.sh [--check] first|second|third|previous" >&2 && exit 2 ;;
+    fourth) commit=4bcfed4dea35deac314638bf9ab7d4c27b9be2be ;;
+    previous) commit=162448b9ae2fe98c28ea28e669ea396bfd3ec276 ;;
+    *) echo "usage: released.sh [--check] first|second|third|fourth|previous" >&2 && exit 2 ;;
 esac
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
@@ -28,11 +29,16 @@ if [ ! -x "$binary" ]; then
     sources=$target/released/sources
     rm -rf "$target/released"
     mkdir -p "$sources" "$(dirname "$binary")"
-    git archive "$commit" | tar -x -C "$sources"
-    # The server itself is optimized, because its tests put a load on it.
+    # With today's profile, Cargo reuses the libraries of the development build. It compiles the
+    # rest because those files are newer.
+    mkdir -p "$target/released/target/debug/deps"
+    if [ -x "$target/debug/corral" ]; then
+        cp -a "$target"/debug/{.fingerprint,build} "$target/released/target/debug"
+        cp -a "$target"/debug/deps/lib* "$target/released/target/debug/deps"
+    fi
+    git archive "$commit" | tar --extract --touch --directory "$sources"
     sed -i '/^\[profile/,$d' "$sources/Cargo.toml"
-    printf '%s\n' '[profile.dev]' 'opt-level = 1' 'debug = false' 'lto = "off"' 'incremental = false' \
-        'package."*" = { opt-level = 0, debug-assertions = false }' >>"$sources/Cargo.toml"
+    sed -n '/^\[profile/,$p' Cargo.toml >>"$sources/Cargo.toml"
     rocksdb=()
     if [ ! -d "$sources/consensus/rocksdb_build" ]; then
         rocksdb=(--config "patch.crates-io.bindgen.path='$PWD/consensus/rocksdb_build'")
@@ -40,7 +46,8 @@ if [ ! -x "$binary" ]; then
     # A folder of its own, because cargo would replace the server under test.
     export CARGO_TARGET_DIR=$target/released/target
     # Cargo stays in this folder, so that it uses today's compiler flags.
-    cargo build --quiet "${rocksdb[@]}" --manifest-path "$sources/Cargo.toml" --bin corral >&2
+    cargo build --quiet --config .cargo/unoptimized.toml "${rocksdb[@]}" \
+        --manifest-path "$sources/Cargo.toml" --bin corral >&2
     mv "$CARGO_TARGET_DIR/debug/corral" "$binary.part"
     mv "$binary.part" "$binary"
     rm -rf "$target/released"

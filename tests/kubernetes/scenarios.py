@@ -197,8 +197,6 @@ def previous_release(zk: Release) -> None:
         assert zk.corral("version") == old_version
         zk.corral("digest")
         zk.upgrade(f"image={IMAGE}")
-        assert zk.corral("level").startswith("feature level 2")
-        zk.corral("level", "raise")
         assert zk.corral("level").startswith("feature level 3")
     zk.corral("digest")
     assert json.loads(zk.corral("get", "/busy", "--json"))["version"] == 1_100_000

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds the images and packages of a static server for the suite `containers`, and prints the
-# commands that name them in the environment. Usage: source <(containers.sh BINARY)
+# commands that name them in the environment. Usage: source <(containers.sh BINARY [--basic])
+# With --basic, it leaves out the images with Java, and the chart.
 set -euo pipefail
 # `source` does not see the status of this script, and the builds below redirect its output.
 exec 3>&1
@@ -18,12 +19,16 @@ packages=$(dirname "$binary")/packages
     packing=$!
     deploy/docker/context.sh "$binary"
     docker build --quiet --tag corral:under-test deploy/docker/context
-    deploy/docker/add-zkcli.sh
-    docker build --quiet --tag corral:zkcli-under-test deploy/docker/context
     wait $packing
-    tests/packages/render-chart.sh >/dev/null
 } >&2
 debian=$(tests/packages/debian-image.sh)
+printf 'export %s=%q\n' CORRAL_IMAGE corral:under-test CORRAL_DEBIAN_IMAGE "$debian" CORRAL_PACKAGES "$packages"
+[ "${2:-}" != --basic ] || exit 0
+
+{
+    deploy/docker/add-zkcli.sh
+    docker build --quiet --tag corral:zkcli-under-test deploy/docker/context
+    tests/packages/render-chart.sh >/dev/null
+} >&2
 zookeeper=$(tests/packages/debian-image.sh zookeeperd)
-printf 'export %s=%q\n' CORRAL_IMAGE corral:under-test CORRAL_ZKCLI_IMAGE corral:zkcli-under-test \
-    CORRAL_DEBIAN_IMAGE "$debian" CORRAL_DEBIAN_ZOOKEEPER_IMAGE "$zookeeper" CORRAL_PACKAGES "$packages"
+printf 'export %s=%q\n' CORRAL_ZKCLI_IMAGE corral:zkcli-under-test CORRAL_DEBIAN_ZOOKEEPER_IMAGE "$zookeeper"

@@ -54,8 +54,6 @@ fn earlier_build(name: &str) -> PathBuf {
 }
 
 fn main() -> ExitCode {
-    // A shallow clone lacks the source, which the script reports.
-    let has_previous = released(&["--check", "previous"]).output().unwrap().status.success();
     let trial = |name: &str, test: fn(), is_ignored: bool| {
         Trial::test(name, move || {
             test();
@@ -63,10 +61,11 @@ fn main() -> ExitCode {
         })
         .with_ignored_flag(is_ignored || ServerKind::under_test().is_apache())
     };
-    // Only `make check-packages` builds the first three preview builds, and fills a history.
+    // Only `make check-packages` builds the first four preview builds, and fills a history.
     let trials = vec![
-        trial("previous_build_and_this_one_work_together", || works_with("previous"), !has_previous),
-        trial("full_history_of_the_previous_build_serves_an_absent_listener", keeps_full_history, true),
+        trial("previous_build_and_this_one_work_together", || works_with("previous"), false),
+        trial("full_history_of_the_fourth_preview_serves_an_absent_listener", keeps_full_history, true),
+        trial("fourth_preview_and_this_build_work_together", || works_with("fourth"), true),
         trial("third_preview_and_this_build_work_together", || works_with("third"), true),
         trial("different_data_of_the_third_preview_shows_until_it_is_cured", reports_different_data, true),
         trial("second_preview_and_this_build_work_together", works_with_second_preview, true),
@@ -130,9 +129,9 @@ fn works_with(build: &str) {
     check_load(&ensemble.addresses(), &load.pause());
 }
 
-/// The history wraps under the previous build, and goes on wrapping under both builds and levels.
+/// The history wraps under the fourth preview, and goes on wrapping under both builds and levels.
 fn keeps_full_history() {
-    let old = earlier_build("previous");
+    let old = earlier_build("fourth");
     let ensemble = start_old(&old);
     let member = ensemble.address(1);
     let listener = AbsentListener::after_full_history(ensemble.address(2));

@@ -3,6 +3,7 @@
 
 mod build;
 mod documents;
+mod gates;
 mod layers;
 mod links;
 mod races;
@@ -156,18 +157,6 @@ fn no_file_contains_leftovers() {
         violations.extend(leftovers(&text).into_iter().map(|line| format!("{name}: {line}")));
     }
     assert_none(&violations);
-}
-
-#[test]
-fn tests_that_prove_the_guarantees_exist() {
-    let sources = files(&root(), &|path| path.extension().is_some_and(|extension| extension == "rs"));
-    let sources: String = sources.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
-    let page = read("docs/guarantees.md");
-    let proofs = page.lines().filter_map(|row| row.strip_suffix("` |")?.rsplit_once("| `"));
-    let names: Vec<&str> = proofs.flat_map(|(_, names)| names.split("`, `")).collect();
-    assert!(!names.is_empty(), "the page names no tests");
-    let missing = names.into_iter().filter(|name| !sources.contains(&format!("fn {name}()")));
-    assert_none(&missing.map(|name| format!("docs/guarantees.md: no test `{name}`")).collect::<Vec<_>>());
 }
 
 #[test]

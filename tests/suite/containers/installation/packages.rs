@@ -133,13 +133,11 @@ fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
         }
         create(addresses[0], &format!("/topics/{turn}"));
         hosts[0].shell("corral digest");
-        assert!(hosts[0].shell("corral level").starts_with("feature level 2"));
+        assert!(hosts[0].shell("corral level").starts_with("feature level 3"));
         versions.push(hosts[0].shell("corral version"));
     }
     assert_ne!(versions[0], versions[1]);
 
-    hosts[0].wait_for(&["corral", "level", "raise"]);
-    assert!(hosts[0].shell("corral level").starts_with("feature level 3"));
     kill_leader(&hosts, &load);
     assert_eq!(listener.missed_paths(addresses[2]), ["/topics/0", "/topics/1", "/topics/2"]);
     check_load(&addresses, &load.pause());

@@ -116,7 +116,9 @@ fn member_returns_to_its_own_volume_again_and_again() {
         assert_eq!(tree(&ensemble, 3).len(), round);
         ensemble.wait_until_recovered();
     }
-    assert_eq!(ensemble.log(3).matches("was moved aside").count(), 2);
+    wait::until("both folders were moved aside", || {
+        (ensemble.log(3).matches("was moved aside").count() == 2).then_some(())
+    });
     ensemble.wait_for_metric(3, "corral_histories_aside", 0);
 }
 
