@@ -71,6 +71,8 @@ down: ## stop the containers and keep their volumes
 
 ##@ More tests
 
+test-integration test-rest check-packages: export CORRAL_FULL_SIZE = 1
+
 test-integration: server integration-packages ## run the part of test-rest that CI runs: real clients, an upgrade, a package, compose
 	@deploy/build/released.sh previous >/dev/null
 	@deploy/build/static.sh --debug
@@ -84,13 +86,14 @@ test-rest: server test-packages ## run only what test-all adds to test (ONLY=ker
 	@cargo build --locked --workspace --bin comparison
 	@source <(tests/packages/containers.sh $(TARGET)/static/corral) && \
 		$(TESTS) --workspace $(REST) --bin comparison --bin soak $(ONLY)
-	@$(if $(ONLY),,$(TESTS) --test members --run-ignored only)
+	@$(if $(ONLY),,$(TESTS) --test members --run-ignored only --test-threads 3)
 	@$(if $(ONLY),,cargo test --locked --doc --quiet)
 
 REST = $(addprefix --test ,checkers containers full_disk third_party upgrade)
 
 test-full-size: ## run `make test` with the sizes of production, and with more seeds
-	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=6 $(MAKE) test
+	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=3 $(MAKE) test
+	@CORRAL_SEEDS=1500 $(TESTS) --lib --package node_explain --package node_migration
 
 test-stalled: test-programs ## run `make test`, and pause its processes for 2 s every 30 s (EVERY=30)
 	@tests/stall.sh 2 $(or $(EVERY),30) $(MAKE) test

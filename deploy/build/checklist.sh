@@ -45,6 +45,7 @@ done
 for simulation in recurring no_crowd; do
     step $simulation "$code" "simulate-sessions SEEDS=2000 SIMULATION=$simulation"
 done
+step log-streams "$code" "simulate SEEDS=300 SIMULATION=ended_log_stream"
 step check-starts "$code"
 step check-switches "$code"
 step faults "$programs"

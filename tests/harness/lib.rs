@@ -63,6 +63,7 @@ mod seed;
 mod server;
 pub mod session;
 mod signals;
+mod size;
 mod stalls;
 pub mod tracked_changes;
 pub mod tree;
@@ -87,5 +88,6 @@ pub use server::{
 };
 pub use session::{CallOutcome, Session};
 pub use signals::send_signal;
+pub use size::size;
 pub use stalls::unless_stalled;
 pub use watcher::Watcher;

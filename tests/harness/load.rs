@@ -23,11 +23,11 @@ const TIMEOUT_MS: i32 = 20_000;
 
 /// The writes that a session makes at full speed beyond those that a test has waited for. So the
 /// fault that follows meets writes in flight.
-const FURTHER_WRITES: u64 = 50;
+const FURTHER_WRITES: u64 = 15;
 
 /// Its pause between two steps afterwards. A load at full speed would starve the members of other
 /// tests, and cause elections there.
-const STEP_PAUSE: Duration = Duration::from_millis(50);
+const STEP_PAUSE: Duration = Duration::from_millis(400);
 
 /// The writes of one session, as far as the client knows their outcome.
 #[derive(Clone, Debug, Default)]
@@ -162,10 +162,7 @@ impl Load {
     #[track_caller]
     pub fn wait_for_progress(&self, more: u64) {
         let count = |worker: &Worker| worker.shared.acknowledged.load(Ordering::SeqCst);
-        for worker in &self.workers {
-            worker.shared.awaited.store(count(worker) + more, Ordering::SeqCst);
-        }
-
+        self.hurry(more);
         for worker in &self.workers {
             let condition = format!("a session had {more} more acknowledged writes");
             wait::until(&condition, || {
@@ -175,6 +172,17 @@ impl Load {
                 assert!(!ended, "a session of the load ended unexpectedly: {violations:?}");
                 (count(worker) >= worker.shared.awaited.load(Ordering::SeqCst)).then_some(())
             });
+        }
+
+        // The quickest sessions may rest already.
+        self.hurry(0);
+    }
+
+    /// Lets each session make this many writes at full speed, and [`FURTHER_WRITES`].
+    fn hurry(&self, writes: u64) {
+        for Worker { thread, shared } in &self.workers {
+            shared.awaited.store(shared.acknowledged.load(Ordering::SeqCst) + writes, Ordering::SeqCst);
+            thread.iter().for_each(|handle| handle.thread().unpark());
         }
     }
 
@@ -263,7 +271,7 @@ impl LoadWriter {
     fn write(&mut self) -> Result<(), SessionLost> {
         let WorkerState { acknowledged, awaited, .. } = &*self.shared;
         if acknowledged.load(Ordering::SeqCst) > awaited.load(Ordering::SeqCst) + FURTHER_WRITES {
-            std::thread::sleep(STEP_PAUSE);
+            std::thread::park_timeout(crate::size(STEP_PAUSE, Duration::ZERO));
         }
 
         self.step += 1;

@@ -9,6 +9,10 @@ use crate::stalls;
 /// disk slow.
 pub const TIMEOUT: Duration = Duration::from_secs(180);
 
+/// The bounds of the pause between two probes.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
 /// Sets a stop flag when it is dropped. A thread scope waits for its threads, so they must stop
 /// even if the test panics.
 #[derive(Debug)]
@@ -32,15 +36,20 @@ pub fn until<T>(condition: &str, probe: impl FnMut() -> Option<T>) -> T {
 /// Calls `probe` repeatedly until it returns a value or the timeout ends. A stall of the machine
 /// does not count towards the timeout.
 pub fn within<T>(timeout: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {
-    let end = Instant::now() + timeout;
+    let began_at = Instant::now();
+    let end = began_at + timeout;
     let stalled_before = stalls::total();
     loop {
+        let probed_at = Instant::now();
         if let Some(value) = probe() {
             return Some(value);
         }
         if Instant::now() >= end + stalls::total().saturating_sub(stalled_before) {
             return None;
         }
-        std::thread::sleep(Duration::from_millis(20));
+
+        // In a long wait, a costly probe must not take the CPU from what it waits for.
+        let pause = (20 * probed_at.elapsed()).min(began_at.elapsed() / 4);
+        std::thread::sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }

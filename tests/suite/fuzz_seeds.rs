@@ -16,10 +16,7 @@ mod zookeeper;
 
 use std::path::Path;
 
-/// Random variations of each seed.
-const VARIATIONS: usize = 300;
-
-/// Runs `decode` with all seeds of this name, with every prefix of them, and with random changes.
+/// Runs `decode` with all seeds of this name, with prefixes of them, and with random changes.
 #[track_caller]
 fn check_decoder(name: &str, decode: fn(&[u8])) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds").join(name);
@@ -31,8 +28,8 @@ fn check_decoder(name: &str, decode: fn(&[u8])) {
     for file in files {
         let seed = std::fs::read(&file).unwrap();
         decode(&seed);
-        (0..seed.len()).for_each(|end| decode(&seed[..end]));
-        for _ in 0..VARIATIONS {
+        (0..seed.len()).step_by(harness::size(1 + seed.len() / 100, 1)).for_each(|end| decode(&seed[..end]));
+        for _ in 0..harness::size(30, 300) {
             let mut changed = seed.clone();
             for _ in 0..random.usize(1..4) {
                 let byte = [0, 1, 0x7f, 0x80, 0xff, random.u8(..)][random.usize(..6)];

@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn long_acl_is_encoded_once() {
         let (long, short) = (acl(10_000), acl(1));
-        let changes = (0..30_000).map(|_| change_with_acls(long.clone(), short.clone())).chain([
+        let changes = (0..1_000).map(|_| change_with_acls(long.clone(), short.clone())).chain([
             change_with_acls(acl(1), acl(10_000)),
             HistoryChange { acls: None, ..change_with_acls(acl(0), acl(0)) },
             change_with_acls(acl(0), acl(0)),

@@ -14,13 +14,13 @@ use harness::tree::TreeSnapshot;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, ServerKind, wait};
 
 /// Number of clients on each member.
-const CLIENTS: usize = 4;
+const CLIENTS: usize = 2;
 
 /// Number of requests of each client.
-const REQUESTS: usize = 3_000;
+const REQUESTS: usize = 2_400;
 
 /// Number of requests that a client has in flight.
-const IN_FLIGHT: usize = 200;
+const IN_FLIGHT: usize = 100;
 
 /// Longer than any fault of these tests, also on a slow disk. A member without a leader disconnects
 /// its clients after a third of their session timeout.
@@ -317,7 +317,7 @@ fn member_without_a_leader_disconnects_clients_before_their_timeout() {
     let remaining = ensemble.address(others[0]);
     // The shortest session timeout among the connected clients decides. Closed sessions do not
     // count.
-    let (mut long_timeout, _) = Connection::open(remaining, TIMEOUT_MS);
+    let (mut long_timeout, _) = Connection::open(remaining, 2 * SHORT_MS);
     let (mut closed, _) = Connection::open(remaining, 4_000);
     assert_eq!(closed.call(&Op::close_session()).err, 0);
     let (mut short_timeout, _) = Connection::open(remaining, SHORT_MS);

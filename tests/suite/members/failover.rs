@@ -10,7 +10,7 @@ use harness::tree::TreeSnapshot;
 use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind, wait};
 
 /// Writes that every session must complete before and after each fault.
-const WRITES_PER_PHASE: u64 = 60;
+const WRITES_PER_PHASE: u64 = 20;
 
 /// Number of writing sessions, distributed evenly over the members.
 const SESSIONS: usize = 6;

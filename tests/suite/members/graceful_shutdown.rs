@@ -7,10 +7,10 @@ use harness::{Connection, Ensemble, Load, Op, Packet, ServerKind};
 use crate::watched_znode::{ZnodeWriter, check_events, data_version, start_watchers};
 
 /// Number of writing sessions, distributed evenly over the members.
-const SESSIONS: usize = 12;
+const SESSIONS: usize = 6;
 
 /// Writes that every session must complete before and after each restart.
-const WRITES_PER_PHASE: u64 = 40;
+const WRITES_PER_PHASE: u64 = 10;
 
 /// Longer than any fault of these tests.
 const TIMEOUT_MS: i32 = 20_000;

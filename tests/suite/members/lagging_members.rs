@@ -23,7 +23,7 @@ const TIMEOUT_MS: i32 = 30_000;
 const SESSIONS: usize = 6;
 
 /// Writes that every session must complete before, during and after an absence.
-const WRITES_PER_PHASE: u64 = 60;
+const WRITES_PER_PHASE: u64 = 20;
 
 /// Logged by a member that has received a snapshot.
 const SNAPSHOT_INSTALLED: &str = "the state was replaced by a snapshot";
@@ -33,7 +33,7 @@ const COMPACTED: &str = "corral_log_purged";
 
 /// Far more entries than are written between two compactions, as the state is made durable every 50
 /// entries.
-const ENTRIES_BETWEEN_COMPACTIONS_MAX: i64 = 1_000;
+const ENTRIES_BETWEEN_COMPACTIONS_MAX: i64 = 300;
 
 /// Stops a member while the others are written to, and restarts it. For a long absence, waits until
 /// its next log entries are compacted. Returns whether the member received a snapshot.
@@ -58,7 +58,10 @@ fn receives_snapshot_after_absence(options: &EnsembleOptions, is_long: bool) -> 
         // Raft keeps the entries that it is sending to a member until it notices that the member is
         // gone.
         let end = ensemble.metric(leader, COMPACTED) + ENTRIES_BETWEEN_COMPACTIONS_MAX;
-        wait::until("the log was compacted", || (ensemble.metric(leader, COMPACTED) > end).then_some(()));
+        wait::until("the log was compacted", || {
+            load.wait_for_progress(WRITES_PER_PHASE);
+            (ensemble.metric(leader, COMPACTED) > end).then_some(())
+        });
     }
     ensemble.start_member(stopped);
     ensemble.wait_until_serving();
@@ -141,6 +144,7 @@ const WRITE_BYTES: usize = 100_000;
 const WRITERS: usize = 4;
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn slow_member_does_not_make_the_logs_of_others_grow_without_limit() {
     if ServerKind::under_test().is_apache() {
         return;
@@ -217,8 +221,9 @@ fn write_until_stopped(member: SocketAddr, writer: usize, stop: &AtomicBool, wri
     let path = format!("/large-{writer}");
     assert_eq!(client.call(&Op::create(&path, b"", PERSISTENT)).err, 0);
     let mut random = fastrand::Rng::with_seed(writer as u64);
+    let mut data: Vec<u8> = std::iter::repeat_with(|| random.u8(..)).take(WRITE_BYTES).collect();
     while !stop.load(Ordering::SeqCst) {
-        let data: Vec<u8> = std::iter::repeat_with(|| random.u8(..)).take(WRITE_BYTES).collect();
+        data.rotate_left(1);
         assert_eq!(client.call(&Op::set_data(&path, &data, -1)).err, 0);
         written.fetch_add(WRITE_BYTES as u64, Ordering::SeqCst);
         // Several times the rate of the slow disk, but less than the maximum.

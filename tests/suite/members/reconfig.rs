@@ -247,7 +247,7 @@ fn reconfig_that_the_leader_rejects_leaves_the_files_in_charge() {
 }
 
 /// Writes that every session must complete before and after each change.
-const WRITES_PER_PHASE: u64 = 60;
+const WRITES_PER_PHASE: u64 = 20;
 
 /// Prepares `all` members and starts the first `first` of them. The others are listed only in their
 /// own configuration files.

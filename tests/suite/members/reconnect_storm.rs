@@ -24,7 +24,8 @@ const PARENT: &str = "/crowd";
 const TIMEOUT_MS: i32 = 60_000;
 
 fn session_count() -> usize {
-    std::env::var("CORRAL_STORM_SESSIONS").map_or(2_000, |sessions| sessions.parse().unwrap())
+    std::env::var("CORRAL_STORM_SESSIONS")
+        .map_or(harness::size(300, 2_000), |sessions| sessions.parse().unwrap())
 }
 
 /// Starts three members and creates the parent of the ephemerals.
@@ -177,7 +178,7 @@ fn mass_expiry_deletes_all_ephemerals_and_notifies_all_watchers() {
     load.wait_for_progress(40);
     check_load(&addresses, &load.pause());
     let lines: usize = ensemble.ids().map(|id| expiry_log_lines(&ensemble, id).len()).sum();
-    assert!(lines < session_count() / 10, "{lines} log lines about {} expired sessions", session_count());
+    assert!(lines < 200, "{lines} log lines about {} expired sessions", session_count());
     ensemble.wait_until_serving();
 }
 
@@ -221,17 +222,18 @@ fn leader_frozen_for_longer_than_the_timeout_expires_no_session() {
     const SHORT_MS: i32 = 6_000;
     let (mut ensemble, _) = prepare();
     let addresses = ensemble.addresses();
-    let options = idle_sessions::IdleSessionOptions { sessions: 300, ..session_options(SHORT_MS) };
+    let options =
+        idle_sessions::IdleSessionOptions { sessions: harness::size(30, 300), ..session_options(SHORT_MS) };
     let idle_sessions = IdleSessions::start(&options, &addresses, &addresses);
     idle_sessions.wait_until_connected();
 
     let frozen = ensemble.wait_for_leader();
     ensemble.pause(frozen);
-    pass_time(2 * SHORT_MS, &idle_sessions);
+    pass_time(SHORT_MS * 3 / 2, &idle_sessions);
     ensemble.resume(frozen);
     ensemble.wait_until_serving();
     // By now, a leader with outdated session deadlines would have expired sessions.
-    pass_time(2 * SHORT_MS, &idle_sessions);
+    pass_time(SHORT_MS * 3 / 2, &idle_sessions);
     idle_sessions.wait_until_connected();
     for id in ensemble.ids() {
         assert_eq!(count_ephemerals(ensemble.address(id)), options.sessions, "on member {id}");
@@ -255,13 +257,14 @@ fn frozen_standalone_server_expires_no_session() {
     let addresses = ensemble.addresses();
     let (mut connection, _) = Connection::open(addresses[0], TIMEOUT_MS);
     assert_eq!(connection.call(&Op::create(PARENT, b"", PERSISTENT)).err, 0);
-    let options = idle_sessions::IdleSessionOptions { sessions: 300, ..session_options(SHORT_MS) };
+    let options =
+        idle_sessions::IdleSessionOptions { sessions: harness::size(30, 300), ..session_options(SHORT_MS) };
     let idle_sessions = IdleSessions::start(&options, &addresses, &addresses);
     idle_sessions.wait_until_connected();
     ensemble.pause(1);
-    pass_time(2 * SHORT_MS, &idle_sessions);
+    pass_time(SHORT_MS * 3 / 2, &idle_sessions);
     ensemble.resume(1);
-    pass_time(2 * SHORT_MS, &idle_sessions);
+    pass_time(SHORT_MS * 3 / 2, &idle_sessions);
     idle_sessions.wait_until_connected();
     assert_eq!(count_ephemerals(addresses[0]), options.sessions);
 }

@@ -55,6 +55,7 @@ fn watch_memory_is_limited_but_reconnecting_clients_keep_their_watches() {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn six_hundred_clients_watch_six_hundred_znodes_within_the_defaults_of_the_chart() {
     // The default for a container of 1 GiB.
     let options = EnsembleOptions::members(1).with_config_line("corral.memoryMaxMiB=204");

@@ -88,6 +88,7 @@ impl ZnodeWriter {
                     assert_eq!(reply.err, 0);
                     acknowledged.push(reply.stat().mzxid);
                 }
+                std::thread::sleep(std::time::Duration::from_millis(harness::size(10, 0)));
             }
             acknowledged
         });

@@ -12,7 +12,7 @@ use crate::members::{Members, Stores};
 use crate::workload::SessionWorkload;
 
 /// Number of seeds in each test run.
-const SEEDS: u64 = 24;
+const SEEDS: u64 = 16;
 
 const TIMEOUT: Duration = Duration::from_secs(6);
 

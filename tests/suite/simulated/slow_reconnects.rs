@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 use crate::connection::ClientConnection;
 use crate::workload::SessionWorkload;
 
-const SEEDS: u64 = 20;
 const TIMEOUT: Duration = Duration::from_secs(3);
 const FSYNC_MILLIS: u64 = 700;
 
@@ -161,7 +160,7 @@ async fn next_is_ping(connection: &mut ClientConnection) -> Result<bool, &'stati
 
 /// Runs the story of a client that has lost its connection just when the disks became slow.
 fn check(story: impl AsyncFn(&Client) -> Result<(), &'static str> + Copy + 'static) {
-    for seed in 0..SEEDS {
+    for seed in 0..harness::size(4, 20) {
         let workload = Arc::new(SessionWorkload::new(seed, false, false));
         let result = run_directed(seed, None, false, workload.clone(), &|sim, controls| {
             let workload = workload.clone();

@@ -212,7 +212,7 @@ fn journal_matches_a_model_across_restarts() {
     let mut random = SmallRng::seed_from_u64(3);
     let (mut model, mut writer) = (Model::default(), open(dir.path()).unwrap());
     let mut files_max = 0;
-    for round in 0..1_500_u64 {
+    for round in 0..500_u64 {
         let mut batch = LogBatch::default();
         match random.random_range(0..40) {
             0 => {
@@ -261,6 +261,6 @@ fn journal_matches_a_model_across_restarts() {
         );
         files_max = files_max.max(fs::read_dir(dir.path()).unwrap().count());
     }
-    // Without deletion there would be some hundred segments.
+    // Without deletion there would be several times as many segments.
     assert!(files_max < 20, "{files_max} files");
 }

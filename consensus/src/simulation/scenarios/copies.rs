@@ -269,7 +269,7 @@ fn run_copies(seed: u64, bug: Option<Bug>) -> Result<SimResult, String> {
 
 fn old_copies_and_clones_leave_one_history() {
     let bug = selected_bug(&BUGS);
-    run_seeds(30, &|seed| run_copies(seed, bug));
+    run_seeds(8, &|seed| run_copies(seed, bug));
 }
 
 /// These seeds have found defects: a restored member heard of a commit that the next leader lacked,

@@ -14,11 +14,13 @@ use crate::peer::simulated::NetworkFaults;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
+use crate::simulation::seed_runner::env_number;
 
 scenarios![ended_log_stream_takes_no_entries_from_its_successor];
 
 /// Only some orders of the last messages of a load leave the follower behind: about one in 200.
-const ROUNDS: u64 = 300;
+/// That fault was in openraft, so the many rounds that find it are a check of releases.
+const ROUNDS: u64 = 20;
 
 /// Opens one session after the other, each with an entry.
 async fn write_until(cluster: &SimCluster, member: u64, client: &mut SessionClient, end: Instant) {
@@ -38,7 +40,7 @@ async fn follower_receives_the_last_entry() -> bool {
     let mut clients: Vec<_> = (0..4).map(|number| SessionClient::new(number, 3_600_000)).collect();
     let (follower, _) = others(leader);
     let metrics = cluster.running(leader).unwrap().consensus.member.raft().unwrap().metrics();
-    for round in 0..ROUNDS {
+    for round in 0..env_number("CORRAL_SEEDS").unwrap_or(ROUNDS) {
         cluster.network.set_round_trip(leader, follower, cluster.rng.millis(0..30));
         let end = Instant::now() + cluster.rng.millis(150..700);
         let load = join_all(clients.iter_mut().map(|client| write_until(&cluster, leader, client, end)));

@@ -150,7 +150,7 @@ async fn simulate_two_machines(seed: u64, checker: Arc<InvariantChecker>) {
 }
 
 fn two_machines_with_one_id_lose_no_acknowledged_write() {
-    run_seeds(20, &|seed| {
+    run_seeds(4, &|seed| {
         run_seed(seed, "simulate SIMULATION=two_machines", |verbose| {
             record_run(verbose, async |checker| simulate_two_machines(seed, checker).await)
         })

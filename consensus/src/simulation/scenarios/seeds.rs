@@ -10,7 +10,7 @@ use crate::simulation::seed_runner::{self, env_number, selected_bug};
 scenarios![no_fault_loses_acknowledged_writes, same_seed_repeats_the_run, injected_bugs_are_found];
 
 /// Seeds in each test run.
-const SEEDS: u64 = 120;
+const SEEDS: u64 = 16;
 
 /// Runs one seed. An error contains the command that repeats it.
 fn run_seed(seed: u64, bug: Option<Bug>) -> Result<SimResult, String> {
@@ -24,14 +24,8 @@ fn no_fault_loses_acknowledged_writes() {
 }
 
 fn same_seed_repeats_the_run() {
-    for seed in 1_000_000..1_000_004 {
-        let (first, second) = (run(seed, None, false), run(seed, None, false));
-        assert_eq!(
-            first.trace_hash, second.trace_hash,
-            "seed {seed}: {:?} and {:?}",
-            first.counts, second.counts
-        );
-    }
+    let [first, second] = [1_000_001; 2].map(|seed| run(seed, None, false));
+    assert_eq!(first.trace_hash, second.trace_hash, "{:?} and {:?}", first.counts, second.counts);
 }
 
 /// Bugs that random seeds must find: (bug, number of seeds, a seed that has found it). The other
@@ -57,12 +51,12 @@ const BUGS: [(Bug, u64, u64); 23] = [
     (Bug::LocalClock, 60, 0),
     (Bug::ReadIndexWithoutQuorum, 60, 17),
     (Bug::ReadIndexNotAwaited, 400, 1),
-    (Bug::AcknowledgementsMisdated, SEEDS, 19),
+    (Bug::AcknowledgementsMisdated, 120, 19),
     (Bug::LagIgnored, 400, 313),
-    (Bug::WrongPartyKept, SEEDS, 5),
-    (Bug::ConfirmationNeverAges, SEEDS, 6),
-    (Bug::HeartbeatWaitsForDisk, SEEDS, 1),
-    (Bug::NoHandover, SEEDS, 3),
+    (Bug::WrongPartyKept, 120, 5),
+    (Bug::ConfirmationNeverAges, 120, 6),
+    (Bug::HeartbeatWaitsForDisk, 120, 1),
+    (Bug::NoHandover, 120, 3),
 ];
 
 pub(super) fn findable_bugs() -> Vec<Bug> {

@@ -9,6 +9,7 @@ use proto::Zxid;
 use tokio::time::sleep;
 
 use super::steps::{all_serve, leader, others, start, three_members, wait_for, write};
+use crate::ElectionTimeouts;
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::{RunningMember, SimCluster};
 use crate::simulation::run::runtime;
@@ -36,6 +37,23 @@ async fn member_lacks_purged_log(
     leave: fn(&SimCluster, u64),
 ) -> (Arc<SimCluster>, u64, u64) {
     let cluster = three_members(bug, |retention| retention.snapshot_every <= 10);
+    purge_without_a_member(cluster, leave).await
+}
+
+/// The same with few heartbeats, because those are most of the work of a simulated hour.
+async fn quiet_member_lacks_purged_log() -> (Arc<SimCluster>, u64, u64) {
+    let mut cluster = three_members(None, |retention| retention.snapshot_every <= 10);
+    let unstarted = Arc::get_mut(&mut cluster).unwrap();
+    let [heartbeat, election_min, election_max] = [1, 3, 4].map(Duration::from_secs);
+    unstarted.timeouts = ElectionTimeouts { heartbeat, election_min, election_max };
+    unstarted.sync_limit = Duration::from_secs(10);
+    purge_without_a_member(cluster, SimCluster::crash).await
+}
+
+async fn purge_without_a_member(
+    cluster: Arc<SimCluster>,
+    leave: fn(&SimCluster, u64),
+) -> (Arc<SimCluster>, u64, u64) {
     start(&cluster, 1..=3);
     all_serve(&cluster, &[1, 2, 3]).await;
     let leader = leader(&cluster, &[1, 2, 3]).await;
@@ -88,7 +106,7 @@ fn isolate(cluster: &SimCluster, member: u64) {
 fn snapshot_may_take_half_an_hour() {
     const HALF_AN_HOUR: Duration = Duration::from_secs(1_800);
     runtime().block_on(async {
-        let (cluster, _, absent) = member_lacks_purged_log(None, SimCluster::crash).await;
+        let (cluster, _, absent) = quiet_member_lacks_purged_log().await;
         (1..=3).for_each(|member| cluster.state(member).set_read_millis(HALF_AN_HOUR.as_secs() * 1_000));
         let before = snapshots_installed(&cluster);
         start(&cluster, [absent]);
@@ -100,7 +118,7 @@ fn snapshot_may_take_half_an_hour() {
 
 fn snapshot_that_never_ends_is_sent_again() {
     runtime().block_on(async {
-        let (cluster, leader, absent) = member_lacks_purged_log(None, SimCluster::crash).await;
+        let (cluster, leader, absent) = quiet_member_lacks_purged_log().await;
         cluster.state(leader).set_read_millis(u32::MAX.into());
         let before = snapshots_installed(&cluster);
         start(&cluster, [absent]);

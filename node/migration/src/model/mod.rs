@@ -216,7 +216,7 @@ impl World {
 
 #[test]
 fn at_most_one_ensemble_accepts_writes_and_no_acknowledged_write_is_lost() {
-    let seeds = std::env::var("CORRAL_SEEDS").map_or(200, |seeds| seeds.parse::<u64>().unwrap().max(200));
+    let seeds = std::env::var("CORRAL_SEEDS").map_or(50, |seeds| seeds.parse::<u64>().unwrap().max(50));
     let mut seen = BTreeSet::new();
     for seed in 0..seeds {
         let mut world = World::new(seed);

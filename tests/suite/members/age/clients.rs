@@ -97,7 +97,7 @@ fn fast_writers_take_no_memory_and_keep_their_sessions() {
 #[test]
 fn thousand_readers_of_one_large_value_all_get_it() {
     let mut scene = Scene::start();
-    let mut readers = scene.crowd(1_000);
+    let mut readers = scene.crowd(harness::size(250, 1_000));
     for reader in &mut readers {
         reader.write(&encode_request(1, &Op::get_data("/large", false)).repeat(20)).unwrap();
     }
@@ -140,6 +140,7 @@ fn clients_that_stop_within_a_request_make_room() {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn crowd_of_large_writers_is_only_slowed() {
     let mut scene = Scene::with(&chart_members(1).with_config_line("corral.logMaxMiB=64"));
     let write = encode_request(1, &Op::set_data("/large", &large(1), -1));
@@ -157,6 +158,7 @@ fn crowd_of_large_writers_is_only_slowed() {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn paused_listeners_share_one_budget_and_lose_no_event() {
     const CHANGES: usize = 40_000;
     let mut scene = Scene::start();

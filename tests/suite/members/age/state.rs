@@ -11,6 +11,7 @@ use proto::limits::{HISTORY_CHANGES_MAX, PERSIST_DELAY_MAX};
 use super::{chart_members, create, open, write_all};
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn quiet_hours_with_a_full_history_take_no_memory() {
     const BATCHES: u32 = 6_000;
     let options = chart_members(1).with_admin().with_clock_shifts().with_config_line("syncLimit=10000");
@@ -52,6 +53,7 @@ fn outrun_the_log(ensemble: &Ensemble, leader: usize) {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn snapshots_take_no_second_history() {
     let (mut ensemble, leader, follower) = members_with_a_short_log();
     // The history then has the only copies of 100 MB of paths.
@@ -101,6 +103,7 @@ fn leader_reads_no_snapshot_until_an_absent_member_returns() {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn large_entries_that_wait_for_apply_take_no_memory() {
     let options = chart_members(3).with_slow_elections().with_admin().with_disk_faults();
     let ensemble = Ensemble::start(&options.with_config_line("syncLimit=10000"));
@@ -117,6 +120,7 @@ fn large_entries_that_wait_for_apply_take_no_memory() {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn memory_of_deleted_znodes_returns_to_the_system() {
     let ensemble = Ensemble::start(
         &chart_members(1).with_config_line("corral.logMaxMiB=64").with_config_line("corral.recorderMiB=0"),

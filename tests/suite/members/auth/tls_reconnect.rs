@@ -53,7 +53,7 @@ fn clients_that_return_together_shake_hands_once() {
         return; // Tests Corral's queue.
     }
     let measured = std::env::var("CORRAL_STORM_SESSIONS").ok().map(|clients| clients.parse().unwrap());
-    let count: usize = measured.unwrap_or(1_000);
+    let count: usize = measured.unwrap_or(harness::size(100, 1_000));
     let connect_timeout = if measured.is_some() { CONNECT_TIMEOUT } else { Duration::MAX };
     assert!(take_all_file_descriptors() > 500 + count as u64, "{count} clients need more open files");
     let certificates = Certificates::new();

@@ -14,6 +14,7 @@ const ENTRIES: &str = "proposal_count";
 const NONE: [&str; 0] = [];
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn listeners_hear_of_true_deletions_only_and_idle_ones_stay_within_the_history() {
     let mut ensemble = start(LINES);
     create(&ensemble, &["/busy", "/gone", "/quiet"]);

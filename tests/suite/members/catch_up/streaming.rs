@@ -44,13 +44,13 @@ fn send_list(client: &mut Client) {
 fn listener_receives_900_000_missed_events_although_it_disconnects_among_them() {
     let (ensemble, mut clients) = start_with_absent(1);
     let client = &mut clients[0];
-    churn(&ensemble, "/busy", 900);
+    churn(&ensemble, "/busy", harness::size(200, 900));
     send_list(client);
     expect_thousands(client, 10);
 
     client.reconnect(&ensemble);
     send_list(client);
-    expect_thousands(client, 900);
+    expect_thousands(client, harness::size(200, 900));
     client.connection.expect_reply();
     ensemble.wait_for_metric(1, "corral_catch_ups_not_whole", 0);
 }

@@ -9,8 +9,6 @@ use harness::{Ensemble, EnsembleOptions, accepts_sessions, test_seed, wait};
 
 use super::{copy, create, data_dir, force_new_ensemble, run_on, take_snapshot, tree, wait_until_served};
 
-const RUNS: u64 = 3;
-
 /// Longest time in which a member that has just started may serve before the next one starts.
 const BOOT_GAP_MAX_MS: u64 = 2_500;
 
@@ -140,7 +138,7 @@ fn restore_at_random(seed: u64) -> Vec<&'static str> {
 
 #[test]
 fn random_restores_and_clones_leave_one_tree() {
-    let runs = std::env::var("CORRAL_RESTORES").map_or(RUNS, |runs| runs.parse().unwrap());
+    let runs = std::env::var("CORRAL_RESTORES").map_or(harness::size(1, 3), |runs| runs.parse().unwrap());
     let first = test_seed();
     for seed in (0..runs).map(|run| first.wrapping_add(run)) {
         eprintln!("seed {seed}: {:?}", restore_at_random(seed));

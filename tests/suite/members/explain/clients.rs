@@ -9,7 +9,18 @@ use super::{SHORT_MS, TIMEOUT_MS, assert_says, create, open, set, start, succeed
 
 #[test]
 fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
-    let ensemble = start(1, &[]);
+    let options = harness::EnsembleOptions::members(1).with_admin().with_clock_shifts();
+    let ensemble = harness::Ensemble::start(&options.with_config_line("maxSessionTimeout=600000"));
+    // Sessions do not age during a pause of their leader, so the time passes in small steps.
+    let mut ahead = Duration::ZERO;
+    let mut pass_four_seconds = || {
+        for _ in 0..20 {
+            ahead += Duration::from_millis(180);
+            ensemble.set_clocks_ahead(ahead);
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    };
+
     let (mut writer, ..) = open(&ensemble, 1, 600_000);
     // The path of each client, and the user and the timeout of its next session.
     let clients = [
@@ -32,8 +43,10 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         id
     });
     succeed(&mut writer, &["/stale", "/killed", "/replaced", "/moved"].map(set));
-    std::thread::sleep(Duration::from_secs(30));
-    ensemble.wait_for_metric(1, "global_sessions", 1);
+    wait::until("the sessions expired", || {
+        pass_four_seconds();
+        (ensemble.metric(1, "global_sessions") == 1).then_some(())
+    });
     let mut successors = clients.map(|(_, user, timeout_ms)| {
         let (mut client, ..) = open(&ensemble, 1, timeout_ms);
         succeed(&mut client, &[login(user), of_curator()]);
@@ -41,6 +54,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
     });
     succeed(&mut successors[4], &[Op::get_data("/", true)]);
     wait::until("all expiries were judged", || {
+        pass_four_seconds();
         successors.iter_mut().for_each(|client| drop(client.call(&Op::ping())));
         (ensemble.metric(1, "corral_stale_clients") == 5).then_some(())
     });

@@ -71,6 +71,7 @@ fn event_waits_for_its_client_and_is_lost_with_its_session() {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn event_beyond_the_history_is_possibly_lost_or_unknown() {
     let ensemble = start(1, &[]);
     let (mut watcher, id, response) = open(&ensemble, 1, 600_000);

@@ -39,6 +39,7 @@ fn wait_until_archived(ensemble: &Ensemble, id: usize, text: &str) {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn rare_events_outlast_load_and_a_rolling_restart() {
     let mut ensemble = start(3, &["corral.recorderMiB=1"]);
     let (mut operator, author, _) = open(&ensemble, 1, TIMEOUT_MS);
@@ -82,6 +83,7 @@ fn rare_events_outlast_load_and_a_rolling_restart() {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn verdicts_do_not_turn_false_when_records_run_out() {
     let ensemble = start(3, &["corral.recorderMiB=1"]);
     let (mut client, id, response) = open(&ensemble, 1, SHORT_MS);

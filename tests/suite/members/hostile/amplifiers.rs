@@ -144,9 +144,9 @@ fn credentials_of_a_connection_are_limited() {
     if is_apache() {
         return; // ZooKeeper keeps them all.
     }
-    (0..100).for_each(|n| assert_eq!(attacker.call(&Op::auth("digest", &long(n))).err, 0));
+    (0..harness::size(3, 100)).for_each(|n| assert_eq!(attacker.call(&Op::auth("digest", &long(n))).err, 0));
     assert_eq!(digests(&mut attacker), 0, "credentials of 900 kB must give no identity");
-    for n in 0..10_000 {
+    for n in 0..harness::size(2 * proto::limits::IDENTITIES_MAX, 10_000) {
         assert_eq!(attacker.call(&Op::auth("digest", format!("user{n}:password").as_bytes())).err, 0);
     }
     assert_eq!(digests(&mut attacker), proto::limits::IDENTITIES_MAX);
@@ -270,6 +270,7 @@ fn repeated_watch_in_one_list_sends_each_missed_event_once() {
 
 /// Watches on very long paths do not block the log.
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn watches_with_long_paths_are_replicated_after_an_outage() {
     const WATCHES: i32 = 1_100;
     let mut target = Target::start(&EnsembleOptions::members(3));
@@ -311,7 +312,7 @@ fn watches_do_not_retain_their_request_frames() {
     if is_apache() {
         return; // ZooKeeper needs minutes.
     }
-    for n in 0..600 {
+    for n in 0..250 {
         let path = format!("/absent-{n}");
         assert_eq!(attacker.call(&padded(&Op::exists(&path, true))).err, -101);
         assert_eq!(attacker.call(&padded(&Op::add_watch(&path, 1))).err, 0);
@@ -319,7 +320,7 @@ fn watches_do_not_retain_their_request_frames() {
     target.check_with_memory("watches from large frames");
     attacker.disconnect();
     let (mut resumed, _) = Connection::connect(target.address(), &ConnectRequest::resume(&response, 0));
-    for n in 0..600 {
+    for n in 0..250 {
         let err = resumed.call(&remove(&format!("/absent-{n}"))).err;
         assert!([0, -121].contains(&err), "{err}");
     }

@@ -300,14 +300,9 @@ fn invalid_multis_are_malformed() {
         })
     };
     let nested = Op::multi(&[]);
-    let deep = (0..10_000).fold(nested.clone(), |inner, _| Op {
-        opcode: 14,
-        body: Op::raw(14, |out| multi_header(out, 14, false))
-            .body
-            .iter()
-            .chain(&inner.body)
-            .copied()
-            .collect(),
+    let deep = Op::raw(14, |out| {
+        (0..10_000).for_each(|_| multi_header(out, 14, false));
+        out.put_slice(&nested.body);
     });
     let rows = [
         ("a multi without an end", raw(14, &[&set], false)),

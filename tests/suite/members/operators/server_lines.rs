@@ -13,7 +13,7 @@ use super::{TIMEOUT_MS, assert_refuses, create, exists, force_new_ensemble};
 use crate::starts::{set_members, start_with};
 
 /// Writes that every session must complete before and after a change.
-const WRITES_PER_PHASE: u64 = 20;
+const WRITES_PER_PHASE: u64 = 5;
 
 /// Prepares `all` members, starts `members`, and waits until they may vote.
 fn start_some(all: usize, members: &[usize]) -> Ensemble {

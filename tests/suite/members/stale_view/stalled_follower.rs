@@ -14,6 +14,8 @@ const TICK_MS: u64 = 300;
 
 fn start_ensemble(options: EnsembleOptions) -> Ensemble {
     let options = EnsembleOptions { tick_ms: TICK_MS, ..options };
+    // A member without service keeps a client for half of its timeout.
+    let options = options.with_config_line("minSessionTimeout=12000\nmaxSessionTimeout=12000");
     start(Ensemble::prepare(&options.with_relays().with_slow_elections()))
 }
 

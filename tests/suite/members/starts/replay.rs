@@ -156,7 +156,7 @@ fn replay(ensemble: &mut Ensemble, number: usize, path: &str) {
 
 #[test]
 fn real_members_end_as_the_model_says() {
-    let range = std::env::var("CORRAL_PATHS").unwrap_or_else(|_| "0..4".to_owned());
+    let range = std::env::var("CORRAL_PATHS").unwrap_or_else(|_| harness::size("0..2", "0..4").to_owned());
     let (first, end) = range.split_once("..").unwrap();
     let paths = include_str!("paths.txt").lines().enumerate();
     let mut ensemble = prepare_volumes();

@@ -9,6 +9,7 @@ use super::{
 };
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn sum_of_the_writes_must_fit_into_memory_and_quotas() {
     let ensemble = start(1, "enforceQuota=true\ncorral.memoryMaxMiB=16");
     let data = format!(r#""data":"{}""#, "x".repeat(5_000));
@@ -75,7 +76,7 @@ fn load_killed_at_each_of_fifty_writes_shows_no_secret_and_ends_with_the_same_tr
     };
     let mut loader = ensemble.open(1);
     succeed(&mut loader, [Op::auth("digest", b"restorer:password")]);
-    for number in 1.. {
+    for number in (1..).step_by(harness::size(7, 1)) {
         let root = format!("/copy-{number}");
         let at = |suffix: &str| format!("{root}{suffix}");
         succeed(&mut loader, [create(&root), create(&at("/was-open"))]);

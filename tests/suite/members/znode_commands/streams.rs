@@ -18,6 +18,7 @@ fn peak_mib(ensemble: &Ensemble, line: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "needs its full size: run `make test-all`"]
 fn commands_take_less_memory_than_their_data() {
     let ensemble = start(1, "");
     let data = format!(r#""data":"{}""#, "x".repeat(20_000));

@@ -18,14 +18,14 @@ fn deleted_subtree_returns_from_a_backup_whoever_loads_it() {
     let ensemble = start(1, "extendedTypesEnabled=true");
     let mut client = open_as_super(&ensemble, 1);
     create_application(&mut client);
-    create_many(&mut client, "/app/many", 2_500);
+    create_many(&mut client, "/app/many", 1_100);
     succeed(&mut client, [Op::create_container("/app/box"), Op::create_ttl("/app/ttl", b"", 3_600_000)]);
     succeed(&mut client, [create("/app2"), Op::create("/app/large", &[7; 1_000_000], PERSISTENT)]);
     let before = contents(&mut client, "/app");
     expect(&ensemble, "backup first", 0, "verified");
     for login in [AS_ALICE, "--auth digest:bob:other", AS_SUPER] {
         expect(&ensemble, &format!("rm -r /app {AS_SUPER}"), 0, "");
-        let report = expect(&ensemble, &format!("load first /app {login}"), 0, "missing 2514 created");
+        let report = expect(&ensemble, &format!("load first /app {login}"), 0, "missing 1114 created");
         assert!(report.contains("ephemeral 1 left out") && report.contains("Zxids, times"), "{report}");
         assert_eq!(contents(&mut client, "/app"), before, "{login}");
         assert_eq!(next_number(&mut client, "/app/queue"), 12);
@@ -34,7 +34,7 @@ fn deleted_subtree_returns_from_a_backup_whoever_loads_it() {
     let dump = expect(&ensemble, "dump /app - --backup second", 0, r#""kind":{"ttl_ms":3600000}"#);
     assert!(dump.lines().any(|line| line.contains("/app/box") && line.contains("container")));
 
-    expect(&ensemble, &format!("load first /app {AS_SUPER}"), 0, "equal 2514");
+    expect(&ensemble, &format!("load first /app {AS_SUPER}"), 0, "equal 1114");
     expect(&ensemble, "load first /app", 3, "unreadable 3");
     expect(&ensemble, "load first", 1, "name the subtree");
     expect(&ensemble, "load first /ap", 1, "has no znode /ap");

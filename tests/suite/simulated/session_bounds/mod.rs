@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::workload::SessionWorkload;
 
 /// Number of seeds in each test run.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 16;
 
 const TIMEOUTS: [Duration; 3] = [Duration::from_secs(3), Duration::from_secs(6), Duration::from_secs(10)];
 

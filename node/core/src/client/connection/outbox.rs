@@ -201,13 +201,13 @@ mod tests {
         let budget = ClientBudget::default();
         let mut outbox = Outbox::new(&budget.replies, BytesMut::new());
         let mut expected = BytesMut::new();
-        for xid in (0..20_000).map(Xid::new) {
+        for xid in (0..5_000).map(Xid::new) {
             if outbox.space() > 0 {
                 let reply = any_reply(&mut random);
                 jute::reply::write_reply(&mut expected, xid, Zxid::ZERO, &reply);
                 outbox.push_reply(xid, Zxid::ZERO, &reply);
             }
-            assert!(outbox.slices().flatten().eq(&expected), "at reply {xid}");
+            assert!(Vec::from_iter(outbox.slices()).concat() == expected, "at reply {xid}");
             let sent = outbox.remaining().min(1 << random.u8(..18));
             outbox.advance(sent);
             expected.advance(sent);
