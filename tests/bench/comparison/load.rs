@@ -33,8 +33,6 @@ pub(crate) struct LoadOptions {
 /// Results of a load.
 #[derive(Debug)]
 pub(crate) struct LoadResults {
-    /// Time from the start of the load generator to the start of the measurement.
-    pub(crate) preparation: Duration,
     pub(crate) operations: Vec<OperationStats>,
     /// Resources that the members used during the measurement.
     pub(crate) members: Vec<MemberUsage>,
@@ -120,7 +118,7 @@ pub(crate) fn run(load: LoadOptions, servers: &[SocketAddr], processes: &[Proces
     let preparation = Duration::from_secs_f64(results.preparing_ms / 1e3);
     let mut members = log.between(preparation, load.seconds);
     let load_cpus = members.pop().map_or(0.0, |generator| generator.cpu_s() / load.seconds.as_secs_f64());
-    Ok(LoadResults { preparation, operations: results.rows, members, load_cpus, raw })
+    Ok(LoadResults { operations: results.rows, members, load_cpus, raw })
 }
 
 impl LoadResults {

@@ -103,7 +103,7 @@ const fn fanout_workload(connections: u32) -> Workload {
 }
 
 /// All scenarios, in the order of the report.
-pub(crate) const SCENARIOS: [Scenario; 20] = [
+pub(crate) const SCENARIOS: [Scenario; 19] = [
     Scenario {
         id: "set-1",
         description: "set, 1 client, one at a time",

@@ -3,8 +3,7 @@
 //! Each round causes incidents while all members are healthy, injects a fault, changes some of the
 //! truth through a member that still serves, and asks any member about any incident so far.
 use std::collections::BTreeMap;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use fastrand::Rng;
 use harness::connection::ConnectRequest;

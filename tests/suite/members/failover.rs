@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use harness::connection::ConnectRequest;
 use harness::load::WriteRecord;
 use harness::load_check::check_load;
-use harness::op::flags::{EPHEMERAL, PERSISTENT, SEQUENTIAL};
+use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::tree::TreeSnapshot;
 use harness::{Connection, Ensemble, EnsembleOptions, Load, Op, ServerKind, wait};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use proto::limits::VOTE_TIMEOUT_MAX;
 use tokio::time::{Instant, sleep};
 
-use super::scenario;
+use super::steps;
 use super::steps::{all_serve, all_votes_recovered, leader, others, start, wait_for, write};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;

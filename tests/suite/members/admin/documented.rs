@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::process::Command;
 
-use harness::containers::{root, run_successfully};
+use harness::containers::root;
 use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, EnsembleOptions, Op};
 

@@ -1,8 +1,7 @@
 //! Tests four-letter words, the AdminServer and the metrics of real members.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::time::Duration;
 
 use harness::codes::{CREATED, DATA_CHANGED};
 use harness::connection::ConnectRequest;

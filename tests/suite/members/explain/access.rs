@@ -1,5 +1,4 @@
 //! Tests who may read and change what through the routes of the console.
-use std::process::Command;
 
 use harness::{Ensemble, Op, wait};
 

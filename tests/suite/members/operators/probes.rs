@@ -1,8 +1,6 @@
 //! Checks what scripts, probes, monitors and alerts for ZooKeeper look for.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 
 use harness::certificates::Certificates;
 use harness::connection::ConnectRequest;

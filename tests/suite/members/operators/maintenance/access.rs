@@ -1,8 +1,5 @@
 //! Tests who may order maintenance, and that each order is recorded.
 
-use std::process::Command;
-
-use harness::containers::run_successfully;
 use harness::{Ensemble, EnsembleOptions, Op, wait};
 
 use super::{expect, options};
