@@ -60,6 +60,8 @@ fn clients_keep_their_sessions_through_a_backlog_that_outlasts_their_timeout() {
         options(1).with_config_line("globalOutstandingLimit=1").with_config_line("corral.syncDelayMs=40");
     let server = Ensemble::start(&options);
     let address = server.address(1);
+    // A session that writes alone is not held back.
+    assert_eq!(server.open(1).call(&Op::set_data("/", b"", -1)).err, 0);
     thread::scope(|scope| {
         for between in [Op::ping(), Op::sync("/"), Op::exists("/", false), Op::who_am_i()] {
             scope.spawn(move || {

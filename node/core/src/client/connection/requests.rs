@@ -120,7 +120,13 @@ impl Connection<'_> {
             if !self.admit_catch_up() {
                 break;
             }
-            let Some(log_bytes) = self.admit_to_log() else { break };
+            let Some(log_bytes) = self.admit_to_log() else {
+                // ZooKeeper would read this write only later, and take it for a sign of life then.
+                if self.liveness.touch_ages_at() <= now {
+                    self.touch();
+                }
+                break;
+            };
 
             let first = self.pipeline.first_queued();
             match self.pipeline.next_step() {
