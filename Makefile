@@ -93,7 +93,7 @@ REST = $(addprefix --test ,checkers containers full_disk third_party upgrade)
 
 test-full-size: ## run `make test` with the sizes of production, and with more seeds
 	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=3 $(MAKE) test
-	@CORRAL_SEEDS=1500 $(TESTS) --lib --package node_explain --package node_migration
+	@CORRAL_SEEDS=1500 $(TESTS) --lib --package node_migration
 
 test-stalled: test-programs ## run `make test`, and pause its processes for 2 s every 30 s (EVERY=30)
 	@tests/stall.sh 2 $(or $(EVERY),30) $(MAKE) test

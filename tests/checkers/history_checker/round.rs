@@ -69,8 +69,8 @@ impl RoundResult {
 /// members serving. Each round has its own znodes.
 ///
 /// # Panics
-/// If the ensemble has no [reference observer](harness::EnsembleOptions::with_reference_observer), or
-/// if the members do not serve clients before or after the faults.
+/// If the ensemble has no [reference observer](harness::EnsembleOptions::with_reference_observer),
+/// or if the members do not serve clients before or after the faults.
 pub fn run(
     ensemble: &mut Ensemble,
     settings: &RoundSettings,

@@ -19,7 +19,7 @@ use super::tree::last_change::{self, ZnodeFacts};
 use super::tree::locks::queue::Recipe;
 use super::tree::locks::verdict::{self as lock, LockFacts};
 
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 1_500;
 
 impl Replica for Machine {
     fn with_state<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {

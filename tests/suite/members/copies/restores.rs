@@ -51,7 +51,8 @@ fn newest_snapshot_that_boots_last_keeps_its_writes_aside_and_serves_the_tree_of
 
 #[test]
 fn different_histories_show_everywhere_until_a_majority_cures_them() {
-    let mut ensemble = restore_majority(EnsembleOptions::members(3));
+    // An election during the snapshots would give member 3 a term that member 1 does not exceed.
+    let mut ensemble = restore_majority(EnsembleOptions::members(3).with_slow_elections());
     ensemble.kill_all();
     ensemble.start_member(1);
     ensemble.start_member(3);

@@ -21,7 +21,9 @@ fn start_crowd(timeout_ms: i32) -> (Ensemble, Connection, Vec<Connection>) {
     create(&mut other, "/crowd", "");
     let mut crowd: Vec<_> =
         (0..SESSIONS).map(|_| Connection::open(ensemble.address(1), timeout_ms).0).collect();
-    for client in &mut crowd {
+    for number in 0..SESSIONS {
+        crowd.iter_mut().chain([&mut other]).for_each(|client| drop(client.call(&Op::ping())));
+        let client = &mut crowd[number];
         let watches = (1..ENDING_ITEMS_MAX / 4).map(|number| Op::exists(&format!("/{number}"), true));
         send_at_once(client, watches).for_each(|_| drop(client.expect_reply()));
     }
