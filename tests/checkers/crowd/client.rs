@@ -160,6 +160,7 @@ impl Client {
             if self.profile.keeps_connection(self.scene.settings.has_faults) {
                 self.report(format!("has lost its connection: {error}"));
             }
+            drop(link);
             self.choose_next_member();
 
             // kazoo waits for a random time. Without that, clients whose batches fit into a member
