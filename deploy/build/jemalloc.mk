@@ -1,7 +1,7 @@
-# Compiles only the library of jemalloc that is linked, and with CORRAL_CACHE only once.
+# Compiles only the library of jemalloc that is linked, and keeps it in CORRAL_CACHE.
 #
 # Its build script runs `make`, which reads this file first because .cargo/config.toml names it in
-# MAKEFILES. Left alone, it optimizes each source three times, in each profile.
+# MAKEFILES. Left alone, it optimizes each source three times, in each target directory.
 ifeq ($(CARGO_PKG_NAME),tikv-jemalloc-sys)
 
 override STATIC_LIBS := lib/libjemalloc_pic.a
