@@ -1,14 +1,12 @@
 //! Holds the replicated state under one lock, and calls listeners after each apply.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use machine::{Applied, Command, Machine, Record, RecordKey};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use proto::Zxid;
-use proto::limits::{APPLY_LOCK_HOLD_MAX, APPLY_LOCK_WAIT, APPLY_PAUSE_DIVISOR};
+use proto::limits::{APPLY_LOCK_HOLD_MAX, APPLY_LOCK_WAIT};
 
 use crate::runtime::beside_other_tasks;
 
@@ -80,8 +78,6 @@ pub(crate) trait ApplyHook: Send + Sync {
 /// This member's copy of the replicated state.
 pub(crate) struct Replica {
     machine: RwLock<Machine>,
-    /// Whether a reader has waited for the present apply.
-    has_blocked_reader: AtomicBool,
     hooks: Vec<Arc<dyn ApplyHook>>,
     listener: Arc<dyn ApplyListener>,
 }
@@ -93,7 +89,7 @@ impl Replica {
         hooks: Vec<Arc<dyn ApplyHook>>,
         listener: Arc<dyn ApplyListener>,
     ) -> Self {
-        Self { machine: RwLock::new(machine), has_blocked_reader: AtomicBool::new(false), hooks, listener }
+        Self { machine: RwLock::new(machine), hooks, listener }
     }
 
     /// Reports a measurement to the listener.
@@ -113,11 +109,7 @@ impl Replica {
     /// Reads the state for a client, and blocks the thread during an apply. The other tasks of that
     /// thread would wait for the same lock, so a thread for each of them would gain nothing.
     pub(crate) fn read_blocking<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
-        let machine = self.machine.try_read().unwrap_or_else(|| {
-            self.has_blocked_reader.store(true, Relaxed);
-            self.machine.read()
-        });
-        read(&machine)
+        read(&self.machine.read())
     }
 
     /// Applies `commands`, and appends the records that they change to `changes`.
@@ -179,12 +171,6 @@ impl Replica {
             RwLockWriteGuard::unlock_fair(machine);
         }
         self.measured(Measurement::Applied { took, zxid });
-
-        // The lock alone admits one read for each thread between two applies. A thousand clients
-        // that wait behind those threads would need hundreds of applies, even for their pings.
-        if self.has_blocked_reader.swap(false, Relaxed) && took >= APPLY_LOCK_HOLD_MAX {
-            beside_other_tasks(|| std::thread::sleep(took / APPLY_PAUSE_DIVISOR));
-        }
         commands.as_slice()
     }
 
@@ -262,33 +248,6 @@ mod tests {
         let replica = Replica::new(Machine::new(), Vec::new(), listener.clone());
         replica.apply(&[large_multi(), large_multi(), large_multi()], &mut Vec::new());
         assert_eq!(*listener.holds.lock(), 3);
-    }
-
-    #[test]
-    fn readers_get_a_share_of_the_time_between_long_applies() {
-        const HOLD: Duration = Duration::from_millis(200);
-        let (begun, has_begun) = mpsc::channel();
-        let (release, is_released) = mpsc::channel();
-        let listener = HeldApply { begun, release: Mutex::new(is_released) };
-        let replica = Replica::new(Machine::new(), Vec::new(), Arc::new(listener));
-
-        std::thread::scope(|scope| {
-            scope.spawn(|| replica.apply(&[large_multi(), large_multi()], &mut Vec::new()));
-            has_begun.recv().unwrap();
-            scope.spawn(|| replica.read_blocking(|_| ()));
-            while !replica.has_blocked_reader.load(Relaxed) {
-                std::thread::yield_now();
-            }
-            std::thread::sleep(HOLD);
-
-            // A busy machine can only make the gap longer.
-            let released_at = Instant::now();
-            release.send(()).unwrap();
-            has_begun.recv().unwrap();
-            release.send(()).unwrap();
-            assert!(released_at.elapsed() >= HOLD / APPLY_PAUSE_DIVISOR);
-        });
-        assert!(!replica.has_blocked_reader.load(Relaxed), "later applies would pause for nobody");
     }
 
     fn large_multi() -> Command {

@@ -288,10 +288,6 @@ pub const APPLY_BULK_ITEMS: usize = 4_000;
 /// On timeout: the reads that wait come first, and the rest is applied as above that limit.
 pub const APPLY_LOCK_HOLD_MAX: Duration = Duration::from_millis(2);
 
-/// If such a long apply has blocked a reader, the next one waits for its time divided by this.
-/// Readers then have a fifth of the time.
-pub const APPLY_PAUSE_DIVISOR: u32 = 4;
-
 /// Time that an apply waits for readers on the thread of Raft.
 /// On timeout: as for [`APPLY_BULK_ITEMS`].
 pub const APPLY_LOCK_WAIT: Duration = Duration::from_millis(1);
