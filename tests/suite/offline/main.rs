@@ -4,14 +4,14 @@
 //! Ensembles are tested in `consensus/src/simulation`, and with real processes in `tests/suite`.
 #![allow(clippy::unwrap_used, reason = "it has only tests")]
 
-mod harness;
+mod host;
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 use consensus::{LogRetention, offline};
-use harness::{Host, wait_until};
+use host::{Host, wait_until};
 use machine::{ChangeKind, Machine};
 use proto::{ClusterId, MemberId, Zxid};
 use tokio::time::timeout;
