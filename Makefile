@@ -21,6 +21,10 @@ NEED = deploy/build/prerequisites.sh
 COMPOSE = $$(docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 UNDER_TEST = CORRAL_BIN=$${CORRAL_BIN:-$(TARGET)/debug/corral} $(if $(SEED),CORRAL_SEED=$(SEED))
 TESTS = $(UNDER_TEST) tests/run.sh
+UNOPTIMIZED = --config .cargo/unoptimized.toml
+# The unit tests of `consensus` compile that crate a second time, which is quick only unoptimized.
+FIRST_PART = $(UNOPTIMIZED) --package consensus --lib
+SECOND_PART = --workspace --exclude consensus --exclude tools
 NEXTEST = $(UNDER_TEST) cargo nextest run --locked
 TOOL = CORRAL_BIN=$${CORRAL_BIN:-$(BUILT)} cargo run --locked --release -p tools --bin
 # Some targets also take their arguments under these names.
@@ -44,11 +48,11 @@ run: server ## start three members of the development build; Ctrl-C stops them
 
 test-quick: ## run the unit tests and the traces of the state machine, unoptimized (CRATE=consensus selects one crate)
 	@$(NEED) build members
-	@$(TESTS) --config .cargo/unoptimized.toml --lib $(if $(CRATE),--package $(CRATE),--test suite) $(ONLY)
+	@$(TESTS) $(UNOPTIMIZED) --lib $(if $(CRATE),--package $(CRATE),--test suite) $(ONLY)
 
 test: ## also run the simulations and real members (ONLY=failover selects by name, SEED=1000 other seeds)
 	@$(NEED) build members
-	@$(TESTS) $(ONLY)
+	@$(if $(CORRAL_FULL_SIZE),,CORRAL_SLOW_TIMERS=1) $(TESTS) $(FIRST_PART) $(ONLY) + $(SECOND_PART) $(ONLY)
 
 test-all: test test-rest ## also run the tests that need Java, Docker or root
 
@@ -93,7 +97,7 @@ REST = $(addprefix --test ,checkers containers full_disk third_party upgrade)
 
 test-full-size: ## run `make test` with the sizes of production, and with more seeds
 	@CORRAL_FULL_SIZE=1 NEXTEST_TEST_THREADS=3 $(MAKE) test
-	@CORRAL_SEEDS=1500 $(TESTS) --lib --package node_migration
+	@CORRAL_SEEDS=1500 $(TESTS) --lib --package node_migration --package node_explain
 
 test-stalled: test-programs ## run `make test`, and pause its processes for 2 s every 30 s (EVERY=30)
 	@tests/stall.sh 2 $(or $(EVERY),30) $(MAKE) test
@@ -139,7 +143,7 @@ simulate-sessions: ## simulate ensembles with client sessions and watches (optio
 	@$(SIMULATE) -p tests --test simulated -- --nocapture $(or $(SIMULATION),no_fault_loses_watch_events)
 
 check-starts: server ## search all states of three starting members, and replay 200 paths on real ones: 20 minutes
-	@cargo test --locked --lib -- --ignored --nocapture after_any_accidents
+	@cargo test --locked --lib -- --ignored --nocapture serve_one_tree
 	@CORRAL_PATHS=$(or $(PATHS),0..200) cargo test --locked --test members -- --nocapture starts::replay
 
 faults: build ## check all replies while members fail or are overloaded: 15 minutes (ARGS="--minutes 240 --kinds kill,halves")
@@ -241,7 +245,8 @@ server:
 
 test-programs:
 	@$(NEED) build members
-	@cargo test --locked --no-run
+	@cargo test --locked --no-run $(FIRST_PART)
+	@cargo test --locked --no-run $(SECOND_PART)
 
 integration-packages: clients
 	@$(NEED) image members packages notices installation nextest

@@ -13,6 +13,15 @@ const MEMORY: &str = "/dev/shm";
 /// With less free space in [`MEMORY`], the members use the disk. Containers often have 64 MiB.
 const FREE_MEMORY_MIN: u64 = 4 << 30;
 
+/// The `tickTime` that allows sessions of one second, and that of a usual deployment.
+const QUICK_TICK_MS: u64 = 500;
+pub(crate) const SLOW_TICK_MS: u64 = 2_000;
+
+/// Whether members have [slow timers](EnsembleOptions::has_slow_timers) by default.
+pub(crate) fn has_slow_timers() -> bool {
+    std::env::var_os("CORRAL_SLOW_TIMERS").is_some()
+}
+
 /// Options of an [`Ensemble`](crate::Ensemble).
 #[derive(Clone, Debug)]
 pub struct EnsembleOptions {
@@ -22,6 +31,9 @@ pub struct EnsembleOptions {
     pub observers: usize,
     /// `tickTime` in milliseconds.
     pub tick_ms: u64,
+    /// Whether the members send a third of the usual heartbeats. Most of a test's CPU time would
+    /// go to idle members, so `make test` asks for that and for a long tick. Later gates do not.
+    pub has_slow_timers: bool,
     /// Additional lines for the `zoo.cfg` of every member.
     pub config_lines: Vec<String>,
     /// The server to run.
@@ -55,7 +67,8 @@ impl EnsembleOptions {
         Self {
             members,
             observers: 0,
-            tick_ms: 500,
+            tick_ms: if has_slow_timers() { SLOW_TICK_MS } else { QUICK_TICK_MS },
+            has_slow_timers: has_slow_timers(),
             config_lines: Vec::new(),
             server: ServerKind::under_test(),
             uses_relays: false,
@@ -68,6 +81,13 @@ impl EnsembleOptions {
             has_keeper_port: false,
             has_clock_shifts: false,
         }
+    }
+
+    /// Keeps the default heartbeats and a short tick in every gate. For tests that need sessions of
+    /// less than 4 s, or that wait for `syncLimit`.
+    #[must_use]
+    pub fn with_quick_timers(self) -> Self {
+        Self { tick_ms: QUICK_TICK_MS, has_slow_timers: false, ..self }
     }
 
     /// Adds a [reference observer](Self::has_reference_observer).

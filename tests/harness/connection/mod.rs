@@ -18,6 +18,7 @@ pub use pending_connect::PendingConnect;
 use proto::jute::frame;
 
 use crate::Op;
+use crate::options::{SLOW_TICK_MS, has_slow_timers};
 
 /// Xid of pings and of their replies.
 pub const PING_XID: i32 = -2;
@@ -125,7 +126,13 @@ impl Connection {
         timeout: Duration,
     ) -> io::Result<ConnectResponse> {
         self.write(&encode_connect_request(request))?;
-        decode_connect_response(self.read_frame(timeout)?)
+        let response = decode_connect_response(self.read_frame(timeout)?)?;
+
+        // Otherwise a test could pass only because its session has not had the time to expire.
+        let is_lengthened =
+            response.timeout_ms > request.timeout_ms && response.timeout_ms as u64 == 2 * SLOW_TICK_MS;
+        assert!(!(is_lengthened && has_slow_timers()), "this session needs `with_quick_timers`");
+        Ok(response)
     }
 
     /// Sends a frame that may be an invalid connect request, and reads the answer.

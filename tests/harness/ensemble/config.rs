@@ -4,6 +4,10 @@ use std::fs;
 
 use super::Ensemble;
 
+/// With these lines, a failover takes less than twice as long as by default.
+pub(super) const SLOW_TIMERS: &str =
+    "corral.heartbeatMs=200\ncorral.electionTimeoutMinMs=220\ncorral.electionTimeoutMaxMs=360\n";
+
 impl Ensemble {
     /// The text of a member's `zoo.cfg`.
     pub fn config(&self, id: usize) -> String {

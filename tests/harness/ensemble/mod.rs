@@ -130,6 +130,9 @@ impl Ensemble {
             // ticks.
             cfg.push_str("clientPortAddress=127.0.0.1\nmaxClientCnxns=0\nmaxSessionTimeout=60000\n");
             cfg.push_str("4lw.commands.whitelist=*\n");
+            if options.has_slow_timers {
+                cfg.push_str(config::SLOW_TIMERS);
+            }
             if options.has_keeper_port {
                 writeln!(cfg, "corral.keeperPort={}", ports.take()?)?;
             }

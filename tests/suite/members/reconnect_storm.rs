@@ -25,7 +25,7 @@ const TIMEOUT_MS: i32 = 60_000;
 
 fn session_count() -> usize {
     std::env::var("CORRAL_STORM_SESSIONS")
-        .map_or(harness::size(300, 2_000), |sessions| sessions.parse().unwrap())
+        .map_or(harness::size(210, 2_000), |sessions| sessions.parse().unwrap())
 }
 
 /// Starts three members and creates the parent of the ephemerals.

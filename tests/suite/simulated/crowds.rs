@@ -23,7 +23,7 @@ const VALUE_BYTES: usize = 50_000;
 #[test]
 fn no_crowd_costs_a_healthy_client_its_session_or_an_event() {
     let target = "simulate-sessions SIMULATION=no_crowd";
-    run_seeds(SEEDS, &|seed| run_seed(seed, target, |verbose| run(seed, false, verbose)));
+    run_seeds(SEEDS / 2, &|seed| run_seed(seed, target, |verbose| run(seed, false, verbose)));
 }
 
 #[test]

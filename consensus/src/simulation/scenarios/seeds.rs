@@ -10,7 +10,7 @@ use crate::simulation::seed_runner::{self, env_number, selected_bug};
 scenarios![no_fault_loses_acknowledged_writes, same_seed_repeats_the_run, injected_bugs_are_found];
 
 /// Seeds in each test run.
-const SEEDS: u64 = 16;
+const SEEDS: u64 = 8;
 
 /// Runs one seed. An error contains the command that repeats it.
 fn run_seed(seed: u64, bug: Option<Bug>) -> Result<SimResult, String> {

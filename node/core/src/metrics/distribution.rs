@@ -105,6 +105,10 @@ impl WindowedDistribution {
 
     /// Adds the amounts of another distribution.
     pub(crate) fn merge(&mut self, other: &Self, now: Instant) {
+        if other.all.count == 0 {
+            return;
+        }
+
         let mut other = other.clone();
         self.rotate(now);
         other.rotate(now);
@@ -116,8 +120,8 @@ impl WindowedDistribution {
 
     /// The distribution and its quantiles.
     pub(crate) fn get(&self, now: Instant) -> (Distribution, Quantiles) {
-        let mut recent = Self::default();
-        recent.merge(self, now);
+        let mut recent = self.clone();
+        recent.rotate(now);
         let Self { all, current: mut recent, previous, .. } = recent;
         let _ = recent.add(&previous);
         if recent.is_empty() {

@@ -19,7 +19,10 @@ use super::tree::last_change::{self, ZnodeFacts};
 use super::tree::locks::queue::Recipe;
 use super::tree::locks::verdict::{self as lock, LockFacts};
 
-const SEEDS: u64 = 1_500;
+const SEEDS: u64 = 250;
+
+/// With this many seeds, which `make test-full-size` runs, even the rarest verdict survives once.
+const SEEDS_FOR_ALL_VERDICTS: u64 = 1_500;
 
 impl Replica for Machine {
     fn with_state<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
@@ -58,7 +61,8 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
     let mut seen = BTreeMap::<&str, [u32; 2]>::new();
     // The shortest story for each kind of failure.
     let mut failures = BTreeMap::<String, String>::new();
-    for seed in 0..std::env::var("CORRAL_SEEDS").map_or(SEEDS, |it| SEEDS.max(it.parse().unwrap())) {
+    let seeds = std::env::var("CORRAL_SEEDS").map_or(SEEDS, |it| SEEDS.max(it.parse().unwrap()));
+    for seed in 0..seeds {
         let losses = Losses::random(seed);
         let (whole, partial) = (World::run(seed, &Losses::none()), World::run(seed, &losses));
         let paths = PATHS.map(|path| ZnodePath::parse(path).unwrap());
@@ -100,7 +104,7 @@ fn verdicts_are_true_and_stay_or_become_unknown_when_records_are_lost() {
     let all = "sent withheld waiting session_ended no_watch watch_too_late watch_used_up watch_removed wrong_watch \
                nothing_changed connected disconnected closed ended_by_operator silent member_failed refused \
                closed_by_member returned_too_late never_returned created changed deleted";
-    for verdict in all.split(' ') {
+    for verdict in all.split(' ').filter(|it| *it != "never_returned" || seeds >= SEEDS_FOR_ALL_VERDICTS) {
         assert!(seen.get(verdict).is_some_and(|[_, kept]| *kept > 0), "{verdict} never stayed: {seen:?}");
     }
 }

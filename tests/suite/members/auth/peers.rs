@@ -47,7 +47,7 @@ fn check_rollout(options: EnsembleOptions, steps: &[(&str, bool)]) {
         for id in ensemble.ids() {
             ensemble.restart_with(id, lines);
             ensemble.wait_until_serving();
-            load.wait_for_progress(10);
+            load.wait_for_progress(harness::size(2, 10));
         }
         assert_eq!(traffic_shows_data(&ensemble), !is_encrypted, "{lines}");
     }

@@ -159,12 +159,13 @@ fn abrupt_disconnects_release_sessions_and_connections() {
 fn huge_watch_lists_are_accepted_and_freed() {
     let mut target = Target::standalone();
     let mut attacker = target.open_session();
-    let paths: Vec<String> = (0..100_000).map(|number| format!("/absent/{number}")).collect();
+    let paths: Vec<String> =
+        (0..harness::size(20_000, 100_000)).map(|number| format!("/absent/{number}")).collect();
     for batch in paths.chunks(10_000) {
         let batch: Vec<&str> = batch.iter().map(String::as_str).collect();
         assert_eq!(attacker.call(&Op::set_watches2(0, [&[], &batch, &[], &batch, &batch])).err, 0);
     }
-    target.check("300,000 watches");
+    target.check("very many watches");
     assert_eq!(attacker.call(&Op::create("/absent", b"", PERSISTENT)).err, 0);
     assert_eq!(attacker.call(&Op::ping()).err, 0);
     attacker.send(&Op::create("/absent/77", b"", PERSISTENT)).unwrap();

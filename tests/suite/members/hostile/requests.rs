@@ -339,11 +339,11 @@ fn invalid_multis_are_malformed() {
 }
 
 #[test]
-fn multi_of_100_000_operations_is_atomic() {
+fn huge_multi_is_atomic() {
     if is_apache() {
         return; // ZooKeeper reads jute.maxbuffer only from a system property.
     }
-    const OPERATIONS: usize = 100_000;
+    let count = harness::size(10_000, 100_000);
     let mut target = Target::start(&EnsembleOptions::members(1).with_config_line("jute.maxbuffer=16777216"));
     let mut attacker = connect_and_create(&target);
     let set = Op::raw(5, |out| {
@@ -351,31 +351,31 @@ fn multi_of_100_000_operations_is_atomic() {
         out.buffer(Some(b"1"));
         out.int(-1);
     });
-    let mut operations = vec![set; OPERATIONS];
+    let mut operations = vec![set; count];
     let reply = attacker.call(&Op::multi(&operations));
-    assert_eq!((reply.err, reply.body.len()), (0, OPERATIONS * (9 + 68) + 9));
-    assert_eq!(attacker.call(&Op::exists("/x", false)).stat().version, 100_000);
-    target.check("a multi of 100,000 writes");
+    assert_eq!((reply.err, reply.body.len()), (0, count * (9 + 68) + 9));
+    assert_eq!(attacker.call(&Op::exists("/x", false)).stat().version, count as i32);
+    target.check("a multi of very many writes");
 
     // The last operation fails, so all others are rolled back.
     *operations.last_mut().unwrap() = Op::set_data("/x", b"", 7);
     let errors = attacker.call(&Op::multi(&operations)).multi_errors();
-    assert_eq!((errors.len(), errors.iter().filter(|err| **err == 0).count()), (OPERATIONS, OPERATIONS - 1));
+    assert_eq!((errors.len(), errors.iter().filter(|err| **err == 0).count()), (count, count - 1));
     assert_eq!(errors.last(), Some(&-103));
     // The first operation fails.
-    operations.swap(0, OPERATIONS - 1);
+    operations.swap(0, count - 1);
     let errors = attacker.call(&Op::multi(&operations)).multi_errors();
-    assert_eq!((errors[0], errors[1], errors.len()), (-103, -2, OPERATIONS));
-    assert_eq!(attacker.call(&Op::exists("/x", false)).stat().version, 100_000);
+    assert_eq!((errors[0], errors[1], errors.len()), (-103, -2, count));
+    assert_eq!(attacker.call(&Op::exists("/x", false)).stat().version, count as i32);
 
     let creates: Vec<Op> =
-        (0..OPERATIONS).map(|number| Op::create(&format!("/x/{number}"), b"", PERSISTENT)).collect();
+        (0..count).map(|number| Op::create(&format!("/x/{number}"), b"", PERSISTENT)).collect();
     assert_eq!(attacker.call(&Op::multi(&creates)).err, 0);
-    assert_eq!(attacker.call(&Op::exists("/x", false)).stat().num_children, 100_000);
-    let deletes: Vec<Op> = (0..OPERATIONS).map(|number| Op::delete(&format!("/x/{number}"))).collect();
-    assert_eq!(attacker.call(&Op::multi(&deletes)).multi_errors().len(), OPERATIONS);
+    assert_eq!(attacker.call(&Op::exists("/x", false)).stat().num_children, count as i32);
+    let deletes: Vec<Op> = (0..count).map(|number| Op::delete(&format!("/x/{number}"))).collect();
+    assert_eq!(attacker.call(&Op::multi(&deletes)).multi_errors().len(), count);
     assert_eq!(attacker.call(&Op::exists("/x", false)).stat().num_children, 0);
-    target.check("multis that create and delete 100,000 znodes");
+    target.check("multis that create and delete very many znodes");
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn read_after_sync_shows_writes_of_other_members() {
     let ensemble = Ensemble::start_three();
     let mut clients: Vec<Connection> = ensemble.ids().map(|id| ensemble.open(id)).collect();
     create(&mut clients[0], "/synced", "");
-    for round in 0..150 {
+    for round in 0..harness::size(30, 150) {
         let value = round.to_string();
         assert_eq!(clients[round % 3].call(&Op::set_data("/synced", value.as_bytes(), -1)).err, 0);
         for (index, client) in clients.iter_mut().enumerate() {

@@ -43,7 +43,8 @@ fn outlives_its_znode(holder: &mut Connection, majority: &mut Connection, path: 
 
 /// Starts two near members, one of which leads, and a distant follower.
 fn start_ensemble(round_trip: Duration) -> Ensemble {
-    let options = EnsembleOptions { tick_ms: TICK_MS, config_lines: Vec::new(), ..options(3) };
+    let options =
+        EnsembleOptions { tick_ms: TICK_MS, config_lines: Vec::new(), ..options(3).with_quick_timers() };
     let options = options.with_config_line(&format!("minSessionTimeout={SESSION_TIMEOUT_MS}"));
     let ensemble = Ensemble::prepare(&options.with_relays());
     // The distance comes first, because members remember their shortest round trip for a while.

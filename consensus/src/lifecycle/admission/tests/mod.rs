@@ -25,10 +25,9 @@ fn check(first: &[World], accidents: Option<u8>) {
 
 #[test]
 fn small_scopes_serve_one_tree_or_name_a_command() {
-    check(&any_three(), Some(1));
-    check(&[World::new(&[Volume::Current; 2])], None);
-    check(&[World::new(&[Volume::Current; 4])], Some(2));
-    check(&[World::new(&[Volume::Empty; 5])], Some(1));
+    check(&any_three(), Some(0));
+    check(&[World::new(&[Volume::Current; 2])], Some(2));
+    check(&[World::new(&[Volume::Current; 3])], Some(2));
 }
 
 #[test]
@@ -38,7 +37,11 @@ fn three_voters_serve_one_tree_or_name_a_command_after_any_accidents() {
 }
 
 #[test]
-fn five_voters_serve_one_tree_or_name_a_command_after_three_accidents() {
+#[ignore = "needs an optimized build: run `make check-starts`"]
+fn other_sizes_serve_one_tree_or_name_a_command() {
+    check(&[World::new(&[Volume::Current; 2])], None);
+    check(&[World::new(&[Volume::Current; 4])], Some(2));
+    check(&[World::new(&[Volume::Empty; 5])], Some(1));
     check(&[World::new(&[Volume::Current; 5])], Some(3));
 }
 
