@@ -50,6 +50,7 @@ pub use disk_space::DiskStatus;
 pub use election::stall::{UnfinishedWork, Work};
 pub use entry::Proposal;
 pub use error::{Fault, LeaderRequestError, Restart, Unavailable};
+pub use forward::renewals::{Renewal, answer_time};
 pub use leader::TransferRefusal;
 #[doc(hidden)]
 pub use log::BenchLog;
@@ -217,10 +218,10 @@ impl Consensus {
         self.member.session_touches.disconnected(session, attachment);
     }
 
-    /// A time at which this recent attach was not committed yet, if one is known. The session does
-    /// not expire within its timeout from then.
-    pub fn attached_after(&self, session: SessionId, attachment: Attachment) -> Option<Instant> {
-        self.member.attach_times.committed_after(session, attachment)
+    /// Asks the leader to renew the session of a reconnecting client. That waits for no disk.
+    /// `None` if no leader can promise it at present.
+    pub async fn renew_session(&self, session: SessionId) -> Option<Renewal> {
+        self.member.session_touches.renewals.request(session).await
     }
 
     /// The time up to which a leader with a quorum has confirmed the heartbeats of this member's

@@ -43,7 +43,7 @@ pub struct Landmark {
     #[prost(fixed64, tag = "3")]
     pub leadership: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetAsideRequest {
     /// The term of the leader.
     #[prost(uint64, tag = "1")]
@@ -52,6 +52,9 @@ pub struct SetAsideRequest {
     /// difference itself.
     #[prost(message, optional, tag = "2")]
     pub lacking: ::core::option::Option<Landmark>,
+    /// The leader, and the members that have followed it in this term. Older builds name none.
+    #[prost(uint64, repeated, tag = "3")]
+    pub followers: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetAsideReply {}
@@ -260,6 +263,27 @@ pub struct Touches {
     /// Whether the connection of each session has ended, in the same order.
     #[prost(bool, repeated, tag = "9")]
     pub disconnected: ::prost::alloc::vec::Vec<bool>,
+    /// The `clock_ms` of this leader's last answer, plus the time since it arrived. The report was not
+    /// taken before that. Absent before the first answer, and from older builds.
+    #[prost(uint64, optional, tag = "10")]
+    pub clock_ms: ::core::option::Option<u64>,
+    /// The sessions whose clients wait for a connect response. Older builds ignore them.
+    #[prost(sfixed64, repeated, tag = "11")]
+    pub reconnecting: ::prost::alloc::vec::Vec<i64>,
+}
+/// A session that no leader ends within its timeout from a given time.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Renewal {
+    #[prost(sfixed64, tag = "1")]
+    pub session: i64,
+    /// Its newest attachment that the leader has applied, and the timeout of that attachment.
+    #[prost(uint64, tag = "2")]
+    pub attachment: u64,
+    #[prost(uint32, tag = "3")]
+    pub timeout_ms: u32,
+    /// The age of that time.
+    #[prost(uint32, tag = "4")]
+    pub ago_ms: u32,
 }
 /// A process whose sessions no leader has confirmed for some time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -276,10 +300,10 @@ pub struct Absence {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TouchesNoted {
-    /// The age of the newest heartbeat that a quorum has answered. Older builds do not report it.
-    /// The greatest value confirms nothing.
+    /// The age of the time up to which the sender's sessions are confirmed. Older builds do not report
+    /// it.
     #[prost(uint32, tag = "1")]
-    pub quorum_age_ms: u32,
+    pub confirmed_ago_ms: u32,
     /// The processes that have stopped reporting.
     #[prost(message, repeated, tag = "2")]
     pub absences: ::prost::alloc::vec::Vec<Absence>,
@@ -290,6 +314,15 @@ pub struct TouchesNoted {
     /// The leader's commit index. Older builds do not report it.
     #[prost(uint64, tag = "4")]
     pub committed: u64,
+    /// The leader's term, and for how long it has led. Older builds report neither these fields nor
+    /// the next.
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
+    #[prost(uint64, tag = "6")]
+    pub clock_ms: u64,
+    /// Those of the reconnecting sessions that the leader has renewed.
+    #[prost(message, repeated, tag = "7")]
+    pub renewals: ::prost::alloc::vec::Vec<Renewal>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRequest {}
@@ -357,6 +390,18 @@ pub struct Announcement {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnnouncementNoted {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastCommitRequest {
+    /// The caller's last committed entry.
+    #[prost(message, optional, tag = "1")]
+    pub committed: ::core::option::Option<Landmark>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastCommitReply {
+    /// Absent if the replying member is not a voter of the caller's ensemble, or lacks that entry.
+    #[prost(message, optional, tag = "1")]
+    pub committed: ::core::option::Option<super::state::Position>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecallRequest {
     /// The incarnation that the caller claims for its new log; 0 for none.
@@ -2234,6 +2279,32 @@ pub mod recollection_client {
                 .insert(GrpcMethod::new("corral.peer.Recollection", "Announce"));
             self.inner.unary(req, path, codec).await
         }
+        /// Asks a voter how far it has committed the caller's history. The caller has just started, and
+        /// may have an old copy of its disk. The reply waits for no disk. Older builds do not know it.
+        pub async fn last_commit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LastCommitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LastCommitReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/corral.peer.Recollection/LastCommit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("corral.peer.Recollection", "LastCommit"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2265,6 +2336,12 @@ pub mod recollection_server {
             tonic::Response<super::AnnouncementNoted>,
             tonic::Status,
         >;
+        /// Asks a voter how far it has committed the caller's history. The caller has just started, and
+        /// may have an old copy of its disk. The reply waits for no disk. Older builds do not know it.
+        async fn last_commit(
+            &self,
+            request: tonic::Request<super::LastCommitRequest>,
+        ) -> std::result::Result<tonic::Response<super::LastCommitReply>, tonic::Status>;
     }
     /// Calls that are also open to a member with an empty log, which does not know its cluster id.
     #[derive(Debug)]
@@ -2418,6 +2495,51 @@ pub mod recollection_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AnnounceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/corral.peer.Recollection/LastCommit" => {
+                    #[allow(non_camel_case_types)]
+                    struct LastCommitSvc<T: Recollection>(pub Arc<T>);
+                    impl<
+                        T: Recollection,
+                    > tonic::server::UnaryService<super::LastCommitRequest>
+                    for LastCommitSvc<T> {
+                        type Response = super::LastCommitReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LastCommitRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Recollection>::last_commit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LastCommitSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -2,7 +2,8 @@
 //!
 //! Bytes become a type here, once, and the other crates work with the types: identifiers such as
 //! [`Zxid`] and [`SessionId`], [`ZnodePath`], [`Acl`], [`Stat`], error codes ([`Code`]), requests
-//! and replies. [`limits`] has the bounds of the server, each with its consequence.
+//! and replies. [`limits`] has the bounds of the server, each with its consequence, and [`lease`]
+//! the fractions of a session timeout.
 //!
 //! There are two encodings:
 //!
@@ -27,6 +28,7 @@ pub mod code;
 pub mod event;
 pub mod ids;
 pub mod jute;
+pub mod lease;
 pub mod limits;
 pub mod names;
 pub mod op;

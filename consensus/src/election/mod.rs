@@ -19,7 +19,7 @@
 //!    leader, and no new term interrupts a slow disk that saves a vote.
 //! 5. With a majority of pre-votes, openraft starts the next term and asks for votes ([`ballot`]).
 //!    A voter that has lost its disk abstains until it knows what it may have promised
-//!    ([`voter_recovery`]).
+//!    ([`voter_recovery`]). One that has just started asks for newer data ([`commit_survey`]).
 //! 6. The winner appends a blank entry and sends heartbeats. [`leadership`] publishes the result,
 //!    which starts the leader's duties and turns each member's proposals towards the new leader.
 //!
@@ -43,6 +43,7 @@
 
 pub(crate) mod adaptive_timeouts;
 mod ballot;
+pub(crate) mod commit_survey;
 pub(crate) mod eligibility;
 pub(crate) mod heartbeat_acks;
 pub(crate) mod leader_contact;
@@ -72,6 +73,7 @@ use tokio::time::{Instant, timeout};
 
 use self::adaptive_timeouts::AdaptiveTimeouts;
 use self::ballot::Ballot;
+use self::commit_survey::CommitSurvey;
 use self::eligibility::Eligibility;
 use self::heartbeat_acks::HeartbeatAcks;
 use self::leader_contact::{LeaderContact, ReceivedHeartbeat};
@@ -87,7 +89,7 @@ use self::voter_recovery::VoterRecovery;
 use crate::apply::Raft;
 use crate::log::{LogStore, LogView};
 use crate::raft::quorum::VoterSets;
-use crate::raft::types::{TypeConfig, Vote, term_of};
+use crate::raft::types::{LogId, TypeConfig, Vote, term_of};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::tasks::Tasks;
@@ -100,6 +102,7 @@ pub(crate) struct Election {
     pub(crate) timeouts: AdaptiveTimeouts,
     pub(crate) eligibility: Eligibility,
     pub(crate) voter_recovery: VoterRecovery,
+    pub(crate) commit_survey: CommitSurvey,
     pub(crate) recovering_peers: RecoveringPeers,
     pub(crate) tiebreak: PreVoteTiebreak,
     pub(crate) leader_lease: LeaderLease,
@@ -136,6 +139,7 @@ impl Election {
         let eligibility = Eligibility::new(VoterRecovery::initial_completeness(log));
         Self {
             voter_recovery: VoterRecovery::new(log, eligibility.clone(), timeouts.clone()),
+            commit_survey: CommitSurvey::new(own.get(), timeouts.clone()),
             leader_lease: LeaderLease::new(timeouts.clone()),
             stall_detector: StallDetector::new(log.view(), timeouts.patience()),
             timeouts,
@@ -178,6 +182,12 @@ impl Election {
     /// Whether this member is a quorum by itself.
     pub(crate) fn is_only_voter(&self) -> bool {
         self.voters().is_quorum(|voter| voter == self.own)
+    }
+
+    /// Whether a quorum with `peer` for a log with this end would keep what other voters have
+    /// committed.
+    pub(crate) fn keeps_commits(&self, peer: u64, log_end: Option<LogId>) -> bool {
+        self.commit_survey.allows(&self.voters(), peer, log_end)
     }
 
     /// What this member knows about its quorum, as the leader of `term`.
@@ -291,6 +301,7 @@ impl Election {
         };
         Voter {
             may_vote: self.voter_recovery.may_vote_for(request.last_log_id),
+            keeps_commits: self.keeps_commits(candidate.get(), request.last_log_id),
             has_active_leader,
             is_voting: self.is_voting(),
             takes_precedence: self.tiebreak.takes_precedence(

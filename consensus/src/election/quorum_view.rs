@@ -60,6 +60,11 @@ impl QuorumView {
         self.voters.reached_by_quorum(|voter| Some(self.answers.get(&voter)?.received_at))
     }
 
+    /// The members that have answered in this term.
+    pub(crate) fn members(&self) -> Vec<u64> {
+        self.answers.keys().copied().collect()
+    }
+
     /// Whether a quorum has answered recently.
     pub(crate) fn has_quorum(&self) -> bool {
         self.is_quorum(|_, _| true)

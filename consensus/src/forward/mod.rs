@@ -24,12 +24,12 @@
 //!   that entry. All callers that wait when the question is sent share the answer.
 //! * [`session_touches`] collects the sessions that were active, and reports them at least eight
 //!   times a tick. A report that fails is kept for the next attempt. Clients get answers only while
-//!   the last confirmed report is recent. The answers also date the [`attach_times`].
+//!   the last confirmed report is recent. The reports also ask for [`renewals`].
 
-pub(crate) mod attach_times;
 mod pending;
 mod proposals;
 pub(crate) mod read_index;
+pub(crate) mod renewals;
 pub(crate) mod session_touches;
 
 use std::sync::Arc;

@@ -8,22 +8,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use machine::{Applied, Command, Machine, Session};
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use proto::peer::{Touches, TouchesNoted};
-use proto::{Attachment, MemberId, SessionId};
+use proto::{Attachment, MemberId, SessionId, lease};
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tonic::{Code, Status};
 use tracing::debug;
 
-use super::attach_times::AttachTimes;
-use crate::apply::Raft;
+use super::renewals::RenewalQueue;
 use crate::disk_space::DiskSpace;
 use crate::election::leadership::Leadership;
 use crate::leader::{SessionTracker, changed_session};
 use crate::peer::Peers;
 use crate::raft::convert::encode_millis;
-use crate::raft::types::term_of;
 use crate::replica::ApplyHook;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
@@ -41,6 +38,7 @@ pub(crate) struct SessionTouches {
     created_at: Instant,
     /// Microseconds from `created_at` to [`Self::confirmed_at`]. Each request reads it.
     confirmed_after: AtomicU64,
+    pub(crate) renewals: RenewalQueue,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +60,13 @@ impl Touch {
 impl SessionTouches {
     pub(crate) fn new(member: MemberId, boot: u64) -> Self {
         let shards = std::array::from_fn(|_| Mutex::default());
-        Self { process: (member, boot), shards, created_at: Instant::now(), confirmed_after: 0.into() }
+        Self {
+            process: (member, boot),
+            shards,
+            created_at: Instant::now(),
+            confirmed_after: 0.into(),
+            renewals: RenewalQueue::default(),
+        }
     }
 
     /// The time up to which a leader with a quorum knows all requests of this member's clients. It
@@ -100,7 +104,11 @@ impl SessionTouches {
         let mut taken = Vec::new();
         for shard in &self.shards {
             shard.lock().retain(|session, touch| {
-                let is_silent = || touch.attached.is_some_and(|(_, timeout)| now - touch.at >= timeout / 2);
+                let is_silent = || {
+                    touch
+                        .attached
+                        .is_some_and(|(_, timeout)| now - touch.at >= lease::PING_MISSED.of(timeout))
+                };
                 if touch.reported_in.is_none_or(|reported_in| reported_in != term && is_silent()) {
                     touch.reported_in = Some(term);
                     taken.push((*session, *touch));
@@ -145,8 +153,6 @@ impl ApplyHook for SessionTouches {
 #[derive(Clone, Debug)]
 pub(crate) struct TouchSender {
     pub(crate) touches: Arc<SessionTouches>,
-    pub(crate) attach_times: Arc<AttachTimes>,
-    pub(crate) raft: Raft,
     pub(crate) leadership: watch_channel::Receiver<Leadership>,
     pub(crate) status: watch_channel::Receiver<crate::Status>,
     pub(crate) peers: Peers,
@@ -171,14 +177,16 @@ impl TouchSender {
                 Ok(()) = self.status.changed() => {}
             }
             self.report().await;
-            self.attach_times.forget_old(Instant::now());
         }
     }
 
     /// Sends everything recorded so far. What no leader answers is kept for the next report.
     pub(crate) async fn report(&self) {
-        let (leadership, taken_at) = (*self.leadership.borrow(), Instant::now());
+        let renewals = self.touches.renewals.take();
+        let leadership = *self.leadership.borrow();
         let Some(leader) = leadership.leader else { return };
+
+        let taken_at = Instant::now();
         let touches = self.touches.take(leadership.term, taken_at);
         let report = Touches {
             sessions: touches.iter().map(|(session, _)| session.to_wire()).collect(),
@@ -190,7 +198,10 @@ impl TouchSender {
             term: Some(leadership.term),
             boot: Some(self.touches.process.1),
             absences: self.tracker.known_absences(),
+            clock_ms: self.tracker.leader_clock_ms(leadership.term, taken_at),
+            reconnecting: renewals.sessions(),
         };
+
         let answer = match leadership.is_self {
             true => self.tracker.report(leader.get(), &report),
             false => self.send(leadership, leader, report).await,
@@ -198,32 +209,13 @@ impl TouchSender {
         let Some(answer) = answer else {
             return touches.into_iter().for_each(|(session, touch)| self.touches.touch(session, touch.at));
         };
+
         // The clients of a member that does not serve must move, each by its own timeout.
         if self.status.borrow().obstacle().is_none() {
-            // Until this member reports to a later leader, that leader counts from its election. A
-            // report is worth less: the client's last request may be a third of the timeout older.
-            let quorum_age = Duration::from_millis(answer.quorum_age_ms.into());
-            let discount = quorum_age.saturating_sub(self.tracker.timeout_min / 3);
-            taken_at.checked_sub(discount).inspect(|at| self.touches.confirm(*at));
-            if self.has_applied_commits(leadership, &answer) {
-                // Since its quorum has last answered, another leader may have committed more.
-                taken_at.checked_sub(quorum_age).inspect(|at| self.attach_times.record_current(*at));
-            }
+            let age = Duration::from_millis(answer.confirmed_ago_ms.into());
+            taken_at.checked_sub(age).inspect(|at| self.touches.confirm(*at));
+            renewals.grant(&answer.renewals, taken_at);
         }
-    }
-
-    /// Whether this member has applied all that this leader and earlier ones had committed.
-    fn has_applied_commits(&self, leadership: Leadership, answer: &TouchesNoted) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let committed = match leadership.is_self {
-            true => metrics.cluster_committed.map_or(0, |entry| entry.index()),
-            false => answer.committed,
-        };
-        // Older builds name no commit index, and that of a new leader may be too low.
-        committed > 0
-            && term_of(metrics.last_applied) == leadership.term
-            && metrics.last_applied.is_some_and(|entry| entry.index() >= committed)
     }
 
     async fn send(&self, leadership: Leadership, leader: MemberId, report: Touches) -> Option<TouchesNoted> {

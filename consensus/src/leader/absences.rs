@@ -2,10 +2,11 @@
 //!
 //! Such a member cannot tell a new leader how long its clients have been silent. So each leader
 //! names the absent processes in its answers, and the members repeat that to the next leader, which
-//! believes what a quorum says. A process that returns is confirmed only when a quorum has
-//! withdrawn its absence. Two quorums overlap, so no leader believes in an absence that has ended.
+//! believes what a quorum says. Two quorums overlap, so no later leader assumes an earlier time
+//! than all members of one quorum claim. The sessions of a process are confirmed up to that time.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use proto::peer::Absence;
 use tokio::time::Instant;
@@ -35,8 +36,8 @@ pub(super) struct Absences {
     pub(super) last_seen: BTreeMap<Process, Seen>,
     /// The absences that each member has learnt from earlier leaders.
     inherited: BTreeMap<u64, BTreeMap<Process, Seen>>,
-    /// The absences that each member may repeat to the next leader.
-    pub(super) claims: BTreeMap<u64, BTreeMap<Process, Seen>>,
+    /// The earliest times of the absences that each member may repeat to the next leader.
+    claims: BTreeMap<u64, BTreeMap<Process, Instant>>,
 }
 
 impl Absences {
@@ -44,11 +45,23 @@ impl Absences {
         Self { own, voters, elected_at, last_seen: [].into(), inherited: [].into(), claims: [].into() }
     }
 
-    /// Records the absences that a member repeats, and believes those of a quorum.
-    pub(super) fn record_claims(&mut self, member: u64, claims: &[Absence], now: Instant) {
-        let seen = |it: &Absence| Seen { at: decode_age(now, it.ago_ms), connection: it.connection };
-        self.claims.insert(member, claims.iter().map(|it| ((it.member, it.boot), seen(it))).collect());
-        self.inherited.entry(member).or_insert_with(|| self.claims[&member].clone());
+    /// Records the absences that a member repeats, and believes those of a quorum. The member has
+    /// measured their ages between `taken_after` and `now`.
+    pub(super) fn record_claims(
+        &mut self,
+        member: u64,
+        claims: &[Absence],
+        taken_after: Instant,
+        now: Instant,
+    ) {
+        let claims = || claims.iter().map(|it| ((it.member, it.boot), it));
+        let earliest = claims().map(|(process, it)| (process, decode_age(taken_after, it.ago_ms)));
+        self.claims.insert(member, earliest.collect());
+
+        let latest = |it: &Absence| Seen { at: decode_age(now, it.ago_ms), connection: it.connection };
+        let latest = claims().map(|(process, it)| (process, latest(it)));
+        self.inherited.entry(member).or_insert_with(|| latest.collect());
+
         for (process, seen) in self.last_seen.iter_mut().filter(|(_, seen)| seen.at <= self.elected_at) {
             // A newer connection in the log refutes a claim.
             let claim =
@@ -58,19 +71,37 @@ impl Absences {
         }
     }
 
-    /// Records a report. Returns whether it may be confirmed. Older builds name no `boot`.
-    pub(super) fn record_report(&mut self, member: u64, boot: Option<u64>, now: Instant) -> bool {
-        let sender = (member, boot.unwrap_or(0))..=(member, boot.unwrap_or(u64::MAX));
-        self.last_seen.range_mut(sender.clone()).for_each(|(_, seen)| seen.at = now);
-        let has_no_claim =
-            |voter| self.claims.get(&voter).is_some_and(|it| it.range(sender.clone()).count() == 0);
-        self.voters.is_quorum(|voter| voter == self.own || has_no_claim(voter))
+    /// Records a report from one of these processes.
+    pub(super) fn record_report(&mut self, sender: RangeInclusive<Process>, now: Instant) {
+        self.last_seen.range_mut(sender).for_each(|(_, seen)| seen.at = now);
+    }
+
+    /// The earliest time from which a later leader can take one of these processes for absent.
+    /// `None` until a quorum has reported to this leader.
+    pub(super) fn present_until(&self, processes: &RangeInclusive<Process>, now: Instant) -> Option<Instant> {
+        let earliest_claim = |voter| {
+            if voter == self.own {
+                // Each answer replaces what this member itself would repeat.
+                let seen = self.last_seen.range(processes.clone()).map(|(_, seen)| seen.at);
+                return Some(seen.fold(now, Instant::min));
+            }
+            let claimed = self.claims.get(&voter)?.range(processes.clone()).map(|(_, at)| *at);
+            Some(claimed.fold(now, Instant::min))
+        };
+        self.voters.reached_by_quorum(earliest_claim)
     }
 
     /// Names the processes that were last seen before `overdue`, for the answer to `member`.
     pub(super) fn announce(&mut self, member: u64, overdue: Instant, now: Instant) -> Vec<Absence> {
         let absent = self.last_seen.iter().filter(|(_, seen)| seen.at < overdue);
-        self.claims.entry(member).or_default().extend(absent.clone());
+
+        // The answer may be lost, so the member's earlier claims still count.
+        let claims = self.claims.entry(member).or_default();
+        for (process, seen) in absent.clone() {
+            let claim = claims.entry(*process).or_insert(seen.at);
+            *claim = seen.at.min(*claim);
+        }
+
         let ages = absent.map(|(process, seen)| (*process, seen.connection, encode_millis(now - seen.at)));
         ages.map(|((member, boot), connection, ago_ms)| Absence { member, boot, connection, ago_ms })
             .collect()
@@ -97,7 +128,7 @@ mod tests {
         absences.last_seen.insert(ABSENT, Seen { at: now, connection: 7 });
         for (member, claim) in (1..).zip(claims) {
             let claim = claim.map(|ago_ms| Absence { member: ABSENT.0, boot: ABSENT.1, ago_ms, connection });
-            absences.record_claims(member, claim.as_slice(), now);
+            absences.record_claims(member, claim.as_slice(), now, now);
         }
         (absences, now)
     }
@@ -115,8 +146,8 @@ mod tests {
     #[test]
     fn restarted_member_in_the_first_quorum_does_not_erase_an_absence() {
         let (mut absences, now) = elected(&[Some(900), Some(900), None], 7);
-        absences.record_claims(2, &[], now);
-        absences.record_claims(4, &[Absence { member: 5, boot: 77, ago_ms: 900, connection: 7 }], now);
+        absences.record_claims(2, &[], now, now);
+        absences.record_claims(4, &[Absence { member: 5, boot: 77, ago_ms: 900, connection: 7 }], now, now);
         assert_eq!((now - absences.seen_at(ABSENT)).as_millis(), 900);
     }
 
@@ -127,17 +158,29 @@ mod tests {
     }
 
     #[test]
-    fn returning_process_is_confirmed_when_a_quorum_has_withdrawn_its_absence() {
-        for boot in [Some(ABSENT.1), None] {
-            let (mut absences, elected_at) = elected(&[None; 5], 7);
-            let now = elected_at + Duration::from_secs(5);
-            assert!((1..=4).all(|member| absences.announce(member, now, now).len() == 1));
-            assert!(absences.record_report(5, Some(78), now), "a new process was never absent");
-            assert!(!absences.record_report(5, boot, now));
-            assert_eq!(absences.announce(2, now, now), []);
-            assert!(!absences.record_report(5, boot, now), "that answer may have been lost");
-            absences.record_claims(2, &[], now);
-            assert!(absences.record_report(5, boot, now));
-        }
+    fn absence_limits_a_confirmation_until_a_quorum_has_withdrawn_it() {
+        let (mut absences, elected_at) = elected(&[None; 5], 7);
+        let now = elected_at + Duration::from_secs(5);
+        assert!((1..=4).all(|member| absences.announce(member, now, now).len() == 1));
+        assert_eq!(absences.present_until(&((5, 78)..=(5, 78)), now), Some(now), "a new process");
+
+        absences.record_report(ABSENT..=ABSENT, now);
+        assert_eq!(absences.announce(2, now, now), []);
+        assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), Some(elected_at), "a lost answer");
+
+        absences.record_claims(2, &[], now, now);
+        assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), Some(now));
+    }
+
+    #[test]
+    fn late_report_does_not_make_its_claims_younger() {
+        let (mut absences, elected_at) = elected(&[None], 7);
+        let [taken_at, now] = [1, 5].map(|seconds| elected_at + Duration::from_secs(seconds));
+        absences.record_report(ABSENT..=ABSENT, now);
+        assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), None, "no quorum has reported");
+
+        let claim = Absence { member: 5, boot: 77, ago_ms: 1_000, connection: 7 };
+        (2..=3).for_each(|member| absences.record_claims(member, &[claim], taken_at, now));
+        assert_eq!(absences.present_until(&(ABSENT..=ABSENT), now), Some(elected_at));
     }
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use proto::lease;
 use tokio::time::Instant;
 
 use crate::raft::convert::{decode_age, encode_millis};
@@ -18,7 +19,7 @@ pub(super) fn expires_at(heard_at: Instant, timeout: Duration, gaps: &[Range<Ins
     for gap in &gaps[gaps.partition_point(|gap| gap.end <= heard_at)..] {
         if gap.start >= end {
             break;
-        } else if !has_restarted && gap.end - gap.start >= timeout / 2 {
+        } else if !has_restarted && gap.end - gap.start >= lease::CLOSES.of(timeout) {
             (end, has_restarted) = (gap.end + timeout, true);
         } else {
             end += gap.end - gap.start.max(heard_at);
@@ -42,6 +43,17 @@ impl ServiceRecord {
         let at = |age: &u32| decode_age(received_at, *age);
         let gaps = ages.as_chunks().0.iter().map(|[start, end]| at(start)..at(end)).collect();
         Self { gaps, served_until: at(ages.last().unwrap_or(&u32::MAX)) }
+    }
+
+    /// Records that the service has lasted until this time.
+    pub(super) fn extend(&mut self, until: Instant) {
+        self.served_until = self.served_until.max(until);
+    }
+
+    /// Records that the service has returned at this time.
+    pub(super) fn end_gap(&mut self, at: Instant) {
+        self.gaps.extend(Some(self.served_until..at).filter(|gap| !gap.is_empty()));
+        self.extend(at);
     }
 
     pub(super) fn encode(&self, now: Instant) -> Vec<u32> {

@@ -14,11 +14,10 @@ use tracing::{debug, info};
 
 use super::backlog::Backlog;
 use super::sequencer::{ProposalSender, Sequencer};
-use super::session_tracker::{SessionClocks, SessionTracker};
+use super::session_tracker::SessionTracker;
 use crate::apply::Raft;
 use crate::election::leadership::Leadership;
 use crate::entry;
-use crate::raft::types::term_of;
 use crate::replica::Replica;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
@@ -52,51 +51,44 @@ impl SessionExpiry {
 
     async fn expire_sessions(&self, term: u64) {
         let tracker = &*self.tracker;
-        let (mut backlog, mut last_served) = (Backlog::default(), None::<Instant>);
+        let mut backlog = Backlog::default();
+        let mut served_at = None;
         loop {
             sleep(tracker.touch_interval()).await;
             // Members answer no pings during a long apply, so it must delay this check too.
             self.replica.read(|_| ());
-            let expired = tracker.clocks.lock().as_mut().and_then(|clocks| {
-                let previous = last_served.take();
-                let (served_at, committed_at) = self.service(term, clocks, &mut backlog)?;
-                // This also finds a pause of this member, in which it has read no reports.
-                let has_gap = previous.is_none_or(|previous| served_at - previous > tracker.delay_max());
-                #[cfg(any(test, feature = "simulation"))]
-                let has_gap = has_gap && !is_injected(Bug::SessionsAgeInOutage);
-                let start = clocks.service.served_until;
-                clocks.service.served_until = start.max(if has_gap { served_at } else { committed_at });
-                clocks.service.gaps.extend((has_gap && start < served_at).then_some(start..served_at));
-                last_served = Some(served_at);
-                Some(clocks.take_expired(served_at, tracker.tick)).filter(|expired| !expired.is_empty())
+
+            let stuck_since = backlog.stuck_since(&self.raft.metrics().borrow_watched());
+            let previous = std::mem::replace(&mut served_at, self.served_at(term));
+            let Some(served_at) = served_at else { continue };
+
+            // This also finds a pause of this member, in which it has read no reports.
+            let has_gap = previous.is_none_or(|previous| served_at - previous > tracker.delay_max());
+            #[cfg(any(test, feature = "simulation"))]
+            let has_gap = has_gap && !is_injected(Bug::SessionsAgeInOutage);
+
+            let expired = tracker.clocks.lock().as_mut().map(|clocks| {
+                if has_gap {
+                    clocks.service.end_gap(served_at);
+                } else if !clocks.has_open_renewals(served_at) {
+                    // A slow commit is not a gap. But a reconnect that waits for it may still be
+                    // lost, so a gap that follows starts where the wait began.
+                    clocks.service.extend(stuck_since.map_or(served_at, |since| since.min(served_at)));
+                }
+                clocks.take_expired(served_at, tracker.tick)
             });
+
+            let expired = expired.filter(|expired| !expired.is_empty());
             if let Some((expired, sender)) = expired.zip(self.sequencer.try_sender()) {
                 select(pin!(sender.ended()), pin!(self.propose_expiries(&sender, expired))).await;
             }
         }
     }
 
-    /// Returns until when a quorum has answered and reported, and until when it has also committed.
-    /// `None` if no member serves under this leader.
-    ///
-    /// A slow commit is not a gap, because a reconnect precedes the expiry in the log. But that
-    /// entry may still be lost, so a gap that follows starts where the wait began.
-    fn service(
-        &self,
-        term: u64,
-        clocks: &SessionClocks,
-        backlog: &mut Backlog,
-    ) -> Option<(Instant, Instant)> {
-        let (election, now) = (&self.tracker.election, Instant::now());
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let committed_at = backlog.stuck_since(&metrics).unwrap_or(now);
-        let reported_at = election.voters().reached_by_quorum(|voter| clocks.reports_due.get(&voter))?;
-        let answered_at = election.quorum(term).heard_at()? + election.timeouts.near().heartbeat;
-        let served_at = now.min(*reported_at).min(answered_at);
-        let serves = !election.leader_contact.is_transferred(term)
-            && term_of(metrics.cluster_committed) == term
-            && now - committed_at <= election.timeouts.patience();
-        serves.then_some((served_at, committed_at.min(served_at)))
+    /// Until when the ensemble is known to have served. `None` if it does not serve.
+    fn served_at(&self, term: u64) -> Option<Instant> {
+        let heard_at = self.tracker.service(term)?.heard_at()?;
+        Some(Instant::now().min(heard_at + self.tracker.election.timeouts.near().heartbeat))
     }
 
     /// Proposes the end of these sessions in portions, so that writes enter the log in between.

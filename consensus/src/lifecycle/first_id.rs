@@ -36,7 +36,7 @@ pub(super) async fn open_or_renumber(
     };
     let server = on_disk(config, |config| UnnumberedServer::find(config).ok_or(fault)).await?;
     // An operator may have copied `dataDir` to the new hosts, and each copy would lead alone. A
-    // copy waits here too and does not answer, so this server needs all voters.
+    // copy waits here too and does not answer, so none of them begins.
     let mut situation = Situation {
         id: config.member.get(),
         file: config.members.keys().map(|id| id.get()).collect(),
@@ -47,7 +47,7 @@ pub(super) async fn open_or_renumber(
             voters: vec![[config.member.get()].into()],
             ..Disk::default()
         },
-        single_needs: Some(config.members.len()),
+        is_single: true,
         is_written: server.is_written(),
         ..Situation::default()
     };

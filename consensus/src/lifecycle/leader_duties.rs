@@ -17,7 +17,8 @@ use crate::leader::{
 use crate::lifecycle::raft_node::RaftNode;
 use crate::replica::ApplyHook;
 use crate::runtime::tasks::Tasks;
-use crate::{ApplyListener, Config};
+use crate::runtime::watch_channel;
+use crate::{ApplyListener, Config, Status};
 
 /// Members call their leader at least once a tick. One that has missed this many may be stopped,
 /// and return with another build.
@@ -38,11 +39,12 @@ impl LeaderDuties {
     pub(super) fn new(
         config: &Config,
         election: Election,
+        status: watch_channel::Receiver<Status>,
         machine: &Machine,
         disk_space: Arc<DiskSpace>,
     ) -> Self {
         Self {
-            expiry: Arc::new(SessionTracker::new(config, election)),
+            expiry: Arc::new(SessionTracker::new(config, election, status)),
             reconfig_requested: Arc::default(),
             memory_limit: Arc::new(MemoryLimit::new(config.state_bytes_max, machine)),
             clock: Arc::new(LogClock::new(machine)),

@@ -10,8 +10,8 @@
 //!    the first call, the member finds the [`edited_addresses`] in its file.
 //! 4. The [`leader_duties`] start and wait for this member to lead. The [`follower_duties`] start
 //!    and wait for any leader.
-//! 5. The status is published. Three tasks follow it: [`announce`], [`missing_leader`] and the
-//!    leader's [`Handover`]. A leader also outvotes [`other_histories`].
+//! 5. The status is published. Four tasks follow it: [`last_commit`], [`announce`],
+//!    [`missing_leader`] and the [`Handover`]. A leader also outvotes [`other_histories`].
 //! 6. The member listens for its peers ([`peer_port`]). It does so only now, because their calls
 //!    need all of the above.
 //! 7. In the background, [`admission`] decides whether the member founds an ensemble, joins one,
@@ -58,7 +58,6 @@ use crate::disk_space::DiskSpace;
 use crate::election::Election;
 use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::forward::PendingProposals;
-use crate::forward::attach_times::AttachTimes;
 use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::{SessionTouches, TouchSender};
 use crate::leader::disk_limit::DiskLimit;
@@ -77,7 +76,7 @@ use crate::operator::compare_digests::DigestComparison;
 use crate::operator::query_feature_levels::FeatureLevelQuery;
 use crate::operator::sync_check::SyncCheck;
 use crate::peer::inspect::Inspections;
-use crate::peer::{PeerServiceParts, TcpTransport};
+use crate::peer::{PeerServiceParts, TcpTransport, last_commit};
 use crate::raft::types::LogId;
 use crate::replica::{ApplyHook, Replica};
 use crate::runtime::dedicated::DedicatedRuntime;
@@ -94,7 +93,6 @@ pub(crate) struct Member {
     pub(crate) pending: Arc<PendingProposals>,
     pub(crate) read_index: ReadIndex,
     pub(crate) session_touches: Arc<SessionTouches>,
-    pub(crate) attach_times: Arc<AttachTimes>,
     pub(crate) expiry: Arc<SessionTracker>,
     pub(crate) digest_comparison: DigestComparison,
     pub(crate) feature_level_query: FeatureLevelQuery,
@@ -221,13 +219,13 @@ async fn build(
     let timeouts = AdaptiveTimeouts::new(config.timeouts, config.sync_limit);
     let election = Election::new(config.member, timeouts, &resources.log);
     let disk_space = resources.disk_space.clone();
-    let leader_duties = LeaderDuties::new(&config, election.clone(), &resources.machine, disk_space.clone());
+    let (status_sender, status) = watch_channel::channel(Status::default());
+    let leader_duties =
+        LeaderDuties::new(&config, election.clone(), status.clone(), &resources.machine, disk_space.clone());
     let disk_limit = leader_duties.disk_limit.clone();
     let feature_levels = FeatureLevels::new(config.feature_levels, &resources.machine);
     let session_touches = Arc::new(SessionTouches::new(config.member, config.boot));
-    let attach_times = Arc::new(AttachTimes::default());
     let mut hooks: Vec<Arc<dyn ApplyHook>> = vec![
-        attach_times.clone(),
         session_touches.clone(),
         pending.clone(),
         Arc::new(resources.log.known_cluster_id().clone()),
@@ -239,11 +237,9 @@ async fn build(
         .await?;
     let (sequencer, expiry, feature_level_raise) =
         leader_duties.start(&config, &tasks, &node, listener.clone());
-    let (status_sender, status) = start_status(&config, &tasks, &node, last_at_open);
+    start_status(&config, &tasks, &node, last_at_open, &status_sender);
     let touch_sender = TouchSender {
         touches: session_touches.clone(),
-        attach_times: attach_times.clone(),
-        raft: node.raft.clone(),
         leadership: node.leadership.clone(),
         status: status.clone(),
         peers: node.peers.clone(),
@@ -295,7 +291,6 @@ async fn build(
         pending,
         read_index,
         session_touches,
-        attach_times,
         expiry,
         digest_comparison,
         feature_level_query: FeatureLevelQuery {
@@ -332,8 +327,9 @@ fn start_status(
     tasks: &Tasks,
     node: &RaftNode,
     last_at_open: Option<LogId>,
-) -> (watch_channel::Sender<Status>, watch_channel::Receiver<Status>) {
-    let (sender, status) = watch_channel::channel(Status::default());
+    sender: &watch_channel::Sender<Status>,
+) {
+    let status = sender.subscribe();
     let reporter = StatusReporter {
         raft: node.raft.clone(),
         status: sender.clone(),
@@ -349,6 +345,7 @@ fn start_status(
         apply_failure: node.apply_failure.clone(),
     };
     tasks.spawn("publish the status", reporter.run(last_at_open));
+    tasks.spawn("ask for newer data", last_commit::survey(node.peers.clone(), status.clone()));
     let announcer = Announcer {
         own: node.member,
         configured: node.announcements.watch_own(),
@@ -362,11 +359,9 @@ fn start_status(
         peers: node.peers.clone(),
     };
     tasks.spawn("report a missing leader", report.run(status.clone()));
-    let own_status = status.clone();
-    let is_lagging = move || own_status.borrow().lagging;
+    let is_lagging = move || status.borrow().lagging;
     let handover = Handover { raft: node.raft.clone(), election: node.election.clone(), is_lagging };
     tasks.spawn("hand over", handover.run(node.leadership.clone()));
-    (sender, status)
 }
 
 fn peer_service(

@@ -42,7 +42,8 @@ pub(super) async fn outvote(
 
 async fn ask(peers: &Peers, member: MemberId, term: u64, lacking: Option<Landmark>) {
     let Some(mut peer) = peers.urgent_client(member) else { return };
-    let request = SetAsideRequest { term, lacking: lacking.map(Landmark::encode) };
+    let followers = peers.election().quorum(term).members();
+    let request = SetAsideRequest { term, followers, lacking: lacking.map(Landmark::encode) };
     // The next heartbeat shows whether it has worked.
     let _ = timeout(PEER_REPLY_TIMEOUT, peer.set_aside(request)).await;
 }

@@ -12,7 +12,7 @@ use crate::log::{LogStore, LogView};
 use crate::raft::convert;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 #[cfg(any(test, feature = "simulation"))]
-use crate::runtime::injected_bugs;
+use crate::runtime::injected_bugs::{Bug, has_any, is_injected};
 use crate::state::AppliedPosition;
 
 /// Compares this member's history with those of its peers. Clones share what it has found.
@@ -155,7 +155,7 @@ impl HistoryCheck {
 
     /// Obeys a leader that has a majority. The request may be late, so the difference must still
     /// be there.
-    pub(super) fn set_aside(&self, leader: MemberId, request: peer::SetAsideRequest) {
+    pub(super) fn set_aside(&self, leader: MemberId, request: &peer::SetAsideRequest) {
         let lacking = request.lacking.and_then(Landmark::decode);
         let still_differs = self.differences.rejects_leader(leader, request.term)
             || lacking.is_some_and(|lacking| self.lineage.committed() == Some(lacking));
@@ -173,7 +173,7 @@ impl HistoryCheck {
 fn is_checked() -> bool {
     // Other bugs split the history too. The oracles must find them without this check.
     #[cfg(any(test, feature = "simulation"))]
-    if injected_bugs::has_any() {
+    if has_any() && !is_injected(Bug::NewestDataOutvoted) {
         return false;
     }
     true

@@ -31,7 +31,8 @@
 //! Its answers must not count towards a quorum. So [`identity`] checks member ids, cluster id,
 //! feature level, incarnations and processes. [`reopen`] replaces a connection that has led to the
 //! wrong party, and [`fence`] ends calls in flight when another machine takes the id of the peer.
-//! The right member may still have been restored from a copy, which [`history_check`] finds.
+//! The right member may still have been restored from a copy, which [`history_check`] finds. This
+//! member may be such a copy too, so it asks its peers for their [`last_commit`].
 //!
 //! # Signs of life
 //!
@@ -50,6 +51,7 @@ mod heartbeats;
 mod history_check;
 mod identity;
 pub(crate) mod inspect;
+pub(crate) mod last_commit;
 mod log_holds;
 mod message;
 pub(crate) mod recall;

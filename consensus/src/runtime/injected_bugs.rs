@@ -31,8 +31,10 @@ pub enum Bug {
     IncarnationNotSaved,
     /// Calls in flight continue after the peer was replaced by another machine.
     ReplacedPeerKeepsCalls,
-    /// Term and index count as the proof of a common history. Every other bug includes this one.
+    /// Term and index count as the proof of a common history. All bugs but the next include this.
     HistoryNotChecked,
+    /// A member that has just started trusts its disk. Every other bug includes this one.
+    NewestDataOutvoted,
     /// A majority of new logs begins to serve with the one that is left.
     LostMajorityIgnored,
     /// The addresses in the log count, also after the file was edited.
@@ -74,6 +76,10 @@ pub enum Bug {
     VotesInterrupted,
     /// Evidence does not age: a member takes its sessions for confirmed for ever.
     ConfirmationNeverAges,
+    /// A member answers for 3/8 of the timeout after a confirmation, and relies on its close.
+    LeaseTooLong,
+    /// A leader renews a session although the next leader may end it sooner.
+    RenewalIgnoresSuccessor,
     /// Slow counts as dead: the reply to a heartbeat waits for the follower's disk.
     HeartbeatWaitsForDisk,
     /// A leader that cannot do its work stays in office.

@@ -25,6 +25,9 @@ pub enum Hindrance {
     /// This member runs with an older log than its newest.
     #[error("another log has replaced that of member {0}")]
     Replaced(u64),
+    /// This voter knows of commits that its log lacks.
+    #[error("server.{0} has committed writes that it lacks, so it waits for a leader that has them")]
+    NewerData(u64),
     /// The ensemble no longer lists it.
     #[error("this member was removed from the ensemble")]
     Removed,
@@ -49,7 +52,10 @@ impl Hindrance {
             Self::Asking => "Wait a second.",
             Self::Founders(_) => "Start all voters. If they run, check their addresses and peer ports.",
             Self::OtherVoters(..) => "Give all members the same server lines, and restart them.",
-            Self::NewVoters(_) => "Start the new voters with an empty `dataDir`, not with a copy.",
+            Self::NewVoters(_) => {
+                "Start the new voters with an empty `dataDir`, not with a copy. If the ensemble has run before, \
+                 start them with their own data."
+            }
             Self::OtherEnsemble(_) => {
                 "Check the addresses in the server lines. If they are right, choose the data to keep: `corral \
                  inspect state DATA_DIR` shows that of a stopped member. Stop each member with other data, move its \
@@ -63,6 +69,10 @@ impl Hindrance {
             Self::Replaced(_) => {
                 "If another machine has taken its place, stop the old one. Otherwise start all voters, which then \
                  refill it. If they do not, stop it, run `corral recover --even-if-well`, and start it."
+            }
+            Self::NewerData(_) => {
+                "Keep that member running: it may have the only copy of these writes. If it is not elected, ask it \
+                 why with `corral status --server HOST:PORT`."
             }
             Self::Removed => "Stop a removed member, or add it again: see docs/operations.md.",
             Self::NotAdded => {

@@ -37,3 +37,7 @@ pub const PEER_UNSENT_BYTES_MAX: u32 = 128 << 10;
 /// Time for which a leader that has handed over does not stand for election.
 /// On timeout: it stands like any other voter, because it may have the only complete log.
 pub const HANDOVER_PAUSE: Duration = Duration::from_secs(2);
+
+/// Time for which a started member waits for the last commit of each voter, from its first contact
+/// with a candidate or a leader. On timeout: it takes the silent voters for dead.
+pub const COMMIT_SURVEY_TIMEOUT: Duration = Duration::from_millis(700);

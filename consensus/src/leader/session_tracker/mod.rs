@@ -1,6 +1,9 @@
 //! Collects when each client was last heard, while this member leads.
 
+mod renewal;
+
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use machine::{Applied, Command, Machine, Outcome, Session};
@@ -11,12 +14,14 @@ use tokio::time::Instant;
 
 use super::absences::{Absences, Process, Seen};
 use super::session_clock::{ServiceRecord, expires_at};
-use crate::Config;
 use crate::election::Election;
+use crate::election::quorum_view::QuorumView;
 use crate::raft::convert::{decode_age, encode_millis};
 use crate::replica::ApplyHook;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
+use crate::runtime::watch_channel;
+use crate::{Config, Status};
 
 /// The longest interval between two reports of a member. A leader learns by them who can call it.
 const TOUCH_INTERVAL_MAX: Duration = Duration::from_millis(250);
@@ -27,8 +32,9 @@ pub(crate) struct SessionTracker {
     own: u64,
     pub(super) tick: Duration,
     /// The shortest timeout of a session on this member.
-    pub(crate) timeout_min: Duration,
+    timeout_min: Duration,
     pub(super) election: Election,
+    status: watch_channel::Receiver<Status>,
     /// `None` while this member does not lead.
     pub(super) clocks: Mutex<Option<SessionClocks>>,
     /// The last answer to a report that this member has received or given, and when.
@@ -42,8 +48,10 @@ pub(super) struct SessionClocks {
     sessions: HashMap<SessionId, SessionClock>,
     pub(super) service: ServiceRecord,
     absences: Absences,
-    /// When the next report of each member is due.
-    pub(super) reports_due: BTreeMap<u64, Instant>,
+    /// The time up to which each process has reported all that it has heard.
+    reported_until: BTreeMap<Process, Instant>,
+    /// The time of each [`renewal`] that a later leader can learn only from the gaps.
+    renewals: BTreeMap<SessionId, Instant>,
     /// The greatest age of a request that a member has not reported when it crashes.
     report_delay: Duration,
 }
@@ -55,6 +63,8 @@ struct SessionClock {
     /// The last sign of life that this leader was told of.
     heard_at: Option<Instant>,
     process: Process,
+    /// The earliest time that this process can name to a later leader as the last sign of life.
+    heard_after: Option<Instant>,
     /// Whether the connection has ended; `None` until the process has told this leader about it.
     is_disconnected: Option<bool>,
     /// When the end of the session may be proposed again.
@@ -62,44 +72,59 @@ struct SessionClock {
 }
 
 impl SessionTracker {
-    pub(crate) fn new(config: &Config, election: Election) -> Self {
-        let (own, tick, timeout_min) = (config.member.get(), config.tick, config.session_timeout_min);
-        let last_answer = Mutex::new((Instant::now(), TouchesNoted::default()));
-        Self { own, tick, timeout_min, election, clocks: Mutex::default(), last_answer }
+    pub(crate) fn new(config: &Config, election: Election, status: watch_channel::Receiver<Status>) -> Self {
+        Self {
+            own: config.member.get(),
+            tick: config.tick,
+            timeout_min: config.session_timeout_min,
+            election,
+            status,
+            clocks: Mutex::default(),
+            last_answer: Mutex::new((Instant::now(), TouchesNoted::default())),
+        }
     }
 
-    /// Records and answers a member's report. `None` if this member does not lead a quorum.
+    /// Defines the service: the ensemble serves while its leader does. Only then are sessions
+    /// confirmed, and only then do they age. Returns that leader's contact with its quorum.
+    pub(super) fn service(&self, term: u64) -> Option<QuorumView> {
+        let serves = |status: &Status| status.term == term && status.obstacle().is_none();
+        let is_serving = serves(&self.status.borrow()) && !self.election.leader_contact.is_transferred(term);
+        is_serving.then(|| self.election.quorum(term))
+    }
+
+    /// Records a member's report, and answers it if this member leads and serves.
     pub(crate) fn report(&self, member: u64, report: &Touches) -> Option<TouchesNoted> {
         let mut clocks = self.clocks.lock();
         let clocks = clocks.as_mut().filter(|it| report.term.is_none_or(|term| term == it.term))?;
         let now = Instant::now();
-        for (index, id) in report.sessions.iter().enumerate() {
-            let Some(session) = clocks.sessions.get_mut(&SessionId::from_wire(*id)) else { continue };
-            let heard_at = decode_age(now, report.ago_ms.get(index).copied().unwrap_or(0));
-            session.heard_at = session.heard_at.max(Some(heard_at));
-            if report.attachments.get(index) == Some(&session.attachment.get()) {
-                session.is_disconnected =
-                    session.is_disconnected.max(report.disconnected.get(index).copied());
-            }
-        }
-        let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
-        clocks.reports_due.insert(member, now + interval);
+        clocks.absences.voters = self.election.voters();
+        clocks.record(member, report, now);
 
-        let absences = &mut clocks.absences;
-        absences.voters = self.election.voters();
-        absences.record_claims(member, &report.absences, now);
-        let is_confirmed = absences.record_report(member, report.boot, now);
-        // The answer replaces what the member knows, so this leader must have heard a quorum first.
-        let is_informed = absences.voters.is_quorum(|voter| absences.claims.contains_key(&voter));
-        let led_at = self.election.quorum(clocks.term).confirmed_at().filter(|_| is_informed)?;
+        // A later leader counts from its election, or from an absence that a quorum claims.
+        let led_at = self.service(clocks.term)?.confirmed_at()?;
+        let present_until = clocks.absences.present_until(&senders(member, report), now)?;
+
+        let is_only_voter = self.election.is_only_voter();
+        let reconnecting = report.reconnecting.iter().copied().map(SessionId::from_wire);
+        let renewals = reconnecting.filter_map(|id| clocks.renew(id, is_only_voter, led_at, now)).collect();
+
+        let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
         let answer = TouchesNoted {
-            quorum_age_ms: if is_confirmed { encode_millis(now - led_at) } else { u32::MAX },
-            absences: absences.announce(member, now - interval - self.delay_max(), now),
+            confirmed_ago_ms: encode_millis(now - led_at.min(present_until)),
+            absences: clocks.absences.announce(member, now - interval - self.delay_max(), now),
             gaps_ago_ms: clocks.service.encode(now),
-            committed: 0,
+            term: clocks.term,
+            clock_ms: (now - clocks.absences.elected_at).as_millis() as u64,
+            ..TouchesNoted::default()
         };
         *self.last_answer.lock() = (now, answer.clone());
-        Some(answer)
+        Some(TouchesNoted { renewals, ..answer })
+    }
+
+    /// What the clock of this term's leader shows at least, `at` this time.
+    pub(crate) fn leader_clock_ms(&self, term: u64, at: Instant) -> Option<u64> {
+        let (received_at, answer) = &*self.last_answer.lock();
+        (answer.term == term).then(|| answer.clock_ms + (at - *received_at).as_millis() as u64)
     }
 
     /// The absences of the last answer, with their present ages.
@@ -141,17 +166,46 @@ impl SessionTracker {
             sessions: HashMap::new(),
             service: ServiceRecord::decode(received_at, &answer.gaps_ago_ms),
             absences: Absences::new(self.own, self.election.voters(), now),
-            reports_due: BTreeMap::new(),
+            reported_until: BTreeMap::new(),
+            renewals: BTreeMap::new(),
             // A member with longer session timeouts than this one may report less often.
             report_delay: 2 * (self.tick / 8).min(TOUCH_INTERVAL_MAX),
         };
         machine.sessions().for_each(|session| clocks.insert(session, None));
-        clocks.absences.record_claims(self.own, &claims, now);
+        clocks.absences.record_claims(self.own, &claims, now, now);
         *self.clocks.lock() = Some(clocks);
     }
 }
 
 impl SessionClocks {
+    /// A report can be delayed by any time. So each conclusion takes the end of that delay which
+    /// cannot end a session early.
+    fn record(&mut self, member: u64, report: &Touches, now: Instant) {
+        let elected_at = self.absences.elected_at;
+        let dated_at = report.clock_ms.map(|it| elected_at + Duration::from_millis(it).min(now - elected_at));
+        let taken_after = dated_at.unwrap_or(elected_at);
+
+        for (index, id) in report.sessions.iter().enumerate() {
+            let Some(session) = self.sessions.get_mut(&SessionId::from_wire(*id)) else { continue };
+            let ago_ms = report.ago_ms.get(index).copied().unwrap_or(0);
+            session.heard_at = session.heard_at.max(Some(decode_age(now, ago_ms)));
+
+            if report.attachments.get(index) == Some(&session.attachment.get()) {
+                session.heard_after = session.heard_after.max(Some(decode_age(taken_after, ago_ms)));
+                session.is_disconnected =
+                    session.is_disconnected.max(report.disconnected.get(index).copied());
+            }
+        }
+
+        self.absences.record_claims(member, &report.absences, taken_after, now);
+        self.absences.record_report(senders(member, report), now);
+
+        // Without a date, this leader has confirmed nothing yet, or the sender is an older build.
+        for (process, _) in self.absences.last_seen.range(senders(member, report)) {
+            self.reported_until.insert(*process, dated_at.unwrap_or(now));
+        }
+    }
+
     /// Returns the sessions that have expired. A proposal can be lost, so each of them is returned
     /// again after `retry`.
     pub(super) fn take_expired(&mut self, now: Instant, retry: Duration) -> Vec<(SessionId, Attachment)> {
@@ -166,6 +220,7 @@ impl SessionClocks {
         let gaps = &mut self.service.gaps;
         let is_recent = |at| expires_at(at, 2 * longest + retry, gaps) > now;
         self.absences.last_seen.retain(|_, seen| is_recent(seen.at));
+        self.reported_until.retain(|process, _| self.absences.last_seen.contains_key(process));
         let outdated = gaps.iter().take_while(|gap| !is_recent(gap.end)).count();
         gaps.drain(..outdated);
         // The order must not depend on the hash table.
@@ -178,11 +233,12 @@ impl SessionClocks {
         if self.end(session, heard_at) > now {
             return false;
         }
+
+        let reported_until = self.reported_until.get(&session.process).copied();
+        let is_known_silent =
+            session.is_disconnected == Some(true) || reported_until >= Some(heard_at + session.timeout);
         // A process that has stopped reporting may have heard its client until then.
-        let seen_at = self.absences.seen_at(session.process);
-        session.is_disconnected == Some(true)
-            || seen_at >= heard_at + session.timeout
-            || self.end(session, seen_at) <= now
+        is_known_silent || self.end(session, self.absences.seen_at(session.process)) <= now
     }
 
     fn heard_at(&self, session: &SessionClock) -> Instant {
@@ -205,9 +261,16 @@ impl SessionClocks {
         self.absences
             .last_seen
             .insert(process, Seen { at, connection: newest.max(session.connection.number) });
-        let (attachment, timeout) = (session.attachment, millis(session.timeout_ms));
-        let (is_disconnected, retry_at) = (heard_at.map(|_| false), None);
-        let clock = SessionClock { attachment, timeout, heard_at, process, is_disconnected, retry_at };
+
+        let clock = SessionClock {
+            attachment: session.attachment,
+            timeout: millis(session.timeout_ms),
+            heard_at,
+            process,
+            heard_after: None,
+            is_disconnected: heard_at.map(|_| false),
+            retry_at: None,
+        };
         self.sessions.insert(session.id, clock);
     }
 }
@@ -236,6 +299,11 @@ pub(crate) fn changed_session(applied: &Applied) -> Option<SessionId> {
         Opened { session, .. } | Attached { session, .. } | Closed { session, .. } => Some(session),
         _ => None,
     }
+}
+
+/// The processes that may have sent a report. Older builds name no `boot`.
+fn senders(member: u64, report: &Touches) -> RangeInclusive<Process> {
+    (member, report.boot.unwrap_or(0))..=(member, report.boot.unwrap_or(u64::MAX))
 }
 
 fn millis(millis: u32) -> Duration {

@@ -15,8 +15,10 @@ pub(crate) struct Situation {
     /// The voters in this member's file, or in its log once the files no longer count.
     pub(crate) file: BTreeSet<u64>,
     pub(crate) disk: Disk,
-    /// For the data of a single server: how many voters must answer before it leads them.
-    pub(crate) single_needs: Option<usize>,
+    /// Whether it has the data of a server that has run without server lines.
+    pub(crate) is_single: bool,
+    /// A voter that has committed more than this member's log contains.
+    pub(crate) voter_ahead: Option<u64>,
     /// Whether a client may have changed the tree.
     pub(crate) is_written: bool,
     /// The answers of this round.
@@ -80,24 +82,24 @@ impl Situation {
 
     fn keep_trees_apart(&self) -> Option<Decision> {
         let is_free = self.disk.is_alone(self.id) && self.must_ask_first() && !self.has_leader;
-        let needed = self.single_needs.filter(|_| is_free);
+        let is_single = self.is_single && is_free;
         let strangers = self.strangers();
         let is_kin = |it: &Disk| !self.is_stranger(it) && (it.has_data() || it.cluster.is_some());
         // The data of a single server may be an accident, so it yields to any other.
         // And no minority begins to serve because the other ensemble lacks its quorum just now.
         let may_serve =
             |it: &Disk| self.can_serve(it) || (it.has_data() && self.is_excluded && self.must_ask_first());
-        let is_rival = |id| needed.is_some() || (may_serve(&self.answers[id]) && !self.is_majority(is_kin));
+        let is_rival = |id| is_single || (may_serve(&self.answers[id]) && !self.is_majority(is_kin));
         let has_rival = strangers.iter().any(|id| self.file.contains(id) && is_rival(id));
-        if is_free && !self.is_written && (needed.is_some() || has_rival) {
+        if is_free && !self.is_written && (is_single || has_rival) {
             return Some((Step::BeginEmpty, None));
         }
         if has_rival || (self.ensemble().is_none() && !strangers.is_empty()) {
             return Some((Step::Refuse, Some(Hindrance::OtherEnsemble(strangers))));
         }
+        // As for a new ensemble, the missing voter may be the only one with the real data.
         let silent = self.silent(self.file.iter().copied());
-        (self.file.len() - silent.len() < needed?)
-            .then_some((Step::Refuse, Some(Hindrance::NewVoters(silent))))
+        (is_single && !silent.is_empty()).then_some((Step::Refuse, Some(Hindrance::NewVoters(silent))))
     }
 
     /// A majority is not enough here, because the missing voter may be the only one with data.
@@ -152,7 +154,8 @@ impl Situation {
                 let replaced = self
                     .missing(newest, Hindrance::NoMajority)
                     .filter(|it| matches!(it, Hindrance::Replaced(_)));
-                (Step::Wait, replaced.or((has_ensemble && !self.is_called()).then_some(Hindrance::NotCalled)))
+                let not_called = (has_ensemble && !self.is_called()).then_some(Hindrance::NotCalled);
+                (Step::Wait, replaced.or(not_called).or(self.voter_ahead.map(Hindrance::NewerData)))
             }
             None => (Step::Wait, self.missing(newest, Hindrance::NoMajority)),
         };

@@ -23,7 +23,7 @@ use self::decision::{Decision, Situation, Step, decide};
 use super::raft_node::RaftNode;
 use crate::membership::addresses::has_server_lines;
 use crate::membership::incarnations::Incarnation;
-use crate::peer::recall;
+use crate::peer::{last_commit, recall};
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::{clock, watch_channel};
 use crate::status::Standing;
@@ -109,7 +109,8 @@ impl Admission {
         let is_applied = || !disk.has_data() || raft.metrics().borrow_watched().last_applied >= log.last();
         Some(Situation {
             id,
-            single_needs: is_single.then_some(file.len() / 2 + 1),
+            is_single,
+            voter_ahead: election.commit_survey.voter_ahead_of(log.last()),
             is_written: !(disk.is_alone(id) && is_applied() && replica.read(Machine::is_unwritten)),
             answers: BTreeMap::new(),
             callers: peers.identity().processes.recent_callers(),
@@ -133,10 +134,15 @@ impl Admission {
             cluster: calling.map_or(0, |it| it.get()),
             is_intact,
         };
+        let must_ask_first = own.must_ask_first() && !own.has_leader;
         let calls = addresses.other_members(*member).into_iter().map(|peer| async move {
             let limit = RECOVERY_SURVEY_TIMEOUT.max(peers.timeouts().for_member(peer).election_min);
             let (disk, membership) =
                 recall::decode(recall::ask(peers.recovery_client(peer)?, request, limit).await?);
+            if must_ask_first {
+                // The only voter of its log stands right after this round, and asks for no votes.
+                timeout(limit, last_commit::ask(peers, peer)).await.ok()?;
+            }
             Some(((peer.get(), disk), (peer.get(), membership)))
         });
         let (answers, memberships): (_, BTreeMap<_, _>) = join_all(calls).await.into_iter().flatten().unzip();

@@ -10,8 +10,8 @@ use super::{PeerService, PeerServiceParts, raft_stopped};
 use crate::membership::announcements::AnnouncedFile;
 use crate::membership::incarnations::Incarnation;
 use crate::membership::server_list::ServerList;
-use crate::peer::identity::caller_id;
-use crate::peer::recall;
+use crate::peer::identity::{caller_id, cluster_id_of};
+use crate::peer::{last_commit, recall};
 
 #[tonic::async_trait]
 impl Recollection for PeerService {
@@ -38,6 +38,17 @@ impl Recollection for PeerService {
         let Err(rejection) = admitted else { return Ok(Response::new(reply)) };
         let (details, metadata) = (reply.encode_to_vec().into(), rejection.metadata().clone());
         Err(Status::with_details_and_metadata(rejection.code(), rejection.message(), details, metadata))
+    }
+
+    async fn last_commit(
+        &self,
+        request: Request<peer::LastCommitRequest>,
+    ) -> Result<Response<peer::LastCommitReply>, Status> {
+        let cluster = cluster_id_of(request.metadata())?;
+        if cluster.is_none() || cluster != self.parts.identity.cluster_id.get() {
+            return Ok(Response::new(peer::LastCommitReply::default()));
+        }
+        Ok(Response::new(last_commit::answer(&self.parts.peers, request.into_inner())))
     }
 
     async fn announce(

@@ -1,6 +1,6 @@
 //! Checks the commands by which the chapters in `docs/internals` let their readers inject a bug.
 
-use super::{copies, seeds};
+use super::{copies, newest_data, seeds};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::{SESSION_BUGS, SESSION_CLOCK_BUGS};
 
@@ -16,6 +16,8 @@ fn accepted_bugs(line: &str) -> Vec<Bug> {
         SESSION_BUGS.to_vec()
     } else if line.contains("SIMULATION=old_copies") {
         copies::BUGS.to_vec()
+    } else if line.contains("SIMULATION=no_restore") {
+        newest_data::BUGS.to_vec()
     } else {
         seeds::findable_bugs()
     }

@@ -219,7 +219,7 @@ async fn simulate_copies(seed: u64, checker: Arc<InvariantChecker>, bug: Option<
 }
 
 /// Waits until all members serve with one state, or until the operator must choose a history.
-async fn wait_for_service_or_advice(cluster: &Arc<SimCluster>, members: &[u64]) {
+pub(super) async fn wait_for_service_or_advice(cluster: &Arc<SimCluster>, members: &[u64]) {
     let mut waits_since = Instant::now();
     while !cluster.checker.has_violation() {
         sleep(Duration::from_millis(100)).await;

@@ -30,6 +30,7 @@ mod log_truncation;
 mod membership;
 mod moves;
 mod names;
+mod newest_data;
 mod outages;
 mod overrides;
 mod power_loss;
@@ -73,6 +74,7 @@ impl Scenario {
             membership::SCENARIOS,
             moves::SCENARIOS,
             names::SCENARIOS,
+            newest_data::SCENARIOS,
             outages::SCENARIOS,
             overrides::SCENARIOS,
             power_loss::SCENARIOS,

@@ -10,7 +10,7 @@ use machine::{ConnectionId, FeatureLevel, Machine, PASSWORD_BYTES};
 use node_config::{RolloutStage, SessionConfig};
 use proto::jute::connect;
 use proto::request::ConnectRequest;
-use proto::{SessionId, Text, Zxid};
+use proto::{SessionId, Text, Zxid, lease};
 use subtle::ConstantTimeEq;
 use zookeeper_data::session_password;
 
@@ -131,7 +131,7 @@ pub(super) async fn open_or_attach(
 /// lease yet, and needs the rest of its time for another member.
 pub(super) async fn service_lost(context: &ServerContext, request: &ConnectRequest) {
     let timeout_ms = negotiate_timeout(request.timeout_ms, &context.config.session);
-    while context.serves_within(Duration::from_millis(timeout_ms.into()) / 3).await {
+    while context.serves_within(lease::ANSWERS.of(Duration::from_millis(timeout_ms.into()))).await {
         if context.serving.clone().wait_for(|now| *now == Serving::No).await.is_err() {
             // A member that shuts down waits for the outcome.
             return std::future::pending().await;

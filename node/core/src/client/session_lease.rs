@@ -5,11 +5,14 @@
 //! So the right to answer is a deadline, which each confirmed report renews. Whatever is blocked or
 //! cut off on the way to the quorum ends the service by doing nothing.
 //!
-//! Clients ping after a third of their timeout. So the session lives for at least two thirds of it
-//! after the last confirmation, and the connection closes after half of it.
+//! The leader ends a connected session only when its member has reported a whole timeout of
+//! silence, or has itself been silent for as long. So each confirmation is a renewal in the sense
+//! of [`lease`], which has the fractions.
 
 use std::time::Duration;
 
+use consensus::answer_time;
+use proto::lease;
 use tokio::time::Instant;
 
 /// How often a connection that waits for a confirmation looks for it, in each session timeout.
@@ -18,7 +21,7 @@ const CHECKS_PER_TIMEOUT: u32 = 64;
 /// What a connection may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lease {
-    /// It may answer requests.
+    /// It may start requests, and send.
     Valid,
     /// It must wait for a confirmation.
     InDoubt,
@@ -70,19 +73,20 @@ impl SessionLease {
             }
             _ => {}
         }
+
         self.is_valid = false;
         self.check_at = now + self.timeout / CHECKS_PER_TIMEOUT;
-        let doubt_at = confirmed_at.max(self.attached_at) + self.timeout * 3 / 8;
+        let doubt_at = confirmed_at.max(self.attached_at) + answer_time(self.timeout);
         if now < doubt_at {
             self.in_doubt_since = None;
             // A client that pings late has less time left than others.
             if now < self.confirmed_touch + self.timeout {
-                self.check_at = doubt_at;
+                self.check_at = doubt_at.min(self.confirmed_touch + self.timeout);
                 self.is_valid = true;
                 return Lease::Valid;
             }
-        } else if now >= *self.in_doubt_since.get_or_insert(now) + self.timeout / 8 {
-            // The last eighth counts from the first check, so that the next report has its chance
+        } else if now >= *self.in_doubt_since.get_or_insert(now) + lease::HOLDS.of(self.timeout) {
+            // The hold counts from the first check, so that the next report has its chance
             // after a pause of this process.
             return Lease::Lost;
         }
@@ -92,6 +96,11 @@ impl SessionLease {
     /// Whether the last check has found the lease valid.
     pub(super) const fn is_valid(&self) -> bool {
         self.is_valid
+    }
+
+    /// Whether that still holds.
+    pub(super) fn covers(&self, now: Instant) -> bool {
+        self.is_valid && now < self.check_at
     }
 
     /// When to check again if nothing else happens.
@@ -121,20 +130,20 @@ mod tests {
     }
 
     #[test]
-    fn connection_closes_after_half_of_the_timeout_without_a_confirmation() {
+    fn member_answers_for_a_third_of_the_timeout_and_closes_after_half() {
         check(&[
             (2_600, true, 2_500, Valid),
-            (5_499, true, 2_500, Valid),
-            (5_500, false, 2_500, InDoubt),
-            (6_499, true, 2_500, InDoubt),
-            (6_500, false, 2_500, Lost),
+            (5_166, true, 2_500, Valid),
+            (5_167, false, 2_500, InDoubt),
+            (6_500, true, 2_500, InDoubt),
+            (6_501, false, 2_500, Lost),
         ]);
     }
 
     #[test]
     fn paused_member_answers_nothing_until_it_has_a_new_confirmation() {
         check(&[(6_000, true, 100, InDoubt), (6_100, false, 6_050, Valid)]);
-        check(&[(6_000, true, 100, InDoubt), (7_000, false, 100, Lost)]);
+        check(&[(6_000, true, 100, InDoubt), (7_334, false, 100, Lost)]);
     }
 
     #[test]

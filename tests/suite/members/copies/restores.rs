@@ -7,6 +7,10 @@ use harness::op::flags::PERSISTENT;
 use harness::{Ensemble, EnsembleOptions, Op, output_text, run_corral, wait};
 
 use super::{copy, create, data_dir, run_on, take_snapshot, tree, wait_until_served};
+use crate::starts::start_with;
+
+/// A member with these lines loses each race for an election.
+const STANDS_LATE: &str = "corral.electionTimeoutMinMs=1500\ncorral.electionTimeoutMaxMs=1800";
 
 /// Members 1 and 2 return to snapshots from before `/lost`, and go on without member 3.
 fn restore_majority(options: EnsembleOptions) -> Ensemble {
@@ -22,6 +26,47 @@ fn restore_majority(options: EnsembleOptions) -> Ensemble {
     }
     create(&ensemble, 1, "/new");
     ensemble
+}
+
+#[test]
+fn restored_majority_does_not_outvote_a_running_member() {
+    let mut ensemble = Ensemble::start_three();
+    let snapshots = [1, 2].map(|id| take_snapshot(&mut ensemble, id, "snapshot"));
+    create(&ensemble, 3, "/newest");
+    ensemble.stop_all();
+
+    ensemble.append_config_line(3, STANDS_LATE);
+    ensemble.start_member(3);
+    wait::until("member 3 ran", || ensemble.four_letter(3, "ruok").ok());
+
+    for (id, snapshot) in (1..).zip(snapshots) {
+        copy(&snapshot, &data_dir(&ensemble, id));
+        ensemble.start_member(id);
+    }
+    assert_eq!([1, 2, 3].map(|id| tree(&ensemble, id)), [["newest"]; 3]);
+}
+
+#[test]
+fn copy_from_the_time_of_a_single_server_does_not_outvote_its_ensemble() {
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(3));
+    start_with(&mut ensemble, 1, &[1]);
+    create(&ensemble, 1, "/first");
+    let snapshot = take_snapshot(&mut ensemble, 1, "snapshot");
+
+    ensemble.stop(1);
+    ensemble.ids().for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
+    ensemble.wait_for_metric(1, "synced_followers", 2);
+    create(&ensemble, 2, "/newest");
+    ensemble.stop_all();
+
+    copy(&snapshot, &data_dir(&ensemble, 1));
+    for id in [2, 3] {
+        ensemble.append_config_line(id, STANDS_LATE);
+        ensemble.start_member(id);
+        wait::until("the member ran", || ensemble.four_letter(id, "ruok").ok());
+    }
+    ensemble.start_member(1);
+    assert_eq!([1, 2, 3].map(|id| tree(&ensemble, id)), [["first", "newest"]; 3]);
 }
 
 #[test]

@@ -179,12 +179,15 @@ fn observer_that_the_leader_cannot_call_says_so() {
 fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(3));
     create(&ensemble, 1, "/real");
-    for id in [2, 3] {
-        ensemble.stop(id);
-        ensemble.clear_data(id);
-    }
+    ensemble.stop_all();
+    [2, 3].into_iter().for_each(|id| ensemble.clear_data(id));
     run_alone(&mut ensemble, 3, Some("/stray"));
-    [3, 2].into_iter().for_each(|id| ensemble.start_member(id));
+
+    [2, 3].into_iter().for_each(|id| ensemble.start_member(id));
+    ensemble.wait_for_line(3, &["of its new voters server.1 has not answered"]);
+    assert!(!accepts_sessions(ensemble.address(3)));
+
+    ensemble.start_member(1);
     ALL.into_iter().for_each(|id| ensemble.wait_for_line(id, &["the data of another ensemble"]));
     assert!(!ALL.iter().any(|id| accepts_sessions(ensemble.address(*id))));
 }

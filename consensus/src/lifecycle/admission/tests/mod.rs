@@ -8,7 +8,7 @@ mod world;
 use std::{env, fs};
 
 use self::search::search;
-use self::world::{Volume, World};
+use self::world::{Member, Volume, World};
 use super::decision::{Decision, Situation, Step, decide};
 use crate::membership::incarnations::Incarnation;
 
@@ -16,6 +16,21 @@ use crate::membership::incarnations::Incarnation;
 fn any_three() -> Vec<World> {
     let all = Volume::ALL;
     all.map(|one| all.map(|two| all.map(|three| World::new(&[one, two, three])))).concat().concat()
+}
+
+/// One voter with the newest writes, beside each combination of restored and empty disks.
+fn restored(voters: usize) -> Vec<World> {
+    let mut worlds = vec![World::new(&vec![Volume::Current; voters])];
+    for id in 1..voters {
+        let with_disk = |world: World, volume| {
+            let mounted = world.mount(id, volume, 1);
+            world.set(id, Member { is_behind: mounted.has_data(), ..mounted })
+        };
+        let with_each_disk =
+            |world| [Volume::Current, Volume::Outdated, Volume::Empty].map(|it| with_disk(world, it));
+        worlds = worlds.into_iter().flat_map(with_each_disk).collect();
+    }
+    worlds
 }
 
 #[track_caller]
@@ -43,6 +58,20 @@ fn other_sizes_serve_one_tree_or_name_a_command() {
     check(&[World::new(&[Volume::Current; 4])], Some(2));
     check(&[World::new(&[Volume::Empty; 5])], Some(1));
     check(&[World::new(&[Volume::Current; 5])], Some(3));
+}
+
+#[test]
+fn no_order_of_starts_outvotes_the_newest_data() {
+    check(&restored(3), Some(1));
+    check(&restored(4), Some(0));
+}
+
+#[test]
+fn search_finds_lost_writes_if_a_started_member_trusts_its_disk() {
+    let mut worlds = restored(3);
+    worlds.iter_mut().for_each(|world| world.trusts_disks = true);
+    let fault = search(&worlds[..1], Some(0), decide).unwrap_err();
+    assert!(fault.starts_with("the newest data is outvoted"), "{fault}");
 }
 
 #[test]

@@ -64,7 +64,9 @@ fn accidents_of(world: World) -> Vec<World> {
         let volumes = [Volume::Empty, Volume::Foreign, Volume::Unused, Volume::Single, Volume::Forced];
         worlds.extend(volumes.map(|volume| world.set(id, world.mount(id, volume, world.new_cluster()))));
         worlds.push(world.set(id, it.with(Some(File::OwnLine))));
-        if it.log == Log::Full && it.trust == Trust::Intact {
+        // An older log of a member cannot have the only copy of the newest writes.
+        let has_old_copies = world.members.iter().any(|other| other.is_behind);
+        if it.log == Log::Full && it.trust == Trust::Intact && !has_old_copies {
             let mut outdated = it;
             outdated.incarnations[id] = 0;
             worlds.push(world.set(id, outdated));
@@ -82,9 +84,9 @@ fn check_safety(world: World, rules: Rules) -> Result<Vec<World>, String> {
         // A member that serves learns of a newcomer in its next round.
         trees.extend((is_named && world.serves(id) && next.serves(id)).then_some(it.cluster));
         let is_last_copy = |id: usize| {
-            let Member { cluster, is_written, .. } = world.members[id];
-            is_written
-                && world.members.iter().filter(|it| it.cluster == cluster && it.has_data()).count() == 1
+            let own = world.members[id];
+            let has_all = |it: &&Member| it.cluster == own.cluster && it.last_write() >= own.last_write();
+            own.is_written && world.members.iter().filter(has_all).count() == 1
         };
         let drops_data = match step {
             Step::Found => is_named && world.members.iter().any(|other| other.is_written),
@@ -93,10 +95,16 @@ fn check_safety(world: World, rules: Rules) -> Result<Vec<World>, String> {
             _ => matches!(hindrance, Some(Hindrance::Replaced(id)) if is_last_copy(id as usize)),
         };
         let is_other = |other: Member| other.has_data() && other.cluster != it.cluster;
-        let has_rival = is_named && world.running().any(|other| is_other(world.members[other]));
+        let has_rival = is_named && world.ids().any(|other| is_other(world.members[other]));
         let displaces_data = has_rival && next.members[id].log == Log::Single && !next.members[id].refuses;
         if drops_data || displaces_data {
             return Err(format!("member {id} drops data by {step:?} or its advice for {hindrance:?}"));
+        }
+
+        let is_newer = |other: Member| other.cluster == it.cluster && other.last_write() > it.last_write();
+        let lacks_writes = it.has_data() && world.running().any(|other| is_newer(world.members[other]));
+        if lacks_writes && world.electors(id).is_some() {
+            return Err(format!("the newest data is outvoted by member {id}"));
         }
         worlds.push(next);
     }

@@ -6,6 +6,7 @@ use proto::ClusterId;
 
 use super::super::decision::{Decision, Situation, Step};
 use super::world::{File, Log, Member, Trust, World};
+use crate::election::commit_survey::voter_ahead_of;
 
 /// The real decision, or one with an old rule.
 pub(super) type Rules = fn(&Situation) -> Decision;
@@ -20,6 +21,15 @@ impl World {
         from != to && (caller.file == Some(File::AllLines) || caller.lists(to))
     }
 
+    /// The result of a member's survey of the last commits.
+    fn voter_ahead(&self, id: usize) -> Option<u64> {
+        let it = self.members[id];
+        let answers = |peer: &usize| self.calls(id, *peer) && self.members[*peer].cluster == it.cluster;
+        let commits =
+            self.running().filter(answers).map(|peer| (peer as u64, self.members[peer].last_write()));
+        voter_ahead_of(it.last_write(), commits).filter(|_| !self.trusts_disks)
+    }
+
     pub(super) fn situation(&self, id: usize) -> Situation {
         let it = self.members[id];
         let cluster = |id: usize| self.members[id].cluster;
@@ -28,7 +38,8 @@ impl World {
         let file = self.file_voters(id);
         Situation {
             id: id as u64,
-            single_needs: (it.log <= Log::Single).then_some(file.len() / 2 + 1),
+            is_single: it.log <= Log::Single,
+            voter_ahead: self.voter_ahead(id),
             file,
             disk: self.disk(id),
             is_written: it.is_written,
@@ -124,15 +135,19 @@ impl World {
             && caller.incarnations[from] >= callee.incarnations[from]
             && caller.incarnations[to] <= callee.incarnations[to]
             && caller.log >= callee.log
+            && caller.last_write() >= callee.last_write()
     }
 
     /// The voters that elect a member, if they are a quorum.
-    fn electors(&self, id: usize) -> Option<Vec<usize>> {
+    pub(super) fn electors(&self, id: usize) -> Option<Vec<usize>> {
         let it = self.members[id];
         let voters = || self.ids().filter(|voter| it.has_voter(*voter));
         let votes =
             |voter: Member| voter.trust == Trust::Intact || voter.votes_for.is_some_and(|log| it.log >= log);
         if it.trust != Trust::Intact || it.refuses || !it.has_voter(id) || it.file.is_none() {
+            return None;
+        }
+        if it.is_behind && self.voter_ahead(id).is_some() {
             return None;
         }
         let electors =
@@ -186,10 +201,10 @@ impl World {
     }
 
     fn replicate(self, leader: usize, id: usize) -> Self {
-        let Member { log, only_voter, cluster, is_written, .. } = self.members[leader];
+        let Member { log, only_voter, cluster, is_written, is_behind, .. } = self.members[leader];
         // The decision must take the data of several voters for written.
         let is_written = is_written || log == Log::Full;
-        let it = Member { log, only_voter, cluster, is_written, ..self.members[id] };
+        let it = Member { log, only_voter, cluster, is_written, is_behind, ..self.members[id] };
         self.set(id, if it.trust > Trust::New { it.with_vote() } else { it })
     }
 

@@ -54,6 +54,8 @@ pub(super) struct Member {
     pub(super) trust: Trust,
     pub(super) has_lost_entries: bool,
     pub(super) is_written: bool,
+    /// It lacks writes that its ensemble has committed.
+    pub(super) is_behind: bool,
     pub(super) refuses: bool,
     pub(super) learns: bool,
     /// It votes for such a log, although its own is new.
@@ -91,12 +93,19 @@ impl Volume {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct World {
     size: u8,
+    /// An old rule: a member asks nobody for newer data.
+    pub(super) trusts_disks: bool,
     pub(super) members: [Member; MEMBERS_MAX],
 }
 
 impl Member {
     pub(super) fn has_data(self) -> bool {
         self.log > Log::Founded
+    }
+
+    /// The end of its log, by which members of one ensemble compare their writes.
+    pub(super) fn last_write(self) -> Option<LogId> {
+        self.has_data().then(|| LogId::new_term_index(1, (!self.is_behind).into()))
     }
 
     pub(super) fn has_voter(self, id: usize) -> bool {
@@ -127,7 +136,7 @@ impl Member {
 impl World {
     /// Stopped members with these disks. The main ensemble has the cluster id 1, and the second 2.
     pub(super) fn new(volumes: &[Volume]) -> Self {
-        let mut world = Self { size: volumes.len() as u8, members: Default::default() };
+        let mut world = Self { size: volumes.len() as u8, trusts_disks: false, members: Default::default() };
         for (id, volume) in volumes.iter().enumerate() {
             let cluster = match volume {
                 Volume::Current | Volume::Outdated => 1,

@@ -161,12 +161,10 @@ impl Connection<'_> {
     /// Returns whether the next delivery must wait, and all others with it.
     fn must_hold_next(&self) -> bool {
         match self.taken.front() {
-            // A session that its client has closed needs no watches and no lease.
+            // A session that its client has closed needs no watches.
             _ if self.phase.close_reason() == Some(CloseReason::ClosedByClient) => false,
             // A client whose write is answered may rely on its earlier watches.
             Some(Delivery::WriteReply { zxid, .. }) => self.client.watch_replicator.lacks_watch_before(*zxid),
-            // Apply may have answered this read long after the connection last checked its lease.
-            Some(Delivery::InterleavedReply { .. }) if !self.lease.is_valid() => true,
             // A watch that apply has removed would return, unless the removal is replicated first.
             Some(Delivery::LateWatches(_)) if self.pipeline.has_interleaved_removal() => {
                 !self.client.watch_replicator.is_all_replicated()

@@ -31,6 +31,10 @@ pub(in crate::client) async fn serve(
 ) -> ConnectionEnd {
     // Each look at a token takes its lock, which all connections would share.
     let shutdown = connection.context.shutdown.child_token();
+
+    // After a slow attach, the response waits until this is confirmed.
+    connection.touch();
+
     let mut driver = Driver {
         timer: pin!(sleep_until(connection.next_deadline())),
         shutdown: pin!(shutdown.cancelled_owned()),
@@ -89,7 +93,7 @@ impl<S: ClientStream> Driver<'_, '_, S> {
             let is_drained = self.try_read(cx, now)?;
             let has_more_work = self.connection.advance(now)?;
             let has_answer = self.connection.poll_calls(cx);
-            let has_write_news = self.try_write(cx, now)?;
+            let has_write_news = self.try_write(cx)?;
 
             let may_read_more = self.connection.liveness.is_reading() && !is_drained;
             let goes_on = match self.connection.time_slice.state() {
@@ -133,9 +137,15 @@ impl<S: ClientStream> Driver<'_, '_, S> {
     }
 
     /// Returns whether the stream has taken data, or has just begun to refuse it.
-    fn try_write(&mut self, cx: &mut Context<'_>, now: Instant) -> io::Result<bool> {
+    fn try_write(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let Self { connection, stream, .. } = self;
         if connection.outbox.is_all_sent() {
+            return Ok(false);
+        }
+
+        // The pass may have waited for the replica's lock, so its own time can be old.
+        let now = Instant::now();
+        if !connection.may_send(now) {
             return Ok(false);
         }
         if connection.hands_rest_to_kernel(now) && std::mem::take(&mut self.has_unsent_limit) {
@@ -150,8 +160,7 @@ impl<S: ClientStream> Driver<'_, '_, S> {
         let Poll::Ready(bytes) = written else { return Ok(connection.liveness.write_blocked()) };
 
         connection.outbox.needs_flush = S::NEEDS_FLUSH && bytes > 0;
-        // The pass may have waited for the replica's lock, so its own time can be old.
-        connection.on_written(bytes, Instant::now());
+        connection.on_written(bytes, now);
         Ok(true)
     }
 

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use proto::lease;
 use tokio::time::Instant;
 
 /// The pings of one connection.
@@ -94,11 +95,11 @@ impl KeepAlive {
         true
     }
 
-    /// The silence of the member after which a ping reply is due. A client gives up after two
-    /// thirds of its session timeout, and never pings while it keeps sending other requests. kazoo
-    /// gives up when a ping has had no reply for a little less than one third.
+    /// The silence of the member after which a ping reply is due. A client never pings while it
+    /// keeps sending other requests.
     fn silence_max(&self, has_ping: bool) -> Duration {
-        self.timeout / if has_ping { 6 } else { 2 }
+        let silence = if has_ping { lease::KEEP_ALIVE_AFTER_PING } else { lease::KEEP_ALIVE };
+        silence.of(self.timeout)
     }
 }
 

@@ -12,6 +12,7 @@
 
 use std::time::Duration;
 
+use proto::lease;
 use proto::limits::CLIENT_PROGRESS_TIMEOUT;
 use tokio::time::Instant;
 
@@ -135,7 +136,7 @@ impl Liveness {
     /// after which a running library gives up its connection by itself.
     pub(super) fn check_stall(&mut self, now: Instant) -> bool {
         self.stall_checked_at = now;
-        self.transfer.is_some_and(|transfer| now - transfer.moved_at >= self.timeout * 2 / 3)
+        self.transfer.is_some_and(|transfer| now - transfer.moved_at >= lease::CLIENT_TRUSTS.of(self.timeout))
     }
 }
 

@@ -61,7 +61,7 @@ use super::session_lease::SessionLease;
 use crate::budget::{LogShare, Slice, TimeSlice};
 use crate::context::ServerContext;
 use crate::session::ConnectionSlot;
-use crate::session::mailbox::{ConnectResponse, Delivery, Mailbox};
+use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
 use crate::stats::{self, ConnectionTraffic};
 
 /// A client whose session was just opened or attached.
@@ -210,6 +210,11 @@ impl<'a> Connection<'a> {
         {
             self.client.watch_replicator.events_received(zxid);
         }
+    }
+
+    /// A library takes any packet for a sign that its session lives, unless it has closed it.
+    fn may_send(&self, now: Instant) -> bool {
+        self.lease.covers(now) || self.phase.close_reason() == Some(CloseReason::ClosedByClient)
     }
 
     /// The stream has taken `bytes` from the outbox, or was flushed.

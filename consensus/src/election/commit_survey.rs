@@ -1,0 +1,162 @@
+//! Keeps a member that may have an old copy of its disk from outvoting the newest data.
+//!
+//! Raft elects no leader that lacks a committed entry, because each quorum has a member that has
+//! acknowledged that entry. A restored member has forgotten that, and cannot tell by its disk. But
+//! it has restarted. So from its start until it has caught up with a leader, each member asks the
+//! voters for their last commit. It supports no candidate or leader that lacks one of them, and is
+//! no such candidate itself.
+//!
+//! With intact disks, such a member could not have won anyway. The only cost is a short wait for a
+//! voter that does not answer.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use proto::limits::COMMIT_SURVEY_TIMEOUT;
+use tokio::time::Instant;
+
+use super::adaptive_timeouts::AdaptiveTimeouts;
+use crate::raft::quorum::VoterSets;
+use crate::raft::types::LogId;
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs;
+
+/// What the peers have answered since this member's start. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct CommitSurvey {
+    own: u64,
+    timeouts: AdaptiveTimeouts,
+    /// `None` once this member has caught up.
+    recent: Arc<Mutex<Option<RecentPeers>>>,
+}
+
+#[derive(Debug, Default)]
+struct RecentPeers {
+    /// The first and the last time of the present contact with each peer.
+    contacts: BTreeMap<u64, Range<Instant>>,
+    /// When each peer has last answered, and its last commit in this member's history.
+    answers: BTreeMap<u64, (Instant, Option<LogId>)>,
+}
+
+impl CommitSurvey {
+    pub(super) fn new(own: u64, timeouts: AdaptiveTimeouts) -> Self {
+        let recent = Some(RecentPeers::default());
+        // Other bugs lose commits too. The oracles must find them without this rule.
+        #[cfg(any(test, feature = "simulation"))]
+        let recent = recent.filter(|_| !injected_bugs::has_any());
+
+        Self { own, timeouts, recent: Arc::new(Mutex::new(recent)) }
+    }
+
+    /// Records the answer of a peer.
+    pub(crate) fn record(&self, peer: u64, committed: Option<LogId>) {
+        self.with_recent(|recent, now| {
+            recent.record_contact(peer, now);
+            recent.answers.insert(peer, (now, committed));
+        });
+    }
+
+    /// Records that this member has every committed entry.
+    pub(crate) fn end(&self) {
+        *self.recent.lock() = None;
+    }
+
+    /// A voter that has committed more than a log with this end contains.
+    pub(crate) fn voter_ahead_of(&self, log_end: Option<LogId>) -> Option<u64> {
+        self.with_recent(|recent, _| voter_ahead_of(log_end, recent.commits())).flatten()
+    }
+
+    /// Whether this member may form a quorum with `peer`, for a log with this end.
+    pub(super) fn allows(&self, voters: &VoterSets, peer: u64, log_end: Option<LogId>) -> bool {
+        let allows = |recent: &mut RecentPeers, now| {
+            // The others may be starting too, or a partition may have ended for all of them.
+            let wait = COMMIT_SURVEY_TIMEOUT + self.timeouts.round_trips().to_farthest_voter();
+            let has_waited = recent.record_contact(peer, now) >= wait;
+            let has_all = voters.ids().all(|voter| voter == self.own || recent.answers.contains_key(&voter));
+
+            (has_all || has_waited) && voter_ahead_of(log_end, recent.commits()).is_none()
+        };
+        self.with_recent(allows).unwrap_or(true)
+    }
+
+    /// Forgets the silent peers first, so that a voter that has died blocks nothing for long.
+    fn with_recent<T>(&self, use_it: impl FnOnce(&mut RecentPeers, Instant) -> T) -> Option<T> {
+        let mut recent = self.recent.lock();
+        let recent = recent.as_mut()?;
+
+        // A contact must outlast the pause between two requests of a candidate.
+        let silence_max = self.timeouts.patience() + self.timeouts.quorum_silence_max();
+        let now = Instant::now();
+        recent.contacts.retain(|_, contact| now - contact.end < silence_max);
+        recent.answers.retain(|_, (at, _)| now - *at < silence_max);
+
+        Some(use_it(recent, now))
+    }
+}
+
+impl RecentPeers {
+    /// Returns for how long the contact has lasted.
+    fn record_contact(&mut self, peer: u64, now: Instant) -> Duration {
+        let contact = self.contacts.entry(peer).or_insert(now..now);
+        contact.end = now;
+        now - contact.start
+    }
+
+    fn commits(&self) -> impl Iterator<Item = (u64, Option<LogId>)> {
+        self.answers.iter().map(|(peer, (_, committed))| (*peer, *committed))
+    }
+}
+
+/// The voter with the newest of these commits, if a log with this end lacks that commit.
+pub(crate) fn voter_ahead_of(
+    log_end: Option<LogId>,
+    commits: impl Iterator<Item = (u64, Option<LogId>)>,
+) -> Option<u64> {
+    let (voter, newest) = commits.max_by_key(|(_, committed)| *committed)?;
+    (newest > log_end).then_some(voter)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+    use crate::ElectionTimeouts;
+
+    const SYNC_LIMIT: Duration = Duration::from_secs(10);
+
+    /// The survey of member 1 of three.
+    fn survey() -> CommitSurvey {
+        CommitSurvey::new(1, AdaptiveTimeouts::new(ElectionTimeouts::default(), SYNC_LIMIT))
+    }
+
+    fn supports_member_2(survey: &CommitSurvey, last_index: u64) -> bool {
+        survey.allows(&VoterSets::from_ids(&[&[1, 2, 3]]), 2, Some(LogId::new_term_index(4, last_index)))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wait_for_a_silent_voter_begins_with_the_first_contact() {
+        let survey = survey();
+        advance(SYNC_LIMIT).await;
+        assert!(!supports_member_2(&survey, 7));
+
+        advance(COMMIT_SURVEY_TIMEOUT).await;
+        assert!(supports_member_2(&survey, 7));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commit_of_a_voter_counts_until_that_voter_has_been_silent_for_long() {
+        let survey = survey();
+        survey.record(2, None);
+        survey.record(3, Some(LogId::new_term_index(4, 8)));
+        assert_eq!([7, 8].map(|index| supports_member_2(&survey, index)), [false, true]);
+
+        for is_supported in [false, true] {
+            advance(SYNC_LIMIT).await;
+            assert_eq!(supports_member_2(&survey, 7), is_supported);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Renews the session of a reconnecting client, without any disk.
+//!
+//! A leader that serves has applied an entry of its own term, so it knows each expiry that is under
+//! way, and can promise to propose none. But the next leader may never learn of that promise. It
+//! computes the session's end from two things, and this leader knows a bound of each:
+//!
+//! * The last sign of life. The session's old process names it, or else that process's absence.
+//! * The gaps. The last one begins where this leader's record of the service ends, or earlier, and
+//!   lasts until after the last heartbeat that a quorum has answered.
+//!
+//! So this leader computes the earliest end that any later one can find, and promises no more than
+//! that. Its record then stands still until the promise is obsolete. The record also stands still
+//! while nothing is committed, so a stall of any length takes no time from the session.
+
+use proto::peer::Renewal;
+use proto::{SessionId, lease};
+use tokio::time::Instant;
+
+use super::{SessionClock, SessionClocks};
+use crate::leader::session_clock::expires_at;
+use crate::raft::convert::encode_millis;
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
+impl SessionClocks {
+    /// Renews a session, if that allows a response. No later leader was elected before `led_at`.
+    pub(super) fn renew(
+        &mut self,
+        id: SessionId,
+        is_only_voter: bool,
+        led_at: Instant,
+        now: Instant,
+    ) -> Option<Renewal> {
+        let is_expiring = |session: &SessionClock| session.retry_at.is_some();
+        let session = self.sessions.get(&id).filter(|it| !is_expiring(it))?;
+
+        #[cfg(any(test, feature = "simulation"))]
+        let is_only_voter = is_only_voter || is_injected(Bug::RenewalIgnoresSuccessor);
+        // The only voter is succeeded by its own next run, which begins every timeout again.
+        let renewed_at = match is_only_voter {
+            true => led_at,
+            false => led_at.min(self.earliest_inherited_end(session, led_at, now)? - session.timeout),
+        };
+        if now - renewed_at >= lease::ANSWERS.of(session.timeout) {
+            return None;
+        }
+
+        let newest = self.renewals.entry(id).or_insert(renewed_at);
+        *newest = renewed_at.max(*newest);
+        let session = self.sessions.get_mut(&id)?;
+        session.heard_at = Some(now);
+
+        Some(Renewal {
+            session: id.to_wire(),
+            attachment: session.attachment.get(),
+            timeout_ms: encode_millis(session.timeout),
+            ago_ms: encode_millis(now - renewed_at),
+        })
+    }
+
+    /// Whether a renewal still rests on the gap that a later leader would find. Forgets the others.
+    pub(in crate::leader) fn has_open_renewals(&mut self, now: Instant) -> bool {
+        let mut renewals = std::mem::take(&mut self.renewals);
+        renewals.retain(|id, renewed_at| {
+            self.sessions.get(id).is_some_and(|session| {
+                now < *renewed_at + session.timeout && self.earliest_sign(session, now) < Some(*renewed_at)
+            })
+        });
+
+        self.renewals = renewals;
+        !self.renewals.is_empty()
+    }
+
+    fn earliest_inherited_end(
+        &self,
+        session: &SessionClock,
+        led_at: Instant,
+        now: Instant,
+    ) -> Option<Instant> {
+        let mut gaps = self.service.gaps.clone();
+        gaps.extend(Some(self.service.served_until..led_at).filter(|gap| !gap.is_empty()));
+        Some(expires_at(self.earliest_sign(session, now)?, session.timeout, &gaps))
+    }
+
+    /// The earliest time that a later leader can take for the client's last sign of life.
+    fn earliest_sign(&self, session: &SessionClock, now: Instant) -> Option<Instant> {
+        session.heard_after.min(self.absences.present_until(&(session.process..=session.process), now))
+    }
+}

@@ -1,0 +1,66 @@
+//! Asks the peers for their last commits, for the [survey](crate::election::commit_survey).
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use proto::MemberId;
+use proto::peer::{LastCommitReply, LastCommitRequest};
+use tokio::time::{sleep, timeout};
+use tonic::Code;
+
+use super::Peers;
+use crate::Status;
+use crate::lineage::Landmark;
+use crate::raft::convert;
+use crate::runtime::watch_channel;
+
+/// Pause between two questions to one peer. It is shorter than an election timeout.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Asks each peer again and again, until this member has caught up with a leader.
+pub(crate) async fn survey(peers: Peers, mut status: watch_channel::Receiver<Status>) {
+    let keep_asking = async |peer| {
+        loop {
+            ask(&peers, peer).await;
+            sleep(PAUSE).await;
+        }
+    };
+
+    let mut address_changes = peers.addresses().changes();
+    loop {
+        let others = peers.addresses().other_members(peers.identity().member);
+        tokio::select! {
+            biased;
+            _ = status.wait_for(|now| now.recovered) => break,
+            Ok(()) = address_changes.changed() => {}
+            _ = join_all(others.iter().copied().map(keep_asking)), if !others.is_empty() => {}
+        }
+    }
+    peers.election().commit_survey.end();
+}
+
+/// Asks one peer, and records its answer.
+pub(crate) async fn ask(peers: &Peers, peer: MemberId) {
+    let Some(mut client) = peers.recovery_client(peer) else { return };
+    let request = LastCommitRequest { committed: peers.history().committed() };
+
+    let committed = match timeout(peers.timeouts().patience(), client.last_commit(request)).await {
+        Ok(Ok(reply)) => reply.into_inner().committed.map(convert::decode_log_id),
+        // A wait for an older build would gain nothing.
+        Ok(Err(status)) if status.code() == Code::Unimplemented => None,
+        _ => return,
+    };
+    peers.election().commit_survey.record(peer.get(), committed);
+}
+
+/// Answers a member of this ensemble. If both have commits that the other lacks, one side must lose
+/// them, and the majority decides.
+pub(super) fn answer(peers: &Peers, request: LastCommitRequest) -> LastCommitReply {
+    let lineage = &peers.history().lineage;
+    let continues_history = request.committed.and_then(Landmark::decode).is_none_or(|it| !lineage.lacks(it));
+    // The caller would wait for ever for a member that cannot be elected.
+    let is_voter = peers.election().voters().ids().any(|voter| voter == peers.identity().member.get());
+
+    let committed = lineage.committed().filter(|_| continues_history && is_voter);
+    LastCommitReply { committed: committed.map(|it| convert::encode_log_id(&it.at)) }
+}
