@@ -15,6 +15,7 @@ use proto::{MemberId, limits};
 use crate::entry::DecodedBatch;
 use crate::lineage::{Differences, Lineage};
 use crate::log::LogStore;
+use crate::raft::invariants;
 use crate::raft::types::{Batch, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::replica::Replica;
 use crate::runtime::clock;
@@ -44,6 +45,8 @@ pub(crate) struct Applier {
     store_waits: WorkClock,
     lineage: Lineage,
     differences: Differences,
+    /// Off only for openraft's test suite, which applies entries with gaps.
+    checks_order: bool,
 }
 
 /// Why the state machine has stopped. openraft may report only that its worker is gone.
@@ -73,6 +76,7 @@ impl Applier {
             store_waits,
             lineage,
             differences,
+            checks_order: true,
         }
     }
 
@@ -115,9 +119,14 @@ impl Applier {
         mut entries: impl Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin,
     ) -> io::Result<()> {
         let mut decoded = DecodedEntries::default();
+        let mut previous = self.progress.applied;
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             let entry = self.log.complete(entry).await?;
+            if self.checks_order {
+                invariants::check_follows(previous.replace(entry.log_id), entry.log_id)?;
+            }
+
             decoded.add(&self.progress, entry, responder)?;
             if let Some(Action::RaiseFeatureLevel { to }) = decoded.commands.last().map(|last| &last.action)
                 && *to > self.newest_level
@@ -140,6 +149,8 @@ impl Applier {
     }
 
     async fn replace_state(&mut self, data: SnapshotHandle) -> io::Result<()> {
+        invariants::check_keeps(self.progress.applied, data.meta().last_log_id)?;
+
         let started = Instant::now();
         let received = match data.take_received_snapshot() {
             Some(received) => received,

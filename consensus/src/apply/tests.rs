@@ -1,17 +1,19 @@
-//! Runs openraft's own test suite for log stores and state machines.
+//! Runs openraft's own test suite for stores, and asks the stores for steps that they must refuse.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use machine::{Applied, Machine};
 use openraft::StorageError;
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::testing::log::{StoreBuilder, Suite};
 use proto::MemberId;
 use tempfile::TempDir;
 
 use super::*;
 use crate::ApplyListener;
-use crate::log::{Log, LogStore};
+use crate::log::{CheckedLog, Log, LogStore};
+use crate::raft::types::Vote;
 
 struct NoListener;
 
@@ -56,15 +58,58 @@ impl StoreBuilder<TypeConfig, LogStore, Applier, OpenLog> for StoreFactory {
         let replica = Arc::new(Replica::new(machine, Vec::new(), Arc::new(NoListener)));
         let log_store = log.store();
         let guard = OpenLog { log: Some(log), state: store.clone(), _dir: dir };
-        Ok((
-            guard,
-            log_store.clone(),
-            Applier::new(log_store, replica, store, progress, MarkerDigests::new(0), FeatureLevel::NEWEST),
-        ))
+        let digests = MarkerDigests::new(0);
+        let applier =
+            Applier::new(log_store.clone(), replica, store, progress, digests, FeatureLevel::NEWEST);
+        Ok((guard, log_store, Applier { checks_order: false, ..applier }))
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn passes_openraft_storage_suite() {
     Suite::test_all(StoreFactory).await.unwrap();
+}
+
+fn blank(term: u64, index: u64) -> Entry {
+    Entry { log_id: LogId::new_term_index(term, index), payload: EntryPayload::Blank }
+}
+
+#[track_caller]
+fn assert_refused(result: Result<(), impl std::fmt::Display>, cause: &str) {
+    let text = result.unwrap_err().to_string();
+    assert!(text.contains(cause) && text.contains("corral recover"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_refuses_each_step_that_breaks_an_invariant() {
+    let (_open, store, _) = StoreFactory.build().await.unwrap();
+    let mut log = CheckedLog(store);
+    let at = |index| LogId::new_term_index(5, index);
+    log.save_vote(&Vote::new(5, 1)).await.unwrap();
+    log.blocking_append((0..4).map(|index| blank(5, index))).await.unwrap();
+    log.save_committed(Some(at(2))).await.unwrap();
+
+    assert_refused(log.save_vote(&Vote::new(4, 1)).await, "from 5 to 4");
+    assert_refused(log.save_committed(Some(at(1))).await, "committed entry 2");
+    assert_refused(log.truncate_after(Some(at(1))).await, "committed entry 2");
+    assert_refused(log.purge(at(3)).await, "not committed");
+    assert_refused(log.blocking_append([blank(5, 4), blank(5, 6)]).await, "place of entry 5");
+    assert_refused(log.blocking_append([blank(6, 4)]).await, "has not entered");
+
+    assert_eq!(log.0.view().vote(), Vote::new(5, 1));
+    assert_eq!([log.0.committed(), log.0.last()], [Some(at(2)), Some(at(3))]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn state_refuses_a_gap_and_an_older_snapshot() {
+    let (_open, _, applier) = StoreFactory.build().await.unwrap();
+    let mut applier = Applier { checks_order: true, ..applier };
+    let entry = |index| futures_util::stream::iter([Ok((blank(5, index), None))]);
+    applier.apply(entry(0)).await.unwrap();
+    let older = applier.get_current_snapshot().await.unwrap().unwrap();
+    applier.apply(entry(1)).await.unwrap();
+
+    assert_refused(applier.apply(entry(3)).await, "place of entry 2");
+    assert_refused(applier.install_snapshot(&older.meta, older.snapshot).await, "committed entry 1");
+    assert_eq!(applier.progress.applied, Some(LogId::new_term_index(5, 1)));
 }

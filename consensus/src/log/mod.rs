@@ -54,7 +54,7 @@ pub use bench_log::BenchLog;
 pub(crate) use offline::{InitialLog, LogSummary, OfflineLog, create};
 pub(crate) use open::Log;
 pub(crate) use record::size as entry_size;
-pub(crate) use store::{LogStart, LogStore, LogView};
+pub(crate) use store::{CheckedLog, LogStart, LogStore, LogView};
 
 #[cfg(test)]
 mod tests;

@@ -15,6 +15,7 @@
 //! * Only a change of the voters ends a joint membership: `leader/reconfigure/mod.rs`.
 
 pub(crate) mod convert;
+pub(crate) mod invariants;
 pub(crate) mod progress;
 pub(crate) mod quorum;
 pub(crate) mod types;

@@ -1,5 +1,6 @@
 //! Keeps the newest entries and the metadata of the log in memory, and queues jobs for the disk.
 
+mod checked;
 mod raft_storage;
 mod read_ahead;
 mod view;
@@ -15,6 +16,7 @@ use proto::{limits, log};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
+pub(crate) use self::checked::CheckedLog;
 pub(crate) use self::view::LogView;
 use super::disk::EntryReader;
 use super::entry_cache::{EntryCache, Ticket};
