@@ -1,5 +1,6 @@
 //! Locks and replaces the data directories of a stopped member.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
@@ -78,14 +79,14 @@ impl DataDirs {
 
     /// The directories in which [`set_aside`](super::set_aside) has left a state.
     pub fn histories_aside(&self) -> Vec<PathBuf> {
-        let entries =
-            self.state.parent().and_then(|data_dir| fs::read_dir(data_dir).ok()).into_iter().flatten();
-        let is_history =
-            |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(HISTORY_PREFIX);
-        let mut found: Vec<PathBuf> =
-            entries.flatten().filter(is_history).map(|entry| entry.path()).collect();
-        found.sort();
-        found
+        siblings(&self.state, HISTORY_PREFIX)
+    }
+
+    /// All directories with data that this member has given up, including those histories.
+    pub fn folders_aside(&self) -> BTreeSet<PathBuf> {
+        let replaced = [siblings(&self.state, "state.aside-"), siblings(&self.log, "log.aside-")];
+        let outvoted = [self.histories_aside(), siblings(&self.log, HISTORY_PREFIX)];
+        replaced.into_iter().chain(outvoted).flatten().collect()
     }
 
     /// Creates `dataDir` and `dataLogDir` if they are missing.
@@ -194,4 +195,14 @@ pub(super) fn sync_parent(folder: &Path) -> Result<(), Fault> {
 
 pub(super) fn io_fault(doing: &str, what: &Path, error: io::Error) -> Fault {
     Fault::disk(format!("{doing} {}", what.display()), error)
+}
+
+/// The entries beside `folder` whose names begin with `prefix`, in order.
+fn siblings(folder: &Path, prefix: &str) -> Vec<PathBuf> {
+    let entries = folder.parent().and_then(|parent| fs::read_dir(parent).ok()).into_iter().flatten();
+    let matching = entries.flatten().filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+
+    let mut found = Vec::from_iter(matching.map(|entry| entry.path()));
+    found.sort();
+    found
 }

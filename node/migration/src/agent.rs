@@ -41,8 +41,24 @@ pub(super) enum Order {
     Install { installation: Installation, is_member: bool },
 }
 
-/// Part of the error of a check. The coordinator receives errors as text, and looks for it.
+/// The answer to [`Order::Install`]. Older builds know only the first form.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum InstallReply {
+    /// The id of the old server, and the export that it had before.
+    Done(u64, Option<Export>),
+    /// The server with this configuration would delete the TTL znodes.
+    DeletesTtlZnodes { zoo_cfg: String },
+}
+
+/// Part of the error that stands for [`InstallReply::DeletesTtlZnodes`] if either side is an older
+/// build. So it must not change.
 pub(super) const DELETES_TTL_ZNODES: &str = "ZooKeeper would delete the TTL znodes";
+
+/// Words that refusal.
+pub(super) fn ttl_refusal(zoo_cfg: &str) -> String {
+    format!("{DELETES_TTL_ZNODES}: add `extendedTypesEnabled=true` to {zoo_cfg}")
+}
 
 /// What is to be done with the data of an old server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -54,6 +70,9 @@ pub(super) enum Installation {
         epoch: Option<u64>,
         #[serde(default)]
         has_ttl_znodes: bool,
+        /// Whether the coordinator reads each form of [`InstallReply`].
+        #[serde(default)]
+        reads_refusal: bool,
     },
     /// Replace it by the snapshot that follows the order, unless that has been done.
     Write(Export),
@@ -149,18 +168,18 @@ fn install(
     known: &BTreeMap<u64, OldServer>,
     installation: &Installation,
     mut input: impl BufRead,
-) -> Result<(u64, Option<Export>)> {
+) -> Result<InstallReply> {
     let server = ZooKeeperConfig::load(zoo_cfg, &LocalHost)?;
     let (id, installed) = (old_servers::id_of(&server), export::installed(&server));
     match installation {
         Installation::Look => {}
-        Installation::Check { epoch, has_ttl_znodes } => {
+        Installation::Check { epoch, has_ttl_znodes, reads_refusal } => {
             export::check_installable(&server, *epoch)?;
-            ensure!(
-                !has_ttl_znodes || server.is_on("extendedTypesEnabled"),
-                "{DELETES_TTL_ZNODES}: add `extendedTypesEnabled=true` to {}",
-                zoo_cfg.display()
-            );
+            if *has_ttl_znodes && !server.is_on("extendedTypesEnabled") {
+                let zoo_cfg = zoo_cfg.display().to_string();
+                ensure!(*reads_refusal, ttl_refusal(&zoo_cfg));
+                return Ok(InstallReply::DeletesTtlZnodes { zoo_cfg });
+            }
         }
         Installation::Write(export) if installed.as_ref().is_some_and(|own| own.has_same_state(export)) => {}
         Installation::Write(export) => {
@@ -171,7 +190,8 @@ fn install(
             export::install(&server, export, &snapshot)?;
         }
     }
-    Ok((id.with_context(|| format!("{} has no valid `myid`", server.data_dir.display()))?, installed))
+    let id = id.with_context(|| format!("{} has no valid `myid`", server.data_dir.display()))?;
+    Ok(InstallReply::Done(id, installed))
 }
 
 /// Also asks the `known` addresses, because the server may run in another container.
@@ -192,4 +212,20 @@ async fn ensure_stopped(server: &ZooKeeperConfig, known: Option<&OldServer>) -> 
 
 fn runtime() -> io::Result<Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn success_has_the_form_of_older_builds_and_a_refusal_its_own() {
+        for (reply, text) in [
+            (InstallReply::Done(2, None), "[2,null]"),
+            (InstallReply::DeletesTtlZnodes { zoo_cfg: "a".to_owned() }, r#"{"zoo_cfg":"a"}"#),
+        ] {
+            assert_eq!(serde_json::to_string(&reply).unwrap(), text);
+            assert_eq!(serde_json::from_str::<InstallReply>(text).unwrap(), reply);
+        }
+    }
 }

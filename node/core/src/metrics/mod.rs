@@ -64,6 +64,8 @@ pub struct Metrics {
     pub members_differ: Gauge,
     /// The outvoted histories that this member has moved aside, until the operator deletes them.
     pub histories_aside: Gauge,
+    /// The paths of all data that this member has moved aside. Only `corral status` shows them.
+    pub folders_aside: Mutex<Vec<String>>,
     /// 1 while the ZooKeeper ensemble that Corral has replaced serves again.
     pub zookeeper_serves: Gauge,
     /// 1 while an operator drains this member.

@@ -59,6 +59,8 @@ pub(crate) struct MemberState {
     /// The members whose digest is not that of the majority.
     pub(super) other_data: Vec<MemberId>,
     pub(super) has_history_aside: bool,
+    /// The folders with data that it has given up. Older builds do not report them.
+    pub(super) folders_aside: Vec<String>,
     pub(super) is_majority_lost: bool,
     pub(super) id: MemberId,
     pub(super) zookeeper_serves: bool,
@@ -145,6 +147,7 @@ impl MemberState {
             other_history: status.other_history.into_iter().collect(),
             other_data: status.other_data.into_iter().collect(),
             has_history_aside: metrics.histories_aside.get() > 0,
+            folders_aside: metrics.folders_aside.lock().clone(),
             id: config.member,
             zookeeper_serves: metrics.zookeeper_serves.get() == 1,
             certificate_seconds_left: certificates.iter().map(|it| it.seconds_left).min(),

@@ -110,6 +110,13 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
     }
     conclusion.evidence.extend(troubles.evidence);
     conclusion.advice.extend(troubles.advice.into_iter().map(str::to_owned));
+
+    // These are no fault, but they take space until the operator deletes them.
+    for (id, state) in roster.states.iter().filter(|(_, state)| !state.folders_aside.is_empty()) {
+        let folders = state.folders_aside.join(", ");
+        let text = format!("Member {id} has set old data aside, which stays until you delete it: {folders}");
+        conclusion.evidence.push(Evidence::recorded(None, text));
+    }
     conclusion
 }
 

@@ -10,7 +10,7 @@ use proto::Zxid;
 
 use super::stop::old_hosts;
 use super::{Answers, CommandTemplate, Coordinator};
-use crate::agent::{DELETES_TTL_ZNODES, Installation, Order};
+use crate::agent::{DELETES_TTL_ZNODES, InstallReply, Installation, Order, ttl_refusal};
 use crate::record::Export;
 use crate::report::Request;
 
@@ -21,6 +21,8 @@ struct Replies {
     exports: BTreeMap<u64, Option<Export>>,
     /// A line for each other host.
     failures: Vec<String>,
+    /// Whether one of those would delete the TTL znodes.
+    deletes_ttl_znodes: bool,
 }
 
 impl Coordinator {
@@ -37,10 +39,11 @@ impl Coordinator {
             Request::Retire if !answers.survey.is_going_back() => Installation::Check {
                 epoch: reports().filter_map(|report| report.epoch).max(),
                 has_ttl_znodes: reports().any(|report| report.has_ttl_znodes),
+                reads_refusal: true,
             },
             // Clients could write after that check. Now the state is final, and Corral can resume.
             Request::Release if reports().flat_map(|report| &report.export).any(Export::has_ttl_znodes) => {
-                Installation::Check { epoch: None, has_ttl_znodes: true }
+                Installation::Check { epoch: None, has_ttl_znodes: true, reads_refusal: true }
             }
             _ => return Ok(()),
         };
@@ -105,7 +108,7 @@ impl Coordinator {
         replies.failures.iter().for_each(|line| self.say("warning", line));
         // One such server is too many: its tree would differ from those of the others.
         ensure!(
-            !replies.failures.iter().any(|line| line.contains(DELETES_TTL_ZNODES)),
+            !replies.deletes_ttl_znodes,
             "each server of ZooKeeper needs `extendedTypesEnabled=true`: add it, and repeat the command"
         );
         match lacking_majority(answers, |id| replies.exports.contains_key(id)) {
@@ -129,14 +132,17 @@ impl Coordinator {
         let results = join_all(hosts.iter().map(|host| via.ask(host, &order, snapshot))).await;
         let mut replies = Replies::default();
         for (host, result) in hosts.iter().zip(results) {
-            match result {
-                Ok((id, export)) => drop(replies.exports.insert(id, export)),
-                Err(error) => {
-                    replies
-                        .failures
-                        .push(format!("ZooKeeper on host {host} cannot take the data: {error:#}"));
+            let (reason, deletes_ttl_znodes) = match result {
+                Ok(InstallReply::Done(id, export)) => {
+                    replies.exports.insert(id, export);
+                    continue;
                 }
-            }
+                Ok(InstallReply::DeletesTtlZnodes { zoo_cfg }) => (ttl_refusal(&zoo_cfg), true),
+                // The agent of an older build has only the text.
+                Err(error) => (format!("{error:#}"), error.to_string().contains(DELETES_TTL_ZNODES)),
+            };
+            replies.deletes_ttl_znodes |= deletes_ttl_znodes;
+            replies.failures.push(format!("ZooKeeper on host {host} cannot take the data: {reason}"));
         }
         Ok(replies)
     }

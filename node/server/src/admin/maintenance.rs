@@ -4,7 +4,7 @@ use std::sync::Arc;
 use axum::http::HeaderMap;
 use node_core::audit::{AuditResult, Order};
 use node_explain::{Parameters, Rejection, session_id};
-use proto::MemberId;
+use proto::{Id, MemberId};
 use serde_json::{Value, json};
 
 use super::credentials::{Caller, CredentialCheck, authorize_maintenance, claimed_user};
@@ -35,19 +35,13 @@ pub(super) async fn perform(
     caller: &Caller,
 ) -> Result<Value, Rejection> {
     let given = Parameters::parse(query);
-    let order = match task {
-        Task::MoveLeader => Order::MoveLeader(member(&given)?),
-        Task::Drain => Order::Drain(member(&given)?),
-        Task::UndoDrain => Order::UndoDrain(member(&given)?),
-        Task::EndSession => Order::EndSession(session_id(given.required("session")?)?),
-        Task::DrainProgress => {
-            let progress = drain::progress(&context, member(&given)?).await;
-            return progress.map(|it| json!(it)).map_err(|error| failed(&error));
-        }
+    let Some(order) = order_of(task, &given)? else {
+        let progress = drain::progress(&context, member(&given)?).await;
+        return progress.map(|it| json!(it)).map_err(|error| failed(&error));
     };
     let rate =
         given.number("rate", 1..=DRAIN_RATE_MAX.into())?.map_or(DRAIN_RATE_DEFAULT, |rate| rate as u32);
-    let (_, identities) = authorize_maintenance(&context, headers, caller).map_err(not_allowed)?;
+    let identities = admit(&context, order, headers, caller)?;
     let (address, operator) = (caller.address.to_string().into(), describe_operator(headers, caller));
     // In a task of its own, so that the result is recorded even if the caller disconnects.
     let recorded = tokio::spawn(async move {
@@ -74,6 +68,47 @@ pub(super) async fn perform(
         result
     });
     recorded.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| failed(&error))
+}
+
+/// Returns the identities of a caller that may give this order, and audits the refusal of any other.
+pub(super) fn admit(
+    context: &AdminState,
+    order: Order,
+    headers: &HeaderMap,
+    caller: &Caller,
+) -> Result<Vec<Id>, Rejection> {
+    let check = match authorize_maintenance(context, headers, caller) {
+        Ok((_, identities)) => return Ok(identities),
+        Err(check) => check,
+    };
+
+    audit_refusal(context, order, caller);
+    Err(not_allowed(check))
+}
+
+/// Audits a request for this task that was refused before its parameters were read.
+pub(super) fn audit_refused_task(context: &AdminState, task: Task, query: &str, caller: &Caller) {
+    if let Ok(Some(order)) = order_of(task, &Parameters::parse(query)) {
+        audit_refusal(context, order, caller);
+    }
+}
+
+/// The line names only the address, because the caller has proved no other identity.
+fn audit_refusal(context: &AdminState, order: Order, caller: &Caller) {
+    if let Some(audit) = &context.audit {
+        audit.operator_orders(order, AuditResult::Failure, &caller.address.to_string().into(), &[]);
+    }
+}
+
+/// `None` for the task that changes nothing.
+fn order_of(task: Task, given: &Parameters) -> Result<Option<Order>, Rejection> {
+    Ok(match task {
+        Task::MoveLeader => Some(Order::MoveLeader(member(given)?)),
+        Task::Drain => Some(Order::Drain(member(given)?)),
+        Task::UndoDrain => Some(Order::UndoDrain(member(given)?)),
+        Task::EndSession => Some(Order::EndSession(session_id(given.required("session")?)?)),
+        Task::DrainProgress => None,
+    })
 }
 
 async fn carry_out(

@@ -120,6 +120,10 @@ fn member_returns_to_its_own_volume_again_and_again() {
         (ensemble.log(3).matches("was moved aside").count() == 2).then_some(())
     });
     ensemble.wait_for_metric(3, "corral_histories_aside", 0);
+    wait::until("the status named the folders", || {
+        let status = ensemble.ask(1, &["status"]).to_string();
+        ["/3/data/log.aside-", "/3/data/state.aside-"].iter().all(|it| status.contains(it)).then_some(())
+    });
 }
 
 #[test]

@@ -159,6 +159,14 @@ pub(super) enum CommandAnswer {
     MethodNotAllowed,
 }
 
+/// The task of the command with this name, if it is one for maintenance.
+pub(super) fn maintenance_task(name: &str) -> Option<Task> {
+    match COMMANDS.iter().find(|(_, names)| names.contains(&name))? {
+        (Command::Maintenance(task), _) => Some(*task),
+        _ => None,
+    }
+}
+
 /// Answers a command by name. An unknown command and a member that does not serve clients are
 /// answers too.
 pub(super) fn answer(name: &str, request: CommandRequest<'_>, report: &Report<'_>) -> CommandAnswer {

@@ -11,6 +11,7 @@ use super::browsers::{is_from_another_origin, names_this_member};
 use crate::admin::AdminState;
 use crate::admin::commands;
 use crate::admin::credentials::{Caller, CredentialCheck, check_credentials, claimed_user};
+use crate::admin::maintenance::audit_refused_task;
 
 /// Commands for probes and scrapers. They need neither a certificate nor a login, and all others
 /// may: a new command is protected by default.
@@ -31,6 +32,9 @@ pub(super) async fn restrict(
     // A certificate proves the name. Other hosts use names that the member cannot know.
     let checks_host = !caller.uses_tls && (caller.is_local || !admin.hosts.is_empty());
     let failure = |status: StatusCode, reason: &str| {
+        if let Some(task) = commands::maintenance_task(command) {
+            audit_refused_task(&context, task, uri.query().unwrap_or_default(), &caller);
+        }
         (status, [(header::CONTENT_TYPE, "application/json")], commands::failure(command, reason))
             .into_response()
     };

@@ -80,3 +80,24 @@ fn orders_and_their_results_are_audited() {
     ensemble.wait_for_line(1, &["drain member 2", "digest:alice at 127.0.0.1"]);
     ensemble.wait_for_line(2, &["draining", "digest:alice at 127.0.0.1"]);
 }
+
+#[test]
+fn refused_orders_are_audited_and_the_console_needs_the_same_rights() {
+    let lines = "audit.enable=true\ncorral.console=write\nadmin.serverAddress=0.0.0.0";
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin().with_config_line(lines));
+    let port = ensemble.admin_address(1).unwrap().port();
+    let server = format!("{REMOTE}:{port}").parse().unwrap();
+
+    for (request, headers, line) in [
+        ("POST /commands/drain?member=1", &[NO_LOGIN][..], "drain\tmember=1"),
+        ("POST /commands/drain?member=2", &[NO_LOGIN, "Origin: http://site.example"], "drain\tmember=2"),
+        ("DELETE /api/v1/sessions/0x9", &[NO_LOGIN], "endSession"),
+    ] {
+        assert_eq!(harness::http::call(server, request, headers, "").0, 403, "{request}");
+        wait::until(&format!("the audit log had {request}"), || {
+            let audit =
+                std::fs::read_to_string(ensemble.directory(1).join("data/zookeeper_audit.log")).ok()?;
+            audit.contains(&format!("operation={line}\tresult=failure")).then_some(())
+        });
+    }
+}

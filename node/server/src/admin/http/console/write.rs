@@ -3,6 +3,7 @@
 //! A change goes through a real session, so ACLs, quotas and the audit log apply to it.
 use axum::extract::Request;
 use axum::http::Method;
+use node_core::audit::Order;
 use node_core::client::connect_in_memory;
 use node_explain::answer::{Answer, Block, Conclusion, Link, Tone};
 use node_explain::{Inquiry, Parameters, Rejection, Viewer, session_id};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 
 use super::Console;
 use crate::admin::credentials::Caller;
-use crate::admin::maintenance::describe_operator;
+use crate::admin::maintenance::{admit, describe_operator};
 use crate::maintenance::session::request_end;
 
 /// Performs a request that is not a `GET`.
@@ -33,8 +34,9 @@ pub(super) async fn perform(
         ("znode", _) => change_znode(console, given, request, caller, viewer).await?,
         (_, Some(id)) if method == Method::DELETE => {
             let id = session_id(id)?;
+            let identities = admit(&console.context, Order::EndSession(id), request.headers(), caller)?;
             if let Some(audit) = &console.context.audit {
-                audit.operator_ends(id, &caller.address.to_string().into(), &viewer.identities);
+                audit.operator_ends(id, &caller.address.to_string().into(), &identities);
             }
             end(console, id, operator).await?
         }
