@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::client_connection::{ClientConnection, REPLY_TIMEOUT, SessionClient};
 use super::cluster::{RunningMember, SimCluster};
+use super::configuration::draw_session_timeout;
 use super::requests::{create, delete, multi_operation, read_children, read_number, set};
 use crate::Proposal;
 use crate::runtime::injected_bugs::Bug;
@@ -135,7 +136,8 @@ impl Client {
     pub(crate) fn new(number: u64, cluster: Arc<SimCluster>, history: Arc<ClientHistory>) -> Self {
         history.0.lock().number = number;
         let rng = SimRng::new(cluster.rng.next_u64());
-        let (timeout_ms, member) = (rng.in_range(1_000..5_000), rng.in_range(1..cluster.size + 1));
+        let timeout_ms = draw_session_timeout(&rng).as_millis() as u64;
+        let member = rng.in_range(1..cluster.size + 1);
         Self {
             session_client: SessionClient::new(number, timeout_ms),
             cluster,
@@ -189,8 +191,8 @@ impl Client {
             }
             match self.rng.in_range(0..100) {
                 0..3 => {
-                    // Silent for about the session timeout, or for longer.
-                    let time = self.session_client.timeout_ms;
+                    // Silent for about a short session timeout, or for longer.
+                    let time = self.session_client.timeout_ms.min(5_000);
                     sleep(self.rng.millis(time - 100..time + self.rng.choose(&[300, 1_000, 1_500]))).await;
                     self.switch_member();
                     return Ok(());

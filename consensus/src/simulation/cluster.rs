@@ -13,6 +13,7 @@ use proto::{MemberId, Zxid};
 
 use super::apply_recorder::{ApplyRecorder, check_leaders, state_check};
 use super::builds::{BuildSchedule, MemberBuild};
+use super::configuration::Distances;
 pub(crate) use super::member::RunningMember;
 use super::member::SimMember;
 use super::requests::server_line_at;
@@ -37,7 +38,7 @@ const TIMING: ElectionTimeouts = ElectionTimeouts {
     election_max: Duration::from_millis(600),
 };
 
-/// The `syncLimit` of most seeds.
+/// The `syncLimit` of most scenarios.
 pub(super) const SYNC_LIMIT: Duration = Duration::from_secs(1);
 
 /// A simulated ensemble with its network and disks.
@@ -54,7 +55,9 @@ pub(crate) struct SimCluster {
     pub(crate) size: u64,
     pub(super) retention: LogRetention,
     pub(super) timeouts: ElectionTimeouts,
+    pub(super) tick: Duration,
     pub(super) sync_limit: Duration,
+    pub(super) distances: Distances,
     pub(super) overlaps_syncs: bool,
     pub(super) has_tiny_stores: bool,
     pub(super) workload: Arc<dyn Workload>,
@@ -113,7 +116,9 @@ impl SimCluster {
             size,
             retention,
             timeouts: TIMING,
+            tick: Duration::from_millis(500),
             sync_limit: SYNC_LIMIT,
+            distances: Distances::default(),
             overlaps_syncs: false,
             has_tiny_stores: false,
             workload,
@@ -244,7 +249,7 @@ impl SimCluster {
             data_dir: PathBuf::new(),
             log_dir: PathBuf::new(),
             timeouts: self.timeouts,
-            tick: Duration::from_millis(500),
+            tick: self.tick,
             session_timeout_min: Duration::from_secs(1),
             sync_limit: self.sync_limit,
             retention: self.retention,

@@ -10,12 +10,25 @@ use super::cluster::SimCluster;
 use super::run::{SimResult, record_run, supervise};
 use super::workload::{SimContext, Workload};
 use crate::ElectionTimeouts;
-use crate::peer::simulated::NetworkFaults;
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::rng::SimRng;
 
 /// Bugs that the simulation of recurring faults finds: a session ends too early, or too late.
 pub const SESSION_CLOCK_BUGS: [Bug; 2] = [Bug::SessionsAgeInOutage, Bug::ElectionRenewsSessions];
+
+/// Bugs that the simulation of the lease finds.
+pub const LEASE_BUGS: [Bug; 1] = [Bug::LeaseTooLong];
+
+/// The `tickTime`, the `syncLimit` and the distances of an ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Configuration {
+    /// A tick of 500 ms, a limit of 5 s, and near members.
+    Usual,
+    /// The same for a single server.
+    Single,
+    /// The seed decides.
+    Drawn,
+}
 
 /// The controls of a running ensemble.
 pub struct Controls(Arc<SimCluster>);
@@ -26,14 +39,22 @@ pub fn run_directed(
     seed: u64,
     bug: Option<Bug>,
     verbose: bool,
+    configuration: Configuration,
     workload: Arc<dyn Workload>,
     test: &dyn Fn(SimContext, Controls) -> LocalBoxFuture<'static, ()>,
 ) -> SimResult {
     record_run(verbose, async |checker| {
         let mut cluster = SimCluster::new(SimRng::new(seed), checker, bug, false, workload);
         let unstarted = Arc::get_mut(&mut cluster).expect("no task has the cluster yet");
-        (unstarted.timeouts, unstarted.sync_limit) = (ElectionTimeouts::default(), Duration::from_secs(5));
-        cluster.network.set_faults(NetworkFaults { delay: 0..3, late: 0, lost: 0, duplicated: 0 });
+        unstarted.timeouts = ElectionTimeouts::default();
+        unstarted.sync_limit = Duration::from_secs(5);
+        match configuration {
+            Configuration::Usual => {}
+            Configuration::Single => [unstarted.voters, unstarted.observers, unstarted.size] = [1, 0, 1],
+            Configuration::Drawn => unstarted.draw_configuration(),
+        }
+
+        cluster.calm_network();
         cluster.builds.set_raise_after(Some(Duration::ZERO));
         supervise(cluster.clone());
         let controls = Controls(cluster.clone());
@@ -52,6 +73,16 @@ impl Controls {
         self.0.voters
     }
 
+    /// The `tickTime` of the members.
+    pub fn tick(&self) -> Duration {
+        self.0.tick
+    }
+
+    /// The round trip from this member to a voter.
+    pub fn round_trip(&self, member: u64) -> Duration {
+        self.0.round_trip(member)
+    }
+
     /// A member that considers itself the leader.
     pub fn leader(&self) -> Option<u64> {
         self.0.leader()
@@ -68,6 +99,18 @@ impl Controls {
         self.0
             .network
             .partition(self.0.links().filter(|(from, to)| members.contains(from) || members.contains(to)));
+    }
+
+    /// Lets the heartbeats of this member pass, but not its entries or proposals.
+    pub fn stall_entries(&self, member: u64) {
+        self.0.checker.record_fault("entries stalled", &[member]);
+        self.0.network.stall_large_messages(self.0.links().filter(|(from, _)| *from == member));
+    }
+
+    /// Lets no fsync of any log end, or lets them end again.
+    pub fn set_disks_stalled(&self, is_stalled: bool) {
+        self.0.checker.record_fault("disks stalled", &[is_stalled.into()]);
+        (1..=self.0.size).for_each(|member| self.0.log(member).set_hangs(is_stalled));
     }
 
     /// Freezes a member, or lets it go on.

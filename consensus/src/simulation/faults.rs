@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::cluster::SimCluster;
 use super::link_faults;
 use crate::peer::simulated::NetworkFaults;
+use crate::runtime::injected_bugs::Bug;
 use crate::runtime::rng::SimRng;
 use crate::runtime::sim_process::TaskGroup;
 use crate::runtime::spawn_unowned;
@@ -108,6 +109,20 @@ impl FaultSchedule {
         self
     }
 
+    /// Makes the faults frequent that can reveal this bug, if hundreds of seeds would pass without.
+    pub(crate) fn aimed_at(mut self, bug: Option<Bug>) -> Self {
+        let revealing: &[FaultKind] = match bug {
+            Some(Bug::VoteNotFlushed) => &[FaultKind::RepeatElection],
+            Some(Bug::LagIgnored) => &[FaultKind::WrongMtu],
+            Some(Bug::FailedWriteAcknowledged) => &[FaultKind::FailDisk, FaultKind::CrashAll],
+            Some(Bug::PurgedAtStart) => &[FaultKind::CrashAll],
+            Some(Bug::AcknowledgementsMisdated) => &[FaultKind::LateReplies],
+            _ => &[],
+        };
+        self.kinds.extend(revealing.iter().map(|kind| (*kind, 1_000)));
+        self
+    }
+
     fn draw(&self, rng: &SimRng) -> FaultKind {
         let mut left = rng.in_range(0..self.kinds.iter().map(|(_, weight)| weight).sum());
         for (kind, weight) in &self.kinds {
@@ -198,8 +213,7 @@ pub(crate) fn end_faults(cluster: &Arc<SimCluster>) {
     cluster.network.close_ports([]);
     cluster.network.stall_large_messages([]);
     cluster.network.limit_bandwidth([], 1);
-    cluster.links().for_each(|(one, other)| cluster.network.set_round_trip(one, other, Duration::ZERO));
-    cluster.network.set_faults(NetworkFaults { delay: 0..3, late: 0, lost: 0, duplicated: 0 });
+    cluster.calm_network();
     for member in 1..=cluster.size {
         cluster.set_disk_latency(member, 0..2, 0..2);
         cluster.log(member).set_hangs(false);

@@ -1,7 +1,7 @@
 //! Keeps idle sessions through a lasting fault, as lock holders do, and checks two promises.
 //!
 //! * A client that keeps trying all members never loses its session.
-//! * No member may answer for a session that the majority has ended.
+//! * A session lives for its timeout after each confirmation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -85,13 +85,14 @@ async fn try_all_members(cluster: Arc<SimCluster>, session: SessionId, avoided: 
         .report_violation(&format!("session {session} has expired, although its client tried all members"));
 }
 
-/// Pings at one member for as long as that member may answer, by the rule of its connections.
+/// Pings at one member for as long as a client may trust that member's last answer.
 async fn stay(cluster: Arc<SimCluster>, member: RunningMember, session: SessionId, attached_at: Instant) {
     let RunningMember { consensus, process, .. } = member;
     let is_running = || cluster.running(process.member).is_some_and(|it| Arc::ptr_eq(&it.process, &process));
-    while is_running() && consensus.sessions_confirmed_at().max(attached_at).elapsed() < STAYING_TIMEOUT / 2 {
+    while is_running() && consensus.sessions_confirmed_at().max(attached_at).elapsed() < STAYING_TIMEOUT {
         if has_ended(&cluster, session) {
-            let text = format!("member {} may answer for session {session}, which has ended", process.member);
+            let text =
+                format!("member {} is still trusted for session {session}, which has ended", process.member);
             return cluster.checker.report_violation(&text);
         }
         consensus.touch(session);

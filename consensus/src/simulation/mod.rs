@@ -10,6 +10,8 @@
 //! seeds one fault follows that lasts, and a majority must serve meanwhile. At last all states are
 //! compared. A run takes some ten simulated seconds, and the same seed repeats it exactly.
 //!
+//! The seed also draws the [`configuration`]: `tickTime`, `syncLimit`, timeouts and distances.
+//!
 //! An invariant checker observes every write and apply, and each client checks the results of its
 //! own requests. Bugs can be injected, and the tests check that the simulation finds them: most
 //! within a number of seeds, the others in scenarios. `make simulate BUG=name` shows a failure.
@@ -22,6 +24,7 @@ mod builds;
 mod client;
 mod client_connection;
 mod cluster;
+mod configuration;
 mod copies;
 mod directed;
 mod disks;
@@ -40,7 +43,8 @@ mod view_oracles;
 mod workload;
 
 pub use crate::runtime::tiny_stores::has_tiny_stores;
-pub use directed::{Controls, SESSION_CLOCK_BUGS, run_directed};
+pub use configuration::draw_session_timeout;
+pub use directed::{Configuration, Controls, LEASE_BUGS, SESSION_CLOCK_BUGS, run_directed};
 pub use run::{SESSION_BUGS, SimResult, run_with_workload};
 pub use scenarios::Scenario;
 pub use seed_runner::{run_seed, run_seeds, selected_bug};

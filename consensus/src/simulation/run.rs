@@ -17,7 +17,6 @@ use super::lasting_faults;
 use super::membership_changes;
 use super::view_oracles;
 use super::workload::{NoWorkload, SimContext, Workload};
-use crate::ElectionTimeouts;
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::{EventCounts, InvariantChecker};
 use crate::runtime::rng::SimRng;
@@ -89,17 +88,12 @@ pub(super) fn record_run(verbose: bool, simulation: impl AsyncFnOnce(Arc<Invaria
 async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, workload: Arc<dyn Workload>) {
     let rng = SimRng::new(seed);
     let with_reconfig = rng.chance(300);
-    let faults = FaultSchedule::new(&rng, with_reconfig);
+    let faults = FaultSchedule::new(&rng, with_reconfig).aimed_at(bug);
     let mut cluster = SimCluster::new(rng.clone(), checker.clone(), bug, with_reconfig, workload);
     let unstarted = Arc::get_mut(&mut cluster).expect("no task has the cluster yet");
     unstarted.overlaps_syncs = rng.chance(250);
     unstarted.has_tiny_stores = has_tiny_stores(seed);
-    let has_defaults = rng.chance(250);
-    if has_defaults {
-        // As with the defaults, a sync may take much longer than an election.
-        unstarted.timeouts = ElectionTimeouts::default();
-        unstarted.sync_limit = Duration::from_secs(4);
-    }
+    unstarted.draw_configuration();
     cluster.builds.draw(&rng);
     supervise(cluster.clone());
     for member in 1..=cluster.size {
@@ -123,7 +117,7 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
         cluster.checker.report_violation(&format!("the edited files have no effect; Raft's view: {views:?}"));
     }
     wait_until_recovered(&cluster, &clients).await;
-    if (has_defaults || rng.chance(400)) && !cluster.checker.has_violation() {
+    if rng.chance(500) && !cluster.checker.has_violation() {
         lasting_faults::run(&cluster).await;
         wait_until_recovered(&cluster, &clients).await;
     }

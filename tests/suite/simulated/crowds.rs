@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checkers::crowd::{self, CrowdSettings, CrowdStream, Dialing, Network};
-use consensus::simulation::{Controls, SimContext, SimResult, SimRng, run_directed, run_seed, run_seeds};
+use consensus::simulation::{
+    Configuration, Controls, SimContext, SimResult, SimRng, run_directed, run_seed, run_seeds,
+};
 use tokio::time::sleep;
 
 use crate::cpu::CpuCosts;
@@ -48,7 +50,7 @@ fn run(seed: u64, write_starves_read: bool, verbose: bool) -> SimResult {
     let members = Members::new(Stores::PoolsOf(POOL_BYTES), costs);
     let workload = Arc::new(SessionWorkload::with_members(members, false, false));
 
-    run_directed(seed, None, verbose, workload.clone(), &|sim, controls| {
+    run_directed(seed, None, verbose, Configuration::Usual, workload.clone(), &|sim, controls| {
         Box::pin(simulate(sim, controls, workload.members.clone()))
     })
 }

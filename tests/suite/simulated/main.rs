@@ -12,6 +12,7 @@ mod connection;
 mod cpu;
 mod crowds;
 mod invented;
+mod lease;
 mod members;
 mod session_bounds;
 mod slow_reconnects;

@@ -130,6 +130,7 @@ impl HostEnvironment for SimulatedHost {
         }
         let mut text =
             "tickTime=500\ninitLimit=20\nsyncLimit=10\ndataDir=/simulated\nclientPort=2181\n".to_owned();
+        text += "maxSessionTimeout=120000\n";
         // No proxy stands between these clients and their members.
         text += "admin.enableServer=false\ncorral.closeConfirmsDelivery=true\n";
         for member in 1..=MEMBERS_MAX {

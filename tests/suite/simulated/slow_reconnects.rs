@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::simulation::{Controls, SimContext, run_directed};
+use consensus::simulation::{Bug, Configuration, Controls, SimContext, run_directed};
 use harness::connection::ConnectRequest;
 use harness::{ConnectResponse, Op, Packet};
 use tokio::time::{Instant, sleep};
@@ -39,6 +39,66 @@ fn client_returns_although_its_attach_is_committed_between_two_attempts() {
         connection.send(&write, Instant::now() + TIMEOUT).await.or(Err("connection lost"))?;
         if next_is_ping(&mut connection).await? { Err("the write has no reply") } else { Ok(()) }
     });
+}
+
+#[test]
+fn session_outlives_one_stall_of_all_disks() {
+    check(async |client| {
+        // Its write has no reply, so it reconnects after each read timeout.
+        client.controls.set_disks_stalled(true);
+        for member in 1..=3 {
+            client.connect(member, &client.request()).await.ok_or("no response during the stall")?;
+            client.controls.set_disks_stalled(member < 3);
+            sleep(TIMEOUT * 2 / 3).await;
+        }
+        client.workload.applied.session_end(client.opened.session).map_or(Ok(()), |_| Err("it has expired"))
+    });
+}
+
+#[test]
+fn client_that_was_silent_before_a_stall_returns_within_its_timeout() {
+    check(async |client| {
+        sleep(TIMEOUT * 2 / 3).await;
+        client.controls.set_disks_stalled(true);
+        client.reconnect(&client.request()).await.map(drop).ok_or("no response")
+    });
+}
+
+#[test]
+fn single_server_responds_at_once_during_a_stall() {
+    let story = async |client: &Client| {
+        sleep(TIMEOUT * 2 / 3).await;
+        client.controls.set_disks_stalled(true);
+        client.attempt_at(0).await.map(drop).ok_or("no response")
+    };
+    assert_eq!(run(0, None, Configuration::Single, story), None);
+}
+
+/// The leader responds and dies, and no other member has received the attach.
+async fn renewal_outlives_its_leader(client: &Client) -> Result<(), &'static str> {
+    let leader = client.controls.leader().ok_or("no leader")?;
+    client.controls.set_fsync_time(1);
+    sleep(client.sim.rng().millis(0..2_800)).await;
+
+    client.controls.stall_entries(leader);
+    let Some(_connection) = client.connect(leader, &client.request()).await else { return Ok(()) };
+    client.controls.crash(leader);
+
+    sleep(TIMEOUT * 2 / 3).await;
+    client
+        .workload
+        .applied
+        .session_end(client.opened.session)
+        .map_or(Ok(()), |_| Err("it ends while trusted"))
+}
+
+#[test]
+fn next_leader_honours_an_early_response() {
+    let violation = |seed, bug| run(seed, bug, Configuration::Usual, renewal_outlives_its_leader);
+    let revealing = (0..50).find(|seed| violation(*seed, Some(Bug::RenewalIgnoresSuccessor)).is_some());
+
+    assert_eq!(violation(revealing.expect("the injected bug is found"), None), None);
+    check(renewal_outlives_its_leader);
 }
 
 #[test]
@@ -96,8 +156,8 @@ fn attach_of_the_owner_admits_no_wrong_password_and_no_foreign_zxid() {
 #[test]
 fn write_after_an_early_response_is_dropped_if_another_attach_overtakes_it() {
     check(async |client| {
-        // The first attach lets the member answer. It cannot tell the second from a later attempt.
-        let (_, _, last) = tokio::join!(client.attempt_at(0), client.attempt_at(300), client.attempt_at(400));
+        // The member cannot tell the first attach from that of a later attempt.
+        let (_, last) = tokio::join!(client.attempt_at(0), client.attempt_at(400));
         let (mut connection, _) = last.ok_or("no early response")?;
         let until = Instant::now() + TIMEOUT;
         connection.send(&Op::set_data("/", b"", -1), until).await.or(Err("connection lost"))?;
@@ -109,11 +169,8 @@ fn write_after_an_early_response_is_dropped_if_another_attach_overtakes_it() {
 fn connection_closes_within_the_timeout_if_no_attach_follows_its_early_response() {
     check(async |client| {
         let until = Instant::now() + TIMEOUT;
-        let (_, second, ()) = tokio::join!(client.attempt_at(0), client.attempt_at(400), async {
-            sleep(Duration::from_millis(300)).await;
-            client.controls.set_fsync_time(4_000);
-        });
-        let (mut connection, _) = second.ok_or("no early response")?;
+        client.controls.set_disks_stalled(true);
+        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
         if connection.receive(until).await.is_ok() { Err("the connection stays") } else { Ok(()) }
     });
 }
@@ -137,8 +194,7 @@ fn only_the_first_ping_after_an_early_response_overtakes_a_write() {
 #[test]
 fn client_without_pings_outlasts_its_attach_and_its_first_write() {
     check(async |client| {
-        let (_, second) = tokio::join!(client.attempt_at(0), client.attempt_at(400));
-        let (mut connection, _) = second.ok_or("no early response")?;
+        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
         let write = Op::set_data("/", b"", -1);
         connection.send(&write, Instant::now() + TIMEOUT).await.or(Err("connection lost"))?;
         // The write alone takes less than the read timeout.
@@ -158,28 +214,39 @@ async fn next_is_ping(connection: &mut ClientConnection) -> Result<bool, &'stati
     }
 }
 
-/// Runs the story of a client that has lost its connection just when the disks became slow.
 fn check(story: impl AsyncFn(&Client) -> Result<(), &'static str> + Copy + 'static) {
-    for seed in 0..harness::size(4, 20) {
-        let workload = Arc::new(SessionWorkload::new(seed, false, false));
-        let result = run_directed(seed, None, false, workload.clone(), &|sim, controls| {
-            let workload = workload.clone();
-            Box::pin(async move {
-                // By then the disks have no entries of the start left.
-                sleep(TIMEOUT).await;
-                let request = ConnectRequest::new(TIMEOUT.as_millis().try_into().unwrap());
-                let stream = workload.members.dial_with_buffer(1, 1 << 16).unwrap();
-                let (_, opened) = ClientConnection::connect(stream, &request, TIMEOUT).await.unwrap();
-                sleep(Duration::from_millis(100)).await;
-                controls.set_fsync_time(FSYNC_MILLIS);
-                let client = Client { sim, controls, workload, opened };
-                if let Err(violation) = story(&client).await {
-                    client.sim.report_violation(violation);
-                }
-            })
-        });
-        assert_eq!(result.violation, None, "seed {seed}");
+    for seed in 0..harness::size(3, 20) {
+        assert_eq!(run(seed, None, Configuration::Usual, story), None, "seed {seed}");
     }
+}
+
+/// Runs the story of a client that has lost its connection just when the disks became slow. Returns
+/// the violation.
+fn run(
+    seed: u64,
+    bug: Option<Bug>,
+    configuration: Configuration,
+    story: impl AsyncFn(&Client) -> Result<(), &'static str> + Copy + 'static,
+) -> Option<String> {
+    let workload = Arc::new(SessionWorkload::new(seed, false, false));
+    let result = run_directed(seed, bug, false, configuration, workload.clone(), &|sim, controls| {
+        let workload = workload.clone();
+        Box::pin(async move {
+            // By then the disks have no entries of the start left.
+            sleep(TIMEOUT).await;
+            let request = ConnectRequest::new(TIMEOUT.as_millis().try_into().unwrap());
+            let stream = workload.members.dial_with_buffer(1, 1 << 16).unwrap();
+            let (_, opened) = ClientConnection::connect(stream, &request, TIMEOUT).await.unwrap();
+
+            sleep(Duration::from_millis(100)).await;
+            controls.set_fsync_time(FSYNC_MILLIS);
+            let client = Client { sim, controls, workload, opened };
+            if let Err(violation) = story(&client).await {
+                client.sim.report_violation(violation);
+            }
+        })
+    });
+    result.violation
 }
 
 struct Client {

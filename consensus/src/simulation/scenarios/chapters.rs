@@ -2,7 +2,7 @@
 
 use super::{copies, newest_data, seeds};
 use crate::runtime::injected_bugs::Bug;
-use crate::simulation::{SESSION_BUGS, SESSION_CLOCK_BUGS};
+use crate::simulation::{LEASE_BUGS, SESSION_BUGS, SESSION_CLOCK_BUGS};
 
 scenarios![each_chapter_names_bugs_that_its_simulation_finds];
 
@@ -12,6 +12,8 @@ const CHAPTERS: [&str; 6] = ["writes", "sessions", "watches", "elections", "stor
 fn accepted_bugs(line: &str) -> Vec<Bug> {
     if line.contains("SIMULATION=recurring") {
         SESSION_CLOCK_BUGS.to_vec()
+    } else if line.contains("SIMULATION=trusts") {
+        LEASE_BUGS.to_vec()
     } else if line.contains("make simulate-sessions") {
         SESSION_BUGS.to_vec()
     } else if line.contains("SIMULATION=old_copies") {

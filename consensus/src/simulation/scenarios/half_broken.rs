@@ -1,10 +1,14 @@
 //! A leader's thread is blocked, or its network works in part.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::steps::{all_serve, commits_within, fill_log, others, start_voters, status, with_defaults};
+use super::steps::{
+    all_serve, commits_within, connect, ensemble, fill_log, others, start_at_newest_level, start_voters,
+    status, with_defaults,
+};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::lasting_faults::LastingFault;
 use crate::simulation::run::runtime;
@@ -13,6 +17,7 @@ scenarios![
     leader_that_cannot_work_is_replaced_in_time,
     new_leader_on_a_slow_link_does_not_send_its_log_again,
     follower_that_does_not_serve_lets_its_confirmation_age,
+    observer_that_is_farther_away_than_a_tick_is_confirmed,
     leader_that_nobody_can_call_does_not_return,
     right_to_serve_ends_without_a_quorum_also_after_a_slow_start
 ];
@@ -57,6 +62,23 @@ fn follower_that_does_not_serve_lets_its_confirmation_age() {
         sleep(PAUSE_MAX).await;
         let age = |member| cluster.running(member).unwrap().consensus.sessions_confirmed_at().elapsed();
         assert!(age(victim) > PAUSE_MAX / 2 && age(healthy) < PAUSE_MAX / 10);
+    });
+}
+
+/// The leader takes it for absent between any two of its reports.
+fn observer_that_is_farther_away_than_a_tick_is_confirmed() {
+    runtime().block_on(async {
+        let round_trip = Duration::from_millis(250);
+        let mut cluster = ensemble(None, 3, 1);
+        Arc::get_mut(&mut cluster).unwrap().tick = Duration::from_millis(200);
+        (1..=3).for_each(|voter| cluster.network.set_round_trip(voter, 4, round_trip));
+        start_at_newest_level(&cluster).await;
+
+        let observer = connect(&cluster, 4).await.running.consensus;
+        for _ in 0..50 {
+            sleep(Duration::from_millis(100)).await;
+            assert!(observer.sessions_confirmed_at().elapsed() < 4 * round_trip);
+        }
     });
 }
 

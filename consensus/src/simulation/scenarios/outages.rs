@@ -1,4 +1,4 @@
-//! Sessions do not age while the ensemble cannot serve their clients.
+//! Sessions age exactly while the ensemble can serve their clients.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,11 @@ use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
 use crate::simulation::run::runtime;
 
-scenarios![sessions_outlive_a_catch_up, regained_quorum_gives_full_timeouts];
+scenarios![
+    sessions_outlive_a_catch_up,
+    regained_quorum_gives_full_timeouts,
+    sessions_age_whenever_writes_succeed
+];
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -72,4 +76,25 @@ async fn session_has_its_full_timeout(bug: Option<Bug>) -> bool {
 fn regained_quorum_gives_full_timeouts() {
     assert!(runtime().block_on(session_has_its_full_timeout(None)));
     assert!(!runtime().block_on(session_has_its_full_timeout(Some(Bug::SessionsAgeInOutage))));
+}
+
+/// One follower is down, and the other answers the leader but cannot call it.
+fn sessions_age_whenever_writes_succeed() {
+    runtime().block_on(async {
+        let cluster = with_defaults(None, 3);
+        let leader = start_voters(&cluster).await;
+        let (follower, down) = others(leader);
+        cluster.crash(down);
+        cluster.network.close_ports([(follower, leader)]);
+
+        let dead = open_session(&cluster, leader).await;
+        let living = open_session(&cluster, leader).await;
+        let consensus = cluster.running(leader).unwrap().consensus;
+        for _ in 0..4 {
+            sleep(SESSION_TIMEOUT / 3).await;
+            consensus.touch(living);
+            assert!(consensus.sessions_confirmed_at().elapsed() < SESSION_TIMEOUT / 3);
+        }
+        assert_eq!([dead, living].map(|session| has_ended(&cluster, leader, session)), [true, false]);
+    });
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use checkers::watch_checker::history::{Millis, Observation, ReconnectBehavior, SessionLog, Watch};
 use checkers::watch_checker::paths::PathId;
-use consensus::simulation::{SimContext, SimRng};
+use consensus::simulation::{SimContext, SimRng, draw_session_timeout};
 use harness::codes::{
     BAD_VERSION, NO_CHILDREN_FOR_EPHEMERALS, NO_NODE, NO_WATCHER, NODE_EXISTS, NOT_EMPTY, event_kind,
 };
@@ -208,7 +208,7 @@ impl Client {
         let request = match &self.response {
             Some(response) => ConnectRequest::resume(response, self.last_zxid),
             None => {
-                let millis = i32::try_from(self.rng.in_range(1_000..6_000)).unwrap();
+                let millis = i32::try_from(draw_session_timeout(&self.rng).as_millis()).unwrap();
                 // A client whose session has expired keeps its last zxid.
                 ConnectRequest { last_zxid: self.last_zxid, ..ConnectRequest::new(millis) }
             }
@@ -373,9 +373,9 @@ impl Client {
         match self.rng.in_range(0..1_000) {
             0..25 => drop(self.disconnect()),
             25..35 => {
-                // Stay disconnected for about the session timeout.
+                // Stay disconnected for about a short session timeout.
                 let timeout = self.response.as_ref().map_or(1_000, |response| response.timeout_ms);
-                let timeout = u64::from(timeout.unsigned_abs());
+                let timeout = u64::from(timeout.unsigned_abs()).min(6_000);
                 self.disconnect();
                 sleep(self.rng.millis(timeout / 2..timeout * 2)).await;
             }

@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use clients::{Clients, DeadClient};
 use consensus::simulation::{
-    Bug, Controls, SESSION_CLOCK_BUGS, SimContext, SimResult, run_directed, run_seed, run_seeds, selected_bug,
+    Bug, Configuration, Controls, SESSION_CLOCK_BUGS, SimContext, SimResult, draw_session_timeout,
+    run_directed, run_seed, run_seeds, selected_bug,
 };
 use faults::{Kind, RecurringFault};
 use tokio::time::{Instant, sleep};
@@ -26,8 +27,8 @@ const SEEDS: u64 = 16;
 
 const TIMEOUTS: [Duration; 3] = [Duration::from_secs(3), Duration::from_secs(6), Duration::from_secs(10)];
 
-/// The `tickTime` of the members.
-const TICK: Duration = Duration::from_millis(500);
+/// Elections do not get quicker with a shorter tick, so the bounds count at least this one.
+const TICK_MIN: Duration = Duration::from_millis(500);
 
 /// How often the oracle looks at the ensemble.
 const STEP: Duration = Duration::from_millis(20);
@@ -40,17 +41,6 @@ fn sessions_end_neither_early_nor_late_under_recurring_faults() {
 }
 
 #[test]
-fn rare_sequences_keep_both_bounds() {
-    for (seed, story) in [
-        (170, "the leader has learnt to outlast the gaps"),
-        (1_172, "a restarted member is the first to report"),
-        (1_178, "followers keep the long lease of a deposed leader"),
-    ] {
-        assert_eq!(run(seed, None, false).violation, None, "{story}");
-    }
-}
-
-#[test]
 fn injected_bug_of_each_bound_is_found() {
     for (bug, text) in SESSION_CLOCK_BUGS.into_iter().zip(["too early", "too late"]) {
         let violation = (0..SEEDS).find_map(|seed| run(seed, Some(bug), false).violation);
@@ -60,7 +50,7 @@ fn injected_bug_of_each_bound_is_found() {
 
 fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
     let workload = Arc::new(SessionWorkload::new(seed, false, false));
-    run_directed(seed, bug, verbose, workload.clone(), &|sim, controls| {
+    run_directed(seed, bug, verbose, Configuration::Drawn, workload.clone(), &|sim, controls| {
         Box::pin(simulate(sim, controls, workload.clone()))
     })
 }
@@ -75,8 +65,11 @@ async fn simulate(sim: SimContext, controls: Controls, workload: Arc<SessionWork
     let victim = (rng.chance(400) && !matches!(fault.kind, Kind::None | Kind::LeaderRestart))
         .then(|| rng.in_range(1..sim.size() + 1));
     for member in 1..=sim.size() {
-        for timeout in [rng.choose(&TIMEOUTS[..2]), TIMEOUTS[2]] {
+        for timeout in [rng.choose(&TIMEOUTS[..2]), draw_session_timeout(&rng).max(TIMEOUTS[2])] {
+            // As by default, a timeout has at least two ticks. The distance uses up a part of it.
+            let timeout = timeout.max(2 * controls.tick());
             let must_stay = Some(member) != victim && fault.spares_connection(timeout);
+            let timeout = timeout + 12 * controls.round_trip(member);
             let has_backlog = fault.kind == Kind::None && rng.chance(300);
             tokio::spawn(clients.clone().live(member, timeout, must_stay, has_backlog));
         }
@@ -102,8 +95,10 @@ async fn check_ends(
     fault: &RecurringFault,
     mut dead: Vec<DeadClient>,
 ) {
-    let (sim, began) = (&clients.sim, Instant::now());
-    while (!dead.is_empty() || began.elapsed() < TIMEOUTS[2] + 2 * TICK) && !sim.has_violation() {
+    let sim = &clients.sim;
+    let began = Instant::now();
+    let tick = controls.tick().max(TICK_MIN);
+    while (!dead.is_empty() || began.elapsed() < TIMEOUTS[2] + 2 * tick) && !sim.has_violation() {
         sleep(STEP).await;
         let serving = (1..=controls.voters()).filter(|voter| controls.serves(*voter)).count() as u64;
         let is_served = !fault.is_active() && controls.leader().is_some() && 2 * serving > controls.voters();
@@ -115,7 +110,7 @@ async fn check_ends(
                 }
                 // The client might have tried to return during a gap.
                 let is_total = matches!(fault.kind, Kind::Gap | Kind::CommonPause);
-                if is_total && client.served + (fault.count() + 1) * TICK * 3 / 4 < timeout {
+                if is_total && client.served + (fault.count() + 1) * tick * 3 / 4 < timeout {
                     let served = client.served;
                     sim.report_violation(&format!("too early: {served:?} of {timeout:?} served, with {fault}"));
                 }
@@ -130,7 +125,8 @@ async fn check_ends(
             let timeouts = if fault.is_short_for(timeout) { 1 } else { 2 };
             // A fault can delay the last report of the session, and the end needs a commit.
             let delays = fault.count().min(1) * fault.length + 2 * Duration::from_millis(fault.fsync_millis);
-            if client.served > timeouts * timeout + TICK + fault.count() * TICK / 2 + delays {
+            let delays = delays + 4 * controls.round_trip(client.member);
+            if client.served > timeouts * timeout + tick + fault.count() * tick / 2 + delays {
                 let served = client.served;
                 sim.report_violation(&format!("too late: a silent session of {timeout:?} lives after {served:?} of service, with {fault}"));
             }

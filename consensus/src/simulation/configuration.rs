@@ -1,0 +1,55 @@
+//! Draws what an operator chooses, so that no fault hides behind the usual values.
+
+use std::time::Duration;
+
+use super::cluster::SimCluster;
+use crate::ElectionTimeouts;
+use crate::peer::simulated::NetworkFaults;
+use crate::runtime::rng::SimRng;
+
+/// The round trips of an ensemble without faults.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Distances {
+    pub(super) between_voters: Duration,
+    pub(super) to_observers: Duration,
+}
+
+impl SimCluster {
+    /// Draws the election timeouts, `tickTime`, `syncLimit` and the distances.
+    pub(super) fn draw_configuration(&mut self) {
+        let any_of = |millis: &[u64]| Duration::from_millis(self.rng.choose(millis));
+        self.tick = any_of(&[100, 200, 500, 500, 2_000, 2_000, 3_000]);
+        self.sync_limit = any_of(&[1_000, 1_000, 2_000, 4_000, 5_000]);
+        if self.rng.chance(400) {
+            self.timeouts = ElectionTimeouts::default();
+        }
+
+        let between_voters = any_of(&[0, 0, 0, 10, 60]);
+        self.distances = Distances { between_voters, to_observers: between_voters + any_of(&[0, 50, 250]) };
+        self.restore_distances();
+    }
+
+    /// Leaves the network with its distances, and without late, lost or repeated messages.
+    pub(super) fn calm_network(&self) {
+        self.network.set_faults(NetworkFaults { delay: 0..3, late: 0, lost: 0, duplicated: 0 });
+        self.restore_distances();
+    }
+
+    /// The round trip from this member to a voter.
+    pub(super) fn round_trip(&self, member: u64) -> Duration {
+        let is_observer = (self.voters + 1..=self.voters + self.observers).contains(&member);
+        if is_observer { self.distances.to_observers } else { self.distances.between_voters }
+    }
+
+    fn restore_distances(&self) {
+        for (one, other) in self.links() {
+            self.network.set_round_trip(one, other, self.round_trip(one).max(self.round_trip(other)));
+        }
+    }
+}
+
+/// Draws a session timeout of 1 to 120 s. Half are short, so that sessions expire within a run.
+pub fn draw_session_timeout(rng: &SimRng) -> Duration {
+    // Even numbers only, because tests mark special requests by an odd timeout.
+    2 * rng.millis(500..rng.choose(&[2_500, 2_500, 15_000, 60_000]))
+}

@@ -1,0 +1,187 @@
+//! Checks that a session lives for two thirds of its timeout after each packet to its client.
+//!
+//! A client trusts its locks for that long. A close does not count here, because a host that is
+//! switched off sends none. The opposite error is a disconnect while nothing fails.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::simulation::{
+    Bug, Configuration, Controls, LEASE_BUGS, SimContext, SimResult, SimRng, draw_session_timeout,
+    run_directed, run_seed, run_seeds, selected_bug,
+};
+use futures_util::future::join_all;
+use harness::Op;
+use harness::connection::ConnectRequest;
+use tokio::time::{Instant, sleep};
+
+use crate::connection::{ClientConnection, ConnectionLost};
+use crate::workload::SessionWorkload;
+
+/// The round trips to the voters that a session timeout must have at least.
+const ROUND_TRIPS_PER_TIMEOUT: u32 = 12;
+
+#[test]
+fn no_session_ends_while_its_client_trusts_a_reply() {
+    let bug = selected_bug(&LEASE_BUGS);
+    let target = "simulate-sessions SIMULATION=trusts";
+    run_seeds(8, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
+}
+
+#[test]
+fn lease_of_three_eighths_is_found() {
+    let violation = (0..50).find_map(|seed| run(seed, Some(Bug::LeaseTooLong), false).violation);
+    assert!(violation.as_ref().is_some_and(|it| it.contains("after a packet")), "{violation:?}");
+}
+
+fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
+    let workload = Arc::new(SessionWorkload::new(seed, false, false));
+    run_directed(seed, bug, verbose, Configuration::Drawn, workload.clone(), &|sim, controls| {
+        let rng = sim.rng();
+        let trial = Trial {
+            timeout: draw_session_timeout(&rng)
+                .max(ROUND_TRIPS_PER_TIMEOUT * controls.round_trip(sim.size())),
+            workload: workload.clone(),
+            last_packets: RefCell::default(),
+            has_faults: Cell::new(false),
+            sim,
+            controls,
+            rng,
+        };
+        Box::pin(trial.run())
+    })
+}
+
+/// What a client does besides listening to the changes of the root.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Habit {
+    /// It pings as seldom as a library may, and stays with its member.
+    Idles,
+    /// It gets a reply in the last moment of each lease, and stays with its member.
+    Polls,
+    /// It returns at any member, after any time.
+    WritesAndMoves,
+}
+
+struct Trial {
+    sim: SimContext,
+    controls: Controls,
+    workload: Arc<SessionWorkload>,
+    rng: SimRng,
+    timeout: Duration,
+    /// When the client of each session has received its last packet.
+    last_packets: RefCell<BTreeMap<i64, Instant>>,
+    has_faults: Cell<bool>,
+}
+
+impl Trial {
+    async fn run(self) {
+        let habits = [Habit::Idles, Habit::Polls, Habit::WritesAndMoves];
+        let clients = (1..=self.sim.size()).flat_map(|member| habits.map(|it| self.run_client(member, it)));
+        tokio::select! {
+            biased;
+            () = self.inject_faults() => {}
+            _ = join_all(clients) => {}
+        }
+
+        for (session, last_packet) in self.last_packets.take() {
+            let Some(end) = self.workload.applied.session_end(session) else { continue };
+            self.sim.record("sessions expired", &[]);
+            if end < last_packet + self.timeout * 2 / 3 {
+                let lived = end - last_packet;
+                let text = format!("session {session} of {:?} ended {lived:?} after a packet", self.timeout);
+                self.sim.report_violation(&text);
+            }
+        }
+    }
+
+    async fn inject_faults(&self) {
+        let Self { controls, rng, .. } = self;
+        sleep(rng.millis(2_000..4_000)).await;
+        self.has_faults.set(true);
+
+        for _ in 0..rng.in_range(1..4) {
+            let any_member = rng.in_range(1..self.sim.size() + 1);
+            let victim = controls.leader().filter(|_| rng.chance(500)).unwrap_or(any_member);
+            match rng.in_range(0..6) {
+                0 => controls.set_disks_stalled(true),
+                1 => controls.stall_entries(victim),
+                2 => controls.set_paused(victim, true),
+                3 => controls.crash(victim),
+                _ => controls.isolate(&[victim]),
+            }
+
+            sleep(self.part_of_timeout().min(Duration::from_secs(8))).await;
+            controls.set_paused(victim, false);
+            controls.start(victim);
+        }
+
+        controls.set_disks_stalled(false);
+        sleep(self.timeout + Duration::from_secs(1)).await;
+    }
+
+    async fn run_client(&self, mut member: u64, habit: Habit) {
+        let mut request = ConnectRequest::new(self.timeout.as_millis().try_into().unwrap());
+        loop {
+            if let Some(stream) = self.workload.members.dial(member)
+                && let Ok((connection, response)) =
+                    ClientConnection::connect(stream, &request, self.timeout / 3).await
+            {
+                if response.session == 0 {
+                    return;
+                }
+                self.sim.record("sessions attached", &[member, response.session.cast_unsigned()]);
+                request = ConnectRequest::resume(&response, 0);
+
+                let is_lost = self.use_connection(connection, response.session, habit).await.is_err();
+                if is_lost && !self.has_faults.get() {
+                    self.sim
+                        .report_violation(&format!("member {member} disconnects, although nothing fails"));
+                }
+            }
+            if habit != Habit::WritesAndMoves {
+                return;
+            }
+
+            sleep(self.part_of_timeout()).await;
+            member = self.rng.in_range(1..self.sim.size() + 1);
+        }
+    }
+
+    /// Returns when the client leaves by itself.
+    async fn use_connection(
+        &self,
+        mut connection: ClientConnection,
+        session: i64,
+        habit: Habit,
+    ) -> Result<(), ConnectionLost> {
+        let (op, pause, count) = match habit {
+            Habit::Idles => (Op::ping(), self.timeout / 3, u64::MAX),
+            Habit::Polls => (Op::ping(), (self.timeout / 64).max(Duration::from_millis(100)), u64::MAX),
+            Habit::WritesAndMoves => (Op::set_data("/", b"", -1), self.timeout / 4, self.rng.in_range(0..4)),
+        };
+        let record_packet = || self.last_packets.borrow_mut().insert(session, Instant::now());
+        let give_up_at = || self.last_packets.borrow()[&session] + self.timeout * 2 / 3;
+
+        record_packet();
+        connection.send(&Op::add_watch("/", 0), give_up_at()).await?;
+        for _ in 0..count {
+            connection.send(&op, give_up_at()).await?;
+
+            let send_at = Instant::now() + pause;
+            while connection.receive(send_at.min(give_up_at())).await?.is_some() {
+                record_packet();
+            }
+            if Instant::now() >= give_up_at() {
+                return Err(ConnectionLost);
+            }
+        }
+        Ok(())
+    }
+
+    fn part_of_timeout(&self) -> Duration {
+        self.rng.millis(1..self.timeout.as_millis().try_into().unwrap())
+    }
+}
