@@ -14,15 +14,16 @@ use crate::lineage::Landmark;
 use crate::raft::convert;
 use crate::runtime::watch_channel;
 
-/// Pause between two questions to one peer. It is shorter than an election timeout.
+/// Pause after a question without an answer. It is shorter than an election timeout.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Asks each peer again and again, until this member has caught up with a leader.
 pub(crate) async fn survey(peers: Peers, mut status: watch_channel::Receiver<Status>) {
     let keep_asking = async |peer| {
         loop {
-            ask(&peers, peer).await;
-            sleep(PAUSE).await;
+            // An answer counts for `syncLimit`.
+            let pause = ask(&peers, peer).await.map_or(PAUSE, |()| peers.timeouts().patience() / 2);
+            sleep(pause).await;
         }
     };
 
@@ -39,18 +40,19 @@ pub(crate) async fn survey(peers: Peers, mut status: watch_channel::Receiver<Sta
     peers.election().commit_survey.end();
 }
 
-/// Asks one peer, and records its answer.
-pub(crate) async fn ask(peers: &Peers, peer: MemberId) {
-    let Some(mut client) = peers.recovery_client(peer) else { return };
+/// Asks one peer, and records its answer. `None` if it gives none.
+pub(crate) async fn ask(peers: &Peers, peer: MemberId) -> Option<()> {
+    let mut client = peers.recovery_client(peer)?;
     let request = LastCommitRequest { committed: peers.history().committed() };
 
     let committed = match timeout(peers.timeouts().patience(), client.last_commit(request)).await {
         Ok(Ok(reply)) => reply.into_inner().committed.map(convert::decode_log_id),
         // A wait for an older build would gain nothing.
         Ok(Err(status)) if status.code() == Code::Unimplemented => None,
-        _ => return,
+        _ => return None,
     };
     peers.election().commit_survey.record(peer.get(), committed);
+    Some(())
 }
 
 /// Answers a member of this ensemble. If both have commits that the other lacks, one side must lose

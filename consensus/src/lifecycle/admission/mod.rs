@@ -141,7 +141,7 @@ impl Admission {
                 recall::decode(recall::ask(peers.recovery_client(peer)?, request, limit).await?);
             if must_ask_first {
                 // The only voter of its log stands right after this round, and asks for no votes.
-                timeout(limit, last_commit::ask(peers, peer)).await.ok()?;
+                timeout(limit, last_commit::ask(peers, peer)).await.ok()??;
             }
             Some(((peer.get(), disk), (peer.get(), membership)))
         });

@@ -46,6 +46,7 @@ async fn quiet_member_lacks_purged_log() -> (Arc<SimCluster>, u64, u64) {
     let unstarted = Arc::get_mut(&mut cluster).unwrap();
     let [heartbeat, election_min, election_max] = [1, 3, 4].map(Duration::from_secs);
     unstarted.timeouts = ElectionTimeouts { heartbeat, election_min, election_max };
+    unstarted.tick = Duration::from_secs(2);
     unstarted.sync_limit = Duration::from_secs(10);
     purge_without_a_member(cluster, SimCluster::crash).await
 }

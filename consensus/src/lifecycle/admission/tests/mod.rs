@@ -49,6 +49,8 @@ fn small_scopes_serve_one_tree_or_name_a_command() {
 #[ignore = "takes minutes: run `make check-starts`"]
 fn three_voters_serve_one_tree_or_name_a_command_after_any_accidents() {
     check(&any_three(), None);
+    check(&restored(3), Some(2));
+    check(&restored(5), Some(0));
 }
 
 #[test]
@@ -62,8 +64,7 @@ fn other_sizes_serve_one_tree_or_name_a_command() {
 
 #[test]
 fn no_order_of_starts_outvotes_the_newest_data() {
-    check(&restored(3), Some(1));
-    check(&restored(4), Some(0));
+    check(&restored(3), Some(0));
 }
 
 #[test]
