@@ -64,6 +64,11 @@ impl CommitSurvey {
         *self.recent.lock() = None;
     }
 
+    /// Whether this member still needs answers.
+    pub(crate) fn is_open(&self) -> bool {
+        self.recent.lock().is_some()
+    }
+
     /// A voter that has committed more than a log with this end contains.
     pub(crate) fn voter_ahead_of(&self, log_end: Option<LogId>) -> Option<u64> {
         self.with_recent(|recent, _| voter_ahead_of(log_end, recent.commits())).flatten()

@@ -28,16 +28,16 @@ pub(crate) async fn survey(peers: Peers, mut status: watch_channel::Receiver<Sta
     };
 
     let mut address_changes = peers.addresses().changes();
-    loop {
+    let survey = &peers.election().commit_survey;
+    while survey.is_open() {
         let others = peers.addresses().other_members(peers.identity().member);
         tokio::select! {
             biased;
-            _ = status.wait_for(|now| now.recovered) => break,
+            _ = status.wait_for(|now| now.recovered) => survey.end(),
             Ok(()) = address_changes.changed() => {}
             _ = join_all(others.iter().copied().map(keep_asking)), if !others.is_empty() => {}
         }
     }
-    peers.election().commit_survey.end();
 }
 
 /// Asks one peer, and records its answer. `None` if it gives none.

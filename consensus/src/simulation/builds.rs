@@ -57,6 +57,12 @@ impl BuildSchedule {
         };
     }
 
+    /// Lets the first start of each member use the older build, and no later one.
+    pub(super) fn begin_with_older(&self) {
+        let mut mix = self.0.lock();
+        *mix = BuildMix { older_per_thousand: 1_000, among_voters: true, older_until: 1, ..*mix };
+    }
+
     /// Lets members that start from now on raise the feature level after this time of support, or
     /// with `None` never.
     pub(super) fn set_raise_after(&self, time: Option<Duration>) {

@@ -95,6 +95,9 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     unstarted.has_tiny_stores = has_tiny_stores(seed);
     unstarted.draw_configuration();
     cluster.builds.draw(&rng);
+    if bug == Some(Bug::RaiseIgnoresObservers) {
+        upgrade_only_voters(cluster.clone());
+    }
     supervise(cluster.clone());
     for member in 1..=cluster.size {
         spawn_unowned(cluster.clone().start(member));
@@ -129,6 +132,18 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     }
     check_final_states(&cluster, &clients).await;
     cluster.check_members();
+}
+
+/// Random restarts would rarely leave exactly the observers with the older build.
+fn upgrade_only_voters(cluster: Arc<SimCluster>) {
+    cluster.builds.begin_with_older();
+    spawn_unowned(async move {
+        sleep(Duration::from_secs(2)).await;
+        for voter in 1..=cluster.voters {
+            cluster.crash(voter);
+            cluster.start_after(voter, Duration::ZERO);
+        }
+    });
 }
 
 /// Checks the members for panics and faults from now on.

@@ -1,6 +1,7 @@
 //! The cluster id keeps the members of different ensembles apart.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use machine::Machine;
 use proto::ClusterId;
@@ -43,6 +44,8 @@ fn member_of_another_ensemble_neither_votes_nor_accepts_entries() {
         let (follower, stranger) = others(leader);
         let mut theirs = three_members(None, |_| true);
         start_voters(&theirs).await;
+        // A member can serve a moment before the entry with the cluster id.
+        sleep(Duration::from_secs(2)).await;
         assert_ne!(cluster_id(&ours, leader), cluster_id(&theirs, stranger));
 
         // A member of the other ensemble takes the address of the member with the same id.

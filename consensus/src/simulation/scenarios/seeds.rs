@@ -34,10 +34,10 @@ fn same_seed_repeats_the_run() {
 /// The search begins with the known seed, which saves minutes. A change of the timing makes that
 /// seed useless, and then the test is slower and prints the next one.
 const BUGS: [(Bug, u64, u64); 23] = [
-    (Bug::EmptyDiskVotes, 200, 17),
-    (Bug::AcknowledgedBeforeSync, 60, 4),
+    (Bug::EmptyDiskVotes, 200, 0),
+    (Bug::AcknowledgedBeforeSync, 60, 2),
     (Bug::FailedWriteAcknowledged, 300, 133),
-    (Bug::VoteNotFlushed, 1_000, 409),
+    (Bug::VoteNotFlushed, 1_000, 29),
     (Bug::GapAcknowledged, 60, 8),
     (Bug::StateOutOfOrder, 60, 5),
     (Bug::PurgedBeforeDurable, 60, 0),
@@ -46,17 +46,17 @@ const BUGS: [(Bug, u64, u64); 23] = [
     (Bug::SnapshotWithoutWatches, 60, 0),
     (Bug::SnapshotWithoutLevel, 200, 4),
     (Bug::RaiseIgnoresObservers, 200, 26),
-    (Bug::StaleAttachmentAccepted, 60, 6),
+    (Bug::StaleAttachmentAccepted, 60, 2),
     (Bug::RepeatedWriteApplied, 60, 5),
     (Bug::LocalClock, 60, 0),
-    (Bug::ReadIndexWithoutQuorum, 60, 17),
-    (Bug::ReadIndexNotAwaited, 400, 1),
+    (Bug::ReadIndexWithoutQuorum, 60, 4),
+    (Bug::ReadIndexNotAwaited, 400, 0),
     (Bug::AcknowledgementsMisdated, 120, 19),
     (Bug::LagIgnored, 400, 313),
-    (Bug::WrongPartyKept, 120, 5),
+    (Bug::WrongPartyKept, 120, 7),
     (Bug::ConfirmationNeverAges, 120, 6),
-    (Bug::HeartbeatWaitsForDisk, 120, 1),
-    (Bug::NoHandover, 120, 3),
+    (Bug::HeartbeatWaitsForDisk, 120, 12),
+    (Bug::NoHandover, 120, 6),
 ];
 
 pub(super) fn findable_bugs() -> Vec<Bug> {

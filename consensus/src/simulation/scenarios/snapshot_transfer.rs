@@ -133,7 +133,13 @@ fn snapshot_that_never_ends_is_sent_again() {
 
 fn member_that_cannot_store_a_snapshot_receives_it_again() {
     runtime().block_on(async {
-        let (cluster, _, absent) = member_lacks_purged_log(None, isolate).await;
+        // The member must apply no entry at its return, which would meet the fault first.
+        let cluster = three_members(None, |retention| retention.snapshot_every <= 10);
+        start(&cluster, 1..=3);
+        sleep(Duration::from_secs(5)).await;
+        let (cluster, _, absent) = purge_without_a_member(cluster, isolate).await;
+        sleep(Duration::from_secs(3)).await;
+
         let (disk, before) = (cluster.state(absent), snapshots_installed(&cluster));
         disk.fail_next_write();
         cluster.network.partition([]);

@@ -70,7 +70,7 @@ pub(super) async fn perform(
     recorded.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| failed(&error))
 }
 
-/// Returns the identities of a caller that may give this order, and audits the refusal of any other.
+/// Returns the identities of a caller that may give this order. A refusal is audited.
 pub(super) fn admit(
     context: &AdminState,
     order: Order,

@@ -55,6 +55,7 @@ fn copy_from_the_time_of_a_single_server_does_not_outvote_its_ensemble() {
 
     ensemble.stop(1);
     ensemble.ids().for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
+    ensemble.wait_until_serving();
     ensemble.wait_for_metric(1, "synced_followers", 2);
     create(&ensemble, 2, "/newest");
     ensemble.stop_all();

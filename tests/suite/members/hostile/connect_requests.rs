@@ -4,7 +4,7 @@ use std::io::Write;
 
 use bytes::{BufMut, BytesMut};
 use harness::connection::ConnectRequest;
-use harness::{ConnectResponse, Connection, Op, is_apache};
+use harness::{ConnectResponse, Connection, EnsembleOptions, Op, is_apache};
 use proto::jute::write::Writer;
 
 use super::target::{Target, connect_request_record, frame_record, read_to_end};
@@ -105,7 +105,7 @@ fn invalid_password_length_closes_the_connection() {
 
 #[test]
 fn extreme_numbers_in_a_connect_request_are_accepted() {
-    let mut target = Target::standalone();
+    let mut target = Target::start(&EnsembleOptions::members(1).with_quick_timers());
     let numbers = [i64::MIN, i64::from(i32::MIN), -2, -1, 0, 1];
     for number in numbers {
         for protocol in [i32::MIN, -1, 0, 1, i32::MAX] {

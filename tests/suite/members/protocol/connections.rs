@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use harness::connection::{ConnectRequest, encode_connect_request};
 use harness::op::flags::{PERSISTENT, SEQUENTIAL};
-use harness::{Connection, Ensemble, Op, is_apache};
+use harness::{Connection, Ensemble, EnsembleOptions, Op, is_apache};
 use proto::jute::write::Writer;
 
 use super::{TIMEOUT_MS, create, start_standalone};
@@ -29,7 +29,7 @@ fn connect_response_has_the_form_of_the_request() {
 
 #[test]
 fn session_timeout_is_clamped_to_the_limits() {
-    let ensemble = start_standalone();
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_quick_timers());
     for (requested, granted) in [(-1, 1_000), (0, 1_000), (1, 1_000), (7_000, 7_000), (i32::MAX, 60_000)] {
         assert_eq!(
             Connection::open(ensemble.address(1), requested).1.timeout_ms,

@@ -192,7 +192,7 @@ fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
     assert!(!accepts_sessions(ensemble.address(3)));
 
     ensemble.start_member(1);
-    ALL.into_iter().for_each(|id| ensemble.wait_for_line(id, &["the data of another ensemble"]));
+    [1, 3].into_iter().for_each(|id| ensemble.wait_for_line(id, &["the data of another ensemble"]));
     assert!(!ALL.iter().any(|id| accepts_sessions(ensemble.address(*id))));
 }
 

@@ -432,7 +432,7 @@ impl Client {
     /// tell the client that it is cut off.
     async fn idle(&mut self) -> Result<(), ConnectionLost> {
         let timeout_ms = self.response.as_ref().map_or(1_000, |response| response.timeout_ms);
-        let interval = Duration::from_millis(timeout_ms.unsigned_abs().into()) / 3;
+        let interval = Duration::from_millis(timeout_ms.unsigned_abs().min(6_000).into()) / 3;
         for _ in 0..self.rng.in_range(1..8) {
             self.listen(interval).await?;
             self.call(&Op::ping()).await?;
