@@ -10,17 +10,18 @@ use proto::limits::{CHILDREN_PER_LOCK_MAX, ENDING_ITEMS_MAX};
 use super::bursts::send_at_once;
 use super::{TIMEOUT_MS, create, start_standalone};
 
+/// Four of them end in one turn.
+const SESSIONS: usize = 32;
+
 /// Starts a member with a slow disk, and sessions that each have many watches and a znode below
 /// `/crowd`. Returns another client too.
 fn start_crowd(timeout_ms: i32) -> (Ensemble, Connection, Vec<Connection>) {
     let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_sync_delay(Duration::from_millis(100)));
     let (mut other, _) = Connection::open(ensemble.address(1), 2 * TIMEOUT_MS);
     create(&mut other, "/crowd", "");
-    // Four of them end in one turn.
-    let sessions = harness::size(16, 32);
     let mut crowd: Vec<_> =
-        (0..sessions).map(|_| Connection::open(ensemble.address(1), timeout_ms).0).collect();
-    for number in 0..sessions {
+        (0..SESSIONS).map(|_| Connection::open(ensemble.address(1), timeout_ms).0).collect();
+    for number in 0..SESSIONS {
         crowd.iter_mut().chain([&mut other]).for_each(|client| drop(client.call(&Op::ping())));
         let client = &mut crowd[number];
         let watches = (1..ENDING_ITEMS_MAX / 4).map(|number| Op::exists(&format!("/{number}"), true));
@@ -63,7 +64,7 @@ fn large_sessions_end_although_their_clients_do_not_wait_for_their_turn() {
 
 #[test]
 fn large_sessions_that_expire_together_all_end() {
-    let (_ensemble, mut other, crowd) = start_crowd(harness::size(10_000, 20_000));
+    let (_ensemble, mut other, crowd) = start_crowd(20_000);
     drop(crowd);
     wait_until_crowd_is_gone(&mut other);
 }
