@@ -5,6 +5,8 @@ set -euo pipefail
 
 if [[ " $* " == *" --crate-name corral "*" --crate-type bin "* ]]; then
     mapfile -t flags <<<"$STATIC_FLAGS"
-    "${@/#--emit=*/--emit=link=$STATIC_BINARY}" "${flags[@]}" >&2
+    # node/build.rs asks for a fixed address, with which a static PIE would crash at its start.
+    command=("${@/#link-arg=-no-pie/link-arg=-static-pie}")
+    "${command[@]/#--emit=*/--emit=link=$STATIC_BINARY}" "${flags[@]}" >&2
 fi
 exec "$@"
