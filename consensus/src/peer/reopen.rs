@@ -31,49 +31,70 @@ struct Shared {
     open: Box<dyn Fn() -> Option<PeerChannel> + Send + Sync>,
     /// The runtime that serves the connection.
     runtime: Handle,
-    /// The connection, and when it was created.
-    current: Mutex<(PeerChannel, Instant)>,
+    current: Mutex<CurrentConnection>,
+}
+
+struct CurrentConnection {
+    channel: PeerChannel,
+    created_at: Instant,
+    /// Whether its last call was rejected.
+    is_suspect: bool,
+}
+
+impl CurrentConnection {
+    fn new(channel: PeerChannel) -> Self {
+        Self { channel, created_at: Instant::now(), is_suspect: false }
+    }
 }
 
 impl ReopeningConnection {
     /// Calls `open` now and for each replacement, on the current runtime.
     pub(super) fn new(open: impl Fn() -> Option<PeerChannel> + Send + Sync + 'static) -> Option<Self> {
-        let current = Mutex::new((open()?, Instant::now()));
+        let current = Mutex::new(CurrentConnection::new(open()?));
         Some(Self(Arc::new(Shared { open: Box::new(open), runtime: Handle::current(), current })))
     }
 
-    /// Replaces the connection for later calls. Calls in flight end on the old one.
-    fn reopen(&self) {
-        #[cfg(any(test, feature = "simulation"))]
-        if is_injected(Bug::WrongPartyKept) {
-            return;
-        }
+    /// The connection for the next call. Calls in flight end on the old one.
+    ///
+    /// A suspect connection is replaced before the call and not after it, because the wrong party
+    /// may hang by now.
+    fn channel(&self) -> PeerChannel {
         let mut current = self.0.current.lock();
-        let _guard = self.0.runtime.enter();
-        if current.1.elapsed() >= AGE_MIN
-            && let Some(connection) = (self.0.open)()
-        {
-            *current = (connection, Instant::now());
+        let must_reopen = current.is_suspect && current.created_at.elapsed() >= AGE_MIN;
+        #[cfg(any(test, feature = "simulation"))]
+        let must_reopen = must_reopen && !is_injected(Bug::WrongPartyKept);
+
+        if must_reopen {
+            let _guard = self.0.runtime.enter();
+            if let Some(channel) = (self.0.open)() {
+                *current = CurrentConnection::new(channel);
+            }
+        }
+        current.channel.clone()
+    }
+
+    fn record_response(&self, channel: &PeerChannel, response: &Response) {
+        let mut current = self.0.current.lock();
+        if Arc::ptr_eq(&current.channel.0, &channel.0) {
+            current.is_suspect = may_be_wrong_party(response);
         }
     }
 }
 
 impl fmt::Debug for ReopeningConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.current.lock().0.fmt(f)
+        self.0.current.lock().channel.fmt(f)
     }
 }
 
 impl PeerConnection for ReopeningConnection {
     fn send(&self, request: Request) -> BoxFuture<'static, Result<Response, StdError>> {
-        let (connection, _) = self.0.current.lock().clone();
-        let sending = connection.0.send(request);
+        let channel = self.channel();
+        let sending = channel.0.send(request);
         let this = self.clone();
         Box::pin(async move {
             let response = sending.await?;
-            if may_be_wrong_party(&response) {
-                this.reopen();
-            }
+            this.record_response(&channel, &response);
             Ok(response)
         })
     }
@@ -97,6 +118,31 @@ mod tests {
     use tonic::codegen::http::StatusCode;
 
     use super::*;
+
+    /// A server that answers each call with this code.
+    #[derive(Debug)]
+    struct Answers(Code);
+
+    impl PeerConnection for Answers {
+        fn send(&self, _: Request) -> BoxFuture<'static, Result<Response, StdError>> {
+            Box::pin(std::future::ready(Ok(Status::new(self.0, "").into_http())))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rejected_connection_gets_no_call_once_it_is_old_enough() {
+        let parties = Mutex::new([Code::NotFound, Code::Ok, Code::NotFound].into_iter());
+        let open = move || Some(PeerChannel(Arc::new(Answers(parties.lock().next()?))));
+        let connection = ReopeningConnection::new(open).unwrap();
+
+        for (pause, is_rejected) in
+            [(Duration::ZERO, true), (AGE_MIN / 2, true), (AGE_MIN, false), (AGE_MIN, false)]
+        {
+            tokio::time::advance(pause).await;
+            let response = connection.send(Request::new(Body::empty())).await.unwrap();
+            assert_eq!(may_be_wrong_party(&response), is_rejected);
+        }
+    }
 
     #[test]
     fn rejection_by_any_other_server_is_recognised() {
