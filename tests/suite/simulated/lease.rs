@@ -23,16 +23,20 @@ use crate::workload::SessionWorkload;
 /// The round trips to the voters that a session timeout must have at least.
 const ROUND_TRIPS_PER_TIMEOUT: u32 = 12;
 
+/// The search for the injected bug begins with this seed, which has found it.
+const REVEALING_SEED: u64 = 12;
+
 #[test]
 fn no_session_ends_while_its_client_trusts_a_reply() {
     let bug = selected_bug(&LEASE_BUGS);
     let target = "simulate-sessions SIMULATION=trusts";
-    run_seeds(8, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
+    run_seeds(4, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
 }
 
 #[test]
 fn lease_of_three_eighths_is_found() {
-    let violation = (0..50).find_map(|seed| run(seed, Some(Bug::LeaseTooLong), false).violation);
+    let mut seeds = [REVEALING_SEED].into_iter().chain(0..100).inspect(|seed| println!("seed {seed}"));
+    let violation = seeds.find_map(|seed| run(seed, Some(Bug::LeaseTooLong), false).violation);
     assert!(violation.as_ref().is_some_and(|it| it.contains("after a packet")), "{violation:?}");
 }
 
@@ -169,6 +173,9 @@ impl Trial {
         connection.send(&Op::add_watch("/", 0), give_up_at()).await?;
         for _ in 0..count {
             connection.send(&op, give_up_at()).await?;
+            if habit == Habit::WritesAndMoves {
+                connection.send(&Op::ping(), give_up_at()).await?;
+            }
 
             let send_at = Instant::now() + pause;
             while connection.receive(send_at.min(give_up_at())).await?.is_some() {

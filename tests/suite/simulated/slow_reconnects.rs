@@ -56,6 +56,26 @@ fn session_outlives_one_stall_of_all_disks() {
 }
 
 #[test]
+fn client_that_returns_during_a_stall_stays_connected() {
+    check(async |client| {
+        client.controls.set_disks_stalled(true);
+        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+        let until = Instant::now() + 3 * TIMEOUT;
+        connection.send(&Op::get_data("/", false), until).await.or(Err("connection lost"))?;
+
+        for _ in 0..4 {
+            sleep(TIMEOUT / 3).await;
+            connection.send(&Op::ping(), until).await.or(Err("connection lost"))?;
+            next_is_ping(&mut connection).await?.then_some(()).ok_or("a read has overtaken the attach")?;
+        }
+
+        client.controls.set_fsync_time(1);
+        client.controls.set_disks_stalled(false);
+        if next_is_ping(&mut connection).await? { Err("a ping has two replies") } else { Ok(()) }
+    });
+}
+
+#[test]
 fn client_that_was_silent_before_a_stall_returns_within_its_timeout() {
     check(async |client| {
         sleep(TIMEOUT * 2 / 3).await;
@@ -176,18 +196,23 @@ fn connection_closes_within_the_timeout_if_no_attach_follows_its_early_response(
 }
 
 #[test]
-fn only_the_first_ping_after_an_early_response_overtakes_a_write() {
+fn only_the_first_pings_after_an_early_response_overtake_a_write() {
     check(async |client| {
         let (mut connection, _) = client.reconnect(&client.request()).await.ok_or("no response")?;
-        for expected in [[true, false], [false, true]] {
+        let mut ping_overtakes = async || {
             for op in [Op::set_data("/", b"", -1), Op::ping()] {
                 connection.send(&op, Instant::now() + TIMEOUT).await.or(Err("connection lost"))?;
             }
-            if [next_is_ping(&mut connection).await?, next_is_ping(&mut connection).await?] != expected {
-                return Err("the replies have the wrong order");
-            }
+            let [first, second] =
+                [next_is_ping(&mut connection).await?, next_is_ping(&mut connection).await?];
+            if first == second { Err("not one reply for each request") } else { Ok(first) }
+        };
+
+        // The second ping overtakes if the first was answered before the attach.
+        match [ping_overtakes().await?, ping_overtakes().await?, ping_overtakes().await?] {
+            [true, _, false] => Ok(()),
+            _ => Err("the replies have the wrong order"),
         }
-        Ok(())
     });
 }
 

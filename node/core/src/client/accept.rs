@@ -8,10 +8,10 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use futures_util::future::OptionFuture;
 use machine::Machine;
-use proto::jute::connect;
+use proto::jute::{connect, reply};
 use proto::limits::CONNECT_TIMEOUT;
 use proto::request::{ConnectRequest, Dialect};
-use proto::{Id, SessionId, Text};
+use proto::{Id, Reply, SessionId, Text, Xid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -161,7 +161,7 @@ async fn connect(
 }
 
 /// Waits for the outcome of the handshake. If the session is revalidated before that, sends the
-/// connect response and records it in `early`.
+/// connect response and records it in `early`. Each ping then gets its reply in the same way.
 async fn wait_for_outcome(
     context: &ServerContext,
     stream: &mut impl ClientStream,
@@ -174,17 +174,29 @@ async fn wait_for_outcome(
     let mut service_lost = pin!(handshake::service_lost(context, request));
     loop {
         let expiry = OptionFuture::from(early.map(|it| sleep_until(it.valid_until)));
+        let ping = early.and_then(|_| inbox.find_ping());
+        let owes_packet = early.is_none() || ping.is_some();
+
         let revalidated = tokio::select! {
             biased;
             // First, because the handshake may wait for the leader before it proposes.
-            end = wait_for_disconnect(stream, inbox) => return Err(end),
+            read = read_ahead(stream, inbox, !owes_packet) => {
+                read?;
+                continue;
+            }
             outcome = &mut outcome => return Ok(outcome.map_err(|_| ConnectionEnd::ConnectTimeout)??),
             () = &mut service_lost => return Err(ConnectionEnd::ClosedByServer(CloseReason::NoLeader)),
             Some(()) = expiry => return Err(ConnectionEnd::ConnectTimeout),
-            Some(revalidated) = revalidate(context, request), if early.is_none() => revalidated,
+            Some(revalidated) = revalidate(context, request, *early), if owes_packet => revalidated,
         };
         *early = Some(revalidated);
-        send_response(stream, request, Some(&revalidated.response)).await?;
+
+        if let Some(ping) = ping {
+            inbox.remove_ping(ping);
+            send_ping_reply(stream, request).await?;
+        } else {
+            send_response(stream, request, Some(&revalidated.response)).await?;
+        }
     }
 }
 
@@ -195,6 +207,14 @@ async fn send_response(
 ) -> io::Result<()> {
     let mut bytes = BytesMut::new();
     handshake::write_response(&mut bytes, request, response);
+    stream.write_all_buf(&mut bytes).await?;
+    stream.flush().await
+}
+
+/// Repeats the client's zxid, because a newer one would promise events that are not sent yet.
+async fn send_ping_reply(stream: &mut impl ClientStream, request: &ConnectRequest) -> io::Result<()> {
+    let mut bytes = BytesMut::new();
+    reply::write_reply(&mut bytes, Xid::PING, request.last_zxid, &Ok(Reply::Empty));
     stream.write_all_buf(&mut bytes).await?;
     stream.flush().await
 }
@@ -220,16 +240,24 @@ async fn read_connect_request(
     }
 }
 
-/// Returns why the connection ended if the client disconnects before its session is attached.
-/// Data that the client sends meanwhile is kept in `inbox`.
-async fn wait_for_disconnect(stream: &mut impl ClientStream, inbox: &mut Inbox) -> ConnectionEnd {
+/// Keeps in `inbox` what the client sends before its session is attached.
+///
+/// # Errors
+/// The client has disconnected.
+async fn read_ahead(
+    stream: &mut impl ClientStream,
+    inbox: &mut Inbox,
+    returns_at_ping: bool,
+) -> Result<(), ConnectionEnd> {
     while inbox.make_room() {
-        match stream.read_buf(&mut inbox.buffer).await {
-            Ok(0) => return ConnectionEnd::ClientDisconnected,
-            Ok(_) => {}
-            Err(error) => return ConnectionEnd::Socket(error),
+        if stream.read_buf(&mut inbox.buffer).await? == 0 {
+            return Err(ConnectionEnd::ClientDisconnected);
+        }
+        if returns_at_ping && inbox.find_ping().is_some() {
+            return Ok(());
         }
     }
+
     // The buffer is full, so only the response can end the wait.
     std::future::pending().await
 }

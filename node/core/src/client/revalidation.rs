@@ -3,8 +3,8 @@
 //! A client waits only `session timeout / number of servers` for its connect response. If a commit
 //! takes longer, the client leaves each member before that one can answer, and never returns to its
 //! session. So the member asks the leader for a renewal, which needs no disk, and responds within
-//! the same [`lease`] as for any reply. The client's requests still wait for their own attach,
-//! which fences the older connections.
+//! the same [`lease`] as for any reply. Each ping gets a renewal too. The other requests wait for
+//! their own attach, which fences the older connections.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const REQUESTS_PER_TIMEOUT: u32 = 128;
 pub(super) struct EarlyResponse {
     /// Has the attachment that the leader has renewed.
     pub(super) response: ConnectResponse,
-    /// From then on, the client waits for replies.
+    /// The time of the response, or of the last reply to a ping.
     pub(super) sent_at: Instant,
     /// When the connection must close, unless its own attach is applied.
     pub(super) valid_until: Instant,
@@ -40,8 +40,12 @@ impl EarlyResponse {
 }
 
 /// Waits until the leader has renewed the session. Returns `None` for a new session, and never
-/// returns for a request that may be rejected.
-pub(super) async fn revalidate(context: &ServerContext, request: &ConnectRequest) -> Option<EarlyResponse> {
+/// returns for a request that may be rejected. `previous` is what the client has received.
+pub(super) async fn revalidate(
+    context: &ServerContext,
+    request: &ConnectRequest,
+    previous: Option<EarlyResponse>,
+) -> Option<EarlyResponse> {
     if request.session == SessionId::NONE {
         return None;
     }
@@ -53,6 +57,11 @@ pub(super) async fn revalidate(context: &ServerContext, request: &ConnectRequest
         sleep(timeout / REQUESTS_PER_TIMEOUT).await;
         let Some(session) = acceptable_session(context, request) else { continue };
         let Some(renewal) = context.consensus.renew_session(request.session).await else { continue };
+
+        // The log has moved on. If this member does not follow, its client is better off elsewhere.
+        if previous.is_some_and(|it| it.response.attachment != renewal.attachment) {
+            return None;
+        }
 
         // Members can have different limits, and the leader counts the timeout that the log has.
         let sent_at = Instant::now();

@@ -103,6 +103,25 @@ impl Inbox {
         self.next_frame(bytes_max, None)
     }
 
+    /// The place of the first ping among the requests that wait for the session.
+    pub(in crate::client) fn find_ping(&self) -> Option<usize> {
+        let mut start = 0;
+        loop {
+            let header = self.buffer.get(start..start + HEADER_BYTES)?;
+            let bytes = LENGTH_BYTES + frame::next_length(header)?;
+            if bytes == HEADER_BYTES && header.ends_with(&OpCode::Ping.to_wire().to_be_bytes()) {
+                return Some(start);
+            }
+            start += bytes;
+        }
+    }
+
+    /// Removes the ping at this place, because it is answered.
+    pub(in crate::client) fn remove_ping(&mut self, start: usize) {
+        self.buffer.copy_within(start + HEADER_BYTES.., start);
+        self.buffer.truncate(self.buffer.len() - HEADER_BYTES);
+    }
+
     /// Without a `waker`, the frame gets only memory that nobody else needs.
     fn next_frame(&mut self, bytes_max: usize, waker: Option<&Waker>) -> Result<Next, InvalidLength> {
         if self.admitted.is_none()
