@@ -4,9 +4,10 @@ use std::fs;
 
 use super::Ensemble;
 
-/// With these lines, a failover takes less than twice as long as by default.
-pub(super) const SLOW_TIMERS: &str =
-    "corral.heartbeatMs=200\ncorral.electionTimeoutMinMs=220\ncorral.electionTimeoutMaxMs=360\n";
+/// These lines save CPU time. A failover takes less than twice as long as by default, and no start
+/// allocates ballast.
+pub(super) const THRIFTY_LINES: &str = "corral.heartbeatMs=200\ncorral.electionTimeoutMinMs=220\n\
+                                        corral.electionTimeoutMaxMs=360\ncorral.diskReserveMiB=0\n";
 
 impl Ensemble {
     /// The text of a member's `zoo.cfg`.

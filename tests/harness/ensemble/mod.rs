@@ -131,7 +131,7 @@ impl Ensemble {
             cfg.push_str("clientPortAddress=127.0.0.1\nmaxClientCnxns=0\nmaxSessionTimeout=60000\n");
             cfg.push_str("4lw.commands.whitelist=*\n");
             if options.has_slow_timers {
-                cfg.push_str(config::SLOW_TIMERS);
+                cfg.push_str(config::THRIFTY_LINES);
             }
             if options.has_keeper_port {
                 writeln!(cfg, "corral.keeperPort={}", ports.take()?)?;

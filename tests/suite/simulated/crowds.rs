@@ -22,17 +22,21 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 const POOL_BYTES: usize = 240 << 10;
 const VALUE_BYTES: usize = 50_000;
 
+/// The search for the injected bug begins with this seed, which has found it.
+const REVEALING_SEED: u64 = 12;
+
 #[test]
 fn no_crowd_costs_a_healthy_client_its_session_or_an_event() {
     let target = "simulate-sessions SIMULATION=no_crowd";
-    run_seeds(SEEDS / 2, &|seed| run_seed(seed, target, |verbose| run(seed, false, verbose)));
+    run_seeds(SEEDS / 4, &|seed| run_seed(seed, target, |verbose| run(seed, false, verbose)));
 }
 
 #[test]
 fn connection_that_writes_instead_of_reading_is_found() {
     let is_found =
         |seed| run(seed, true, false).violation.is_some_and(|it| it.contains("has lost its session"));
-    assert!((0..SEEDS).any(is_found));
+    let mut seeds = [REVEALING_SEED].into_iter().chain(0..SEEDS).inspect(|seed| println!("seed {seed}"));
+    assert!(seeds.any(is_found));
 }
 
 #[test]

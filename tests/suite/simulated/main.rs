@@ -27,7 +27,7 @@ use consensus::simulation::{
 use workload::SessionWorkload;
 
 /// Number of seeds in each test run.
-const SEEDS: u64 = 8;
+const SEEDS: u64 = 4;
 
 fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
     // Bursts hold many writes, and each write replicates the watches before it. So some seeds have

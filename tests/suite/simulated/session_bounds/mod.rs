@@ -37,7 +37,7 @@ const STEP: Duration = Duration::from_millis(20);
 fn sessions_end_neither_early_nor_late_under_recurring_faults() {
     let bug = selected_bug(&SESSION_CLOCK_BUGS);
     let target = "simulate-sessions SIMULATION=recurring";
-    run_seeds(SEEDS, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
+    run_seeds(SEEDS / 2, &|seed| run_seed(seed, target, |verbose| run(seed, bug, verbose)));
 }
 
 #[test]

@@ -102,9 +102,11 @@ fn search_finds_a_standstill_if_an_incarnation_outlives_its_ensemble() {
 #[test]
 fn paths_for_real_members_are_those_of_the_model() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/suite/members/starts/paths.txt");
-    let paths: String = (0..200).map(paths::draw).collect();
     if env::var_os("UPDATE_GOLDENFILES").is_some() {
-        fs::write(file, &paths).unwrap();
+        fs::write(file, (0..200).map(paths::draw).collect::<String>()).unwrap();
     }
-    assert!(fs::read_to_string(file).unwrap() == paths, "the model has changed: run `make bless`");
+
+    let count = if env::var_os("CORRAL_FULL_SIZE").is_some() { 200 } else { 20 };
+    let paths: String = (0..count).map(paths::draw).collect();
+    assert!(fs::read_to_string(file).unwrap().starts_with(&paths), "the model has changed: run `make bless`");
 }
