@@ -41,7 +41,9 @@ pub(crate) struct MemoryLimit {
     used: AtomicU64,
     reserve: Mutex<Reserve>,
     logged_level: Mutex<LoggedLevel>,
-    /// Whether the last entry rejected writes although there is enough memory.
+    /// Whether the last entry rejected writes.
+    is_rejecting: AtomicBool,
+    /// Whether the rejections began although there was enough memory.
     has_low_disks: AtomicBool,
 }
 
@@ -66,6 +68,7 @@ impl MemoryLimit {
             used: AtomicU64::new(0),
             reserve: Mutex::new(Reserve::new(max.unwrap_or(u64::MAX))),
             logged_level: Mutex::default(),
+            is_rejecting: AtomicBool::default(),
             has_low_disks: AtomicBool::default(),
         };
         limit.set_used(machine.state_bytes());
@@ -141,18 +144,21 @@ impl MemoryLimit {
     /// Logs that the leader rejects writes although this member has enough memory. The entry does
     /// not say whether the disks or the leader's own limit are the cause.
     fn log_low_disks(&self, flags: EntryFlags) {
-        let is_full = flags.contains(EntryFlags::MEMORY_FULL);
-        let has_low_disks = is_full && *self.logged_level.lock() == LoggedLevel::Normal;
-        if self.has_low_disks.load(Ordering::Relaxed) == has_low_disks {
+        // Only the first rejection tells, because entries in flight keep their flag when memory
+        // is freed.
+        let is_rejecting = flags.contains(EntryFlags::MEMORY_FULL);
+        if self.is_rejecting.swap(is_rejecting, Ordering::Relaxed) == is_rejecting {
             return;
         }
-        self.has_low_disks.store(has_low_disks, Ordering::Relaxed);
+
+        let has_low_disks = is_rejecting && *self.logged_level.lock() == LoggedLevel::Normal;
+        let had_low_disks = self.has_low_disks.swap(has_low_disks, Ordering::Relaxed);
         if has_low_disks {
             warn!(
                 "the leader rejects writes that add data: too few voters have disk space, or the \
                  leader has a lower memory limit than this member"
             );
-        } else {
+        } else if had_low_disks {
             info!("the leader no longer rejects writes for lack of disk space or by a lower limit");
         }
     }
@@ -161,8 +167,8 @@ impl MemoryLimit {
 impl ApplyHook for MemoryLimit {
     fn applied(&self, machine: &Machine, command: &Command, applied: &Applied) {
         self.reserve.lock().applied(machine, self.used(), &command.action, applied);
-        self.set_used(machine.state_bytes());
         self.log_low_disks(command.flags);
+        self.set_used(machine.state_bytes());
     }
 
     fn replaced(&self, machine: &Machine) {

@@ -351,3 +351,18 @@ fn operator_chooses_the_error_at_a_limit() {
         assert_eq!((0..100).map(|n| client.call(&watch(n)).err).find(|err| *err != NO_NODE), Some(code));
     }
 }
+
+#[test]
+fn freed_memory_is_not_taken_for_a_full_disk() {
+    let mut ensemble =
+        Ensemble::start(&EnsembleOptions::members(1).with_config_line("corral.memoryMaxMiB=1"));
+    let mut client = ensemble.open(1);
+    let create = |path| Op::create(path, &vec![7; 600_000], PERSISTENT);
+    for op in [create("/a"), create("/b"), Op::delete("/b"), Op::delete("/a")] {
+        assert_eq!(client.call(&op).err, 0);
+    }
+
+    ensemble.wait_for_line(1, &[BELOW_LIMIT]);
+    ensemble.stop(1);
+    assert!(!ensemble.log(1).contains("disk space"));
+}
