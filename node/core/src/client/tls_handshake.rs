@@ -11,6 +11,9 @@ use super::close::ConnectionEnd;
 use crate::context::ServerContext;
 use crate::tls::{Acceptor, ClientTls};
 
+/// Commands send these words in plain text first, and learn from the alert that the port needs TLS.
+const DISCOVERY_WORDS: [&[u8; 4]; 2] = [b"admn", b"adid"];
+
 /// Performs the handshake when it is this client's turn. Its first message must arrive until
 /// `deadline`. Returns the stream, and the deadline for the connect request.
 pub(super) async fn accept(
@@ -23,7 +26,10 @@ pub(super) async fn accept(
         context.metrics.counts.tls_handshake_exceeded.inc();
         return Err(ConnectionEnd::TlsHandshakeLimit);
     };
-    timeout_at(deadline, stream.readable()).await.map_err(|_| ConnectionEnd::ConnectTimeout)??;
+    let mut first_bytes = [0; 4];
+    timeout_at(deadline, stream.peek(&mut first_bytes))
+        .await
+        .map_err(|_| ConnectionEnd::ConnectTimeout)??;
     let turn = tls.queue.next_turn(&stream).await.ok_or(ConnectionEnd::ClientDisconnected)?;
     // The time in the queue does not count.
     let deadline = Instant::now() + CONNECT_TIMEOUT;
@@ -38,6 +44,9 @@ pub(super) async fn accept(
     };
     let accepted = timeout_at(deadline, handshake).await;
     let stream = accepted.map_err(|_| ConnectionEnd::ConnectTimeout)?.map_err(|error| {
+        if DISCOVERY_WORDS.contains(&&first_bytes) {
+            return ConnectionEnd::ClientDisconnected;
+        }
         context.metrics.counts.unsuccessful_handshake.inc();
         context.metrics.levels.auth_failed_count.inc();
         ConnectionEnd::TlsHandshakeFailed(error)

@@ -133,6 +133,8 @@ fn one_connect_string_serves_all_commands_over_tls() {
         let (is_success, text) = run(line, "NOTHING");
         assert!(is_success, "{line}: {text}");
     }
+    assert!(!ensemble.log(1).contains("handshake failed"));
+
     for (line, unset, cause) in [
         ("ls /", "CORRAL_TLS", "accepts only TLS: use --tls"),
         ("ls /", "CORRAL_KEY_STORE", "CORRAL_KEY_STORE"),
