@@ -10,12 +10,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use machine::{Machine, Millis, WatchKind};
+use machine::{HistoryCursor, Machine, Millis, WatchKind};
 use node_core::context::ServerContext;
 use node_core::recorder::Moment;
 use node_core::recorder::archive::{Record, StaleClient};
 use node_core::recorder::sessions::{KnownWatch, SessionEnd, SessionEvent};
-use proto::limits::STALE_CLIENT_DELAY;
+use proto::limits::{ITEMS_PER_LOCK_MAX, STALE_CLIENT_DELAY};
 use proto::path::ancestors;
 use proto::{SessionId, ZnodePath, Zxid};
 
@@ -23,6 +23,7 @@ use super::{OpenConnections, Story};
 use crate::Inquiry;
 use crate::answer::{Evidence, format};
 use crate::inspect::Question;
+use crate::tree::sequence_number;
 
 /// What to do about a stale client.
 pub(crate) const STALE_CLIENT_ADVICE: &str =
@@ -127,18 +128,38 @@ fn missed_change(context: &ServerContext, client: &mut StaleClient) -> Option<Zn
     let lost = lost_watches(context, client);
     let (at, end) = (client.end.at, client.end.end()?);
     let has_changed = |watch: &KnownWatch| {
-        let Some(stat) = context.consensus.read(|machine| machine.stat_at(&watch.path)) else { return false };
+        if let Some(fired) = watch.fired {
+            return fired > end.received;
+        }
+        let Some(stat) = context.consensus.read(|machine| machine.stat_at(&watch.path)) else {
+            return is_deleted_since(context, watch, at.zxid);
+        };
+
         let is_written =
             stat.mzxid > watch.set_at.to_wire() && stat.mtime > at.time - Millis::from(end.timeout_ms);
         let has_other_children = stat.pzxid > at.zxid.to_wire();
-        match (watch.fired, watch.kind) {
-            (Some(fired), _) => fired > end.received,
-            (None, WatchKind::Data | WatchKind::Exist) => is_written,
-            (None, WatchKind::Child) => has_other_children,
-            (None, WatchKind::Persistent | WatchKind::Recursive) => is_written || has_other_children,
+        match watch.kind {
+            WatchKind::Data | WatchKind::Exist => is_written,
+            WatchKind::Child => has_other_children,
+            WatchKind::Persistent | WatchKind::Recursive => is_written || has_other_children,
         }
     };
     lost.into_iter().find(has_changed).map(|watch| watch.path)
+}
+
+/// Whether the missing znode of a watch that has not fired was deleted after this zxid.
+fn is_deleted_since(context: &ServerContext, watch: &KnownWatch, zxid: Zxid) -> bool {
+    match watch.kind {
+        // These are set only on a znode that exists.
+        WatchKind::Data | WatchKind::Child => true,
+        WatchKind::Exist => false,
+        WatchKind::Persistent | WatchKind::Recursive => context.consensus.read(|machine| {
+            // The last change of a missing znode is its deletion.
+            let newest = HistoryCursor::until(machine.last_zxid());
+            let (changes, _) = machine.search_history(&watch.path, newest, ITEMS_PER_LOCK_MAX);
+            changes.iter().any(|change| change.zxid > zxid)
+        }),
+    }
 }
 
 /// The answers of all members to [`still_stale`], by the zxid of the expiry.
@@ -195,11 +216,12 @@ fn lost_watches(context: &ServerContext, client: &mut StaleClient) -> Vec<KnownW
     })
 }
 
-/// The watches that a returning client needs again. A waiter for a lock has watched a znode that is
-/// gone now, or that belongs to another session.
+/// The watches that a returning client needs again. A waiter for a lock has watched a sequential
+/// znode that is gone now, or that belongs to another session.
 fn lasting_watches<'a>(machine: &Machine, end: &'a SessionEnd) -> impl Iterator<Item = &'a KnownWatch> {
-    let is_lasting = |watch: &&KnownWatch| {
-        machine.stat_at(&watch.path).map_or(watch.kind == WatchKind::Exist, |it| it.ephemeral_owner == 0)
+    let is_lasting = |watch: &&KnownWatch| match machine.stat_at(&watch.path) {
+        Some(stat) => stat.ephemeral_owner == 0,
+        None => watch.kind == WatchKind::Exist || sequence_number(watch.path.name()).is_none(),
     };
     end.first_watches.iter().filter(|it| it.path.as_str() != MEMBER_LIST).filter(is_lasting)
 }

@@ -77,6 +77,8 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
     );
     succeed(&mut successors[0], &[Op::get_data("/stale", true), set("/unchanged")]);
     assert_eq!(reported(), [false, true, false, false, false]);
+    succeed(&mut successors[0], &[Op::delete("/unchanged")]);
+    assert_eq!(reported(), [false, true, false, false, false]);
 }
 
 #[test]
