@@ -8,11 +8,11 @@ use tracing_subscriber::filter::LevelFilter;
 /// The level if `CORRAL_LOG` is not set.
 const DEFAULT_LEVEL: &str = "info";
 
-/// The crates of this program that write log lines. `node` stands for each `node_*`.
-const LOGGING_CRATES: [&str; 8] =
-    ["corral", "node", "consensus", "openraft", "h2", "hyper_util", "tonic", "tower"];
+/// The libraries that write log lines.
+const LOGGING_LIBRARIES: [&str; 5] = ["openraft", "h2", "hyper_util", "tonic", "tower"];
 
-const NODE_CRATES: [&str; 6] = ["config", "core", "explain", "migration", "remote", "server"];
+/// The modules of this workspace that can write log lines, one on each line.
+const MODULES: &str = include_str!(concat!(env!("OUT_DIR"), "/modules.txt"));
 
 /// Sends log lines to standard error. `CORRAL_LOG` selects them. `CORRAL_LOG_FORMAT` selects text,
 /// or with `json` one JSON object per line.
@@ -38,7 +38,7 @@ pub(crate) fn start() -> Result<(), String> {
     for word in unknown_words {
         tracing::warn!(
             word,
-            "CORRAL_LOG has a part that names no level, or no crate that logs: it is ignored. \
+            "CORRAL_LOG has a part that names no level, or no module that logs: it is ignored. \
              The levels are off, error, warn, info, debug and trace"
         );
     }
@@ -56,7 +56,7 @@ fn is_misspelt_variable(name: &str) -> bool {
         && !["CORRAL_LOG", "CORRAL_LOG_FORMAT"].contains(&name)
 }
 
-/// Splits off the directives that name no level, or no crate that logs.
+/// Splits off the directives that name no level, or no module that logs.
 ///
 /// [`EnvFilter`] logs only the modules that it names, so `inf` or `node::sesion=debug` would turn
 /// the log off. Therefore a filter without a level for all modules gets one.
@@ -64,11 +64,7 @@ fn without_unknown_words(filter: &str) -> (String, Vec<&str>) {
     let is_level = |directive: &str| directive.parse::<LevelFilter>().is_ok();
     let is_known = |directive: &&str| {
         let (module, level) = directive.split_once('=').unwrap_or((directive, DEFAULT_LEVEL));
-        let crate_name = module.split("::").next().unwrap_or_default();
-        let is_of_node = crate_name.strip_prefix("node_").is_some_and(|part| NODE_CRATES.contains(&part));
-        directive.contains('[')
-            || is_level(directive)
-            || is_level(level) && (is_of_node || LOGGING_CRATES.contains(&crate_name))
+        directive.contains('[') || is_level(directive) || is_level(level) && is_module(module)
     };
     let directives = filter.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let (mut known, unknown): (Vec<_>, Vec<_>) = directives.partition(is_known);
@@ -76,6 +72,17 @@ fn without_unknown_words(filter: &str) -> (String, Vec<&str>) {
         known.push(if unknown.is_empty() { "warn" } else { DEFAULT_LEVEL });
     }
     (known.join(","), unknown)
+}
+
+/// Whether a path names a crate that logs, or begins that of a module. `node` is each `node_*`.
+fn is_module(path: &str) -> bool {
+    let path = with_crate_names(path);
+    let (crate_name, below) = path.split_once("::").unwrap_or((&path, ""));
+    let prefix = format!("{crate_name}::{below}");
+
+    path == "node"
+        || LOGGING_LIBRARIES.contains(&crate_name)
+        || MODULES.lines().any(|it| it.starts_with(&prefix))
 }
 
 /// Replaces `node::` by the crate that has the module, so that operators need not know the crates.
@@ -125,6 +132,8 @@ mod tests {
             ("warn,node::client=debug,raft=info", "warn,node::client=debug", vec!["raft=info"]),
             ("node:debug,node=degub", "info", vec!["node:debug", "node=degub"]),
             ("node_core=debug,node_cor=debug", "node_core=debug,info", vec!["node_cor=debug"]),
+            ("node::sesion=debug,consensus::lgo", "info", vec!["node::sesion=debug", "consensus::lgo"]),
+            ("node::migration=debug,h2::codec", "node::migration=debug,h2::codec,warn", vec![]),
             ("WARN", "WARN", vec![]),
             ("off", "off", vec![]),
             ("consensus,node::client", "consensus,node::client,warn", vec![]),
