@@ -46,10 +46,20 @@ impl ZooKeeperConfig {
     /// # Errors
     /// Names the file and line of an invalid or unreadable setting.
     pub fn load(file: &Path, host: &dyn HostEnvironment) -> Result<Self, ConfigError> {
+        let text = host.read(file).map_err(|error| read_error(file, &error))?;
+        Self::parse(&text, file, JavaFlags::read(file, host)?, host)
+    }
+
+    pub(crate) fn parse(
+        text: &str,
+        file: &Path,
+        flags: JavaFlags,
+        host: &dyn HostEnvironment,
+    ) -> Result<Self, ConfigError> {
         let read = |file: &Path| {
             properties::parse(&host.read(file).map_err(|error| read_error(file, &error))?, file)
         };
-        let (mut lines, flags) = (read(file)?, JavaFlags::read(file, host)?);
+        let mut lines = properties::parse(text, file)?;
         if let Some(dynamic) = lines.iter().rfind(|line| line.key == "dynamicConfigFile") {
             // A copy of the configuration has its dynamic file beside it.
             let named = Path::new(&dynamic.value);

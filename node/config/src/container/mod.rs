@@ -4,6 +4,7 @@
 
 mod bitnami;
 mod confluent;
+mod leftovers;
 mod official;
 #[cfg(test)]
 mod tests;
@@ -15,10 +16,13 @@ use std::path::{Path, PathBuf};
 use variables::ContainerVariables;
 
 use super::java_flags::JavaFlags;
-use super::{ConfigError, HostEnvironment, LoadedConfig, load_text, read_error};
+use super::{ConfigError, HostEnvironment, LoadedConfig, ZooKeeperConfig, load_text, read_error};
 
 /// Where other images read a mounted `zoo.cfg`.
 const OTHER_FILES: [&str; 2] = ["/opt/bitnami/zookeeper/conf/zoo.cfg", "/opt/zookeeper-3.4.13/conf/zoo.cfg"];
+
+/// What messages call the text that the variables give.
+const GENERATED_FILE: &str = "zoo.cfg from the environment";
 
 /// The link to ZooKeeper's configuration, which Corral's package makes if it finds one.
 pub const ZOOKEEPER_LINK: &str = "/etc/corral/zookeeper";
@@ -42,31 +46,76 @@ const OTHER_DIRS: [[&str; 2]; 3] = [
 pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
     let variables = ContainerVariables::of(host);
     bitnami::check_protection(&variables)?;
-    let folder = variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR"]).unwrap_or("/conf");
-    let named = variables.get("ZOOCFG");
-    let own_file = Path::new(folder).join(named.unwrap_or("zoo.cfg"));
-    // The official image generates a missing file only in its own folder.
-    let generated_in = ["/conf", variables.get("ZOO_CONF_DIR").unwrap_or("/conf")].map(Path::new);
-    let is_optional = named.is_none() && generated_in.contains(&Path::new(folder));
-    for file in [own_file.as_path()].into_iter().chain(OTHER_FILES.map(Path::new)) {
-        match host.read(file) {
-            Ok(text) => return load_text(&text, file, JavaFlags::read(file, host)?, host),
-            Err(error) if error.kind() == ErrorKind::NotFound && is_optional => {}
-            // This file is intended. Falling back to the environment could start a standalone
-            // server where a member of an ensemble was configured.
-            Err(error) => return Err(read_error(file, &error)),
-        }
+    if let Some((file, text)) = mounted_file(&variables, host)? {
+        return load_text(&text, &file, JavaFlags::read(&file, host)?, host);
     }
-    let (text, flags) = (zoo_cfg(&variables, host)?, JavaFlags::read(&own_file, host)?);
-    let mut loaded = load_text(&text, Path::new("zoo.cfg from the environment"), flags, host)?;
+
+    let (text, flags) = (zoo_cfg(&variables, host)?, JavaFlags::read(&own_file(&variables), host)?);
+    let mut loaded = load_text(&text, Path::new(GENERATED_FILE), flags, host)?;
     if let Some(name) = variables.unread_servers().filter(|_| loaded.config.standalone) {
         return Err(ConfigError::general(format!(
             "{name} is not supported, and this member would serve alone: name the members in ZOO_SERVERS"
         )));
     }
     loaded.notes.extend(variables.unread()?);
+    loaded.notes.extend(leftovers::review(&variables, &loaded.config, host)?);
     loaded.config.file = None;
     Ok(loaded)
+}
+
+/// Reads the same configuration as that of the ZooKeeper whose place this container has taken.
+///
+/// # Errors
+/// As [`load`], but it needs no `myid`.
+pub fn load_as_zookeeper(host: &dyn HostEnvironment) -> Result<ZooKeeperConfig, ConfigError> {
+    let variables = ContainerVariables::of(host);
+    if let Some((file, _)) = mounted_file(&variables, host)? {
+        return ZooKeeperConfig::load(&file, host);
+    }
+
+    let flags = JavaFlags::read(&own_file(&variables), host)?;
+    ZooKeeperConfig::parse(&zoo_cfg(&variables, host)?, Path::new(GENERATED_FILE), flags, host)
+}
+
+/// Checks the `zoo.cfg` that `ZOOCFGDIR` or `ZOOCFG` names.
+///
+/// # Errors
+/// That file cannot be read.
+pub fn check_named_file(host: &dyn HostEnvironment) -> Result<(), ConfigError> {
+    let variables = ContainerVariables::of(host);
+    if names_file(&variables) { mounted_file(&variables, host).map(drop) } else { Ok(()) }
+}
+
+/// The `zoo.cfg` that takes the place of the variables, with its text.
+fn mounted_file(
+    variables: &ContainerVariables,
+    host: &dyn HostEnvironment,
+) -> Result<Option<(PathBuf, String)>, ConfigError> {
+    let is_optional = !names_file(variables);
+    for file in [own_file(variables)].into_iter().chain(OTHER_FILES.map(PathBuf::from)) {
+        match host.read(&file) {
+            Ok(text) => return Ok(Some((file, text))),
+            Err(error) if error.kind() == ErrorKind::NotFound && is_optional => {}
+            // This file is intended. Falling back to the environment could start a standalone
+            // server where a member of an ensemble was configured.
+            Err(error) => return Err(read_error(&file, &error)),
+        }
+    }
+    Ok(None)
+}
+
+fn own_file(variables: &ContainerVariables) -> PathBuf {
+    own_folder(variables).join(variables.get("ZOOCFG").unwrap_or("zoo.cfg"))
+}
+
+fn own_folder(variables: &ContainerVariables) -> &Path {
+    Path::new(variables.first(&["ZOOCFGDIR", "ZOO_CONF_DIR"]).unwrap_or("/conf"))
+}
+
+/// Whether the variables name another file than the one that the official image would generate.
+fn names_file(variables: &ContainerVariables) -> bool {
+    let generated_in = ["/conf", variables.get("ZOO_CONF_DIR").unwrap_or("/conf")].map(Path::new);
+    variables.get("ZOOCFG").is_some() || !generated_in.contains(&own_folder(variables))
 }
 
 /// The `zoo.cfg` of a package. `None` if a variable or a mounted file shows that the configuration
@@ -112,6 +161,7 @@ fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result
         lines.extend(servers);
     } else {
         lines.extend(bitnami::lines(variables)?);
+        leftovers::check_server_variable(variables)?;
         lines.extend(confluent::lines(variables));
     }
     lines.extend(official::extra_lines(variables));
@@ -124,10 +174,13 @@ fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result
     let is_secure_only =
         is_secure && (has_servers || variables.get("ZOOKEEPER_SECURE_CLIENT_PORT").is_some());
     let needs_port = !is_secure_only && !lines.iter().any(has_port);
-    if !has_servers {
-        lines.push(format!("server.1=localhost:2888:3888{}", if needs_port { ";2181" } else { "" }));
-    } else if needs_port {
-        lines.push("clientPort=2181".to_owned());
+
+    let port = needs_port.then(|| variables.get("ZOO_PORT").unwrap_or("2181").replace(['\n', '\r'], " "));
+    match (has_servers, port) {
+        (false, Some(port)) => lines.push(format!("server.1=localhost:2888:3888;{port}")),
+        (false, None) => lines.push("server.1=localhost:2888:3888".to_owned()),
+        (true, Some(port)) => lines.push(format!("clientPort={port}")),
+        (true, None) => {}
     }
     Ok(lines.join("\n") + "\n")
 }

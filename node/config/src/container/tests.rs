@@ -41,6 +41,29 @@ fn zookeeper_compose_file_configures_an_ensemble() {
 }
 
 #[test]
+fn port_of_old_official_images_replaces_only_the_default() {
+    for (servers, address) in [
+        ("", "0.0.0.0:2182"),
+        ("server.1=zoo1:2888:3888", "0.0.0.0:2182"),
+        ("server.1=zoo1:2888:3888;2183", "0.0.0.0:2183"),
+    ] {
+        check(&[("ZOO_PORT", "2182"), ("ZOO_SERVERS", servers)], &[address]);
+    }
+}
+
+#[test]
+fn leftovers_of_other_images_are_named() {
+    let mount = ("/proc/self/mountinfo", "9 1 8:1 /x /opt/zookeeper-3.4.6/data rw");
+    let old_data = ("/opt/zookeeper-3.4.6/data/version-2/log.1", "");
+
+    check(&[mount], &["the data is not on this mount"]);
+    check(&[mount, old_data], &["would begin empty in /data: set ZOO_DATA_DIR"]);
+    check(&[mount, old_data, ("/data/state/CURRENT", "")], &["member: 1"]);
+    check(&[("MY_ID", "3")], &["serves alone: set ZOO_MY_ID"]);
+    check(&[("ZOOKEEPER_SERVERS", "server.1=zookeeper:2888:3888")], &["rename it"]);
+}
+
+#[test]
 fn variables_of_bitnami_configure_an_ensemble() {
     for servers in [
         "zoo3:2888:3888::3,zoo1:2888:3888::1,zoo2:2888:3888::2",

@@ -26,7 +26,10 @@ const PEER_SASL: &str = "members do not authenticate by SASL: remove the keys `q
 /// The keys in alphabetical order.
 pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("IPAuthenticationProvider.usexforwardedfor", ADMIN),
-    ("admin.restore.enabled", Ignored("`corral restore` restores a backup while the members are stopped")),
+    (
+        "admin.restore.enabled",
+        Ignored("`corral restore FILE` restores a backup while the members are stopped"),
+    ),
     ("admin.*", ADMIN),
     ("autopurge.purgeInterval", PURGE),
     ("autopurge.snapRetainCount", PURGE),

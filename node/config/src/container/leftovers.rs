@@ -1,0 +1,61 @@
+//! Finds the mounts and variables of other images that would silently lose their effect.
+
+use std::path::Path;
+
+use super::variables::ContainerVariables;
+use crate::{Config, ConfigError, HostEnvironment, Note, NoteKind};
+
+/// How other images name the id of a member.
+const ID_VARIABLES: [&str; 5] = ["MY_ID", "MYID", "SERVER_ID", "ZK_ID", "ZOOKEEPER_ID"];
+
+/// Returns a warning for each. The official image ignores them too, so they allow a start.
+///
+/// # Errors
+/// The member would begin with an empty tree, although a mount has ZooKeeper's data.
+pub(super) fn review(
+    variables: &ContainerVariables,
+    config: &Config,
+    host: &dyn HostEnvironment,
+) -> Result<Vec<Note>, ConfigError> {
+    let advice = "this variable is not used, so this member serves alone: set ZOO_MY_ID and ZOO_SERVERS";
+    let ids = ID_VARIABLES.into_iter().filter(|name| config.standalone && variables.get(name).is_some());
+    let mut notes = Vec::from_iter(ids.map(|name| Note::new(NoteKind::Warning, name, advice)));
+    if variables.get("ZOO_DATA_DIR").is_some() {
+        return Ok(notes);
+    }
+
+    let own = [&config.consensus.data_dir, &config.consensus.log_dir];
+    let has_data = ["state", "version-2"].iter().any(|name| host.has_directory(&own[0].join(name)));
+    let mounts = host.read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
+    let points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
+
+    for point in points.filter(|point| !own.iter().any(|dir| dir.starts_with(point))) {
+        let folders = [Path::new(point).to_owned(), Path::new(point).join("data")];
+        let old_data = folders.iter().find(|folder| host.has_directory(&folder.join("version-2")));
+
+        if let Some(folder) = old_data.filter(|_| !has_data) {
+            return Err(ConfigError::general(format!(
+                "{} holds data of ZooKeeper, but this member would begin empty in {}: set ZOO_DATA_DIR and \
+                 ZOO_DATA_LOG_DIR to the folders of ZooKeeper's snapshots and logs, or remove that mount",
+                folder.display(),
+                own[0].display()
+            )));
+        }
+        if point.contains("zookeeper") && (point.ends_with("/data") || point.ends_with("/zookeeper")) {
+            let advice =
+                "the data is not on this mount: to keep it there, set ZOO_DATA_DIR and ZOO_DATA_LOG_DIR";
+            notes.push(Note::new(NoteKind::Warning, point, advice));
+        }
+    }
+    Ok(notes)
+}
+
+/// Refuses the server lines of the official image in the variable of Confluent's.
+pub(super) fn check_server_variable(variables: &ContainerVariables) -> Result<(), ConfigError> {
+    if variables.get("ZOOKEEPER_SERVERS").is_some_and(|servers| servers.contains('=')) {
+        return Err(ConfigError::general(
+            "ZOOKEEPER_SERVERS has the form of ZOO_SERVERS: rename it, or remove it",
+        ));
+    }
+    Ok(())
+}
