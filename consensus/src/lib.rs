@@ -57,7 +57,7 @@ pub use log::BenchLog;
 pub use operator::compare_digests::MemberDigest;
 pub use operator::sync_check::{NotInSync, SyncScope};
 pub use peer::inspect::{InspectError, Inspector};
-pub use peer::{AcceptedPeer, ClusterProbe, HostNames, PeerHandshake, PeerStream};
+pub use peer::{AcceptedPeer, ClusterProbe, HostNames, ImportPeer, PeerHandshake, PeerStream};
 pub use replica::{ApplyListener, Measurement};
 pub use runtime::clock::wall;
 pub use runtime::durable;

@@ -39,8 +39,8 @@ pub(crate) async fn ask_as_stranger(config: &Config, network: &TcpTransport) -> 
 /// Asks the other voters for their cluster ids, for a member that has not started.
 #[derive(Debug)]
 pub struct ClusterProbe {
-    config: Config,
-    network: TcpTransport,
+    pub(super) config: Config,
+    pub(super) network: TcpTransport,
 }
 
 impl ClusterProbe {
@@ -64,7 +64,7 @@ impl ClusterProbe {
     }
 }
 
-async fn ask_disk(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<Disk> {
+pub(super) async fn ask_disk(config: &Config, network: &TcpTransport, peer: MemberId) -> Option<Disk> {
     let channel = network.connect(peer, config.members.get(&peer)?)?;
     let client = RecollectionClient::with_interceptor(channel, stranger(config, peer));
     Some(recall::decode(recall::ask(client, RecallRequest::default(), PEER_REPLY_TIMEOUT).await?).0)

@@ -1,9 +1,9 @@
 //! Carries messages between members: connections, the client and server of the peer protocol.
 //!
-//! Members call each other by gRPC. `proto/peer.proto` defines three services: `Raft` for
+//! Members call each other by gRPC. Each has three services of `proto/peer.proto`: `Raft` for
 //! openraft's messages, `Ensemble` for Corral's own, such as forwarded writes, and `Recollection`
 //! for callers that may not know the cluster id yet. [`Peers`] is the calling side, and [`server`]
-//! answers.
+//! answers. Before it has data, a member uses only [`data_probe`] and [`import_probe`].
 //!
 //! A member has up to four [`connections`] to each peer, so that a large message cannot delay an
 //! urgent one: for heartbeats, votes and queries, for log entries, for snapshots, and for
@@ -50,6 +50,7 @@ mod handshake;
 mod heartbeats;
 mod history_check;
 mod identity;
+mod import_probe;
 pub(crate) mod inspect;
 pub(crate) mod last_commit;
 mod log_holds;
@@ -71,6 +72,7 @@ pub use data_probe::ClusterProbe;
 pub(crate) use data_probe::ask_as_stranger;
 pub use handshake::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
 pub(crate) use heartbeats::send as send_heartbeats;
+pub use import_probe::ImportPeer;
 pub(crate) use message::decode_overdue;
 pub(crate) use round_trip::measure as measure_round_trips;
 pub(crate) use server::{PeerServiceParts, services};

@@ -11,7 +11,7 @@ use super::control::Control;
 use super::follow::{self, OldEnsemble};
 use super::record::MigrationRecord;
 use super::report::{Phase, Report};
-use super::{Print, Supervision, export, retirement};
+use super::{Print, Supervision, export, import, retirement};
 
 /// The ensemble that a member without data follows.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +72,7 @@ pub fn prepare(
     let control = Control::of(config);
     let has_foreign_data = control.data.exist() && !control.has_begun();
     if from.is_none() && (has_foreign_data || !control.folder.exists()) {
-        return Ok(Prepared::Serve { supervision: None, in_memory: None });
+        return import::deferred::complete(config, runtime, print);
     }
     ensure!(
         !has_foreign_data,

@@ -44,7 +44,7 @@ impl Supervision {
                     error!(
                         address,
                         "ZooKeeper serves again, so two clients can hold the same lock: run `corral migrate \
-                         --status --via` to see what to stop"
+                         --status --via COMMAND` to see what to stop"
                     );
                 }
                 alarm.send_replace(address);

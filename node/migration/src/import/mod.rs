@@ -1,16 +1,22 @@
 //! Creates the data of a member from the files of stopped ZooKeeper servers.
+//!
+//! One server of an ensemble may lack acknowledged writes. So the operator brings the files of a
+//! majority to one host, or else the members compare their own files when they start (`deferred`).
+pub(super) mod deferred;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use consensus::offline::NewMember;
+use consensus::offline::{DataDirs, NewMember};
 use indicatif::ProgressBar;
 use machine::Machine;
-use node_config::{Config, LocalHost, ZooKeeperConfig};
+use node_config::{Config, LocalHost, ZooKeeperConfig, container};
 use node_core::imported_deletions;
 use zookeeper_data::folder::{self, FOLDER, ServerData};
 
+use self::deferred::Consent;
 use super::Print;
 use super::old_servers::running_at;
 use super::review::{
@@ -23,7 +29,8 @@ const RECORDS_PER_WRITE: usize = 10_000;
 
 /// One run of `corral import`.
 pub struct Import<'a> {
-    /// For each server its `zoo.cfg`, or a directory with all its files. One must be a `zoo.cfg`.
+    /// For each server its `zoo.cfg`, or a directory with all its files. Without any, the files
+    /// are in the member's own folders.
     pub from: &'a [PathBuf],
     /// Whether to write nothing. Then the files of one running server are enough.
     pub is_rehearsal: bool,
@@ -43,22 +50,65 @@ impl Import<'_> {
     /// # Errors
     /// The files are damaged or may lack acknowledged writes, or the member has data.
     pub fn run(&self, new: &Config) -> Result<()> {
-        let first_file = self.from.iter().find(|source| !source.is_dir());
-        let old = ZooKeeperConfig::load(first_file.context("one --from must be a zoo.cfg")?, &LocalHost)?;
+        let dirs = DataDirs::of(&new.consensus);
+        ensure!(
+            self.is_rehearsal || !dirs.exist(),
+            "member {} has data already, so it needs no import. Only to give up all its writes and return to \
+             ZooKeeper's files, stop it, and move {} and {} away",
+            new.member,
+            dirs.state.display(),
+            dirs.log.display()
+        );
+
+        let old = self.old_config(new)?;
         let member = (!self.is_rehearsal).then(|| NewMember::create(&new.consensus)).transpose()?;
-        let ServerData { mut mirror, accepted_epoch, .. } = self.newest_server(&old)?;
-        check_digest(&mirror, self.ignores_digest)?;
-        for finding in [
-            review_state(&mirror, &old, new)?,
-            review_settings(&old.effective(), new),
-            review_files(&old, new),
-            review_start(new, &old.ports()),
-        ]
-        .concat()
-        {
-            self.warn(&finding.text);
+        let data = if self.from.is_empty() { self.own_server(&old)? } else { self.newest_server(&old)? };
+        self.review(&data, &old, new)?;
+
+        // A container that was started only for this command may lack the server lines.
+        let is_of_ensemble = old.servers.len() > 1 || data.current_epoch > 0;
+        if !self.from.is_empty() || !is_of_ensemble || self.is_rehearsal {
+            return self.convert(data, member, new);
         }
 
+        let Self { accepts_data_loss, ignores_digest, print, .. } = *self;
+        Consent { accepts_data_loss, ignores_digest }.save(new)?;
+        print(
+            "prepared    run this command for each member, and start them all: they import the newest files",
+        );
+        Ok(())
+    }
+
+    /// The first `zoo.cfg` of the sources, or without sources the member's own configuration.
+    fn old_config(&self, new: &Config) -> Result<ZooKeeperConfig> {
+        let first_file = self.from.iter().find(|source| !source.is_dir());
+        ensure!(
+            first_file.is_some() || self.from.is_empty(),
+            "one --from must be a zoo.cfg. For the files in this member's own folders, leave --from out"
+        );
+
+        Ok(match first_file.or(new.file.as_ref()) {
+            Some(file) => ZooKeeperConfig::load(file, &LocalHost)?,
+            None => container::load_as_zookeeper(&LocalHost)?,
+        })
+    }
+
+    fn review(&self, data: &ServerData, old: &ZooKeeperConfig, new: &Config) -> Result<()> {
+        check_digest(&data.mirror, self.ignores_digest)?;
+
+        let findings = [
+            review_state(&data.mirror, old, new)?,
+            review_settings(&old.effective(), new),
+            review_files(old, new),
+            review_start(new, &old.ports()),
+        ];
+        findings.concat().iter().for_each(|finding| self.warn(&finding.text));
+        Ok(())
+    }
+
+    /// Writes the data of the member. A rehearsal has none.
+    fn convert(&self, data: ServerData, member: Option<NewMember>, new: &Config) -> Result<()> {
+        let ServerData { mut mirror, accepted_epoch, .. } = data;
         let (changes, globals) = mirror.finish(accepted_epoch, feature_level(new))?;
         let records = changes.iter().filter_map(|(_, record)| record.clone());
         Machine::restore(records).context("the data is inconsistent")?;
@@ -85,22 +135,7 @@ impl Import<'_> {
             let server = (!source.is_dir()).then(|| ZooKeeperConfig::load(source, &LocalHost)).transpose()?;
             let (data_dir, log_dir) =
                 server.as_ref().map_or((source, source), |server| (&server.data_dir, &server.log_dir));
-            if !self.is_rehearsal {
-                self.check_stopped(server.as_ref(), log_dir)?;
-            }
-            let data = self.read_server(data_dir, log_dir)?;
-            if data.lacks_log {
-                self.accept_risk(&format!(
-                    "{} has no log; check `dataLogDir`",
-                    log_dir.join(FOLDER).display()
-                ))?;
-            }
-            if let Some(log) = &data.truncated_log {
-                self.accept_risk(&format!(
-                    "{} is empty or ends within a record; if it is a copy, copy it again",
-                    log.display()
-                ))?;
-            }
+            let data = self.read_stopped_server(server.as_ref(), data_dir, log_dir)?;
             ids.extend(fs::read_to_string(data_dir.join("myid")).unwrap_or_default().trim().parse::<u64>());
             accepted_epoch = accepted_epoch.max(data.accepted_epoch);
             let contradicts = |other: &ServerData| other.mirror.contradicts(&data.mirror);
@@ -118,6 +153,38 @@ impl Import<'_> {
             self.check_quorum(old, &ids)?;
         }
         Ok(ServerData { accepted_epoch, ..newest.context("--from is missing")? })
+    }
+
+    fn own_server(&self, old: &ZooKeeperConfig) -> Result<ServerData> {
+        ensure!(
+            old.data_dir.join(FOLDER).exists(),
+            "{} has no files of ZooKeeper: name its zoo.cfg with --from",
+            old.data_dir.display()
+        );
+        self.read_stopped_server(Some(old), &old.data_dir, &old.log_dir)
+    }
+
+    fn read_stopped_server(
+        &self,
+        server: Option<&ZooKeeperConfig>,
+        data_dir: &Path,
+        log_dir: &Path,
+    ) -> Result<ServerData> {
+        if !self.is_rehearsal {
+            self.check_stopped(server, log_dir)?;
+        }
+
+        let data = self.read_server(data_dir, log_dir)?;
+        if data.lacks_log {
+            self.accept_risk(&format!("{} has no log; check `dataLogDir`", log_dir.join(FOLDER).display()))?;
+        }
+        if let Some(log) = &data.truncated_log {
+            self.accept_risk(&format!(
+                "{} is empty or ends within a record; if it is a copy, copy it again",
+                log.display()
+            ))?;
+        }
+        Ok(data)
     }
 
     /// ZooKeeper takes no lock. Its open files show neither a server of another user nor one that

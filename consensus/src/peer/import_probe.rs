@@ -1,0 +1,95 @@
+//! Lets members that wait to import ZooKeeper's files find out which of them has the newest.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use proto::limits::PEER_REPLY_TIMEOUT;
+use proto::peer::imports_client::ImportsClient;
+use proto::peer::imports_server::{Imports, ImportsServer};
+use proto::peer::{ImportPosition, ImportPositionRequest};
+use proto::{ClusterId, MemberId};
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::service::Routes;
+use tonic::{Code, Request, Response, Status};
+
+use super::data_probe::{ClusterProbe, ask_disk};
+use super::transport::Transport;
+use crate::Fault;
+use crate::runtime::tasks::Tasks;
+
+/// What a member that waits to import learns about a voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportPeer {
+    /// It waits too, with files that reach this far.
+    Waiting(ImportPosition),
+    /// It runs without any data.
+    Empty,
+    /// It has the data of an ensemble that lists the asking member.
+    Member(ClusterId),
+}
+
+impl ClusterProbe {
+    /// Tells the peers this position for as long as `work` runs. The peer port is free on return.
+    ///
+    /// # Errors
+    /// A [`Fault`] if the peer port cannot be opened.
+    pub async fn announce_import<T>(
+        &self,
+        position: ImportPosition,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Fault> {
+        let tasks = Tasks::default();
+        if let Some(address) = &self.config.listen {
+            self.network.listen(&tasks, address, routes(position)).await?;
+        }
+
+        let result = work.await;
+        tasks.shutdown().await;
+        Ok(result)
+    }
+
+    /// Asks the other voters. Leaves out those that are silent, or have other data.
+    pub async fn ask_imports(&self) -> BTreeMap<MemberId, ImportPeer> {
+        let others = self.config.members.keys().filter(|id| **id != self.config.member);
+        let answers = others.map(|id| async { Some((*id, self.ask_import(*id).await?)) });
+        join_all(answers).await.into_iter().flatten().collect()
+    }
+
+    async fn ask_import(&self, peer: MemberId) -> Option<ImportPeer> {
+        let mut client = ImportsClient::new(self.network.connect(peer, self.config.members.get(&peer)?)?);
+        let reply = timeout(PEER_REPLY_TIMEOUT, client.position(ImportPositionRequest {})).await.ok()?;
+
+        match reply.map(Response::into_inner) {
+            Ok(position) if position.member == peer.get() => Some(ImportPeer::Waiting(position)),
+            Err(status) if status.code() == Code::Unimplemented => self.ask_started_member(peer).await,
+            _ => None,
+        }
+    }
+
+    async fn ask_started_member(&self, peer: MemberId) -> Option<ImportPeer> {
+        let disk = ask_disk(&self.config, &self.network, peer).await?;
+        let lists_this_member = disk.members.contains(&self.config.member.get());
+
+        match (disk.has_data(), disk.cluster) {
+            (false, None) => Some(ImportPeer::Empty),
+            (true, Some(cluster)) if lists_this_member => Some(ImportPeer::Member(cluster)),
+            _ => None,
+        }
+    }
+}
+
+fn routes(position: ImportPosition) -> Routes {
+    // For `Unimplemented`, a running member would take this one for an older build.
+    let reject = || async { Status::unavailable("it waits to import ZooKeeper's files").into_http::<Body>() };
+    Routes::new(ImportsServer::new(ImportService(position))).into_axum_router().fallback(reject).into()
+}
+
+struct ImportService(ImportPosition);
+
+#[tonic::async_trait]
+impl Imports for ImportService {
+    async fn position(&self, _: Request<ImportPositionRequest>) -> Result<Response<ImportPosition>, Status> {
+        Ok(Response::new(self.0))
+    }
+}

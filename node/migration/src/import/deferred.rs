@@ -1,0 +1,235 @@
+//! Completes an import at the start of the members, if each has only the files of its own server.
+//!
+//! `corral import` checks those files and leaves a [`Consent`]. A member that finds it asks the
+//! voters how far their files reach. The one that ZooKeeper would elect converts its files and
+//! starts. The others then find its ensemble, and receive its data like any empty member.
+//!
+//! The newest waits for all voters, because two majorities could each have another newest.
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use consensus::offline::{DataDirs, NewMember};
+use consensus::{ClusterProbe, ImportPeer, LogLimiter, durable};
+use indicatif::ProgressBar;
+use node_config::Config;
+use node_core::imported_deletions;
+use node_server::server::Server;
+use proto::peer::ImportPosition;
+use proto::{ClusterId, MemberId};
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
+use zookeeper_data::folder::ServerData;
+
+use super::Import;
+use crate::{Prepared, Print};
+
+/// Pause between two rounds of questions.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The operator's order to import a member's own files, with the options of that command.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Consent {
+    pub(super) accepts_data_loss: bool,
+    pub(super) ignores_digest: bool,
+}
+
+impl Consent {
+    pub(super) fn save(&self, config: &Config) -> Result<()> {
+        let file = Self::file(config);
+        durable::replace(&file, &serde_json::to_vec(self)?)
+            .with_context(|| format!("write {}", file.display()))
+    }
+
+    fn load(config: &Config) -> Result<Option<Self>> {
+        let file = Self::file(config);
+        let advice = || format!("{} is unusable: run `corral import` again", file.display());
+        match fs::read(&file) {
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+            read => serde_json::from_slice(&read.with_context(advice)?).with_context(advice),
+        }
+    }
+
+    fn file(config: &Config) -> PathBuf {
+        config.consensus.data_dir.join("pending-import.json")
+    }
+}
+
+/// Gives the member its data, if an import is pending.
+pub(crate) fn complete(config: &Config, runtime: &Runtime, print: Print) -> Result<Prepared> {
+    let serve = Prepared::Serve { supervision: None, in_memory: None };
+    let Some(Consent { accepts_data_loss, ignores_digest }) = Consent::load(config)? else {
+        return Ok(serve);
+    };
+
+    if !DataDirs::of(&config.consensus).exist() {
+        let mut terminate = runtime.block_on(async { signal(SignalKind::terminate()) })?;
+
+        // ZooKeeper may have run again since the command, so the files are checked again.
+        let progress_bar = |_: &str, _| ProgressBar::hidden();
+        let import =
+            Import { from: &[], is_rehearsal: false, accepts_data_loss, ignores_digest, print, progress_bar };
+        let old = import.old_config(config)?;
+        let data = import.own_server(&old)?;
+        import.review(&data, &old, config)?;
+
+        let comparison = Comparison::new(config, &data, accepts_data_loss);
+        let probe = Server::prepare(config)?;
+        let role = runtime.block_on(probe.announce_import(comparison.own, async {
+            tokio::select! {
+                role = comparison.wait_for_role(&probe) => role.map(Some),
+                _ = terminate.recv() => Ok(None),
+            }
+        }))??;
+
+        let Some(role) = role else { return Ok(Prepared::Stop) };
+        take(role, &import, data, config)?;
+    }
+
+    // ZooKeeper's files are outdated from now on.
+    fs::remove_file(Consent::file(config))?;
+    Ok(serve)
+}
+
+fn take(role: Role, import: &Import<'_>, data: ServerData, config: &Config) -> Result<()> {
+    let member = NewMember::create(&config.consensus)?;
+    match role {
+        Role::Origin { accepted_epoch } => {
+            import.convert(ServerData { accepted_epoch, ..data }, Some(member), config)
+        }
+        Role::Joiner(cluster) => {
+            let deletions = data.mirror.deletions(data.mirror.last_zxid());
+            imported_deletions::write(&config.consensus.data_dir, &deletions)?;
+            member.join(cluster)?;
+
+            (import.print)(&format!("joined      the ensemble {cluster}, whose leader sends the data"));
+            Ok(())
+        }
+    }
+}
+
+/// How a member gets its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    /// It converts its own files, and continues after the highest epoch of all.
+    Origin {
+        accepted_epoch: u64,
+    },
+    Joiner(ClusterId),
+}
+
+/// Why a member has no role yet.
+#[derive(Debug, PartialEq, Eq)]
+enum Obstacle {
+    Silent(Vec<u64>),
+    NewerFiles,
+    /// Only these voters have files.
+    Minority(Vec<u64>),
+}
+
+/// Compares this member's files with those of the voters.
+struct Comparison {
+    own: ImportPosition,
+    voters: Vec<u64>,
+    accepts_data_loss: bool,
+}
+
+impl Comparison {
+    fn new(config: &Config, data: &ServerData, accepts_data_loss: bool) -> Self {
+        let own = ImportPosition {
+            member: config.consensus.member.get(),
+            current_epoch: data.current_epoch,
+            last_zxid: data.mirror.last_zxid().get(),
+            accepted_epoch: data.accepted_epoch,
+        };
+        Self { own, voters: config.consensus.members.keys().map(|id| id.get()).collect(), accepts_data_loss }
+    }
+
+    async fn wait_for_role(&self, probe: &ClusterProbe) -> Result<Role> {
+        let log_limiter = LogLimiter::default();
+        loop {
+            match self.decide(&probe.ask_imports().await) {
+                Ok(role) => return Ok(role),
+                Err(Obstacle::Minority(ids)) => bail!(
+                    "acknowledged writes may be missing: of the voters {:?}, only {ids:?} have files of ZooKeeper. \
+                     Give the others their files, or run `corral import --accept-data-loss`",
+                    self.voters
+                ),
+                Err(Obstacle::Silent(voters)) if log_limiter.allows(&voters) => tracing::info!(
+                    ?voters,
+                    "the import waits for these voters, which may have newer files: run `corral import` for each, \
+                     and start it. A voter without files of ZooKeeper must start empty"
+                ),
+                Err(_) => {}
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    fn decide(&self, peers: &BTreeMap<MemberId, ImportPeer>) -> Result<Role, Obstacle> {
+        let own = self.own;
+        let mut positions = Vec::from_iter(self.voters.contains(&own.member).then_some(own));
+        for peer in peers.values() {
+            match *peer {
+                ImportPeer::Member(cluster) => return Ok(Role::Joiner(cluster)),
+                ImportPeer::Waiting(position) => positions.push(position),
+                ImportPeer::Empty => {}
+            }
+        }
+
+        let is_silent = |id: &u64| *id != own.member && !peers.contains_key(&MemberId::new(*id));
+        let silent = Vec::from_iter(self.voters.iter().copied().filter(is_silent));
+        let newest = positions.iter().max_by_key(|it| (it.current_epoch, it.last_zxid, it.member));
+        let is_majority = 2 * positions.len() > self.voters.len();
+
+        if !silent.is_empty() {
+            Err(Obstacle::Silent(silent))
+        } else if newest != Some(&own) {
+            Err(Obstacle::NewerFiles)
+        } else if !is_majority && !self.accepts_data_loss {
+            Err(Obstacle::Minority(positions.iter().map(|it| it.member).collect()))
+        } else {
+            Ok(Role::Origin {
+                accepted_epoch: positions.iter().map(|it| it.accepted_epoch).fold(0, u64::max),
+            })
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ImportPeer::{Empty, Member, Waiting};
+
+    use super::*;
+
+    fn position(member: u64, current_epoch: u64, last_zxid: u64) -> ImportPosition {
+        ImportPosition { member, current_epoch, last_zxid, accepted_epoch: 10 + member }
+    }
+
+    #[test]
+    fn only_the_voter_that_zookeeper_would_elect_converts_its_files() {
+        let comparison =
+            Comparison { own: position(2, 4, 70), voters: vec![1, 2, 3], accepts_data_loss: false };
+        let cluster = ClusterId::new(7).unwrap();
+        let waiting = |member, epoch, zxid| Some(Waiting(position(member, epoch, zxid)));
+
+        for (first, third, expected) in [
+            (waiting(1, 4, 70), waiting(3, 3, 90), Ok(Role::Origin { accepted_epoch: 13 })),
+            (waiting(1, 4, 69), Some(Empty), Ok(Role::Origin { accepted_epoch: 12 })),
+            (waiting(1, 4, 71), waiting(3, 4, 69), Err(Obstacle::NewerFiles)),
+            (waiting(1, 4, 70), waiting(3, 4, 70), Err(Obstacle::NewerFiles)),
+            (waiting(1, 4, 69), None, Err(Obstacle::Silent(vec![3]))),
+            (Some(Empty), Some(Empty), Err(Obstacle::Minority(vec![2]))),
+            (None, Some(Member(cluster)), Ok(Role::Joiner(cluster))),
+        ] {
+            let answers = [(1, first), (3, third)].into_iter();
+            let peers = answers.filter_map(|(id, answer)| Some((MemberId::new(id), answer?))).collect();
+            assert_eq!(comparison.decide(&peers), expected, "{peers:?}");
+        }
+    }
+}
