@@ -50,6 +50,7 @@ pub mod http;
 pub mod idle_sessions;
 pub mod load;
 pub mod load_check;
+pub mod local_ensemble;
 mod options;
 pub mod ports;
 mod preload;

@@ -93,7 +93,7 @@ fn warn_if_overruled(configured: &ServerList, edited: &BTreeSet<u64>, status: &S
             configured = configured.lines().join(" "),
             members = logged.lines().join(" "),
             "the server lines do not count since the first reconfig, except for edited addresses: change members \
-             with `corral member`"
+             with `corral member add LINE` and `corral member remove ID`"
         );
     }
     is_overruled

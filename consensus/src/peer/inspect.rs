@@ -56,7 +56,7 @@ impl Inspections {
         match tokio::time::timeout(INSPECT_TIMEOUT, call).await {
             Ok(Ok(reply)) => Ok(reply.into_inner().payload),
             Ok(Err(status)) if status.code() == Code::Unimplemented => Err(InspectError::OtherVersion),
-            Ok(Err(status)) if status.code() == Code::PermissionDenied => {
+            Ok(Err(status)) if matches!(status.code(), Code::PermissionDenied | Code::NotFound) => {
                 Err(InspectError::Rejected(status.message().to_owned()))
             }
             Ok(Err(status)) if std::error::Error::source(&status).is_some() => {

@@ -57,14 +57,15 @@ impl Hindrance {
                  start them with their own data."
             }
             Self::OtherEnsemble(_) => {
-                "Check the addresses in the server lines. If they are right, choose the data to keep: `corral \
+                "Check the addresses in the server lines, and that each member has its own volume: a start without \
+                 it, or without server lines, makes other data. If both are right, choose the data to keep: `corral \
                  inspect state DATA_DIR` shows that of a stopped member. Stop each member with other data, move its \
                  folders `log` and `state` away, and start it. If it stays down, restart the others."
             }
             Self::MajorityLost => {
                 "Stop all members. Then put the logs back and delete each `state/LOG_ID`, or run `corral recover \
-                 --force-new-ensemble` on the member with the newest data. If none has data, run `corral restore`, \
-                 or move the folders `log` and `state` away on all."
+                 --force-new-ensemble` on the member with the newest data. If none has data, run `corral restore \
+                 FILE`, or move the folders `log` and `state` away on all."
             }
             Self::Replaced(_) => {
                 "If another machine has taken its place, stop the old one. Otherwise start all voters, which then \
@@ -77,7 +78,8 @@ impl Hindrance {
             Self::Removed => "Stop a removed member, or add it again: see docs/operations.md.",
             Self::NotAdded => {
                 "If only this member has its server line, add it to the other files and restart those members one \
-                 by one, or use `corral member add`."
+                 by one, or use `corral member add LINE`. If they have that line, `corral status --server \
+                 HOST:PORT` shows what they wait for."
             }
             Self::NotCalled => {
                 "Check its `myid`, and its address in `corral member list` and in the other files. Unlike in \
@@ -88,8 +90,8 @@ impl Hindrance {
                 "Start all voters, or remove those that will not return. Replace no other disk."
             }
             Self::NoMajority(_) => {
-                "Start these voters, or check their peer ports. Only if they are lost for good, see `corral recover \
-                 --force-new-ensemble`."
+                "Start these voters. If they run, they may serve without this member: check their peer ports. Only \
+                 if they are lost for good, see `corral recover --force-new-ensemble`."
             }
         }
     }

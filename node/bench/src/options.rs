@@ -14,8 +14,8 @@ pub struct BenchOptions {
     #[arg(value_enum, default_value = "mixed")]
     pub workload: Workload,
 
-    /// Client addresses of the members; connections are spread over them
-    #[arg(short, long, value_delimiter = ',', default_value = "127.0.0.1:2181")]
+    /// Client addresses that share the connections [default: $CORRAL_SERVER, or 127.0.0.1:2181]
+    #[arg(short, long, alias = "server", value_delimiter = ',')]
     pub servers: Vec<String>,
 
     /// Number of connections, each with its own session [default: 32, and 1000 for the ladder]

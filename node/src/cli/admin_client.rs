@@ -103,8 +103,9 @@ pub(super) fn authorization(credentials: Option<&str>) -> anyhow::Result<String>
 async fn send(request: Builder, address: &str, authorization: &str) -> anyhow::Result<Response<Incoming>> {
     let (uses_tls, address) = address.strip_prefix(HTTPS).map_or((false, address), |rest| (true, rest));
     let connect = async {
-        let stream =
-            TcpStream::connect(address).await.context("cannot connect; is the AdminServer enabled?")?;
+        let stream = TcpStream::connect(address)
+            .await
+            .context("cannot connect; is the AdminServer enabled? If the member is starting, see its log")?;
         anyhow::Ok(if uses_tls {
             Either::Right(start_tls(stream, address, |own| own.admin_security.tls).await?)
         } else {

@@ -8,24 +8,36 @@ use std::process::ExitCode;
 use bench::BenchOptions;
 use futures_util::FutureExt as _;
 
-use super::EXIT_FAILURE;
 use super::login::log_in;
 use super::output::{print, print_error};
 use super::serve::raise_file_limit;
-use super::servers::is_tls_default;
+use super::servers::{ConnectString, is_tls_default, named};
 use super::session::credentials;
+use super::{EXIT_FAILURE, EXIT_USAGE};
 
 /// Runs the load and prints the measurements.
-pub(super) fn run(options: &BenchOptions) -> ExitCode {
+pub(super) fn run(mut options: BenchOptions) -> ExitCode {
     if is_tls_default() && !credentials(None).is_empty() {
         print_error(
             "this command has no TLS, and would send CORRAL_AUTH in plain text: unset CORRAL_TLS to allow that",
         );
         return ExitCode::from(EXIT_FAILURE);
     }
+
+    if options.servers.is_empty() {
+        let found = ConnectString::parse(named(None).as_deref().unwrap_or("127.0.0.1"));
+        if !found.chroot.is_empty() || found.addresses.is_empty() {
+            print_error(
+                "this command needs client addresses without a chroot, unlike CORRAL_SERVER: use --servers",
+            );
+            return ExitCode::from(EXIT_USAGE);
+        }
+        options.servers = found.addresses;
+    }
+
     raise_file_limit();
     use_login_of_environment(&options.servers);
-    match bench::run(options, print) {
+    match bench::run(&options, print) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             print_error(format_args!("{error:#}"));

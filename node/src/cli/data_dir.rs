@@ -6,6 +6,11 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::{getgid, getuid};
 
+use super::container::user::is_in_image;
+
+/// The file in `dataDir` with the id of the member's process.
+pub(super) const PID_FILE: &str = "zookeeper_server.pid";
+
 /// Checks directories with the files in them, or those in which they would be created.
 ///
 /// # Errors
@@ -23,12 +28,17 @@ pub(super) fn check_writable(dirs: &[impl AsRef<Path>]) -> Result<(), String> {
     if closed.is_empty() {
         return Ok(());
     }
-    let (user, group, list) = (getuid().as_raw(), getgid().as_raw(), closed.join(" "));
-    Err(format!(
-        "user {user} may not write to {}: run `mkdir -p {list} && chown -R {user}:{group} {list}`, for a \
-         container on the mounted folder of the host",
-        closed.join(" and ")
-    ))
+
+    let (user, group) = (getuid().as_raw(), getgid().as_raw());
+    let list = shlex::try_join(closed.iter().map(String::as_str)).unwrap_or_default();
+    let remedy = match is_in_image() {
+        true => format!(
+            "use the image corral:drop-in without `user:`, which takes its folders over. Or give that user the \
+             mounted folders on the host: `chown -R {user}:{group} FOLDER`"
+        ),
+        false => format!("run `mkdir -p {list} && chown -R {user}:{group} {list}`"),
+    };
+    Err(format!("user {user} may not write to {}: {remedy}", closed.join(" and ")))
 }
 
 fn has_closed_entry(dir: &Path) -> bool {
@@ -50,7 +60,7 @@ impl PidFile {
     /// Writes the file in `data_dir`, and the one that is `configured`. The member must have opened
     /// its data, so that no other process owns them.
     pub(super) fn create_all(data_dir: &Path, configured: Option<PathBuf>) -> Vec<Self> {
-        [data_dir.join("zookeeper_server.pid")].into_iter().chain(configured).map(Self::create).collect()
+        [data_dir.join(PID_FILE)].into_iter().chain(configured).map(Self::create).collect()
     }
 
     fn create(file: PathBuf) -> Self {

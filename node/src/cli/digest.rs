@@ -37,7 +37,7 @@ Exit codes:
   3  some members could not be compared
 
 The digest covers all replicated data: znodes, sessions, watches and recent history.
-`corral inspect state` prints the same digest.
+`corral inspect state DIR` prints the same digest.
 
 Running members: the first member that answers appends a marker to the log and collects
 the digests of all members at that entry, including observers. Clients are not delayed.

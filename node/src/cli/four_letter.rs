@@ -7,6 +7,8 @@ use node_remote::{exchange_word, send_word};
 use tokio::time::timeout;
 
 use super::output::{print, print_error};
+use super::own_address::OwnAddress;
+use super::servers::{is_tls_default, one_member};
 use super::session::open_stream;
 use super::{EXIT_FAILURE, EXIT_USAGE, small_runtime};
 
@@ -36,8 +38,18 @@ impl WordPort<'_> {
 }
 
 /// Sends the word and prints the answer.
-pub(super) fn run(word: &str, port: WordPort<'_>) -> ExitCode {
-    let address = port.address;
+pub(super) fn run(word: &str, address: Option<String>, uses_tls: bool) -> ExitCode {
+    let uses_tls = uses_tls || address.is_some() && is_tls_default();
+    let (address, uses_tls) = match one_member(address) {
+        Ok(OwnAddress::Plain(address)) => (address, uses_tls),
+        Ok(OwnAddress::Secure(address)) => (address, true),
+        Err(error) => {
+            print_error(error);
+            return ExitCode::from(EXIT_FAILURE);
+        }
+    };
+    let port = WordPort { address: &address, uses_tls };
+
     if word.len() != 4 {
         print_error(format_args!("`{word}` is not a four-letter word"));
         return ExitCode::from(EXIT_USAGE);

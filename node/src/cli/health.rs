@@ -46,7 +46,14 @@ pub(super) enum Members {
 /// Prints whether each member serves clients, or is in sync, and returns the same as exit code.
 pub(super) fn run(servers: Option<&str>, in_sync: Option<Members>, uses_tls: bool) -> ExitCode {
     let uses_tls = uses_tls || servers.is_some() && is_tls_default();
-    let (addresses, uses_tls) = match one_member(servers.map(str::to_owned)) {
+    let member = match one_member(servers.map(str::to_owned)) {
+        Ok(member) => member,
+        Err(error) => {
+            print_error(error);
+            return ExitCode::from(EXIT_FAILURE);
+        }
+    };
+    let (addresses, uses_tls) = match member {
         OwnAddress::Plain(text) => (ConnectString::parse(&text).addresses, uses_tls),
         OwnAddress::Secure(address)
             if uses_tls || in_sync.is_some() || !refuses_own_certificate(&address) =>

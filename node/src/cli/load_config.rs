@@ -5,6 +5,7 @@ use std::path::Path;
 use node_config::container::ZOOKEEPER_LINK;
 use node_config::{ConfigError, LoadedConfig, LocalHost};
 
+use super::container::user::data_folders;
 use super::data_dir::check_writable;
 
 /// Reads the configuration as [`load_config`] does, but writes and logs nothing.
@@ -50,7 +51,8 @@ pub(super) fn load_config(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, Config
         Ok(loaded) if loaded.config.consensus.data_dir != folder => return Ok(loaded),
         _ => {}
     }
-    check_writable(&[folder]).map_err(ConfigError::general)?;
+    let log_dir = data_folders(None).map_or_else(|| folder.to_owned(), |[_, log_dir]| log_dir);
+    check_writable(&[folder, &log_dir]).map_err(ConfigError::general)?;
     fs::create_dir_all(folder)
         .and_then(|()| fs::write(&myid, number))
         .map_err(|error| ConfigError::general(format!("cannot write {}: {error}", myid.display())))?;

@@ -119,7 +119,7 @@ pub(super) fn run(options: &MemberOptions) -> ExitCode {
             check_not_empty(options.server.as_deref())?;
         }
         // The member list is outside of any chroot.
-        let servers = Servers::new(ConnectString::find(options.server.as_deref()), &options.login);
+        let servers = Servers::new(ConnectString::find(options.server.as_deref())?, &options.login);
         let mut session = servers.open_session().await?;
         let result = perform(&options.command, version, &mut session).await;
         session.close().await;

@@ -21,6 +21,7 @@ mod admin_client;
 mod ask;
 mod backup;
 mod bench;
+mod container;
 mod data_dir;
 mod digest;
 mod dynamic_file;
@@ -52,11 +53,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use container::user::ImageUser;
 use ensemble::EnsembleOptions;
 use member::MemberOptions;
 use node_config::version;
 use output::print_error;
-use own_address::OwnAddress;
 use reason::Reason;
 
 /// Exit code of a failure that a changed configuration or command line does not fix.
@@ -190,20 +191,40 @@ CORRAL_LOG sets the log level, such as `info` or `node=debug,consensus=info`.";
 
 /// Runs the command that the command line names.
 pub fn run() -> ExitCode {
-    output::finish(parse().map_or_else(|error| print_usage(&error), run_command))
+    let code = match parse() {
+        Ok((command, matches)) => match leave_root(&matches) {
+            Ok(()) => run_command(command),
+            failure => migration::exit_code(failure),
+        },
+        Err(error) => print_usage(&error),
+    };
+    output::finish(code)
+}
+
+/// Continues as the member's user, if root runs this command in one of the images.
+fn leave_root(matches: &ArgMatches) -> anyhow::Result<()> {
+    let Some(user) = ImageUser::find()? else { return Ok(()) };
+
+    if let Some(("serve" | "import" | "migrate" | "export" | "recover" | "restore", options)) =
+        matches.subcommand()
+    {
+        let zoo_cfg = options.try_get_one::<PathBuf>("zoo_cfg").ok().flatten();
+        user.take_over_data(zoo_cfg.map(PathBuf::as_path));
+    }
+    user.run_again()
 }
 
 fn definition() -> clap::Command {
     help::list_by_task(Cli::command())
 }
 
-fn parse() -> Result<Command, clap::Error> {
+fn parse() -> Result<(Command, ArgMatches), clap::Error> {
     let matches = definition().try_get_matches()?;
     let has_json = |matches: &ArgMatches| matches!(matches.try_get_one("json"), Ok(Some(&true)));
     if std::iter::successors(Some(&matches), |outer| Some(outer.subcommand()?.1)).any(has_json) {
         output::use_json_errors();
     }
-    Ok(Cli::from_arg_matches(&matches)?.command)
+    Ok((Cli::from_arg_matches(&matches)?.command, matches))
 }
 
 /// Prints the help or the version, or what is wrong with the command line.
@@ -230,23 +251,16 @@ fn run_command(command: Command) -> ExitCode {
         Command::Znode(command) => znode::run(&command),
         Command::Health { address, in_sync, tls } => health::run(address.as_deref(), in_sync, tls),
         Command::Member(options) => member::run(&options),
-        Command::Word { word, address, tls } => {
-            let tls = tls || address.is_some() && servers::is_tls_default();
-            let (address, uses_tls) = match servers::one_member(address) {
-                OwnAddress::Plain(address) => (address, tls),
-                OwnAddress::Secure(address) => (address, true),
-            };
-            four_letter::run(&word, four_letter::WordPort { address: &address, uses_tls })
-        }
+        Command::Word { word, address, tls } => four_letter::run(&word, address, tls),
         Command::Leader(options) => maintenance::leader(&options),
         Command::Drain(options) => maintenance::drain(&options),
         Command::EndSession(options) => maintenance::end_session(&options),
-        Command::Bench(options) => bench::run(&options),
+        Command::Bench(options) => bench::run(options),
         Command::Recover(options) => recover::run(&options),
         Command::Inspect(options) => inspect::run(&options),
         Command::Backup(options) => backup::backup(&options),
         Command::Restore(options) => backup::restore(&options),
-        Command::Import(options) => migration::exit_code(migration::import::run(&options)),
+        Command::Import(options) => migration::import::run(&options),
         Command::Migrate(options) => migration::migrate::run(&options),
         Command::Compare(options) => migration::compare::run(&options),
         Command::Export(options) => migration::exit_code(migration::export::run(&options)),
@@ -282,6 +296,39 @@ mod tests {
     #[test]
     fn command_line_is_consistent() {
         definition().debug_assert();
+    }
+
+    /// The commands that the string literals in this folder name.
+    fn named_commands(folder: &std::path::Path) -> Vec<String> {
+        let mut commands = Vec::new();
+        for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            if path.is_dir() {
+                commands.extend(named_commands(&path));
+            } else if path.extension().is_some_and(|it| it == "rs") {
+                let text = std::fs::read_to_string(path).unwrap();
+                let code = text.lines().map(str::trim).filter(|line| !line.starts_with("//"));
+                let code = Vec::from_iter(code.map(|line| line.trim_end_matches('\\'))).join(" ");
+                commands.extend(code.split('`').filter(|it| it.starts_with("corral ")).map(str::to_owned));
+            }
+        }
+        commands
+    }
+
+    #[test]
+    fn commands_that_messages_name_are_complete() {
+        let root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
+        let mut commands = [named_commands(&root), named_commands(&root.join("../consensus"))].concat();
+        assert!(commands.len() > 50, "{commands:?}");
+
+        // The value of a placeholder need not be valid.
+        let is_complete = |command: &str| match Cli::try_parse_from(command.split_whitespace()) {
+            Ok(_) => true,
+            Err(error) => error.kind() == clap::error::ErrorKind::ValueValidation,
+        };
+        // Messages speak about these, and do not advise them.
+        let subjects = ["corral COMMAND", "corral backup", "corral migrate", "corral migrate --from"];
+        commands.retain(|command| !is_complete(command) && !subjects.contains(&command.as_str()));
+        assert!(commands.is_empty(), "{commands:#?}");
     }
 
     const INTRODUCTION: &str = "# Commands

@@ -10,6 +10,13 @@ pub(super) enum OwnAddress {
     Secure(String),
 }
 
+/// Fails if the variables name a file that cannot be read. The default addresses may then be those
+/// of another server.
+pub(super) fn check_own_file() -> anyhow::Result<()> {
+    let advice = "correct ZOOCFGDIR and ZOOCFG, or name the server";
+    container::check_named_file(&LocalHost).map_err(|error| anyhow::anyhow!("{error}: {advice}"))
+}
+
 /// The configured client address, or the default one.
 pub(super) fn own_address() -> OwnAddress {
     match own_config().map(|own| (own.client_listen, own.tls.and_then(|tls| tls.listen))) {

@@ -7,6 +7,7 @@ use consensus::offline::{self, NewEnsemble, Recovered, Survivor};
 use proto::{ClusterId, Zxid};
 
 use super::backup::parse_zxid;
+use super::container::advice;
 use super::load_config::load_config;
 use super::output::{print, print_error};
 use super::{EXIT_FAILURE, EXIT_USAGE};
@@ -76,6 +77,7 @@ pub(super) fn run(options: &RecoverOptions) -> ExitCode {
     };
     result.unwrap_or_else(|fault| {
         print_error(fault);
+        advice::print_for_failure("state");
         ExitCode::from(EXIT_FAILURE)
     })
 }
@@ -146,6 +148,7 @@ fn print_new_ensemble(forced: &NewEnsemble) {
         forced.survivor.member, forced.cluster, forced.zxid
     ));
     print(
-        "empty the directories of the other members before they start: with their old data they would serve by themselves",
+        "start this member. If the other members still have their old data, empty their directories or volumes before \
+         they start, or they would serve by themselves",
     );
 }

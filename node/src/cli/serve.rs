@@ -8,7 +8,7 @@ use std::time::Duration;
 use consensus::offline::{self, DataDirs};
 use futures_util::future::OptionFuture;
 use machine::Machine;
-use node_config::{Config, LoadedConfig, Note, NoteKind};
+use node_config::{Config, ConfigError, LoadedConfig, Note, NoteKind};
 use node_migration::{Prepared, Source, Supervision};
 use node_server::server::Server;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -21,7 +21,7 @@ use super::load_config::load_config;
 use super::migration::exit_code;
 use super::output::{flush_log, print, print_error};
 use super::own_address::is_installed;
-use super::{EXIT_FAILURE, EXIT_USAGE, dynamic_file, server_lines};
+use super::{EXIT_FAILURE, EXIT_USAGE, container, dynamic_file, server_lines};
 use crate::telemetry;
 
 /// Longest graceful shutdown. After it the process ends anyway: all acknowledged writes are on
@@ -105,7 +105,8 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
             Ok(Prepared::Restart) => return restart(),
             Ok(Prepared::Stop) if source.is_some() => return print_failure("stopped during the migration"),
             Ok(Prepared::Stop) => return ExitCode::SUCCESS,
-            Err(error) => return exit_code(Err(error)),
+            Err(error) if error.is::<ConfigError>() => return exit_code(Err(error)),
+            Err(error) => return print_failure(format_args!("{error:#}")),
         };
     if config.auth.skip_acl {
         tracing::warn!("skipACL=yes: access control is off, every client has all permissions");
@@ -197,6 +198,7 @@ async fn serve(
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => return ExitCode::SUCCESS,
     };
 
+    container::advice::log_usage();
     let pid_files = PidFile::create_all(&consensus.data_dir, pid_file);
     last_data_dir(zoo_cfg).inspect(|last| last.record(&consensus.data_dir));
     let cause = tokio::select! {
@@ -257,6 +259,7 @@ async fn stdin_ends() {
 }
 
 fn print_failure(reason: impl std::fmt::Display) -> ExitCode {
-    print_error(reason);
+    print_error(&reason);
+    container::advice::print_for_message(&reason.to_string());
     ExitCode::from(EXIT_FAILURE)
 }

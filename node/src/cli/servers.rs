@@ -6,13 +6,15 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use futures_util::future::select_ok;
 use node_server::admin::ServerIdentity;
 use tokio::time::timeout;
 
 use super::admin_client::{HTTPS, get, with_admin_port};
+use super::container::user::is_in_image;
 use super::four_letter::{WordPort, with_client_port};
 use super::output::print_error;
-use super::own_address::{OwnAddress, is_installed, own_address, own_admin_address};
+use super::own_address::{OwnAddress, check_own_file, is_installed, own_address, own_admin_address};
 use super::reason::Reason;
 
 /// The client ports of `corral ensemble`.
@@ -39,7 +41,11 @@ pub(super) struct ConnectString {
 
 impl ConnectString {
     /// The servers for the value of `--server`.
-    pub(super) fn find(option: Option<&str>) -> Self {
+    pub(super) fn find(option: Option<&str>) -> Result<Self> {
+        if named(option).is_none() {
+            check_own_file()?;
+        }
+
         let found = match named(option).map_or_else(own_address, OwnAddress::Plain) {
             OwnAddress::Plain(own)
                 if named(option).is_none() && !is_installed() && own == LOCAL_CLIENT_PORTS[0] =>
@@ -49,7 +55,7 @@ impl ConnectString {
             OwnAddress::Plain(text) => Self::parse(&text),
             OwnAddress::Secure(own) => Self { needs_tls: true, ..Self::parse(&own) },
         };
-        Self { needs_tls: found.needs_tls || named(option).is_some() && is_tls_default(), ..found }
+        Ok(Self { needs_tls: found.needs_tls || named(option).is_some() && is_tls_default(), ..found })
     }
 
     /// Reads `host:port,host:port/chroot`.
@@ -89,6 +95,8 @@ pub(super) async fn first_admin_server<T>(
 
 /// The AdminServer of this host's member, or those of `corral ensemble`.
 async fn own_admin_servers() -> Result<String> {
+    check_own_file()?;
+
     let own = own_admin_address();
     if is_installed() {
         // A member also runs if another server has taken the port of its AdminServer.
@@ -98,9 +106,20 @@ async fn own_admin_servers() -> Result<String> {
             check_identity(named, &client_address, &own).await?;
         }
     } else if own == LOCAL_ADMIN_SERVERS[0] {
+        if has_local_ensemble().await {
+            return Ok(LOCAL_CLIENT_PORTS.join(","));
+        }
         return Ok(LOCAL_ADMIN_SERVERS.map(|it| format!("http://{it}")).join(","));
     }
     Ok(if own.starts_with(HTTPS) { own } else { format!("http://{own}") })
+}
+
+/// Whether a member answers at the client ports of `corral ensemble`. Its AdminServers may have
+/// left their usual ports to another program.
+async fn has_local_ensemble() -> bool {
+    let is_default = matches!(own_address(), OwnAddress::Plain(own) if own == LOCAL_CLIENT_PORTS[0]);
+    let questions = LOCAL_CLIENT_PORTS.map(|it| Box::pin(async move { identity_of(it).await.ok_or(()) }));
+    is_default && !is_in_image() && select_ok(questions).await.is_ok()
 }
 
 /// What the server on this client port says about itself. Older builds do not tell.
@@ -144,7 +163,11 @@ pub(super) fn chroot(option: Option<&str>) -> String {
 
 /// The address for a command that concerns one member. A variable that is set for other commands
 /// must not redirect a health check, but its user should learn that.
-pub(super) fn one_member(given: Option<String>) -> OwnAddress {
+pub(super) fn one_member(given: Option<String>) -> Result<OwnAddress> {
+    if given.is_none() {
+        check_own_file()?;
+    }
+
     let is_variable_ignored = given.is_none() && named(None).is_some();
     let found = given.map_or_else(own_address, OwnAddress::Plain);
     if is_variable_ignored {
@@ -153,7 +176,7 @@ pub(super) fn one_member(given: Option<String>) -> OwnAddress {
             "asking {address}: this command concerns one member, and ignores CORRAL_SERVER"
         ));
     }
-    found
+    Ok(found)
 }
 
 /// Whether `$CORRAL_TLS` stands for `--tls` at the client ports that the user has named.
@@ -163,7 +186,7 @@ pub(super) fn is_tls_default() -> bool {
 }
 
 /// The servers that the user has named. Scripts pass an empty text for a variable that is not set.
-fn named(option: Option<&str>) -> Option<String> {
+pub(super) fn named(option: Option<&str>) -> Option<String> {
     let texts = [option.map(str::to_owned), std::env::var("CORRAL_SERVER").ok()];
     texts.into_iter().flatten().find(|text| !text.trim().is_empty())
 }

@@ -207,7 +207,7 @@ impl IdentityCheck {
         }
         if incarnations.of(*member) < read_incarnation(metadata, TO_INCARNATION_KEY)? {
             return Err(Status::not_found(format!(
-                "this machine does not have the newest log of member {member}: check the peer addresses"
+                "member {member} does not have its newest log, so its disk is new or an old copy"
             )));
         }
         Ok(())

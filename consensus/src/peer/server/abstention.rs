@@ -28,7 +28,7 @@ impl PeerService {
             return Ok(());
         }
         Err(Status::failed_precondition(
-            "this member is recovering its vote and has not heard from enough peers yet",
+            "the peer is recovering its vote and has not heard from enough peers yet",
         ))
     }
 

@@ -153,7 +153,8 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         };
         check(true, health, tone, cause, remedy);
     }
-    let (text, remedy) = ("is unknown to the other members", "Add it with `corral member add`, or stop it.");
+    let (text, remedy) =
+        ("is unknown to the other members", "Add it with `corral member add LINE`, or stop it.");
     check(state.is_excluded && !state.receives_snapshot && !is_explained, EXCLUDED, bad, text, remedy);
     let remedy = match state.is_stuck() {
         true => "A leader needs a majority of the voters whose disks and threads work.",

@@ -154,7 +154,13 @@ fn lack_of_voters(roster: &Roster) -> String {
         true => format!("all of them, or {majority} whose logs are not new"),
         false => majority.to_string(),
     };
-    format!("{answering} of {all} voters answer{but}, and a leader needs {needed}")
+
+    let rejects = |id: &&MemberId| matches!(roster.missing.get(id), Some(InspectError::Rejected(_)));
+    let rejections = match voters.iter().filter(rejects).count() {
+        0 => String::new(),
+        count => format!(" (and {count} more only with a rejection)"),
+    };
+    format!("{answering} of {all} voters answer{rejections}{but}, and a leader needs {needed}")
 }
 
 fn stuck_voters(roster: &Roster) -> usize {

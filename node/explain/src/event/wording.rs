@@ -149,7 +149,7 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
             );
             Conclusion::unknown(lack)
                 .because(watches)
-                .advise(format!("`corral explain znode` may know of a deletion. {CHROOT}"))
+                .advise(format!("`corral explain znode PATH` may know of a deletion. {CHROOT}"))
         }
         Doubt::History => Conclusion::unknown(format_args!(
             "that depends on changes before zxid {since}, where the history begins"

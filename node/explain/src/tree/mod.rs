@@ -46,7 +46,7 @@ pub(super) fn znode(
             let Rejection { status, text } = not_readable(path);
             return Err(Rejection::new(
                 status,
-                format!("{text} `corral explain znode` still says who changed it."),
+                format!("{text} `corral explain znode PATH` still says who changed it."),
             ));
         }
         _ => {

@@ -147,7 +147,8 @@ fn not_allowed(check: CredentialCheck) -> Rejection {
         CredentialCheck::Unauthorized => Rejection::new(
             403,
             "Not authorized: log in as a super user or a user in `corral.adminUser.NAME`. At localhost, all \
-             permissions on `/` are enough",
+             permissions on `/` are enough. A published port of a container is not its localhost: put \
+             `docker compose exec SERVICE` before the command, and leave `--server` out",
         ),
         _ => Rejection::new(401, "Not authenticated"),
     }

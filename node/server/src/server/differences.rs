@@ -46,7 +46,7 @@ async fn follow_folders_aside(context: &ServerContext) {
             tracing::warn!(
                 directories = ?histories,
                 "these directories may have acknowledged writes that the ensemble has lost: read them with \
-                 `corral inspect state`, and then delete them"
+                 `corral inspect state DIR`, and then delete them"
             );
         }
         sleep(CHECK_INTERVAL).await;

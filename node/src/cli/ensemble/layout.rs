@@ -28,7 +28,7 @@ pub(crate) struct EnsembleOptions {
     #[arg(long, value_name = "PORT", default_value_t = 2888, value_parser = port())]
     pub(super) peer_port: u16,
 
-    /// First AdminServer port; each member uses the next one
+    /// First AdminServer port; each member uses the next free one
     #[arg(long, value_name = "PORT", default_value_t = 8080, value_parser = port())]
     pub(super) admin_port: u16,
 }
@@ -45,8 +45,10 @@ pub(super) struct MemberLayout {
     pub(super) id: u64,
     /// Client port.
     pub(super) client_port: u16,
-    /// AdminServer port; `None` if the AdminServer is disabled.
-    pub(super) admin_port: Option<u16>,
+    /// AdminServer port.
+    pub(super) admin_port: u16,
+    /// Its `dataDir`.
+    pub(super) data: PathBuf,
     /// Path of its `zoo.cfg`.
     pub(super) zoo_cfg: PathBuf,
     /// Path of its log file.
@@ -66,11 +68,12 @@ impl EnsembleOptions {
     /// # Errors
     /// Names the port that is in use, or the directory that cannot be written.
     pub(super) fn prepare(&self) -> Result<Vec<MemberLayout>, String> {
-        let admin = self.check_ports()?;
+        let admin_ports = self.choose_ports()?;
         self.check_size()?;
-        let write = |number| self.write_member(number, admin);
+
         (1..=self.members)
-            .map(write)
+            .zip(admin_ports)
+            .map(|(number, admin_port)| self.write_member(number, admin_port))
             .collect::<io::Result<_>>()
             .map_err(|error| format!("cannot write {}: {error}", self.dir.display()))
     }
@@ -103,18 +106,13 @@ impl EnsembleOptions {
         self.client_port + number - 1
     }
 
-    const fn admin_port(&self, number: u16) -> u16 {
-        self.admin_port + number - 1
-    }
-
     const fn peer_port(&self, number: u16) -> u16 {
         self.peer_port + number - 1
     }
 
     /// Checks that the client and peer ports are free, because a member would report it only in its
-    /// log. Returns whether the AdminServer ports are free too. Without them the members run with
-    /// the AdminServer disabled.
-    fn check_ports(&self) -> Result<bool, String> {
+    /// log. Returns a free AdminServer port for each member, which commands find by themselves.
+    fn choose_ports(&self) -> Result<Vec<u16>, String> {
         let clients = (1..=self.members).map(|number| (self.client_port(number), "client"));
         let peers = (1..=self.members).map(|number| (self.peer_port(number), "peer"));
         let mut listeners = Vec::new();
@@ -129,7 +127,16 @@ impl EnsembleOptions {
             // either.
             listeners.push(listener);
         }
-        Ok((1..=self.members).all(|number| TcpListener::bind(("127.0.0.1", self.admin_port(number))).is_ok()))
+
+        let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+        let admin_ports =
+            Vec::from_iter((self.admin_port..=u16::MAX).filter(is_free).take(self.members.into()));
+        match admin_ports.len() == usize::from(self.members) {
+            true => Ok(admin_ports),
+            false => {
+                Err("too few ports are free for the AdminServers: choose others with --admin-port".to_owned())
+            }
+        }
     }
 
     /// Refuses to change the number of members of an existing ensemble. The membership is in the
@@ -146,7 +153,7 @@ impl EnsembleOptions {
         ))
     }
 
-    fn write_member(&self, number: u16, admin: bool) -> io::Result<MemberLayout> {
+    fn write_member(&self, number: u16, admin_port: u16) -> io::Result<MemberLayout> {
         let folder = self.dir.join(number.to_string());
         let data = folder.join("data");
         std::fs::create_dir_all(&data)?;
@@ -154,17 +161,18 @@ impl EnsembleOptions {
         let folder = folder.canonicalize()?;
         std::fs::write(data.join("myid"), format!("{number}\n"))?;
         let zoo_cfg = folder.join("zoo.cfg");
-        std::fs::write(&zoo_cfg, self.zoo_cfg(number, admin, &folder))?;
+        std::fs::write(&zoo_cfg, self.zoo_cfg(number, admin_port, &folder))?;
         Ok(MemberLayout {
             id: number.into(),
             client_port: self.client_port(number),
-            admin_port: admin.then(|| self.admin_port(number)),
+            admin_port,
+            data: folder.join("data"),
             zoo_cfg,
             log: folder.join("corral.log"),
         })
     }
 
-    fn zoo_cfg(&self, number: u16, admin: bool, folder: &Path) -> String {
+    fn zoo_cfg(&self, number: u16, admin_port: u16, folder: &Path) -> String {
         // A backslash starts an escape sequence in a properties file.
         let folder = folder.display().to_string().replace('\\', "\\\\");
         let mut text = format!(
@@ -178,13 +186,11 @@ impl EnsembleOptions {
              clientPort={}\n\
              maxClientCnxns=0\n\
              maxSessionTimeout=3600000\n\
-             4lw.commands.whitelist=*\n",
+             4lw.commands.whitelist=*\n\
+             admin.serverAddress=127.0.0.1\n\
+             admin.serverPort={admin_port}\n",
             self.client_port(number)
         );
-        text.push_str(&match admin {
-            true => format!("admin.serverAddress=127.0.0.1\nadmin.serverPort={}\n", self.admin_port(number)),
-            false => "admin.enableServer=false\n".to_owned(),
-        });
         for number in 1..=self.members {
             let peer = self.peer_port(number);
             let election = peer + ELECTION_PORT_OFFSET;
@@ -208,7 +214,7 @@ mod tests {
     fn configuration_of_a_member() {
         insta::assert_snapshot!(options(Path::new("corral-data"), 3).zoo_cfg(
             2,
-            true,
+            8081,
             Path::new("/srv/corral-data/2")
         ));
     }
@@ -217,7 +223,7 @@ mod tests {
     fn written_configuration_is_valid() {
         let folder = tempfile::tempdir().expect("a directory");
         let dir = folder.path().join("größe \\ 1");
-        let member = options(&dir, 3).write_member(3, true).expect("must write the files");
+        let member = options(&dir, 3).write_member(3, 8082).expect("must write the files");
         let config = node_config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config;
         assert_eq!(config.member.get(), 3);
         assert_eq!(config.client_listen.unwrap().port, 2183);
@@ -247,27 +253,10 @@ mod tests {
     }
 
     #[test]
-    fn admin_server_is_disabled_if_its_port_is_in_use() {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let folder = tempfile::tempdir().expect("a directory");
-        // Port 0 selects any free port.
-        let options = EnsembleOptions {
-            client_port: 0,
-            peer_port: 0,
-            admin_port: listener.local_addr().expect("an address").port(),
-            ..options(folder.path(), 1)
-        };
-        let admin = options.check_ports().expect("the others are free");
-        let member = options.write_member(1, admin).expect("must write the files");
-        assert_eq!(member.admin_port, None);
-        assert_eq!(node_config::load(&member.zoo_cfg, &LocalHost).expect("must parse").config.admin, None);
-    }
-
-    #[test]
     fn number_of_members_cannot_change() {
         let folder = tempfile::tempdir().expect("a directory");
         for number in 1..=3 {
-            options(folder.path(), 3).write_member(number, false).expect("must write the files");
+            options(folder.path(), 3).write_member(number, 8080).expect("must write the files");
         }
         assert_eq!(options(folder.path(), 3).check_size(), Ok(()));
         let refusal = options(folder.path(), 5).check_size().expect_err("must fail");

@@ -6,6 +6,7 @@ mod process;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 pub(super) use layout::EnsembleOptions;
 use node_remote::send_word;
 use process::{MemberProcess, ProcessEnd};
@@ -127,7 +128,8 @@ impl Ensemble<'_> {
                 print(format_args!("    {line}"));
             }
             if self.has_started {
-                print(format_args!("restart it with: corral serve {}", member.zoo_cfg.display()));
+                let zoo_cfg = member.zoo_cfg.to_string_lossy();
+                print(format_args!("restart it with: {}", command(&["serve", &zoo_cfg])));
             } else {
                 return Some(ExitCode::from(EXIT_FAILURE));
             }
@@ -175,16 +177,11 @@ impl Ensemble<'_> {
         ));
         print("");
         print(format_args!("  connect string  {connect}"));
-        print(format_args!("  try             corral status --server {connect}"));
+        print(format_args!("  try             {} --server {connect}", command(&["status"])));
         print(format_args!("  or              zkCli.sh -server {connect}"));
-        match self.children.first().and_then(|child| child.member().admin_port) {
-            Some(port) => {
-                print(format_args!("  console         http://127.0.0.1:{port}/console/"));
-                print(format_args!("  AdminServer     http://127.0.0.1:{port}/commands"));
-            }
-            None => {
-                print("  AdminServer     disabled: its ports are in use; choose others with --admin-port");
-            }
+        if let Some(port) = self.children.first().map(|child| child.member().admin_port) {
+            print(format_args!("  console         http://127.0.0.1:{port}/console/"));
+            print(format_args!("  AdminServer     http://127.0.0.1:{port}/commands"));
         }
         print(format_args!("  data            {}", self.options.data()));
         print(format_args!("  logs            {}", self.options.logs()));
@@ -193,12 +190,14 @@ impl Ensemble<'_> {
     }
 }
 
+/// A shell command that names this program as the user has, because it may not be in PATH.
+fn command(arguments: &[&str]) -> String {
+    let program = std::env::args_os().next().unwrap_or_default();
+    let program = program.to_string_lossy();
+    shlex::try_join([&*program].into_iter().chain(arguments.iter().copied())).unwrap_or_default()
+}
+
 /// Stops all members and waits until their processes have ended.
 async fn stop_all(mut children: Vec<MemberProcess>) {
-    for child in &children {
-        child.terminate();
-    }
-    for child in &mut children {
-        child.wait().await;
-    }
+    join_all(children.iter_mut().map(MemberProcess::stop)).await;
 }

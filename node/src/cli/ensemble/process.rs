@@ -1,12 +1,19 @@
 //! Starts and stops the process of one member.
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
+use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{ChildStdin, Command};
+use tokio::time::sleep;
 
 use super::layout::MemberLayout;
+use crate::cli::data_dir::PID_FILE;
+
+/// Pause between two looks at a process that is not a child of this one.
+const END_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Log lines that are printed when a member has ended.
 const LOG_LINES_SHOWN: usize = 5;
@@ -56,9 +63,9 @@ impl MemberProcess {
         &self.member
     }
 
-    /// Whether the process has not been found ended.
-    pub(super) const fn is_running(&self) -> bool {
-        !self.end_reported
+    /// Whether the member runs, in this process or in one that the user has started.
+    pub(super) fn is_running(&self) -> bool {
+        !self.end_reported || self.owner_of_data().is_some()
     }
 
     /// Returns how the process ended, only the first time after it did.
@@ -72,23 +79,44 @@ impl MemberProcess {
             Err(error) => error.to_string(),
         };
         self.end_reported = true;
-        let log = std::fs::read(&self.member.log).unwrap_or_default();
+        let log = fs::read(&self.member.log).unwrap_or_default();
         Some(ProcessEnd { status, log_lines: last_lines(&String::from_utf8_lossy(&log), LOG_LINES_SHOWN) })
     }
 
-    /// Sends SIGTERM.
-    pub(super) fn terminate(&self) {
+    /// Stops the member, also if the user has restarted it, and waits for its end.
+    pub(super) async fn stop(&mut self) {
         // A process without an id has ended already.
-        let id = self.process.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-        if let Some(id) = id {
-            let _ = kill_process(id, Signal::TERM);
+        if let Some(child) = self.process.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            terminate(child);
+            let _ = self.process.wait().await;
+        }
+
+        let Some(restarted) = self.owner_of_data() else { return };
+        terminate(restarted);
+        // Only its parent can wait for it, and until then it keeps its id.
+        while open_files(restarted).next().is_some() {
+            sleep(END_CHECK_INTERVAL).await;
         }
     }
 
-    /// Waits until the process has ended.
-    pub(super) async fn wait(&mut self) {
-        let _ = self.process.wait().await;
+    /// The process in the member's pid file, unless another program has that id by now.
+    fn owner_of_data(&self) -> Option<Pid> {
+        let id = fs::read_to_string(self.member.data.join(PID_FILE)).ok()?;
+        let process = Pid::from_raw(id.parse().ok().filter(|id| *id > 0)?)?;
+        open_files(process).any(|file| file.starts_with(&self.member.data)).then_some(process)
     }
+}
+
+fn terminate(process: Pid) {
+    // A test may have left it frozen.
+    for signal in [Signal::TERM, Signal::CONT] {
+        let _ = kill_process(process, signal);
+    }
+}
+
+fn open_files(process: Pid) -> impl Iterator<Item = PathBuf> {
+    let descriptors = fs::read_dir(format!("/proc/{}/fd", process.as_raw_nonzero()));
+    descriptors.into_iter().flatten().flatten().flat_map(|descriptor| fs::read_link(descriptor.path()))
 }
 
 fn describe(status: ExitStatus) -> String {

@@ -1,27 +1,34 @@
 //! Defines the options of `corral import`, and shows its progress.
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use node_migration::import::Import;
 
-use super::print_line;
+use super::{exit_code, print_line};
+use crate::cli::container::advice;
 use crate::cli::load_config::load_config;
 use crate::cli::own_address::own_config;
 
 /// Options of `corral import`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Example:
+Examples:
+  corral import
   corral import --from /etc/zookeeper/conf/zoo.cfg --from copy-of-zoo2 /etc/corral/zoo.cfg
 
-One server of an ensemble may lack acknowledged writes, so the files of a majority are
-needed. They are not changed. Run the command on each new member with the same files:
-it must print the same ensemble. Sessions are kept.")]
+Run the command for each new member. ZooKeeper's files are not changed, and sessions are kept.
+
+Without --from, the files are in the member's own folders. The members of an ensemble compare
+them when all voters have started, and import the newest.
+
+With --from, name the files of a majority, because one server may lack acknowledged writes.
+Each member must print the same ensemble.")]
 pub(crate) struct ImportOptions {
     /// zoo.cfg of a stopped server. For further servers also a directory with all their files
-    #[arg(long, value_name = "OLD_ZOO_CFG", required = true)]
+    #[arg(long, value_name = "OLD_ZOO_CFG")]
     from: Vec<PathBuf>,
 
     /// Configuration file of the new member [default: as `corral serve`]
@@ -41,7 +48,15 @@ pub(crate) struct ImportOptions {
 }
 
 /// Reads, checks and converts the data.
-pub(crate) fn run(options: &ImportOptions) -> Result<()> {
+pub(crate) fn run(options: &ImportOptions) -> ExitCode {
+    let code = exit_code(import(options));
+    if code != ExitCode::SUCCESS && options.from.is_empty() {
+        advice::print_for_failure("version-2");
+    }
+    code
+}
+
+fn import(options: &ImportOptions) -> Result<()> {
     // A check must not write the `myid` of a container.
     let found = own_config().filter(|_| options.check && options.zoo_cfg.is_none());
     let new =

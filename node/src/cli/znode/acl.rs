@@ -71,7 +71,7 @@ pub(super) async fn run(command: &AclCommand) -> Result<()> {
 }
 
 async fn get(target: &Target) -> Result<()> {
-    let acl = with_client(target.options.servers(), async |client| {
+    let acl = with_client(target.options.servers()?, async |client| {
         let path = client.full_path(&target.path);
         Ok(entries(&reply::read_acl(client.session.call(&path, &Op::get_acl(&path)).await?)?))
     })
@@ -85,7 +85,7 @@ async fn get(target: &Target) -> Result<()> {
 
 async fn get_subtree(target: &Target) -> Result<()> {
     let mut acls = Vec::new();
-    let unreadable = with_client(target.options.servers(), async |client| {
+    let unreadable = with_client(target.options.servers()?, async |client| {
         let (root, parts) = (client.full_path(&target.path), Parts { data: false, acl: true });
         let visit = |path, znode: walk::RemoteZnode| acls.push((path, entries(&znode.acl)));
         let unreadable = walk::walk(client, &root, usize::MAX, parts, visit).await?;

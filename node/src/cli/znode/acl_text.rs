@@ -14,7 +14,7 @@ c(reate children), d(elete children), r(ead), w(rite) and a(dminister the ACL).
 
   world:anyone:r           every client
   auth::cdrwa              the identities of this command's login
-  digest:alice:HASH:cdrwa  a password; `corral acl digest` prints the identity
+  digest:alice:HASH:cdrwa  a password; `corral acl digest USER:PASSWORD` prints it
   x509:CN=kafka:cdrwa      a certificate
   ip:10.0.0.0/8:r          addresses";
 
@@ -77,7 +77,7 @@ fn parse_entry(text: &str) -> Result<Acl, &'static str> {
     // Servers accept a password in the place of its hash, and then nobody can log in.
     let hash = id.split_once(':').and_then(|(_, hash)| BASE64_STANDARD.decode(hash).ok());
     if scheme == "digest" && !hash.is_some_and(|hash| HASH_BYTES.contains(&hash.len())) {
-        return Err("`digest` needs the hash of the password: `corral acl digest` prints it");
+        return Err("`digest` needs the hash of the password: `corral acl digest USER:PASSWORD` prints it");
     }
     Ok(Acl { permissions, id: Id::new(scheme, id) })
 }

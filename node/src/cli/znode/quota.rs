@@ -125,7 +125,7 @@ pub(super) async fn run(command: &QuotaCommand) -> Result<()> {
 async fn list(path: &str, options: &ClientOptions) -> Result<()> {
     const COLUMNS: [&str; 6] =
         ["znodes", "znodes_limit", "znodes_hard_limit", "bytes", "bytes_limit", "bytes_hard_limit"];
-    let quotas = with_client(options.servers(), async |client| {
+    let quotas = with_client(options.servers()?, async |client| {
         let mut quotas = Vec::new();
         for (path, limits) in find_below(client, &client.full_path(path)).await? {
             let usage = read(client, &path, USAGE).await?.unwrap_or_default().0;

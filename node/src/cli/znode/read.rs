@@ -27,7 +27,7 @@ pub(crate) struct LsOptions {
 
 /// Lists the children by name.
 pub(super) async fn ls(LsOptions { target, long }: &LsOptions) -> Result<()> {
-    let (names, stats) = with_client(target.options.servers(), async |client| {
+    let (names, stats) = with_client(target.options.servers()?, async |client| {
         let path = client.full_path(&target.path);
         let mut names =
             reply::read_children(client.session.call(&path, &Op::get_children(&path, false)).await?)?;
@@ -92,7 +92,7 @@ fn print_long_list(stats: &[(Text, Option<Stat>)]) {
 
 /// Prints the data: its exact bytes, unless a terminal would interpret them.
 pub(super) async fn get(target: &Target) -> Result<()> {
-    let (data, stat) = with_client(target.options.servers(), async |client| {
+    let (data, stat) = with_client(target.options.servers()?, async |client| {
         let path = client.full_path(&target.path);
         Ok(reply::read_data(client.session.call(&path, &Op::get_data(&path, false)).await?)?)
     })
@@ -111,7 +111,7 @@ pub(super) async fn get(target: &Target) -> Result<()> {
 
 /// Prints the stat and the ACL.
 pub(super) async fn stat(target: &Target) -> Result<()> {
-    let body = with_client(target.options.servers(), async |client| {
+    let body = with_client(target.options.servers()?, async |client| {
         let path = client.full_path(&target.path);
         client.session.call(&path, &Op::get_acl(&path)).await
     })

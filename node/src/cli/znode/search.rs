@@ -70,7 +70,7 @@ pub(super) async fn find(FindOptions { tree, name, data }: &FindOptions) -> Resu
 async fn print_matches(options: &TreeOptions, pattern: &str, text: Option<Finder<'_>>) -> Result<()> {
     let TreeOptions { target, depth } = options;
     let has_name = |path: &str| is_match(pattern, path.rsplit('/').next().unwrap_or_default());
-    let (mut paths, unreadable) = with_client(target.options.servers(), async |client| {
+    let (mut paths, unreadable) = with_client(target.options.servers()?, async |client| {
         let (root, mut paths) = (client.full_path(&target.path), Vec::new());
         let (depth, parts) = (depth.unwrap_or(usize::MAX), Parts { data: text.is_some(), acl: false });
         let mut unreadable = walk(client, &root, depth, parts, |path, znode| {
@@ -129,7 +129,7 @@ struct Size {
 /// Prints the size of the subtree, and of those in its first levels.
 pub(super) async fn du(DuOptions { target, depth }: &DuOptions) -> Result<()> {
     let mut sizes = HashMap::<String, Size>::new();
-    let unreadable = with_client(target.options.servers(), async |client| {
+    let unreadable = with_client(target.options.servers()?, async |client| {
         let root = client.full_path(&target.path);
         walk(client, &root, usize::MAX, Parts::default(), |path, znode| {
             let below = suffix(&root, &path).unwrap_or_default();

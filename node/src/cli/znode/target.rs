@@ -33,8 +33,8 @@ pub(crate) struct ClientOptions {
 
 impl ClientOptions {
     /// The servers for a command that reads.
-    pub(super) fn servers(&self) -> Servers {
-        Servers::new(ConnectString::find(self.server.as_deref()), &self.login)
+    pub(super) fn servers(&self) -> Result<Servers> {
+        Ok(Servers::new(ConnectString::find(self.server.as_deref())?, &self.login))
     }
 
     /// The servers for a command that changes znodes.
@@ -46,7 +46,7 @@ impl ClientOptions {
 /// The servers of a connect string, unless its chroot may lack its last name.
 pub(super) fn servers_to_change(server: Option<&str>, login: &LoginOptions) -> Result<Servers> {
     check_not_empty(server)?;
-    let found = ConnectString::find(server);
+    let found = ConnectString::find(server)?;
     ensure!(!found.has_open_chroot, Reason::Refused.with(format_args!("the chroot {ENDS_IN_SLASH}")));
     Ok(Servers::new(found, login))
 }

@@ -32,7 +32,7 @@ pub(crate) struct WatchOptions {
 
 /// Prints events until a signal arrives, or nobody reads them any more.
 pub(super) async fn run(options: &WatchOptions) -> Result<()> {
-    let mut servers = options.target.options.servers();
+    let mut servers = options.target.options.servers()?;
     servers.session_timeout = SESSION_TIMEOUT;
     let Client { servers, mut session, .. } = Client::open(servers).await?;
     let result = tokio::select! {

@@ -232,3 +232,25 @@ fn word_that_the_whitelist_refuses_is_a_failure() {
         |word| corral_command(&["word", word, &ensemble.connect_string()]).output().unwrap().status.code();
     assert_eq!(["ruok", "cons"].map(code), [Some(0), Some(1)]);
 }
+
+#[test]
+fn no_command_asks_localhost_in_the_place_of_a_missing_file() {
+    let folder = tempfile::tempdir().unwrap();
+    for command in [&["health"][..], &["word", "ruok"], &["status"], &["ls", "/"], &["member", "list"]] {
+        let output = corral_command(command).env("ZOOCFGDIR", folder.path()).output().unwrap();
+        assert!(!output.status.success() && output_text(&output).contains("ZOOCFGDIR"), "{output:?}");
+    }
+}
+
+#[test]
+fn bench_takes_its_servers_from_the_variable() {
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1));
+    let mut bench =
+        corral_command(&["bench", "--connections=1", "--znodes=1", "--seconds=0.1", "--warmup=0"]);
+
+    run_successfully(bench.env("CORRAL_SERVER", ensemble.connect_string()));
+    assert!(ensemble.open(1).call(&Op::exists("/", false)).stat().cversion > 0);
+
+    let output = bench.env("CORRAL_SERVER", ensemble.connect_string() + "/app").output().unwrap();
+    assert!(output_text(&output).contains("without a chroot"), "{output:?}");
+}

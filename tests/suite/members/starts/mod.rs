@@ -214,3 +214,21 @@ fn status_of_a_forced_ensemble_names_an_old_member_that_returns() {
             .then_some(())
     });
 }
+
+#[test]
+fn status_says_that_a_member_with_its_second_new_disk_runs() {
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(3).with_admin());
+    create(&ensemble, 1, "/real");
+    for replaced in [&[2][..], &[2, 3]] {
+        ensemble.wait_until_serving();
+        ensemble.wait_until_recovered();
+        replaced.iter().for_each(|id| ensemble.kill(*id));
+        replaced.iter().for_each(|id| ensemble.clear_data(*id));
+        replaced.iter().for_each(|id| ensemble.start_member(*id));
+    }
+
+    wait::until("the status gave the reason", || {
+        let status = ensemble.ask(1, &["status"]).to_string();
+        (status.contains("its disk is new") && !status.contains("gives no answer")).then_some(())
+    });
+}

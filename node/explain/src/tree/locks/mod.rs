@@ -126,7 +126,7 @@ fn describe(ask: &Inquiry<'_>, lock: &Lock, first: &Contender, verdict: &LockVer
         LockVerdict::Stuck { disconnected, .. } => {
             says(Tone::Warning, format!("The lock is stuck. Session {holds}.")).advise(match disconnected.is_empty() {
                 true => "A waiter without a watch never wakes: restart its client.",
-                false => "A disconnected holder keeps the lock until its session expires, or `corral end-session` ends it.",
+                false => "A disconnected holder keeps the lock until its session expires, or `corral end-session ID` ends it.",
             })
         }
         LockVerdict::Unknown(Doubt::NoKnownRecipe) => says(Tone::Neutral, format!("If this is a lock, session {holds}."))
@@ -158,7 +158,7 @@ fn without_contenders(ask: &Inquiry<'_>, path: &ZnodePath) -> Conclusion {
         return Conclusion::unknown(format_args!(
             "{child} is named as in a lock, but is not ephemeral, so no session owns it"
         ))
-        .advise("`corral explain znode` names the client that created it.");
+        .advise("`corral explain znode PATH` names the client that created it.");
     }
     let why = match ask.read(|machine| machine.contains(path)) {
         true => "it is not ephemeral and has no ephemeral sequential children",

@@ -310,7 +310,7 @@ fn answer_privileged(
             CommandAnswer::MethodNotAllowed
         }
         CredentialCheck::Authorized if command == Command::Restore => {
-            rejected(503, name, "disabled: stop the members and use `corral restore`")
+            rejected(503, name, "disabled: stop the members and use `corral restore FILE`")
         }
         CredentialCheck::Authorized if command == Command::RaiseFeatureLevel => {
             CommandAnswer::FeatureLevels(name, true)

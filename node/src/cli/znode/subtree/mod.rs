@@ -171,7 +171,7 @@ pub(super) async fn dump(options: &DumpOptions) -> Result<()> {
         is_streamed || !file.exists(),
         Reason::Refused.with(format_args!("{} exists already", file.display()))
     );
-    let servers = options.servers();
+    let servers = options.servers()?;
     let image = match backup {
         Some(backup) if backup == Path::new(STANDARD_STREAM) => {
             source::read_file(backup, &servers.chroot, Some(path), false)?

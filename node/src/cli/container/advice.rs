@@ -1,0 +1,78 @@
+//! Says how to run a command on the data of a member in a Docker container.
+//!
+//! `docker exec` needs a running member, and `docker compose run` gets new anonymous volumes. So
+//! the command runs in a second container, with the volumes and variables of the first.
+use std::{env, fs};
+
+use rustix::process::{getgid, getpid, getppid, getuid};
+
+use super::user::{data_folders, is_in_image};
+use crate::cli::output::print_note;
+
+/// The commands that need the folders of a stopped member.
+const OFFLINE_COMMANDS: [&str; 5] = ["export", "import", "inspect", "recover", "restore"];
+
+/// Logs how to run the commands that later lines of the log may name.
+pub(crate) fn log_usage() {
+    let Some(id) = own_container() else { return };
+    tracing::info!(
+        "run `corral COMMAND` as `docker exec {id} corral COMMAND`, and while this member is stopped as `{}`",
+        docker_run(&id, "COMMAND")
+    );
+}
+
+/// Prints the Docker command for each command that the last message of a member names.
+pub(crate) fn print_for_message(message: &str) {
+    let Some(id) = own_container() else { return };
+    for arguments in offline_commands(message) {
+        print_note(format_args!(
+            "to run `{arguments}`, type on Docker's host: {}",
+            docker_run(&id, arguments)
+        ));
+    }
+}
+
+/// Follows the failure of a command, if it has run beside the member, or on volumes that lack this
+/// folder of `dataDir`.
+pub(crate) fn print_for_failure(needed: &str) {
+    let Some([data_dir, _]) = own_container().and_then(|_| data_folders(None)) else { return };
+    // The parent of `docker exec` is outside the container.
+    let is_beside_member = getppid().is_none() && !getpid().is_init();
+
+    if is_beside_member || !data_dir.join(needed).exists() {
+        let arguments = Vec::from_iter(env::args().skip(1));
+        let arguments = shlex::try_join(arguments.iter().map(String::as_str)).unwrap_or_default();
+        print_note(format_args!(
+            "this command needs the volumes of the member's stopped CONTAINER: {}",
+            docker_run("CONTAINER", &arguments)
+        ));
+    }
+}
+
+fn offline_commands(message: &str) -> impl Iterator<Item = &str> {
+    let commands = message.split('`').filter_map(|quoted| quoted.strip_prefix("corral "));
+    commands.filter(|arguments| OFFLINE_COMMANDS.iter().any(|name| arguments.starts_with(name)))
+}
+
+fn docker_run(container: &str, arguments: &str) -> String {
+    // A value in a file of variables has only one line.
+    let variables = r#"{{range .Config.Env}}{{println (join (split . "\n") " ")}}{{end}}"#;
+    let image = "{{.Image}}";
+    let (user, group) = (getuid().as_raw(), getgid().as_raw());
+    format!(
+        "docker inspect -f '{variables}' {container} | docker run --rm --env-file /dev/stdin \
+         --volumes-from {container} --user {user}:{group} $(docker inspect -f '{image}' {container}) {arguments}"
+    )
+}
+
+/// The short id of this container, if it has one of Corral's images and Docker runs it.
+fn own_container() -> Option<String> {
+    if !is_in_image() || env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
+        return None;
+    }
+
+    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
+    let (before, _) = mounts.split_once("/hostname /etc/hostname ")?;
+    let (_, id) = before.rsplit_once("/containers/")?;
+    (id.len() == 64 && id.bytes().all(|it| it.is_ascii_hexdigit())).then(|| id[..12].to_owned())
+}

@@ -1,0 +1,76 @@
+//! Gives a data folder to the member's user, without following any link.
+//!
+//! That user may have made the links. Each step therefore works on an open file, so that no name
+//! can lead elsewhere between the check and the change.
+use std::ffi::CStr;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{self, Path};
+
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, chownat, fstat, mkdirat, open, openat};
+use rustix::process::Uid;
+
+const FOLDER: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
+const ANY_ENTRY: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
+
+/// What the member does with a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Write,
+    /// ZooKeeper's files keep their owner if they can, for the way back to its image.
+    Read,
+}
+
+/// Creates the folder if it is missing, and gives it to `user` with all that is in it.
+pub(super) fn take_over(path: &Path, user: Uid) -> io::Result<()> {
+    let mut folder = open("/", FOLDER, Mode::empty())?;
+    let root = fstat(&folder)?;
+    for name in path::absolute(path)?.iter().skip(1) {
+        // If this fails and the folder is missing, the next call fails too.
+        let _ = mkdirat(&folder, name, Mode::from_raw_mode(0o755));
+        folder = openat(&folder, name, FOLDER, Mode::empty())?;
+    }
+
+    let found = fstat(&folder)?;
+    if (found.st_dev, found.st_ino) == (root.st_dev, root.st_ino) {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    take_over_entry(&folder, c".", user, Access::Write)
+}
+
+fn take_over_entry(parent: &OwnedFd, name: &CStr, user: Uid, access: Access) -> io::Result<()> {
+    let entry = openat(parent, name, ANY_ENTRY, Mode::empty())?;
+    let stat = fstat(&entry)?;
+
+    let readable = match FileType::from_raw_mode(stat.st_mode) {
+        FileType::Directory => {
+            // First, because root may lack the right to read the folder of another user.
+            take_over_children(&entry, user, access)?;
+            Mode::ROTH | Mode::XOTH
+        }
+        // A file with a second name may belong to something else.
+        FileType::RegularFile if stat.st_nlink == 1 => Mode::ROTH,
+        _ => return Ok(()),
+    };
+
+    let is_usable = access == Access::Read && Mode::from_raw_mode(stat.st_mode).contains(readable);
+    if stat.st_uid != user.as_raw() && !is_usable {
+        chownat(&entry, c"", Some(user), None, AtFlags::EMPTY_PATH)?;
+    }
+    Ok(())
+}
+
+fn take_over_children(folder: &OwnedFd, user: Uid, access: Access) -> io::Result<()> {
+    for child in Dir::new(openat(folder, c".", FOLDER, Mode::empty())?)? {
+        let child = child?;
+        let access = match child.file_name().to_bytes() {
+            b"." | b".." | b"lost+found" => continue,
+            b"version-2" => Access::Read,
+            _ => access,
+        };
+
+        // A single file, such as `myid`, may be mounted read-only.
+        let _ = take_over_entry(folder, child.file_name(), user, access);
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! Runs the command `corral ensemble` with free ports.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::process::{Child, ExitStatus};
+use std::{env, iter};
+
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use crate::ports::PortRange;
+use crate::signals::send_signal;
+use crate::{corral_binary, corral_command, wait};
+
+/// Three ports for clients, three for peers, and four for the AdminServers to choose from.
+const PORTS: u16 = 10;
+
+/// The running command. It is stopped on drop.
+#[derive(Debug)]
+pub struct LocalEnsemble {
+    /// The working directory, which has `corral-data`.
+    pub folder: TempDir,
+    first_port: u16,
+    process: Child,
+}
+
+impl LocalEnsemble {
+    /// Starts three members with the ports of [`reserve_ports`], and waits for a leader.
+    pub fn start(first_port: u16) -> Self {
+        let folder = tempfile::tempdir().expect("create a folder");
+        let output = File::create(folder.path().join("output")).expect("create a file");
+
+        let mut command = corral_command(&["ensemble"]);
+        for (kind, offset) in [("client", 0), ("peer", 3), ("admin", 6)] {
+            command.arg(format!("--{kind}-port={}", first_port + offset));
+        }
+        let process = command.current_dir(&folder).stdout(output).spawn().expect("run corral");
+
+        let ensemble = Self { folder, first_port, process };
+        ensemble.wait_for_line("Ctrl-C");
+        ensemble
+    }
+
+    /// The client addresses of the members.
+    pub fn addresses(&self) -> [SocketAddr; 3] {
+        [0, 1, 2].map(|offset| SocketAddr::from((Ipv4Addr::LOCALHOST, self.first_port + offset)))
+    }
+
+    /// Waits until the command has printed a line with this text, and returns that line.
+    pub fn wait_for_line(&self, text: &str) -> String {
+        wait::until(text, || {
+            let output = fs::read_to_string(self.folder.path().join("output")).ok()?;
+            output.lines().find(|line| line.contains(text)).map(str::to_owned)
+        })
+    }
+
+    /// Presses Ctrl-C, and waits for the end.
+    pub fn stop(&mut self) -> ExitStatus {
+        if matches!(self.process.try_wait(), Ok(None)) {
+            send_signal(&self.process, Signal::INT);
+        }
+        self.process.wait().expect("wait for corral")
+    }
+}
+
+impl Drop for LocalEnsemble {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// Reserves enough ports in a row, and returns the first.
+pub fn reserve_ports() -> (u16, PortRange) {
+    let mut range = PortRange::reserve().expect("reserve ports");
+    let (mut first, mut count) = (0, 0);
+    while count < PORTS {
+        let port = range.take().expect("a free port");
+        // They come in descending order.
+        count = if port + 1 == first { count + 1 } else { 1 };
+        first = port;
+    }
+    (first, range)
+}
+
+/// Links the program under test into this folder, and returns a `PATH` that finds it.
+pub fn path_with_corral(folder: &Path) -> OsString {
+    let program = corral_binary().expect("the server under test exists");
+    std::os::unix::fs::symlink(program, folder.join("corral")).expect("link the program");
+
+    let inherited = env::var_os("PATH").unwrap_or_default();
+    env::join_paths(iter::once(folder.to_owned()).chain(env::split_paths(&inherited))).expect("a valid PATH")
+}

@@ -1,0 +1,45 @@
+//! Uses `corral ensemble` as a developer does who tests an application.
+
+use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::process::{Command, Stdio};
+
+use harness::local_ensemble::{LocalEnsemble, reserve_ports};
+use harness::{output_text, wait};
+use rustix::process::{Pid, Signal, kill_process};
+
+fn shell(line: &str) -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("exec {line}")]);
+    command
+}
+
+#[test]
+fn advised_commands_work_beside_a_web_application_and_ctrl_c_stops_restarted_members() {
+    let (first_port, _ports) = reserve_ports();
+    let _application = TcpListener::bind(("127.0.0.1", first_port + 6)).unwrap();
+    let mut ensemble = LocalEnsemble::start(first_port);
+
+    let status = ensemble.wait_for_line("  try ").replacen("try", "", 1);
+    wait::until("the status named a leader", || {
+        output_text(&shell(&status).output().unwrap()).contains(" leads").then_some(())
+    });
+
+    let restarted = [1, 2, 3].map(|id| {
+        let file = ensemble.folder.path().join(format!("corral-data/{id}/data/zookeeper_server.pid"));
+        let pid = || Pid::from_raw(fs::read_to_string(&file).ok()?.parse().ok()?);
+        kill_process(wait::until("it had a pid file", pid), Signal::KILL).unwrap();
+
+        let advice = ensemble.wait_for_line(&format!("/{id}/zoo.cfg")).replace("restart it with:", "");
+        let mut restart = shell(&format!("{advice} --until-stdin-ends"));
+        let member = restart.stdin(Stdio::piped()).spawn().unwrap();
+        wait::until("it had started", || pid().filter(|it| *it == Pid::from_child(&member)));
+        member
+    });
+
+    assert!(ensemble.stop().success());
+    assert!(ensemble.addresses().iter().all(|address| TcpStream::connect(address).is_err()));
+    for mut member in restarted {
+        assert!(member.wait().unwrap().success());
+    }
+}
