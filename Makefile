@@ -113,10 +113,10 @@ go-zookeeper: build zookeeper ## run go-zookeeper's own tests against ZooKeeper 
 lint-scripts: ## check only the console's HTML, CSS and JavaScript, and the Python files
 	@tests/lint.sh
 
-bless: ## rewrite generated code, golden traces, and the lists of keys and commands
+bless: ## rewrite generated code, golden traces, revealing seeds, and the lists of keys and commands
 	@$(NEED) build nextest
 	@UPDATE_GOLDENFILES=1 $(NEXTEST) -E \
-		'binary(generated) | binary(suite) & test(trace::) | binary(watches) | test(documentation_lists_every) | test(those_of_the_model)'
+		'binary(generated) | binary(suite) & test(trace::) | binary(watches) | test(documentation_lists_every) | test(those_of_the_model) | test(seeds::injected_bugs)'
 
 apache: server clients ## record the expected output of clients from ZooKeeper itself
 	@$(NEED) members nextest
@@ -203,9 +203,10 @@ system-calls: build ## count the system calls and context switches for a write; 
 
 ##@ Releases
 
-image: build ## build the container image corral:latest
+image: build ## build the container images corral:latest and corral:drop-in
 	@deploy/docker/context.sh
 	@docker build --quiet --tag corral:latest deploy/docker/context
+	@docker build --quiet --tag corral:drop-in --target drop-in deploy/docker/context
 
 image-zkcli: build ## build the image corral:zkcli, which also has Java and zkCli.sh
 	@deploy/docker/context.sh && deploy/docker/add-zkcli.sh
@@ -227,6 +228,7 @@ advisories: ## check the dependencies for known vulnerabilities; needs the inter
 check-release: ## run all checks of a release whose inputs have changed: hours (ONLY="soak solr")
 	@deploy/build/checklist.sh $(ONLY)
 
+check-packages: export CORRAL_FAULTS = 50
 check-packages: test-packages packages ## test optimized packages, `cargo install` and all upgrades
 	@for build in first second third fourth previous; do deploy/build/released.sh $$build || exit 1; done >/dev/null
 	@consensus/rocksdb_build/compare_bindings.sh

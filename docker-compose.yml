@@ -27,7 +27,8 @@ x-environment: &environment
 
 # A published port is not localhost to the member. `corral.adminHosts` makes it check the host name
 # of every request, so that no web page reaches it through a browser. Commands ask a member for the port
-# of its AdminServer, so it must know the published one.
+# of its AdminServer, so it must know the published one. `quorumListenOnAllIPs` lets a member return
+# from `docker network disconnect` at another address.
 services:
   corral1:
     <<: *member
@@ -46,7 +47,7 @@ services:
       ZOO_MY_ID: "1"
       ZOO_CFG_EXTRA: >-
         admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=8080
-        corral.adminPublishedPort=${CORRAL_CONSOLE_PORT_1:-8080}
+        quorumListenOnAllIPs=true corral.adminPublishedPort=${CORRAL_CONSOLE_PORT_1:-8080}
 
   corral2:
     <<: *member
@@ -60,7 +61,7 @@ services:
       ZOO_MY_ID: "2"
       ZOO_CFG_EXTRA: >-
         admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=8081
-        corral.adminPublishedPort=${CORRAL_CONSOLE_PORT_2:-8081}
+        quorumListenOnAllIPs=true corral.adminPublishedPort=${CORRAL_CONSOLE_PORT_2:-8081}
 
   corral3:
     <<: *member
@@ -74,7 +75,7 @@ services:
       ZOO_MY_ID: "3"
       ZOO_CFG_EXTRA: >-
         admin.serverAddress=0.0.0.0 corral.adminHosts=localhost admin.serverPort=8082
-        corral.adminPublishedPort=${CORRAL_CONSOLE_PORT_3:-8082}
+        quorumListenOnAllIPs=true corral.adminPublishedPort=${CORRAL_CONSOLE_PORT_3:-8082}
 
 volumes:
   data1:

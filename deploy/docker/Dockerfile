@@ -1,7 +1,7 @@
-# Builds the image of one member in two stages: compile, then copy the result into an empty image.
+# Builds the image of one member by compiling, and copying the result into an empty image.
 #
-# `docker compose up` builds both stages and pulls the Rust image. `make image` compiles on the host,
-# builds only the second stage and pulls nothing. The container takes the environment variables of
+# `docker compose up` builds all stages and pulls the Rust image. `make image` compiles on the host,
+# leaves the first stage out and pulls nothing. The container takes the environment variables of
 # ZooKeeper's official image.
 FROM rust:1.95-bookworm AS build
 WORKDIR /corral
@@ -15,14 +15,21 @@ RUN cargo fetch --locked
 RUN make build
 RUN deploy/docker/context.sh
 
-FROM scratch
+# corral:drop-in starts as root, so that it can give mounted folders to its user. It has no health
+# check, because Swarm lets the members find each other only when they are healthy.
+FROM scratch AS drop-in
 COPY --from=build /corral/deploy/docker/context/files/ /
 # The folders at which files for this and other images mount volumes. A new volume takes their owner.
 COPY --from=build --chown=1000:1000 /corral/deploy/docker/context/volumes/ /
-USER 1000:1000
+# Each `corral` that root starts continues as this user.
+ENV CORRAL_RUN_AS=1000
 VOLUME ["/data", "/datalog"]
 EXPOSE 2181 2888
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=5s --timeout=3s --start-period=10s --retries=5 CMD ["/corral", "health"]
 ENTRYPOINT ["/docker-entrypoint.sh"]
 CMD ["serve"]
+
+# corral:latest
+FROM drop-in
+USER 1000:1000
+HEALTHCHECK --interval=5s --timeout=3s --start-period=10s --retries=5 CMD ["/corral", "health"]

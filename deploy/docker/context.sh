@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Prepares the folder deploy/docker/context, from which `docker build` makes the image without
 # pulling anything. It contains the programs built on this host, shells and scripts for existing
-# manifests, their libraries and licences, and the last stage of the Dockerfile.
+# manifests, their libraries and licences, and the later stages of the Dockerfile.
 # Usage: context.sh [BINARY]. The folder of BINARY also has `corral-kerberos`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -78,6 +78,6 @@ printf '%s\n' "root:x:0:" "corral:x:$user:" > "$files/etc/group"
 # The image's user must be able to read the files, whatever the umask on this host.
 chmod -R a+rX "$context"
 
-# The last stage, with this folder in place of the build stage.
-sed -e '1,/^FROM scratch$/{/^FROM scratch$/!d}' -e 's|--from=build ||; s|/corral/deploy/docker/context/||' \
+# The later stages, with this folder in place of the build stage.
+sed -e '/^FROM scratch/,$!d' -e 's|--from=build ||; s|/corral/deploy/docker/context/||' \
     deploy/docker/Dockerfile >"$context/Dockerfile"

@@ -19,10 +19,12 @@ packages=$(dirname "$binary")/packages
     packing=$!
     deploy/docker/context.sh "$binary"
     docker build --quiet --tag corral:under-test deploy/docker/context
-    wait $packing
+    docker build --quiet --tag corral:drop-in-under-test --target drop-in deploy/docker/context
+    wait $packing || { echo "the packages could not be built" && false; }
 } >&2
 debian=$(tests/packages/debian-image.sh)
-printf 'export %s=%q\n' CORRAL_IMAGE corral:under-test CORRAL_DEBIAN_IMAGE "$debian" CORRAL_PACKAGES "$packages"
+printf 'export %s=%q\n' CORRAL_IMAGE corral:under-test CORRAL_DROP_IN_IMAGE corral:drop-in-under-test \
+    CORRAL_DEBIAN_IMAGE "$debian" CORRAL_PACKAGES "$packages"
 [ "${2:-}" != --basic ] || exit 0
 
 {

@@ -1,13 +1,15 @@
 //! Runs `docker-compose.yml` as a project of its own, with the image under test and free ports.
 
+use std::ffi::OsStr;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::Command;
 
-use harness::containers::{docker, docker_log, root, run_successfully};
+use harness::containers::{Container, docker, docker_log, root, run_successfully};
 use harness::ensemble::{accepts_sessions, four_letter};
 use harness::ports::PortRange;
-use harness::{scratch_directory, wait};
+use harness::python::python_with_kazoo;
+use harness::{run_corral, scratch_directory, wait};
 
 use crate::prepared;
 
@@ -32,7 +34,7 @@ impl Cluster {
         let mut consoles: Vec<_> = SERVICES.iter().map(&mut address).collect();
         // Docker chooses this port.
         consoles[2].set_port(0);
-        let project = format!("corral-test-{}", std::process::id());
+        let project = format!("corral-test-{}-{}", std::process::id(), consoles[0].port());
         let image_file = scratch_directory().join(format!("{project}.yml"));
         let image = |name: &&str| format!("  {name}:\n    image: {}\n", prepared("CORRAL_IMAGE"));
         let services: String = SERVICES.iter().map(image).collect();
@@ -43,9 +45,26 @@ impl Cluster {
     }
 
     fn compose(&self) -> Command {
-        let mut command = compose_command().expect("`docker compose` or `docker-compose` is installed");
-        command.arg("--project-name").arg(&self.project).arg("--file").arg(root().join("docker-compose.yml"));
-        command.arg("--file").arg(&self.image_file);
+        let (program, arguments) = compose_command().split_first().expect("a program");
+        let mut command = self.command(program);
+        command.args(arguments);
+        command
+    }
+
+    /// A script of `tests/clients/kazoo`, which gets the connect string as its last argument.
+    pub(crate) fn kazoo(&self, script: &str, arguments: &[&str]) -> Command {
+        let mut command = self.command(python_with_kazoo());
+        command.arg(root().join("tests/clients/kazoo").join(script)).args(arguments);
+        command.arg(Vec::from_iter(self.addresses.iter().map(ToString::to_string)).join(","));
+        command.env("COMPOSE_COMMAND", compose_command().join(" "));
+        command
+    }
+
+    /// A program in whose environment compose finds this project.
+    fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let files = std::env::join_paths([&root().join("docker-compose.yml"), &self.image_file]).unwrap();
+        let mut command = Command::new(program);
+        command.env("COMPOSE_PROJECT_NAME", &self.project).env("COMPOSE_FILE", files);
         for ((address, console), index) in self.addresses.iter().zip(&self.consoles).zip(1..) {
             command.env(format!("CORRAL_PORT_{index}"), address.port().to_string());
             command.env(format!("CORRAL_CONSOLE_PORT_{index}"), console.port().to_string());
@@ -73,6 +92,11 @@ impl Cluster {
                 accepts_sessions(self.addresses[index]).then_some(())
             });
         }
+
+        wait::until("all voters were in sync", || {
+            let health = run_corral(&["health", "--in-sync=all", &self.addresses[0].to_string()]);
+            health.status.success().then_some(())
+        });
     }
 
     pub(crate) fn leads(&self, index: usize) -> bool {
@@ -102,6 +126,11 @@ impl Cluster {
         docker(&["network", "connect", "--alias", SERVICES[index], &self.network(), &self.container(index)]);
     }
 
+    /// Starts a container that takes the lowest free address of the network.
+    pub(crate) fn take_address(&self) -> Container {
+        Container::run(&["--network", &self.network(), &prepared("CORRAL_DROP_IN_IMAGE"), "sleep", "600"])
+    }
+
     /// Removes a member's container and volumes.
     pub(crate) fn remove(&self, index: usize) {
         docker(&["rm", "--force", "--volumes", &self.container(index)]);
@@ -110,7 +139,7 @@ impl Cluster {
         }
     }
 
-    /// Creates a member's container with empty volumes.
+    /// Creates a member's container, and the volumes that it lacks.
     pub(crate) fn create(&self, index: usize) {
         run_successfully(self.compose().args(["up", "--detach", "--no-build", "--no-deps", SERVICES[index]]));
     }
@@ -128,12 +157,7 @@ impl Drop for Cluster {
     }
 }
 
-fn compose_command() -> Option<Command> {
-    let answers = |command: &mut Command| command.arg("version").output().is_ok_and(|it| it.status.success());
-    if answers(Command::new("docker").arg("compose")) {
-        let mut command = Command::new("docker");
-        command.arg("compose");
-        return Some(command);
-    }
-    answers(&mut Command::new("docker-compose")).then(|| Command::new("docker-compose"))
+fn compose_command() -> &'static [&'static str] {
+    let version = Command::new("docker").args(["compose", "version"]).output();
+    if version.is_ok_and(|it| it.status.success()) { &["docker", "compose"] } else { &["docker-compose"] }
 }

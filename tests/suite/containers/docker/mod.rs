@@ -1,51 +1,79 @@
-//! Tests the three containers of `docker-compose.yml` under load: each is killed, paused,
-//! disconnected and recreated with empty volumes. At the end all are stopped.
+//! Tests the three containers of `docker-compose.yml` under load, with each fault of Docker.
 
 mod cluster;
+mod drop_in;
 mod manifests;
 
+use std::process::Stdio;
 use std::time::Instant;
 
 use cluster::Cluster;
-use harness::containers::docker;
+use harness::containers::{docker, run_successfully};
 use harness::load_check::check_load;
-use harness::{Load, output_text, run_corral};
+use harness::{Load, output_text, run_corral, test_seed};
 
 /// A fault of one container.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     /// The container is killed and started again.
     Kill,
+    /// The container is stopped in order and started again.
+    Stop,
     /// The processes of the container are frozen and resumed.
     Pause,
     /// The container is disconnected from the other members and from clients, and connected again.
     CutOff,
+    /// The same, but another container has taken its address.
+    Move,
+    /// The container is removed, and created with its old volumes.
+    Recreate,
     /// The container is removed with its volumes, and created with empty ones.
     LoseVolumes,
 }
 
 impl Fault {
-    const ALL: [Self; 4] = [Self::Kill, Self::Pause, Self::CutOff, Self::LoseVolumes];
+    const ALL: [Self; 7] =
+        [Self::Kill, Self::Stop, Self::Pause, Self::CutOff, Self::Move, Self::Recreate, Self::LoseVolumes];
 
     fn begin(self, cluster: &Cluster, index: usize) {
         match self {
             Self::Kill => drop(docker(&["kill", &cluster.container(index)])),
             Self::Pause => drop(docker(&["pause", &cluster.container(index)])),
-            Self::CutOff => cluster.disconnect(index),
+            Self::Stop => drop(docker(&["stop", &cluster.container(index)])),
+            Self::CutOff | Self::Move => cluster.disconnect(index),
+            Self::Recreate => drop(docker(&["rm", "--force", &cluster.container(index)])),
             Self::LoseVolumes => cluster.remove(index),
         }
     }
 
     fn end(self, cluster: &Cluster, index: usize) {
         match self {
-            Self::Kill => drop(docker(&["start", &cluster.container(index)])),
+            Self::Kill | Self::Stop => drop(docker(&["start", &cluster.container(index)])),
             Self::Pause => drop(docker(&["unpause", &cluster.container(index)])),
             Self::CutOff => cluster.connect(index),
-            Self::LoseVolumes => cluster.create(index),
+            Self::Move => {
+                let _neighbour = cluster.take_address();
+                cluster.connect(index);
+            }
+            Self::Recreate | Self::LoseVolumes => cluster.create(index),
         }
     }
 }
 
+/// Draws a fault, and the members that have it at the same time.
+fn draw(random: &mut fastrand::Rng) -> (Fault, Vec<usize>) {
+    let fault = random.choice(Fault::ALL).unwrap();
+    let count = if fault == Fault::LoseVolumes { 1 } else { random.usize(1..=3) };
+    (fault, random.choose_multiple(0..3, count))
+}
+
+#[test]
+fn failover_page_is_true_for_the_compose_file() {
+    let cluster = Cluster::up();
+    run_successfully(&mut cluster.kazoo("failover_page.py", &["compose"]));
+}
+
+/// `CORRAL_FAULTS` is the number of random faults.
 #[test]
 fn containers_survive_kills_pauses_partitions_and_volume_loss() {
     let start = Instant::now();
@@ -62,29 +90,32 @@ fn containers_survive_kills_pauses_partitions_and_volume_loss() {
     let load = Load::start(&cluster.addresses, 3);
     load.wait_for_progress(30);
 
-    for fault in Fault::ALL {
-        // Each container once, beginning with the current leader.
-        let first = cluster.leader();
-        for index in (first..first + cluster.addresses.len()).map(|index| index % cluster.addresses.len()) {
-            let was_leader = cluster.leads(index);
-            fault.begin(&cluster, index);
-            if was_leader {
-                cluster.wait_for_leader_besides(index);
-            }
+    let mut kazoo = cluster.kazoo("writer.py", &[]).stdin(Stdio::piped()).spawn().unwrap();
+
+    // Each fault hits the leader first, and then any members.
+    let mut random = fastrand::Rng::with_seed(test_seed());
+    let random_faults = std::env::var("CORRAL_FAULTS").map_or(5, |count| count.parse().unwrap());
+    for round in 0..Fault::ALL.len() + random_faults {
+        let leader = cluster.leader();
+        let (fault, mut victims) =
+            Fault::ALL.get(round).map_or_else(|| draw(&mut random), |it| (*it, vec![leader]));
+        log(&format!("{fault:?} of {victims:?}, while {leader} leads"));
+
+        victims.iter().for_each(|index| fault.begin(&cluster, *index));
+        if let [victim] = victims[..] {
+            cluster.wait_for_leader_besides(victim);
             load.wait_for_progress(30);
-            fault.end(&cluster, index);
-            cluster.wait_until_serving();
-            load.wait_for_progress(30);
-            check_load(&cluster.addresses, &load.pause());
-            load.resume();
-            log(&format!(
-                "{fault:?} of {}{}: writes continued, it serves again, and no write is lost",
-                cluster::SERVICES[index],
-                if was_leader { " (leader)" } else { "" }
-            ));
         }
+        random.shuffle(&mut victims);
+        victims.iter().for_each(|index| fault.end(&cluster, *index));
+
+        cluster.wait_until_serving();
+        load.wait_for_progress(30);
+        check_load(&cluster.addresses, &load.pause());
+        load.resume();
     }
 
+    assert!(kazoo.wait().unwrap().success());
     drop(load);
     for index in 0..cluster.addresses.len() {
         let container = cluster.container(index);

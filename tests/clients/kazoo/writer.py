@@ -1,0 +1,26 @@
+"""Writes until standard input ends, and then checks its session and its acknowledged writes.
+
+Usage: writer.py HOSTS
+"""
+
+import contextlib
+import select
+import sys
+
+from kazoo.client import KazooClient
+from kazoo.exceptions import ConnectionLoss
+
+client = KazooClient(sys.argv[1], timeout=40, connection_retry={"max_tries": -1, "max_delay": 1})
+client.start(60)
+session = client.client_id
+client.create("/kazoo")
+
+acknowledged = set()
+while not select.select([sys.stdin], [], [], 0.1)[0]:
+    with contextlib.suppress(ConnectionLoss):
+        acknowledged.add(client.create("/kazoo/", ephemeral=True, sequence=True).removeprefix("/kazoo/"))
+
+assert acknowledged
+assert acknowledged <= set(client.get_children("/kazoo"))
+assert client.client_id == session
+print(f"kazoo has its session and its {len(acknowledged)} writes")
