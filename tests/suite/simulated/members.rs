@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -35,6 +36,7 @@ pub(crate) struct Members {
     stores: Stores,
     costs: CpuCosts,
     members: Mutex<BTreeMap<u64, Member>>,
+    snapshot_closes: Arc<AtomicUsize>,
 }
 
 /// State of a member process.
@@ -47,7 +49,12 @@ enum Member {
 
 impl Members {
     pub(crate) fn new(stores: Stores, costs: CpuCosts) -> Self {
-        Self { stores, costs, members: Mutex::default() }
+        Self { stores, costs, members: Mutex::default(), snapshot_closes: Arc::default() }
+    }
+
+    /// The connections that were closed because a snapshot hid the outcome of a write.
+    pub(crate) fn snapshot_closes(&self) -> usize {
+        self.snapshot_closes.load(Ordering::Relaxed)
     }
 
     /// Creates a member process. Returns its listener for applied changes.
@@ -112,9 +119,11 @@ impl Members {
         let Some(Member::Open(handle, server, cpu)) = members.get(&member) else { return None };
         let (client_end, server_end) = tokio::io::duplex(bytes);
         let serving = server.clone().serve(MeteredStream::new(server_end, cpu.clone()));
+        let snapshot_closes = self.snapshot_closes.clone();
         drop(handle.spawn(async move {
             let reason = serving.await;
             assert_ne!(reason, "internal error: replies to writes are out of order");
+            snapshot_closes.fetch_add(reason.contains("snapshot").into(), Ordering::Relaxed);
         }));
         Some(client_end)
     }
