@@ -87,8 +87,21 @@ impl SessionExpiry {
 
     /// Until when the ensemble is known to have served. `None` if it does not serve.
     fn served_at(&self, term: u64) -> Option<Instant> {
-        let heard_at = self.tracker.service(term)?.heard_at()?;
-        Some(Instant::now().min(heard_at + self.tracker.election.timeouts.near().heartbeat))
+        let election = &self.tracker.election;
+        let quorum = self.tracker.service(term)?;
+        let served_at = Instant::now().min(quorum.heard_at()? + election.timeouts.near().heartbeat);
+
+        // If nobody can call this leader, it hands over. But its followers need a while to find
+        // that out, in which their clients must not lose their time.
+        let may_await_handover = quorum.has_quorum_without_leader() && !quorum.is_out_of_reach();
+        if !may_await_handover {
+            return Some(served_at);
+        }
+
+        let voters = election.voters();
+        let clocks = self.tracker.clocks.lock();
+        let reports_due = &clocks.as_ref()?.reports_due;
+        Some(served_at.min(voters.reached_by_quorum(|voter| reports_due.get(&voter).copied())?))
     }
 
     /// Proposes the end of these sessions in portions, so that writes enter the log in between.

@@ -50,6 +50,8 @@ pub(super) struct SessionClocks {
     absences: Absences,
     /// The time up to which each process has reported all that it has heard.
     reported_until: BTreeMap<Process, Instant>,
+    /// When the next report of each member is due.
+    pub(super) reports_due: BTreeMap<u64, Instant>,
     /// The time of each [`renewal`] that a later leader can learn only from the gaps.
     renewals: BTreeMap<SessionId, Instant>,
     /// The greatest age of a request that a member has not reported when it crashes.
@@ -100,6 +102,9 @@ impl SessionTracker {
         clocks.absences.voters = self.election.voters();
         clocks.record(member, report, now);
 
+        let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
+        clocks.reports_due.insert(member, now + interval);
+
         // A later leader counts from its election, or from an absence that a quorum claims.
         let led_at = self.service(clocks.term)?.confirmed_at()?;
         let present_until = clocks.absences.present_until(&senders(member, report), now)?;
@@ -108,7 +113,6 @@ impl SessionTracker {
         let reconnecting = report.reconnecting.iter().copied().map(SessionId::from_wire);
         let renewals = reconnecting.filter_map(|id| clocks.renew(id, is_only_voter, led_at, now)).collect();
 
-        let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
         let answer = TouchesNoted {
             confirmed_ago_ms: encode_millis(now - led_at.min(present_until)),
             absences: clocks.absences.announce(member, now - interval - self.delay_max(), now),
@@ -167,6 +171,7 @@ impl SessionTracker {
             service: ServiceRecord::decode(received_at, &answer.gaps_ago_ms),
             absences: Absences::new(self.own, self.election.voters(), now),
             reported_until: BTreeMap::new(),
+            reports_due: BTreeMap::new(),
             renewals: BTreeMap::new(),
             // A member with longer session timeouts than this one may report less often.
             report_delay: 2 * (self.tick / 8).min(TOUCH_INTERVAL_MAX),

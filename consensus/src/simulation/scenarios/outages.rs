@@ -17,7 +17,8 @@ use crate::simulation::run::runtime;
 scenarios![
     sessions_outlive_a_catch_up,
     regained_quorum_gives_full_timeouts,
-    sessions_age_whenever_writes_succeed
+    sessions_age_whenever_writes_succeed,
+    session_outlives_the_search_for_a_one_way_link
 ];
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -96,5 +97,23 @@ fn sessions_age_whenever_writes_succeed() {
             assert!(consensus.sessions_confirmed_at().elapsed() < SESSION_TIMEOUT / 3);
         }
         assert_eq!([dead, living].map(|session| has_ended(&cluster, leader, session)), [true, false]);
+    });
+}
+
+/// The session has less time left than the followers need to find that nobody can call the leader.
+fn session_outlives_the_search_for_a_one_way_link() {
+    runtime().block_on(async {
+        let cluster = with_defaults(None, 3);
+        let leader = start_voters(&cluster).await;
+        let (one, other) = others(leader);
+        let session = open_session(&cluster, leader).await;
+
+        sleep(SESSION_TIMEOUT * 4 / 5).await;
+        cluster.network.close_ports([(one, leader), (other, leader)]);
+        for _ in 0..40 {
+            cluster.running(one).unwrap().consensus.touch(session);
+            sleep(SESSION_TIMEOUT / 30).await;
+        }
+        assert!(!has_ended(&cluster, one, session));
     });
 }
