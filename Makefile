@@ -23,7 +23,8 @@ UNDER_TEST = CORRAL_BIN=$${CORRAL_BIN:-$(TARGET)/debug/corral} $(if $(SEED),CORR
 TESTS = $(UNDER_TEST) tests/run.sh
 UNOPTIMIZED = --config .cargo/unoptimized.toml
 # The unit tests of `consensus` compile that crate a second time, which is quick only unoptimized.
-FIRST_PART = $(UNOPTIMIZED) --package consensus --lib
+# Rust 1.95 can crash on its incremental cache, and no gate may depend on an earlier build.
+FIRST_PART = $(UNOPTIMIZED) --config profile.dev.package.consensus.incremental=false --package consensus --lib
 SECOND_PART = --workspace --exclude consensus --exclude tools
 NEXTEST = $(UNDER_TEST) cargo nextest run --locked
 TOOL = CORRAL_BIN=$${CORRAL_BIN:-$(BUILT)} cargo run --locked --release -p tools --bin
