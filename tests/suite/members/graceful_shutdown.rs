@@ -67,8 +67,8 @@ fn rolling_restart_loses_no_write_session_or_event() {
 
 #[test]
 fn stopping_member_answers_requests_in_flight() {
-    // More than a member reads ahead from one client.
-    const REQUESTS: usize = 3_000;
+    // The full size is more than a member reads ahead, and needs a free CPU to be applied in time.
+    let requests = harness::size(300, 3_000);
     // Few reads, because each waits for the writes before it. A stopping member waits two seconds
     // for all of them, also on a slow disk.
     let is_read = |request: usize| request % 100 == 99;
@@ -82,7 +82,7 @@ fn stopping_member_answers_requests_in_flight() {
     let (mut busy, _) = Connection::open(address, TIMEOUT_MS);
     assert_eq!(busy.call(&Op::create("/writes", b"", PERSISTENT)).err, 0);
     let mut sent = Vec::new();
-    for request in 0..REQUESTS {
+    for request in 0..requests {
         let op =
             if is_read(request) { Op::exists("/writes", false) } else { Op::set_data("/writes", b"", -1) };
         sent.push(busy.send(&op).unwrap());
@@ -110,7 +110,7 @@ fn stopping_member_answers_requests_in_flight() {
     // Each proposed write was answered, so the client knows every write that was applied.
     let applied = data_version(ensemble.address(ensemble.wait_for_leader()), "/writes");
     let acknowledged = (0..answered).filter(|request| !is_read(*request)).count();
-    eprintln!("{answered} of {REQUESTS} requests were answered, {applied} writes were applied");
+    eprintln!("{answered} of {requests} requests were answered, {applied} writes were applied");
     assert_eq!(usize::try_from(applied).unwrap(), acknowledged);
 }
 

@@ -60,7 +60,9 @@ fn drain_closes_few_connections_at_a_time_and_outlives_its_command() {
         ephemerals_parent: None,
         watches: 1,
     };
-    let sessions = IdleSessions::start(&idle, &[ensemble.address(drained)], &ensemble.addresses());
+    // A client that has waited a second for a CPU would be welcome at the drained member again.
+    let others = Vec::from_iter(ensemble.others(drained).into_iter().map(|id| ensemble.address(id)));
+    let sessions = IdleSessions::start(&idle, &[ensemble.address(drained)], &others);
     sessions.wait_until_connected();
 
     // At this rate, the drain would take ten minutes.
