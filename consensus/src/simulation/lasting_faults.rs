@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use machine::Machine;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::client_connection::SessionClient;
@@ -173,7 +174,7 @@ async fn check_leader_stays(cluster: &SimCluster, voters: &[u64], end: Instant) 
 /// link, either may be left out.
 async fn majority_writes(cluster: &SimCluster, voters: usize, others: &[u64], fault: LastingFault) -> bool {
     let needed = voters / 2 + usize::from(fault != LastingFault::CutLink);
-    let limit = ADAPTATION_MAX + cluster.sync_limit;
+    let limit = ADAPTATION_MAX + cluster.sync_limit + snapshot_time(cluster, fault);
     let write_at = async |member: &u64| {
         let mut client = SessionClient::new((1 << 25) + member, 1_000).with_patience(limit);
         loop {
@@ -187,4 +188,16 @@ async fn majority_writes(cluster: &SimCluster, voters: usize, others: &[u64], fa
     };
     let writes: FuturesUnordered<_> = others.iter().map(write_at).collect();
     timeout(limit, writes.take(needed).count()).await.is_ok()
+}
+
+/// The time in which a slow link carries the state to all other members. Some seeds keep so few
+/// entries that a new leader must send it before it can commit.
+fn snapshot_time(cluster: &SimCluster, fault: LastingFault) -> Duration {
+    /// A generous size of a znode, a session or a transaction of the simulated clients.
+    const RECORD_BYTES: u64 = 100;
+
+    let LastingFault::SlowLinks(bytes_per_second) = fault else { return Duration::ZERO };
+    let count = |machine: &Machine| machine.records().count() as u64;
+    let records = cluster.all_running().values().map(|it| it.consensus.read(count)).max().unwrap_or(0);
+    Duration::from_secs((cluster.size - 1) * records * RECORD_BYTES / bytes_per_second)
 }
