@@ -142,7 +142,7 @@ pub fn installed_file(host: &dyn HostEnvironment) -> Option<&'static Path> {
 pub fn myid(host: &dyn HostEnvironment) -> (PathBuf, String) {
     let variables = ContainerVariables::of(host);
     let [data_dir, _] = directories(&variables, host);
-    (Path::new(data_dir).join("myid"), format!("{}\n", member_id(&variables).unwrap_or("1")))
+    (Path::new(&data_dir).join("myid"), format!("{}\n", member_id(&variables).unwrap_or("1")))
 }
 
 fn member_id(variables: &ContainerVariables) -> Option<&str> {
@@ -187,15 +187,13 @@ fn zoo_cfg(variables: &ContainerVariables, host: &dyn HostEnvironment) -> Result
 
 /// `dataDir` and `dataLogDir`. They follow the volumes and not the variables, because data outside
 /// a volume is lost with the container.
-fn directories<'a>(variables: &'a ContainerVariables, host: &dyn HostEnvironment) -> [&'a str; 2] {
+fn directories(variables: &ContainerVariables, host: &dyn HostEnvironment) -> [String; 2] {
     let mounts = host.read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
-    let is_on_volume = |dir: &str| {
-        let mut points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
-        // A mount such as `/var` is not meant for the data, and may be temporary.
-        points.any(|point| {
-            (point.contains("zookeeper") || point == "/bitnami") && Path::new(dir).starts_with(point)
-        })
-    };
+    let points = mounts.lines().filter_map(|mount| mount.split(' ').nth(4));
+    // A mount such as `/var` is not meant for the data, and may be temporary.
+    let volumes = Vec::from_iter(points.filter(|point| point.contains("zookeeper") || *point == "/bitnami"));
+    let is_on_volume = |dir: &str| volumes.iter().any(|volume| Path::new(dir).starts_with(volume));
+
     let configured = variables.get("ZOO_DATA_DIR");
     let exists = |dir: &str| host.has_directory(Path::new(dir));
     // Data stays where an earlier start has put it.
@@ -203,10 +201,19 @@ fn directories<'a>(variables: &'a ContainerVariables, host: &dyn HostEnvironment
         Some(configured) => Path::new(configured) == Path::new(data) && !exists("/datalog/log"),
         None => !exists("/data/state") && !exists("/data/version-2"),
     };
-    let [data_dir, log_dir] =
-        match OTHER_DIRS.into_iter().find(|[data, _]| is_eligible(data) && is_on_volume(data)) {
-            Some([data, log]) => [data, if is_on_volume(log) { log } else { data }],
-            None => [configured.unwrap_or("/data"), "/datalog"],
-        };
-    [data_dir, variables.get("ZOO_DATA_LOG_DIR").unwrap_or(log_dir)]
+
+    // If a volume of an unknown image has ZooKeeper's files, only the operator knows where their
+    // logs are.
+    let unknown_dirs = volumes
+        .iter()
+        .filter(|volume| configured.is_none() && volume.ends_with("/data"))
+        .filter(|volume| !exists(&format!("{volume}/version-2")))
+        .map(|volume| [*volume; 2]);
+    let mut candidates = OTHER_DIRS.into_iter().chain(unknown_dirs);
+
+    let [data_dir, log_dir] = match candidates.find(|[data, _]| is_eligible(data) && is_on_volume(data)) {
+        Some([data, log]) => [data, if is_on_volume(log) { log } else { data }],
+        None => [configured.unwrap_or("/data"), "/datalog"],
+    };
+    [data_dir, variables.get("ZOO_DATA_LOG_DIR").unwrap_or(log_dir)].map(str::to_owned)
 }

@@ -56,7 +56,11 @@ fn leftovers_of_other_images_are_named() {
     let mount = ("/proc/self/mountinfo", "9 1 8:1 /x /opt/zookeeper-3.4.6/data rw");
     let old_data = ("/opt/zookeeper-3.4.6/data/version-2/log.1", "");
 
-    check(&[mount], &["the data is not on this mount"]);
+    check(
+        &[mount],
+        &["state directory: \"/opt/zookeeper-3.4.6/data", "log directory: \"/opt/zookeeper-3.4.6/data"],
+    );
+    check(&[mount, ("/data/state/CURRENT", "")], &["the data is not on this mount"]);
     check(&[mount, old_data], &["would begin empty in /data: set ZOO_DATA_DIR"]);
     check(&[mount, old_data, ("/data/state/CURRENT", "")], &["member: 1"]);
     check(&[("MY_ID", "3")], &["serves alone: set ZOO_MY_ID"]);
