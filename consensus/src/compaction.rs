@@ -17,6 +17,7 @@ use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::metrics::WaitError;
+use proto::limits::DISK_CHECK_INTERVAL;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -31,9 +32,9 @@ use crate::state::durable::DurablePosition;
 /// Upper limit for [`LogCompaction::batch_min`], however rarely the state is flushed.
 const BATCH_MIN_MAX: u64 = 10_000;
 
-/// Pause after each change of Raft's metrics. They change several times with each write and each
-/// heartbeat. A log that exceeds its size limit does not wait for this.
-const METRICS_PAUSE: Duration = Duration::from_millis(200);
+/// Pause after a flush of the state, in which the followers receive the entries that it covers. A
+/// log that exceeds its size limit does not wait for this.
+const FLUSH_PAUSE: Duration = Duration::from_millis(200);
 
 /// Pause after each purge by size: openraft reports it shortly before the log is smaller.
 const PURGE_PAUSE: Duration = Duration::from_millis(50);
@@ -59,20 +60,24 @@ impl LogCompaction {
     }
 
     async fn enforce_limits(&self) -> Result<Infallible, Stopped> {
-        let mut metrics = self.raft.metrics();
+        let metronome = self.peers.election().metronome;
+        let mut flushes = self.raft.watch_snapshot_progress();
         let mut requested = 0;
         loop {
             self.limit_size().await?;
             requested = self.limit_entries(requested).await?;
-            let metrics_changed = async {
-                let changed = metrics.changed().await;
-                sleep(METRICS_PAUSE).await;
+
+            let flushed = async {
+                let changed = flushes.changed().await;
+                sleep(FLUSH_PAUSE).await;
                 changed
             };
             tokio::select! {
                 biased;
                 () = self.log.wait_for_growth() => {}
-                changed = metrics_changed => changed.map_err(|_| Stopped)?,
+                changed = flushed => changed.map_err(|_| Stopped)?,
+                // A low disk lowers the limit, and the end of a transfer releases entries.
+                () = metronome.next_beat(DISK_CHECK_INTERVAL) => {}
             }
         }
     }

@@ -46,6 +46,9 @@ pub struct AppendRequest {
     /// Whether the leader reads `abstains` in the reply. Older builds do not.
     #[prost(bool, tag = "10")]
     pub knows_abstention: bool,
+    /// The number of a heartbeat, which the leader's process uses only once.
+    #[prost(uint64, tag = "11")]
+    pub number: u64,
 }
 /// A log entry, with evidence of the history to which it belongs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -108,6 +111,12 @@ pub struct AppendReply {
     /// Whether the follower has a new log, and must count for no quorum. Set for heartbeats only.
     #[prost(bool, tag = "7")]
     pub abstains: bool,
+    /// The number of the heartbeat that this reply answers. Older builds do not set it.
+    #[prost(uint64, tag = "8")]
+    pub number: u64,
+    /// Whether the follower knows the call `Heartbeats`. Set for heartbeats only.
+    #[prost(bool, tag = "9")]
+    pub accepts_stream: bool,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<append_reply::Result>,
 }
@@ -704,6 +713,32 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("corral.peer.Raft", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
+        /// Many heartbeats in one call, for a follower that has set `accepts_stream`. The replies can have
+        /// any order. If the call breaks, the follower expects the next heartbeat at once.
+        pub async fn heartbeats(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AppendReply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/corral.peer.Raft/Heartbeats",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("corral.peer.Raft", "Heartbeats"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Asks whether the member would grant a vote. Changes nothing there.
         pub async fn pre_vote(
             &mut self,
@@ -841,6 +876,18 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::AppendRequest>,
         ) -> std::result::Result<tonic::Response<super::AppendReply>, tonic::Status>;
+        /// Server streaming response type for the Heartbeats method.
+        type HeartbeatsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::AppendReply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Many heartbeats in one call, for a follower that has set `accepts_stream`. The replies can have
+        /// any order. If the call breaks, the follower expects the next heartbeat at once.
+        async fn heartbeats(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::HeartbeatsStream>, tonic::Status>;
         /// Asks whether the member would grant a vote. Changes nothing there.
         async fn pre_vote(
             &self,
@@ -1029,6 +1076,52 @@ pub mod raft_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/corral.peer.Raft/Heartbeats" => {
+                    #[allow(non_camel_case_types)]
+                    struct HeartbeatsSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::StreamingService<super::AppendRequest>
+                    for HeartbeatsSvc<T> {
+                        type Response = super::AppendReply;
+                        type ResponseStream = T::HeartbeatsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::AppendRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::heartbeats(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HeartbeatsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use clap::builder::RangedU64ValueParser;
 use clap::{Parser, ValueEnum};
+use harness::certificates::Certificates;
 use harness::ensemble::four_letter;
 use harness::load_check::check_load;
 use harness::op::flags::PERSISTENT;
@@ -51,6 +52,9 @@ struct Arguments {
     /// Additional time of each disk sync, in milliseconds.
     #[arg(long, default_value_t = 0)]
     sync_delay: u64,
+    /// Use TLS between the members.
+    #[arg(long)]
+    peer_tls: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -68,7 +72,7 @@ enum Fault {
 }
 
 fn main() {
-    let Arguments { fault, times, tree, sync_delay } = Arguments::parse();
+    let Arguments { fault, times, tree, sync_delay, peer_tls } = Arguments::parse();
     let is_apache = ServerKind::under_test().is_apache();
     let mut options = EnsembleOptions {
         tick_ms: TICK_MS,
@@ -79,6 +83,12 @@ fn main() {
     options =
         options.with_config_line("initLimit=10").with_config_line("syncLimit=5").with_jvm_flag("-Xmx2g");
     options = options.with_sync_delay(Duration::from_millis(sync_delay));
+    let certificates = peer_tls.then(Certificates::new);
+    if let Some(certificates) = &certificates {
+        let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
+        options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
+    }
+
     let mut ensemble = Ensemble::start(&options);
     create_tree(ensemble.address(ensemble.wait_for_leader()), tree);
     let background = Load::start(&ensemble.addresses(), BACKGROUND_SESSIONS);

@@ -31,7 +31,7 @@ pub struct EnsembleOptions {
     pub observers: usize,
     /// `tickTime` in milliseconds.
     pub tick_ms: u64,
-    /// Whether the members send a third of the usual heartbeats. Most of a test's CPU time would
+    /// Whether the members send half of the usual heartbeats. Most of a test's CPU time would
     /// go to idle members, so `make test` asks for that and for a long tick. Later gates do not.
     pub has_slow_timers: bool,
     /// Additional lines for the `zoo.cfg` of every member.

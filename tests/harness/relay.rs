@@ -142,6 +142,11 @@ impl Relay {
         });
     }
 
+    /// Closes all connections, like a proxy that reloads.
+    pub fn reset(&self) {
+        self.link.update(LinkState::close_sockets);
+    }
+
     /// Delivers the data that was held back, and accepts connections again.
     pub fn restore(&self) {
         self.link.update(|state| {

@@ -19,6 +19,9 @@ use crate::election::round_trips::RoundTrips;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
+/// Round trips from a reset to the next heartbeat: the reset itself, TCP, the handshakes, the call.
+const ROUND_TRIPS_PER_RECONNECT: u32 = 5;
+
 /// Timeouts that follow the network. Clones share the measurements.
 #[derive(Clone, Debug)]
 pub(crate) struct AdaptiveTimeouts {
@@ -81,6 +84,12 @@ impl AdaptiveTimeouts {
     pub(crate) fn quorum_lease(&self) -> Duration {
         let delay = self.delays.longest(|member| self.round_trips.is_voter(member));
         self.fit(self.round_trips.to_farthest_voter(), delay).1
+    }
+
+    /// How long a leader counts as alive after its connection has broken.
+    pub(crate) fn reconnect(&self, leader: MemberId) -> Duration {
+        let round_trip = self.round_trips.get(leader).unwrap_or_default();
+        (self.near.reconnect() + ROUND_TRIPS_PER_RECONNECT * round_trip).max(self.delays.of(leader))
     }
 
     /// How long a quorum may be silent before this member reports that there is no leader. By then

@@ -2,7 +2,7 @@
 //!
 //! A reply on the log stream names only a log position, and several requests can end there. If an
 //! old reply counted as the answer to a newer request, a deposed leader would believe in a fresh
-//! quorum. A heartbeat is a call of its own, and its reply belongs to no other request.
+//! quorum. A heartbeat has a number, and its reply belongs to no other request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::runtime::watch_channel;
 /// A heartbeat that this process has sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SentHeartbeat {
-    number: u64,
+    pub(crate) number: u64,
     at: Instant,
 }
 

@@ -56,6 +56,8 @@ pub(crate) struct ReceivedHeartbeat {
     pub(crate) has_no_quorum: bool,
     /// Whether the leader reports that a quorum does better without this member.
     pub(crate) is_spare: bool,
+    /// When the stream broke on which the next heartbeat would have come.
+    pub(crate) stream_broke_at: Option<Instant>,
 }
 
 impl LeaderContact {
@@ -92,6 +94,17 @@ impl LeaderContact {
             heartbeats.pop_first();
         }
         previous
+    }
+
+    /// Records that a stream from `member` has broken, which was last heard at `heard_at`. That
+    /// means nothing if a later heartbeat has come by another way.
+    pub(super) fn record_broken_stream(&self, member: MemberId, heard_at: Instant) {
+        if let Some(last) = self.0.heartbeats.lock().values_mut().next_back()
+            && last.leader == member
+            && last.at <= heard_at
+        {
+            last.stream_broke_at.get_or_insert_with(Instant::now);
+        }
     }
 
     /// The last heartbeat of the leader of `term`.
@@ -143,6 +156,29 @@ impl LeaderContact {
 mod tests {
     use super::*;
 
+    fn heartbeat(at: Instant) -> ReceivedHeartbeat {
+        let leader = MemberId::new(2);
+        ReceivedHeartbeat { leader, term: 3, at, has_no_quorum: false, is_spare: true, stream_broke_at: None }
+    }
+
+    #[test]
+    fn broken_stream_counts_only_until_the_next_heartbeat() {
+        let contact = LeaderContact::default();
+        let first = Instant::now();
+        let second = first + Duration::from_millis(60);
+        let counts = |member, heard_at| {
+            contact.record_broken_stream(MemberId::new(member), heard_at);
+            contact.newest_heartbeat().unwrap().stream_broke_at.is_some()
+        };
+
+        contact.record_heartbeat(heartbeat(first), Duration::MAX);
+        assert!(!counts(1, first), "the stream of an earlier leader");
+        assert!(counts(2, first));
+
+        contact.record_heartbeat(heartbeat(second), Duration::MAX);
+        assert!(!counts(2, first), "a stream that the leader has replaced");
+    }
+
     #[tokio::test(start_paused = true)]
     async fn leader_reports_a_lasting_quorum_loss() {
         let silence_max = Duration::from_millis(400);
@@ -168,10 +204,7 @@ mod tests {
         let steps = "hhh....hhh".chars().zip(1..).map(|(event, steps)| {
             contact.record_wait(3, step);
             if event == 'h' {
-                let (leader, at) = (MemberId::new(2), start + steps * step);
-                let heartbeat =
-                    ReceivedHeartbeat { leader, term: 3, at, has_no_quorum: false, is_spare: true };
-                contact.record_heartbeat(heartbeat, silence_max);
+                contact.record_heartbeat(heartbeat(start + steps * step), silence_max);
             }
             contact.unanswered_for(3).while_heard.as_millis() / step.as_millis()
         });

@@ -7,10 +7,11 @@
 //!
 //! # One election
 //!
-//! 1. The leader sends a heartbeat every 60 ms, and each follower records it ([`leader_contact`]).
+//! 1. The leader sends a heartbeat every 90 ms, and each follower records it ([`leader_contact`]).
 //! 2. The leader dies. A follower waits for the leader's lease, and then for a random election
-//!    timeout: 320 to 400 ms together ([`timer`]). Long round trips and recurring delays extend
-//!    that ([`adaptive_timeouts`], [`round_trips`], [`recent_delays`]).
+//!    timeout: 320 to 400 ms together ([`timer`]). If the leader's kernel has closed the stream of
+//!    heartbeats, about 25 ms are enough. Long round trips and recurring delays extend both waits
+//!    ([`adaptive_timeouts`], [`round_trips`], [`recent_delays`]).
 //! 3. The follower checks that it may stand: its log is complete, it was not removed, and it has
 //!    not just handed over ([`eligibility`]).
 //! 4. It asks for pre-votes, which change no term. A voter grants one unless it has an active
@@ -38,6 +39,10 @@
 //!   They decide whether to support a candidate, and whether to keep clients.
 //! * A *read index* ([`Election::confirm_leadership`]) rests on no clock. A quorum must answer
 //!   heartbeats that were sent after the question.
+//!
+//! The lease only prevents needless elections, so a follower may end it at any time. No guarantee
+//! adds its length to anything: even sessions count from the moment at which a heartbeat was sent
+//! ([`QuorumView::confirmed_at`]).
 //!
 //! [`openraft_overrides`] lists each place where this module steers openraft against its defaults.
 
@@ -92,6 +97,7 @@ use crate::raft::quorum::VoterSets;
 use crate::raft::types::{LogId, TypeConfig, Vote, term_of};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
+use crate::runtime::metronome::Metronome;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 use crate::runtime::work_clock::WorkClock;
@@ -110,13 +116,14 @@ pub(crate) struct Election {
     pub(crate) heartbeat_acks: HeartbeatAcks,
     pub(crate) stall_detector: StallDetector,
     pub(crate) log: LogView,
+    pub(crate) metronome: Metronome,
     own: u64,
     voters: Arc<Mutex<VoterSets>>,
     ballot: Ballot,
     /// Runs while a candidate waits for this member's answer.
     vote_requests: WorkClock,
-    /// Wakes the timer when the leader steps down.
-    stepped_down: Arc<Notify>,
+    /// Wakes the timer when the leader's lease ends early.
+    lease_shortened: Arc<Notify>,
 }
 
 /// Why a candidate receives no answer.
@@ -149,11 +156,12 @@ impl Election {
             leader_contact: LeaderContact::default(),
             heartbeat_acks: HeartbeatAcks::default(),
             log: log.view(),
+            metronome: Metronome::start(),
             own: own.get(),
             voters: Arc::default(),
             ballot: Ballot::new(own.get()),
             vote_requests: WorkClock::default(),
-            stepped_down: Arc::default(),
+            lease_shortened: Arc::default(),
         }
     }
 
@@ -170,7 +178,7 @@ impl Election {
         });
         let timer = ElectionTimer { election: self.clone(), raft: raft.clone() };
         tasks.spawn("time elections", timer.run(leadership.clone()));
-        tasks.spawn("probe Raft", self.stall_detector.clone().run(raft.clone()));
+        tasks.spawn("probe Raft", self.stall_detector.clone().run(raft.clone(), self.metronome));
         (leadership, role_changes)
     }
 
@@ -245,7 +253,14 @@ impl Election {
     /// Records that the leader of `term` transfers its leadership.
     pub(crate) fn leader_steps_down(&self, term: u64) {
         self.leader_contact.record_transfer(term);
-        self.stepped_down.notify_one();
+        self.lease_shortened.notify_one();
+    }
+
+    /// Records that a stream of heartbeats from `member` has broken, whose last message came at
+    /// `heard_at`. A leader that lives sends a new heartbeat at once.
+    pub(crate) fn heartbeat_stream_broke(&self, member: MemberId, heard_at: Instant) {
+        self.leader_contact.record_broken_stream(member, heard_at);
+        self.lease_shortened.notify_one();
     }
 
     /// Records a vote that this member has requested at `asked_at` and received. Returns whether
@@ -338,8 +353,12 @@ impl Election {
     }
 
     /// The same while the lease of that heartbeat lasts.
-    fn active_leader(&self) -> Option<ReceivedHeartbeat> {
-        self.followed_leader().filter(|last| last.at.elapsed() < self.timeouts.lease(last.leader))
+    pub(crate) fn active_leader(&self) -> Option<ReceivedHeartbeat> {
+        let last = self.followed_leader()?;
+        let is_silent = last.at.elapsed() >= self.timeouts.lease(last.leader);
+        let is_gone =
+            last.stream_broke_at.is_some_and(|at| at.elapsed() >= self.timeouts.reconnect(last.leader));
+        (!is_silent && !is_gone).then_some(last)
     }
 
     /// Proves that no other leader had been elected at the time of the call. Returns the read
@@ -372,6 +391,6 @@ async fn read_index_after_any_reply(raft: &Raft) -> Option<u64> {
     let mut metrics = raft.metrics();
     let before = metrics.borrow_watched().last_quorum_acked;
     let reply = metrics.wait_for(|now| now.last_quorum_acked > before);
-    timeout(LEADERSHIP_PROOF_TIMEOUT, reply).await.ok()?.ok()?;
+    drop(timeout(LEADERSHIP_PROOF_TIMEOUT, reply).await.ok()?.ok()?);
     Some(linearizer.read_log_id().log_id().index())
 }

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto::limits::{OVERDUE_AFTER, STALL_TIMEOUT};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::apply::Raft;
 use crate::log::LogView;
+use crate::runtime::metronome::Metronome;
 use crate::runtime::work_clock::WorkClock;
 
 /// How often Raft is asked whether it runs.
@@ -93,7 +94,7 @@ impl StallDetector {
     }
 
     /// Probes Raft and its thread, until Raft has stopped.
-    pub(super) async fn run(self, raft: Raft) {
+    pub(super) async fn run(self, raft: Raft, metronome: Metronome) {
         loop {
             let probe = async {
                 let _running = self.raft_probes.begin();
@@ -102,15 +103,15 @@ impl StallDetector {
             tokio::select! {
                 biased;
                 answer = probe => if answer.is_err() { return },
-                () = async { loop { self.run_timer().await } } => {}
+                () = async { loop { self.run_timer(metronome).await } } => {}
             }
-            self.run_timer().await;
+            self.run_timer(metronome).await;
         }
     }
 
-    async fn run_timer(&self) {
+    async fn run_timer(&self, metronome: Metronome) {
         *self.timer_ran_at.lock() = Instant::now();
-        sleep(PROBE_INTERVAL).await;
+        metronome.next_beat(PROBE_INTERVAL).await;
     }
 
     /// For how long the thread of Raft has been blocked, by the clock of the caller.

@@ -11,7 +11,7 @@ use machine::{Applied, Command, Machine, Session};
 use parking_lot::Mutex;
 use proto::peer::{Touches, TouchesNoted};
 use proto::{Attachment, MemberId, SessionId, lease};
-use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use tracing::debug;
 
@@ -163,8 +163,7 @@ pub(crate) struct TouchSender {
 impl TouchSender {
     /// Reports as often as the leader expects it.
     pub(crate) async fn run(mut self) {
-        let mut ticks = tokio::time::interval(self.tracker.touch_interval());
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = self.peers.election().metronome.ticks(self.tracker.touch_interval());
         let mut own_disk = self.disk_space.watch_low();
         loop {
             // Also without sessions, because the answer renews the right to serve. The leader must

@@ -62,7 +62,7 @@ impl<L: Fn() -> bool> Handover<L> {
                 warn!(term, cause, "this leader cannot do its work; it hands over");
                 self.hand_over(term).await;
             }
-            sleep(self.election.timeouts.near().election_max).await;
+            self.election.metronome.next_beat(self.election.timeouts.near().election_max).await;
         }
     }
 

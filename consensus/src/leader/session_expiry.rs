@@ -54,7 +54,7 @@ impl SessionExpiry {
         let mut backlog = Backlog::default();
         let mut served_at = None;
         loop {
-            sleep(tracker.touch_interval()).await;
+            tracker.election.metronome.next_beat(tracker.touch_interval()).await;
             // Members answer no pings during a long apply, so it must delay this check too.
             self.replica.read(|_| ());
 

@@ -13,6 +13,7 @@ use proto::peer::ensemble_client::EnsembleClient;
 use proto::peer::raft_client::RaftClient;
 use proto::peer::recollection_client::RecollectionClient;
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 use tonic::service::interceptor::InterceptedService;
 
@@ -27,6 +28,7 @@ use crate::membership::incarnations::Incarnation;
 use crate::membership::processes::Processes;
 use crate::peer::failed_calls::FailedCalls;
 use crate::peer::fence::IncarnationFence;
+use crate::peer::heartbeat_stream::HeartbeatStream;
 use crate::peer::heartbeats::HeartbeatTimes;
 use crate::peer::history_check::HistoryCheck;
 use crate::peer::identity::{CallIdentity, MemberIdentity};
@@ -64,6 +66,7 @@ struct PeersInner {
     log_limiter: LogLimiter<MemberId>,
     failed_calls: FailedCalls,
     heartbeat_times: HeartbeatTimes,
+    heartbeat_stream_broke: Arc<Notify>,
     /// Entries before this index are about to be purged; 0 if none are.
     replication_floor: watch_channel::Sender<u64>,
     holds: LogHolds,
@@ -85,6 +88,8 @@ struct Destination {
 struct MemberConnections {
     /// Heartbeats, votes and queries: short and urgent.
     urgent: IdentifiedChannel,
+    /// A call on the urgent connection.
+    heartbeats: HeartbeatStream,
     /// Log entries from the leader to a follower.
     log: IdentifiedChannel,
     /// Snapshots: large and not urgent.
@@ -123,6 +128,7 @@ impl Peers {
             log_limiter: LogLimiter::default(),
             failed_calls: FailedCalls::default(),
             heartbeat_times: HeartbeatTimes::default(),
+            heartbeat_stream_broke: Arc::default(),
             replication_floor: watch_channel::Sender::new(0),
             holds: LogHolds::default(),
             snapshot_slot: SnapshotSlot::new(),
@@ -158,6 +164,22 @@ impl Peers {
     /// When openraft has sent its heartbeats.
     pub(super) fn heartbeat_times(&self) -> &HeartbeatTimes {
         &self.shared.heartbeat_times
+    }
+
+    /// The stream of heartbeats to a member. `None` if its address is unknown.
+    pub(super) fn heartbeat_stream(&self, peer: MemberId) -> Option<HeartbeatStream> {
+        self.connections(peer).map(|connections| connections.heartbeats)
+    }
+
+    /// Is notified when any of these streams ends.
+    pub(super) fn heartbeat_stream_broke(&self) -> &Arc<Notify> {
+        &self.shared.heartbeat_stream_broke
+    }
+
+    /// Records a reply in such a stream. The connection itself measures only single calls.
+    pub(super) fn record_streamed_reply(&self, peer: MemberId, round_trip: Duration) {
+        self.timeouts().record_reply(peer, round_trip);
+        self.shared.failed_calls.record_answer(peer, None);
     }
 
     /// The members' addresses.
@@ -285,6 +307,7 @@ impl Peers {
             };
             Some(MemberConnections {
                 urgent: self.identify(peer, PeerChannel(Arc::new(urgent))),
+                heartbeats: HeartbeatStream::default(),
                 log: self.connect(peer, address)?,
                 snapshot: self.connect(peer, address)?,
             })

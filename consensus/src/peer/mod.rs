@@ -36,8 +36,9 @@
 //!
 //! # Signs of life
 //!
-//! [`heartbeats`] wait for no disk on either side. [`round_trip`] measures the distance to each
-//! peer, from which the election timeouts follow, and [`failed_calls`] finds one-way links.
+//! [`heartbeats`] wait for no disk on either side. Most of them travel in a [`heartbeat_stream`],
+//! whose end tells a follower that the leader may have died. [`round_trip`] measures the distance
+//! to each peer, from which the election timeouts follow, and [`failed_calls`] finds one-way links.
 
 mod append_pipeline;
 mod client;
@@ -47,6 +48,7 @@ mod data_probe;
 mod failed_calls;
 mod fence;
 mod handshake;
+mod heartbeat_stream;
 mod heartbeats;
 mod history_check;
 mod identity;

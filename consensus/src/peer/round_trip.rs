@@ -10,7 +10,7 @@ use futures_util::{FutureExt, StreamExt};
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use proto::peer::StandingRequest;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, timeout};
 use tonic::codegen::StdError;
 use tonic::{Code, Status};
 
@@ -106,8 +106,7 @@ fn with_causes(error: &(dyn Error + 'static)) -> String {
 /// the leader fails. Also calls those for which an unknown process has called.
 pub(crate) async fn measure(own: MemberId, addresses: PeerAddresses, peers: Peers) {
     let processes = &peers.identity().processes;
-    let mut ticks = interval(MEASURE_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = peers.election().metronome.ticks(MEASURE_INTERVAL);
     // Each member has at most one call, and a silent one delays no other.
     let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
     loop {

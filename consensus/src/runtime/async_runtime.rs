@@ -31,9 +31,6 @@ impl AsyncRuntime for Runtime {
     #[cfg(any(test, feature = "simulation"))]
     type ThreadLocalRng = rand::rngs::SmallRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    #[cfg(not(any(test, feature = "simulation")))]
-    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
-    #[cfg(any(test, feature = "simulation"))]
     type Watch = super::watch_channel::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;

@@ -92,6 +92,8 @@ pub enum Bug {
     RoundTripsIgnored,
     /// Two members that pre-vote at the same time both grant each other's request.
     NoPreVoteTiebreak,
+    /// A leader whose stream of heartbeats breaks waits for the next regular heartbeat.
+    BrokenStreamUnanswered,
     /// Each member stamps transactions with its own clock at apply.
     LocalClock,
     /// A read index is returned without asking a quorum.

@@ -23,6 +23,7 @@ pub(crate) mod injected_bugs;
 pub(crate) mod invariant_checker;
 pub(crate) mod log_limiter;
 pub(crate) mod low_priority;
+pub(crate) mod metronome;
 mod private_dir;
 pub mod random;
 #[cfg(any(test, feature = "simulation"))]
@@ -33,7 +34,6 @@ pub(crate) mod socket;
 pub(crate) mod tasks;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) mod tiny_stores;
-#[cfg(any(test, feature = "simulation"))]
 pub mod watch_channel;
 pub(crate) mod work_clock;
 
@@ -45,9 +45,6 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
 use crate::Fault;
-
-#[cfg(not(any(test, feature = "simulation")))]
-pub use tokio::sync::watch as watch_channel;
 
 pub(crate) use async_runtime::Runtime;
 pub(crate) use low_priority::{drop_in_background, lower_priority, run_low_priority};

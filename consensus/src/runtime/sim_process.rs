@@ -37,6 +37,18 @@ pub(crate) fn is_simulation() -> bool {
     RUNS_SIMULATION.get()
 }
 
+/// Records a wait for a channel without a sender. Panics if a task loops on one, because simulated
+/// time would stand still.
+pub(super) fn record_futile_wait() {
+    const WAITS_AT_ONCE_MAX: u32 = 10_000;
+    thread_local!(static WAITS: Cell<Option<(Instant, u32)>> = const { Cell::new(None) });
+
+    let now = Instant::now();
+    let waits = WAITS.get().filter(|(at, _)| *at == now).map_or(0, |(_, waits)| waits);
+    assert!(waits < WAITS_AT_ONCE_MAX, "a task keeps waiting without a sender");
+    WAITS.set(Some((now, waits + 1)));
+}
+
 /// Calls `read` with the process whose task runs now.
 pub(crate) fn with_current<T>(read: impl FnOnce(Option<&Arc<SimProcess>>) -> T) -> T {
     CURRENT.with_borrow(|process| read(process.as_ref()))

@@ -1,87 +1,103 @@
-//! Wraps tokio's watch channel, so that a simulation wakes receivers in the order of their waits.
+//! Shares a value with tasks that wait for its changes, like tokio's watch channel.
 //!
-//! Tokio wakes them in random order, so a seed would not repeat its run. It can seed this order
-//! (`Builder::rng_seed`), but only with `--cfg tokio_unstable`, which every test build would need.
-//! Real members in the same build wait in tokio's channel, as those of a release do.
+//! Tokio spreads the receivers over eight lists at random. So a simulated seed would not repeat its
+//! run, and each change locks all eight lists, although openraft changes several channels in each
+//! step. This channel has one list, and wakes the receivers in the order of their waits.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use openraft::async_runtime::watch as openraft_watch;
 use openraft::{OptionalSend, OptionalSync};
-use tokio::sync::watch::error::RecvError;
-use tokio::sync::{Notify, watch};
+use parking_lot::RwLock;
+use tokio::sync::Notify;
+use tokio::task::coop::consume_budget;
 
-use super::sim_process::is_simulation;
+pub use openraft_watch::RecvError;
+pub use parking_lot::RwLockReadGuard as Ref;
 
-pub use tokio::sync::watch::{Ref, error};
-
-/// A task that waits this often after all senders are gone loops forever, and simulated time stands
-/// still.
-const FUTILE_WAITS_MAX: u64 = 10_000;
-
-/// Like `tokio::sync::watch::channel`.
+/// Creates a sender and a receiver.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let sender = Sender::new(value);
     let receiver = sender.subscribe();
     (sender, receiver)
 }
 
-/// Sends new values.
 #[derive(Debug)]
-pub struct Sender<T> {
-    inner: watch::Sender<T>,
-    /// Dropped after `inner`, so that the woken receivers find the channel closed.
-    waiters: Arc<Waiters>,
+struct Shared<T> {
+    value: RwLock<T>,
+    /// Counts the changes. It changes only while `value` is locked for writing.
+    version: AtomicU64,
+    is_closed: AtomicBool,
+    changes: Notify,
 }
 
-/// The receivers that wait in order. The last sender wakes them when it is dropped.
-#[derive(Debug, Default)]
-struct Waiters(Arc<Notify>);
+/// Sends new values.
+#[derive(Debug)]
+pub struct Sender<T>(Arc<OpenChannel<T>>);
 
-impl Drop for Waiters {
+/// Closes the channel when the last sender is dropped.
+#[derive(Debug)]
+struct OpenChannel<T> {
+    shared: Arc<Shared<T>>,
+}
+
+impl<T> Drop for OpenChannel<T> {
     fn drop(&mut self) {
-        self.0.notify_waiters();
+        self.shared.is_closed.store(true, Ordering::SeqCst);
+        self.shared.changes.notify_waiters();
     }
 }
 
 /// Receives the latest value.
 #[derive(Debug)]
 pub struct Receiver<T> {
-    inner: watch::Receiver<T>,
-    changes: Arc<Notify>,
-    /// How often it waited for a change after all senders were gone.
-    futile_waits: u64,
+    shared: Arc<Shared<T>>,
+    seen: u64,
 }
 
 impl<T> Sender<T> {
     /// Creates a sender without receivers.
     pub fn new(value: T) -> Self {
-        Self { inner: watch::Sender::new(value), waiters: Arc::default() }
+        let shared = Shared {
+            value: value.into(),
+            version: 0.into(),
+            is_closed: false.into(),
+            changes: Notify::new(),
+        };
+        Self(Arc::new(OpenChannel { shared: Arc::new(shared) }))
     }
 
     /// Creates a receiver that sees all later changes.
     pub fn subscribe(&self) -> Receiver<T> {
-        Receiver { inner: self.inner.subscribe(), changes: self.waiters.0.clone(), futile_waits: 0 }
+        Receiver { shared: self.0.shared.clone(), seen: self.0.shared.version.load(Ordering::SeqCst) }
     }
 
     /// Borrows the value.
     pub fn borrow(&self) -> Ref<'_, T> {
-        self.inner.borrow()
+        self.0.shared.value.read()
     }
 
     /// Changes the value, and notifies receivers if `modify` returns true.
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
-        let modified = self.inner.send_if_modified(modify);
-        if modified {
-            self.waiters.0.notify_waiters();
+        let shared = &self.0.shared;
+        let mut value = shared.value.write();
+        if !modify(&mut value) {
+            return false;
         }
-        modified
+
+        shared.version.fetch_add(1, Ordering::SeqCst);
+        drop(value);
+        shared.changes.notify_waiters();
+        true
     }
 
     /// Changes the value and notifies receivers.
     pub fn send_modify(&self, modify: impl FnOnce(&mut T)) {
-        self.inner.send_modify(modify);
-        self.waiters.0.notify_waiters();
+        self.send_if_modified(|value| {
+            modify(value);
+            true
+        });
     }
 
     /// Replaces the value, notifies receivers and returns the old value.
@@ -94,12 +110,12 @@ impl<T> Sender<T> {
 impl<T> Receiver<T> {
     /// Borrows the value.
     pub fn borrow(&self) -> Ref<'_, T> {
-        self.inner.borrow()
+        self.shared.value.read()
     }
 
     /// Borrows the value and marks it as seen.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
-        self.inner.borrow_and_update()
+        self.shared.read(&mut self.seen)
     }
 
     /// Waits for a value that was not seen yet.
@@ -107,22 +123,8 @@ impl<T> Receiver<T> {
     /// # Errors
     /// If all senders are gone.
     pub async fn changed(&mut self) -> Result<(), RecvError> {
-        while is_simulation() {
-            let change = self.changes.notified();
-            match self.inner.has_changed() {
-                Ok(false) => change.await,
-                Ok(true) => {
-                    self.inner.mark_unchanged();
-                    return Ok(());
-                }
-                Err(_) => {
-                    self.futile_waits += 1;
-                    assert!(self.futile_waits < FUTILE_WAITS_MAX, "a task keeps waiting without a sender");
-                    break;
-                }
-            }
-        }
-        self.inner.changed().await
+        self.seen = self.shared.version_after(self.seen).await?;
+        Ok(())
     }
 
     /// Waits for a value that `wanted` accepts.
@@ -130,25 +132,52 @@ impl<T> Receiver<T> {
     /// # Errors
     /// If all senders are gone.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, RecvError> {
-        if !is_simulation() {
-            return self.inner.wait_for(wanted).await;
+        loop {
+            if let Some(value) = Some(self.shared.read(&mut self.seen)).filter(|value| wanted(value)) {
+                return Ok(value);
+            }
+            self.shared.version_after(self.seen).await?;
         }
-        while !wanted(&self.borrow_and_update()) {
-            self.changed().await?;
+    }
+}
+
+impl<T> Shared<T> {
+    fn read(&self, seen: &mut u64) -> Ref<'_, T> {
+        let value = self.value.read();
+        *seen = self.version.load(Ordering::SeqCst);
+        value
+    }
+
+    async fn version_after(&self, seen: u64) -> Result<u64, RecvError> {
+        loop {
+            // In this order, so that neither a wake-up nor the last value is lost.
+            let change = self.changes.notified();
+            let is_closed = self.is_closed.load(Ordering::SeqCst);
+            let version = self.version.load(Ordering::SeqCst);
+
+            #[cfg(any(test, feature = "simulation"))]
+            if is_closed {
+                super::sim_process::record_futile_wait();
+            }
+            if version != seen || is_closed {
+                // A task that never has to wait must still let the others run.
+                consume_budget().await;
+                return (version != seen).then_some(version).ok_or(RecvError(()));
+            }
+            change.await;
         }
-        Ok(self.borrow())
     }
 }
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
-        Self { inner: self.inner.clone(), waiters: self.waiters.clone() }
+        Self(self.0.clone())
     }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        Self { inner: self.inner.clone(), changes: self.changes.clone(), futile_waits: 0 }
+        Self { shared: self.shared.clone(), seen: self.seen }
     }
 }
 
@@ -167,7 +196,8 @@ impl openraft_watch::Watch for Watch {
 
 impl<T: OptionalSend + OptionalSync> openraft_watch::WatchSender<Watch, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), openraft_watch::SendError<T>> {
-        if self.inner.is_closed() {
+        // All senders together hold one reference, and each receiver holds one.
+        if Arc::strong_count(&self.0.shared) == 1 {
             return Err(openraft_watch::SendError(value));
         }
         self.send_replace(value);
@@ -191,8 +221,8 @@ impl<T: OptionalSend + OptionalSync> openraft_watch::WatchSender<Watch, T> for S
 }
 
 impl<T: OptionalSend + OptionalSync> openraft_watch::WatchReceiver<Watch, T> for Receiver<T> {
-    async fn changed(&mut self) -> Result<(), openraft_watch::RecvError> {
-        Self::changed(self).await.map_err(|_| openraft_watch::RecvError(()))
+    async fn changed(&mut self) -> Result<(), RecvError> {
+        Self::changed(self).await
     }
 
     fn borrow_watched(&self) -> Ref<'_, T> {
@@ -201,5 +231,46 @@ impl<T: OptionalSend + OptionalSync> openraft_watch::WatchReceiver<Watch, T> for
 
     fn borrow_and_update(&mut self) -> Ref<'_, T> {
         Self::borrow_and_update(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn receiver_sees_each_last_value_once_and_then_the_end() {
+        let (sender, mut receiver) = channel(0);
+        let mut changed = || receiver.changed().now_or_never().map(|result| result.is_ok());
+
+        sender.send_if_modified(|_| false);
+        drop(sender.clone());
+        assert_eq!(changed(), None);
+
+        sender.send_replace(1);
+        sender.send_replace(2);
+        assert_eq!([changed(), changed()], [Some(true), None]);
+
+        sender.send_replace(3);
+        drop(sender);
+        assert_eq!([changed(), changed()], [Some(true), Some(false)]);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn no_wake_up_is_lost_between_threads() {
+        let counter = Sender::new(0);
+        let take_turns = async |first: u32, counter: Sender<u32>| {
+            for turn in (first..10_000).step_by(2) {
+                drop(counter.subscribe().wait_for(|count| *count == turn).await);
+                counter.send_replace(turn + 1);
+            }
+        };
+
+        let other = tokio::spawn(take_turns(1, counter.clone()));
+        take_turns(0, counter.clone()).await;
+        other.await.unwrap();
+        assert_eq!(*counter.borrow(), 10_000);
     }
 }

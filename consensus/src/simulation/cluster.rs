@@ -323,8 +323,18 @@ impl SimCluster {
         (1..=self.voters + self.observers).map(|member| (member, member <= self.voters)).collect()
     }
 
-    /// Simulates a power failure of a member.
+    /// Kills a member, which loses what it has not synced. Its connections are closed.
     pub(crate) fn crash(&self, member: u64) {
+        self.crash_with(member, SimNetwork::crash);
+    }
+
+    /// The same, but half of the time the connections only fall silent.
+    pub(crate) fn crash_either_way(&self, member: u64) {
+        self.crash_with(member, self.rng.choose(&[SimNetwork::crash, SimNetwork::cut_power]));
+    }
+
+    /// The same, with this effect on the network.
+    pub(crate) fn crash_with(&self, member: u64, disconnect: fn(&SimNetwork, u64)) {
         let mut sim_members = self.sim_members.lock();
         let sim_member = sim_members.get_mut(&member).expect("the member exists");
         let Some(process) = sim_member.process.take() else { return };
@@ -334,7 +344,7 @@ impl SimCluster {
         sim_member.log.crash(&self.rng);
         sim_member.state.crash(&self.rng, self.bug);
         drop(sim_members);
-        self.network.crash(member);
+        disconnect(&self.network, member);
     }
 
     /// Shuts a member down gracefully.

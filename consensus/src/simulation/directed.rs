@@ -101,6 +101,12 @@ impl Controls {
             .partition(self.0.links().filter(|(from, to)| members.contains(from) || members.contains(to)));
     }
 
+    /// Closes all connections between this member and the others.
+    pub fn reset_connections(&self, member: u64) {
+        self.0.checker.record_fault("connections reset", &[member]);
+        (1..=self.0.size).for_each(|other| self.0.network.close_connections(member, other));
+    }
+
     /// Lets the heartbeats of this member pass, but not its entries or proposals.
     pub fn stall_entries(&self, member: u64) {
         self.0.checker.record_fault("entries stalled", &[member]);
@@ -125,10 +131,10 @@ impl Controls {
         (1..=self.0.size).for_each(|member| self.0.set_disk_latency(member, millis..millis + 1, 0..2));
     }
 
-    /// Cuts the power of a member.
+    /// Kills a member, or cuts its power.
     pub fn crash(&self, member: u64) {
         self.0.checker.record_fault("crashes", &[member]);
-        self.0.crash(member);
+        self.0.crash_either_way(member);
     }
 
     /// Starts a member unless it runs.

@@ -117,6 +117,7 @@ impl FaultSchedule {
             Some(Bug::FailedWriteAcknowledged) => &[FaultKind::FailDisk, FaultKind::CrashAll],
             Some(Bug::PurgedAtStart) => &[FaultKind::CrashAll],
             Some(Bug::AcknowledgementsMisdated) => &[FaultKind::LateReplies],
+            Some(Bug::WrongPartyKept) => &[FaultKind::WrongNames],
             _ => &[],
         };
         self.kinds.extend(revealing.iter().map(|kind| (*kind, 1_000)));
@@ -230,7 +231,7 @@ pub(crate) fn end_faults(cluster: &Arc<SimCluster>) {
 
 fn crash(cluster: &Arc<SimCluster>, member: u64) {
     cluster.checker.record_fault("crashes", &[member]);
-    cluster.crash(member);
+    cluster.crash_either_way(member);
     cluster.start_later(member);
 }
 
@@ -320,6 +321,11 @@ fn partition(cluster: &SimCluster) {
         _ => ("random links cut", all().filter(|_| cluster.rng.chance(300)).collect()),
     };
     cluster.checker.record_fault(kind, &[isolated, other]);
+
+    // A firewall that resets connections gets a living leader replaced long before its lease ends.
+    if cluster.rng.chance(300) {
+        cut.iter().for_each(|(from, to)| cluster.network.close_connections(*from, *to));
+    }
     cluster.network.partition(cut);
 }
 

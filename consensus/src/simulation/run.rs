@@ -94,6 +94,12 @@ async fn simulate(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>, w
     unstarted.overlaps_syncs = rng.chance(250);
     unstarted.has_tiny_stores = has_tiny_stores(seed);
     unstarted.draw_configuration();
+    if bug == Some(Bug::LagIgnored) {
+        // With longer limits, a member may be stale for longer than any fault lasts.
+        unstarted.timeouts = crate::ElectionTimeouts::default();
+        unstarted.sync_limit = Duration::from_secs(1);
+    }
+
     cluster.builds.draw(&rng);
     if bug == Some(Bug::RaiseIgnoresObservers) {
         upgrade_only_voters(cluster.clone());

@@ -93,6 +93,9 @@ impl LeaderLog {
     fn cause(&self, term: u64) -> String {
         let Some(last) = self.last else { return "this member has started".to_owned() };
         let leader = last.leader;
+        let heartbeat = self.contact.last_heartbeat(last.term);
+        let has_broken_stream = heartbeat.is_some_and(|it| it.stream_broke_at.is_some());
+
         match (last.term == term, self.is_lost) {
             (true, true) => "contact is restored".to_owned(),
             (true, false) => "the log gives this member another role".to_owned(),
@@ -100,6 +103,9 @@ impl LeaderLog {
                 format!("leader {leader} transferred its leadership")
             }
             _ if last.role == Role::Leader => "this member lost contact with its quorum".to_owned(),
+            _ if has_broken_stream => {
+                format!("heartbeats of leader {leader} stopped, with a closed connection")
+            }
             _ => format!("heartbeats of leader {leader} stopped"),
         }
     }

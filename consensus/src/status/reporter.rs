@@ -8,7 +8,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
 use proto::MemberId;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tracing::error;
 
 use super::commit_lag::{CommitLag, Pace};
@@ -95,8 +95,7 @@ impl StatusReporter {
     async fn report_until_stopped(&self, mut observations: Observations) -> Fatal<TypeConfig> {
         let mut metrics = self.raft.metrics();
         let (mut role_changes, mut standing) = (self.role_changes.clone(), self.standing.clone());
-        let mut ticks = tokio::time::interval(self.period);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = self.election.metronome.ticks(self.period);
         loop {
             // The log position changes several times with each write. It is published at once only
             // while this member is recovering or does not know its cluster id; otherwise the next

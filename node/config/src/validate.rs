@@ -393,9 +393,13 @@ fn election_timeouts(settings: &Settings) -> Result<ElectionTimeouts, ConfigErro
     let millis = |key: &str, default: Duration| -> Result<Duration, ConfigError> {
         Ok(settings.number(key, 1..=600_000)?.map_or(default, Duration::from_millis))
     };
-    let heartbeat = millis("corral.heartbeatMs", defaults.heartbeat)?;
     let election_min = millis("corral.electionTimeoutMinMs", defaults.election_min)?;
     let election_max = millis("corral.electionTimeoutMaxMs", defaults.election_max)?;
+
+    // Shorter timeouts shorten the default in proportion.
+    let fitting = (election_min * 3 / 4).min(election_max * 9 / 20).max(Duration::from_millis(1));
+    let heartbeat = millis("corral.heartbeatMs", defaults.heartbeat.min(fitting))?;
+
     if heartbeat >= election_min || election_min >= election_max {
         let (beat, min, max) = (heartbeat.as_millis(), election_min.as_millis(), election_max.as_millis());
         return Err(ConfigError::general(format!(

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::watch_channel::error::RecvError;
+use consensus::watch_channel::RecvError;
 use consensus::{Status, Work, watch_channel};
 use proto::limits::{READ_ONLY_MODE_DELAY, STALL_TIMEOUT};
 use tokio::time::{Instant, sleep, sleep_until};

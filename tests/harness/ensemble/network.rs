@@ -26,6 +26,12 @@ impl Ensemble {
         self.relays_of(id).for_each(Relay::disconnect);
     }
 
+    /// Closes a member's connections with the others. New ones open as usual.
+    #[track_caller]
+    pub fn reset_connections(&self, id: usize) {
+        self.relays_of(id).for_each(Relay::reset);
+    }
+
     /// Reconnects an isolated or disconnected member.
     #[track_caller]
     pub fn reconnect(&self, id: usize) {

@@ -5,6 +5,7 @@ mod admin;
 mod age;
 mod auth;
 mod backup;
+mod broken_connections;
 mod catch_up;
 mod copies;
 mod digest;

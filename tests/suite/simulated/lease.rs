@@ -24,7 +24,7 @@ use crate::workload::SessionWorkload;
 const ROUND_TRIPS_PER_TIMEOUT: u32 = 12;
 
 /// The search for the injected bug begins with this seed, which has found it.
-const REVEALING_SEED: u64 = 12;
+const REVEALING_SEED: u64 = 1;
 
 #[test]
 fn no_session_ends_while_its_client_trusts_a_reply() {
@@ -115,6 +115,10 @@ impl Trial {
                 2 => controls.set_paused(victim, true),
                 3 => controls.crash(victim),
                 _ => controls.isolate(&[victim]),
+            }
+            // The others then replace a leader long before its own lease ends.
+            if rng.chance(500) {
+                controls.reset_connections(victim);
             }
 
             sleep(self.part_of_timeout().min(Duration::from_secs(8))).await;

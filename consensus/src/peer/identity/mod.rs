@@ -103,6 +103,19 @@ impl IdentityCheck {
         Self { own, log_limiter: LogLimiter::default() }
     }
 
+    /// Runs all checks, and records the caller.
+    pub(super) fn admit(&self, request: &Request<()>) -> Result<(), Status> {
+        let (from, cluster) = self.check_caller(request)?;
+        self.check_cluster_id(from, cluster)?;
+        self.own.processes.record_caller(from, cluster);
+
+        self.check_feature_levels(from, request.metadata())?;
+        self.check_incarnations(from, request.metadata())?;
+        self.check_process(from, request.metadata())?;
+        self.own.processes.set_reachable();
+        Ok(())
+    }
+
     /// The fence for a call that has passed the check.
     pub(super) fn fence<T>(&self, request: &Request<T>) -> Result<IncarnationFence, Status> {
         Ok(IncarnationFence {
@@ -235,14 +248,7 @@ impl IdentityCheck {
 
 impl Interceptor for IdentityCheck {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        let (from, cluster) = self.check_caller(&request)?;
-        self.check_cluster_id(from, cluster)?;
-        self.own.processes.record_caller(from, cluster);
-        self.check_feature_levels(from, request.metadata())?;
-        self.check_incarnations(from, request.metadata())?;
-        self.check_process(from, request.metadata())?;
-        self.own.processes.set_reachable();
-        Ok(request)
+        self.admit(&request).map(|()| request)
     }
 }
 

@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use http_body_util::{BodyExt, StreamBody};
+use http_body_util::{BodyStream, StreamBody};
 use parking_lot::Mutex;
+use proto::limits::HEARTBEATS_IN_FLIGHT_MAX;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
@@ -72,6 +73,8 @@ struct NetworkState {
     /// The members that can send only so many bytes per second in streams, and when each will have
     /// sent what is queued.
     bandwidths: BTreeMap<u64, (u64, Instant)>,
+    /// The machines that have lost their power, and neither close nor refuse a connection.
+    powerless: BTreeSet<u64>,
     /// How often the connections between two members were closed.
     times_closed: BTreeMap<(u64, u64), u64>,
 }
@@ -100,6 +103,7 @@ impl SimNetwork {
             wrong_mtu: BTreeSet::new(),
             closed_ports: BTreeSet::new(),
             bandwidths: BTreeMap::new(),
+            powerless: BTreeSet::new(),
             times_closed: BTreeMap::new(),
         };
         Self(Arc::new(SimNetworkInner {
@@ -111,8 +115,9 @@ impl SimNetwork {
         }))
     }
 
-    /// The network interface of one member.
+    /// The network interface of a member that starts.
     pub(crate) fn transport_of(&self, member: u64) -> Arc<dyn Transport> {
+        self.restore_power(member);
         Arc::new(SimTransport { network: self.clone(), member, resolver: Resolver::default() })
     }
 
@@ -187,6 +192,20 @@ impl SimNetwork {
         others.into_iter().for_each(|other| self.close_connections(member, other));
     }
 
+    /// A member's machine falls silent, until the member starts again.
+    pub(crate) fn cut_power(&self, member: u64) {
+        let mut state = self.0.state.lock();
+        state.listening.remove(&member);
+        state.powerless.insert(member);
+    }
+
+    /// A machine that has started again resets the connections of its last run.
+    fn restore_power(&self, member: u64) {
+        if self.0.state.lock().powerless.remove(&member) {
+            self.crash(member);
+        }
+    }
+
     /// Closes all connections between two machines.
     pub(crate) fn close_connections(&self, one: u64, other: u64) {
         *self.0.state.lock().times_closed.entry((one.min(other), one.max(other))).or_default() += 1;
@@ -214,6 +233,15 @@ struct OneWayConnection {
     carries_replies: bool,
 }
 
+/// How the messages of a stream travel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StreamKind {
+    /// One after the other, and their size counts.
+    Bulk,
+    /// Many at a time, and so small that they pass every link, like single calls.
+    Heartbeats,
+}
+
 /// The connection was closed.
 #[derive(Debug)]
 struct ConnectionClosed;
@@ -229,6 +257,7 @@ impl OneWayConnection {
         let is_released = self.carries_replies && state.open_for_replies.contains(&direction);
         let call = if self.carries_replies { (self.to, self.from) } else { direction };
         (state.partitions.contains(&direction) && !is_released)
+            || state.powerless.contains(&self.to)
             || state.closed_ports.contains(&call)
             || (size > SMALL_MESSAGE_BYTES && state.wrong_mtu.contains(&direction))
     }
@@ -257,6 +286,14 @@ impl OneWayConnection {
             if closed_count.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Returns when one end can know that the other is gone.
+    async fn notice_end(&self) {
+        let is_powerless = |machine| self.network.0.state.lock().powerless.contains(machine);
+        if is_powerless(&self.from) || is_powerless(&self.to) {
+            let _ = timeout(SILENCE_MAX, self.wait_until_closed()).await;
         }
     }
 
@@ -297,19 +334,26 @@ impl OneWayConnection {
     /// closed. If the receiver drops the body, the sender learns of that only after `reset`.
     fn transmit_body(
         self,
-        mut body: Body,
+        body: Body,
+        kind: StreamKind,
         reset: CancellationToken,
         spawn: impl FnOnce(BoxFuture<'static, ()>),
     ) -> Body {
         let (sender, receiver) = mpsc::channel(4);
+        let connection = self.clone();
         spawn(Box::pin(async move {
+            let this = &self;
+            let transmissions = BodyStream::new(body).map(|frame| {
+                let data = frame.as_ref().ok().and_then(|frame| frame.data_ref());
+                let size = data.filter(|_| kind == StreamKind::Bulk).map_or(0, bytes::Bytes::len);
+                async move { this.transmit(size).await.map(|()| frame) }
+            });
+            let in_flight = if kind == StreamKind::Bulk { 1 } else { HEARTBEATS_IN_FLIGHT_MAX };
+            let mut arrivals = transmissions.buffered(in_flight).boxed();
+
             let deliver_frames = async {
-                while let Some(frame) = body.frame().await {
-                    let size =
-                        frame.as_ref().ok().and_then(|frame| frame.data_ref()).map_or(0, bytes::Bytes::len);
-                    if self.transmit(size).await.is_err() {
-                        return;
-                    }
+                while let Some(arrival) = arrivals.next().await {
+                    let Ok(frame) = arrival else { return };
                     let is_error = frame.is_err();
                     let _ = sender.send(Some(frame)).await;
                     if is_error {
@@ -320,20 +364,25 @@ impl OneWayConnection {
                     let _ = sender.send(None).await;
                 }
             };
+            let receiver_left = async {
+                tokio::join!(sender.closed(), reset.cancelled());
+                self.notice_end().await;
+            };
             tokio::select! {
                 biased;
                 () = self.wait_until_closed() => {}
                 () = deliver_frames => {}
-                _ = async { tokio::join!(sender.closed(), reset.cancelled()) } => {}
+                () = receiver_left => {}
             }
         }));
-        let frames = futures_util::stream::unfold(Some(receiver), |receiver| async {
-            let mut receiver = receiver?;
-            match receiver.recv().await {
-                Some(Some(frame)) => Some((frame, Some(receiver))),
-                Some(None) => None,
-                None => Some((Err(Status::unavailable("the connection broke")), None)),
-            }
+
+        let frames = futures_util::stream::unfold(Some((receiver, connection)), |open| async {
+            let (mut receiver, connection) = open?;
+            let Some(frame) = receiver.recv().await else {
+                connection.notice_end().await;
+                return Some((Err(Status::unavailable("the connection broke")), None));
+            };
+            Some((frame?, Some((receiver, connection))))
         });
         Body::new(StreamBody::new(frames.boxed()))
     }

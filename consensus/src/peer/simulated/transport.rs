@@ -16,7 +16,7 @@ use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
 use tonic::service::Routes;
 
-use super::{ConnectionClosed, OneWayConnection, SimNetwork};
+use super::{ConnectionClosed, OneWayConnection, SimNetwork, StreamKind};
 use crate::Fault;
 use crate::peer::resolver::Resolver;
 use crate::peer::transport::{PeerChannel, PeerConnection, Request, Response, Transport};
@@ -104,24 +104,27 @@ impl PeerConnection for SimConnection {
     }
 }
 
-/// Whether the call is a stream, whose messages travel one by one. All others are one request and
-/// one reply.
-fn is_stream(call: &http::Uri) -> bool {
-    ["/Append", "/Forward", "/InstallSnapshot"].iter().any(|stream| call.path().ends_with(stream))
+/// `None` if the call is one request and one reply.
+fn stream_kind(call: &http::Uri) -> Option<StreamKind> {
+    match call.path().rsplit('/').next()? {
+        "Append" | "Forward" | "InstallSnapshot" => Some(StreamKind::Bulk),
+        "Heartbeats" => Some(StreamKind::Heartbeats),
+        _ => None,
+    }
 }
 
 async fn call(connection: OneWayConnection, request: Request) -> Result<Response, StdError> {
     let (head, body) = request.into_parts();
     // As in HTTP/2, a caller that drops the replies resets the call only when its requests end.
     let requests_ended = CancellationToken::new();
-    let body = if is_stream(&head.uri) {
+    let body = if let Some(kind) = stream_kind(&head.uri) {
         let guard = requests_ended.clone().drop_guard();
         let run = |transmission: BoxFuture<'static, ()>| {
             drop(crate::runtime::spawn(transmission.map(|()| drop(guard))));
         };
         let at_once = CancellationToken::new();
         at_once.cancel();
-        connection.clone().transmit_body(body, at_once, run)
+        connection.clone().transmit_body(body, kind, at_once, run)
     } else {
         let bytes = body.collect().await?.to_bytes();
         let rng = &connection.network.0.rng;
@@ -163,7 +166,8 @@ async fn deliver(
     let listening = connection.network.0.state.lock().listening.get(&connection.to).cloned();
     let Some((process, mut routes)) = listening else { return Err("no member listens there".into()) };
     let back = connection.reverse();
-    let (process_of_body, is_stream) = (process.clone(), is_stream(request.uri()));
+    let process_of_body = process.clone();
+    let kind = stream_kind(request.uri());
     let answered = process.spawn(async move {
         let response = match timeout(time_limit(&request), routes.call(request)).await {
             Ok(Ok(response)) => response,
@@ -171,8 +175,10 @@ async fn deliver(
             Err(_) => return Err("the receiver ended the call at its deadline".into()),
         };
         let (head, body) = response.into_parts();
-        let body = if is_stream {
-            back.transmit_body(body, requests_ended, |transmission| drop(process_of_body.spawn(transmission)))
+        let body = if let Some(kind) = kind {
+            back.transmit_body(body, kind, requests_ended, |transmission| {
+                drop(process_of_body.spawn(transmission))
+            })
         } else {
             Body::new(body.collect().await?)
         };

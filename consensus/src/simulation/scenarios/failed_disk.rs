@@ -40,7 +40,12 @@ fn member_with_failed_disk_stops_and_answers_read_indexes() {
         cluster.fail_disk(follower.process.member, true);
         assert!(SessionClient::new(0, 5_000).connect(&cluster, leader).await.unwrap().is_some());
         let mut status = follower.consensus.status();
-        timeout(Duration::from_secs(10), status.wait_for(|status| status.stopped)).await.unwrap().unwrap();
+        drop(
+            timeout(Duration::from_secs(10), status.wait_for(|status| status.stopped))
+                .await
+                .unwrap()
+                .unwrap(),
+        );
         let answer = timeout(Duration::from_secs(1), follower.consensus.wait_for_read_index()).await;
         assert_eq!(answer, Ok(Err(crate::Unavailable)));
         assert!(!follower.process.has_panicked());

@@ -1,19 +1,19 @@
 //! Checks that members without requests mostly sleep.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::steps::{all_serve, all_votes_recovered, start, three_members};
+use super::steps::{all_serve, all_votes_recovered, start, start_voters, three_members, with_defaults};
 use crate::simulation::run::runtime;
 
-scenarios![idle_members_sleep];
+scenarios![idle_members_sleep, idle_leader_makes_no_call_for_a_heartbeat];
 
 /// How long the members are observed.
 const OBSERVATION_TIME: Duration = Duration::from_secs(60);
 
-/// How often tasks of all three members may wake between two heartbeats. Four of these are
-/// the two tasks on each follower that watch openraft's server metrics.
+/// How often tasks of all three members may wake between two heartbeats.
 const WAKEUPS_MAX: u64 = 44;
 
 fn idle_members_sleep() {
@@ -29,5 +29,21 @@ fn idle_members_sleep() {
         let heartbeats = u64::try_from(OBSERVATION_TIME.as_millis() / 100).unwrap();
         let woken = (wakeups() - before) / heartbeats;
         assert!(woken <= WAKEUPS_MAX, "tasks woke {woken} times between two heartbeats");
+    });
+}
+
+fn idle_leader_makes_no_call_for_a_heartbeat() {
+    runtime().block_on(async {
+        let mut cluster = with_defaults(None, 3);
+        Arc::get_mut(&mut cluster).unwrap().tick = Duration::from_secs(2);
+        start_voters(&cluster).await;
+
+        let calls = || cluster.checker.counts().1["calls"];
+        let before = calls();
+        sleep(OBSERVATION_TIME).await;
+
+        // The followers report their sessions 16 times a second, and heartbeats would add 22.
+        let per_second = (calls() - before) / OBSERVATION_TIME.as_secs();
+        assert!(per_second <= 18, "{per_second} calls a second");
     });
 }

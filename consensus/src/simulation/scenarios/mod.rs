@@ -15,6 +15,7 @@ macro_rules! scenarios {
     };
 }
 
+mod broken_connections;
 mod chapters;
 mod cluster_id;
 mod copies;
@@ -59,6 +60,7 @@ impl Scenario {
     /// Lists all scenarios.
     pub fn all() -> Vec<Self> {
         [
+            broken_connections::SCENARIOS,
             chapters::SCENARIOS,
             cluster_id::SCENARIOS,
             copies::SCENARIOS,

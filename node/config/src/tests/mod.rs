@@ -382,6 +382,10 @@ fn validates_corral_keys_together() {
         "timing: ElectionTimeouts { heartbeat: 100ms, election_min: 500ms, election_max: 1s }",
     );
     check(
+        "corral.electionTimeoutMinMs=80",
+        "timing: ElectionTimeouts { heartbeat: 60ms, election_min: 80ms, election_max: 200ms }",
+    );
+    check(
         "corral.heartbeatMs=200",
         "corral.heartbeatMs (200) must be less than corral.electionTimeoutMinMs (120), and that less than \
          corral.electionTimeoutMaxMs (200)",

@@ -104,8 +104,8 @@ pub(super) const TIMEOUTS: Topic = Topic {
         row(&["initLimit"], "10", "shown by `conf`, and has no other effect"),
         row(
             &["corral.heartbeatMs"],
-            "60",
-            "interval of the leader's heartbeats when it has nothing else to send",
+            "90",
+            "interval of the leader's heartbeats. With shorter election timeouts, the default is shorter too",
         ),
         row(&["corral.electionTimeoutMinMs"], "120", "shortest random part of the election timeout"),
         row(&["corral.electionTimeoutMaxMs"], "200", "longest random part, and the silence before it starts"),

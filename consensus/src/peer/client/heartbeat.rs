@@ -1,0 +1,71 @@
+//! Sends one heartbeat to a follower, and records its answer.
+
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
+use proto::peer::{AppendReply, AppendRequest};
+use tokio::time::{Instant, timeout};
+use tonic::Status;
+
+use super::{PeerClient, RpcError, with_deadline};
+use crate::peer::heartbeat_stream::HeartbeatStream;
+use crate::peer::message;
+use crate::raft::types::TypeConfig;
+
+impl PeerClient {
+    /// Sends a heartbeat, and records its answer. A late answer counts too: it shows a slow link.
+    pub(in crate::peer) async fn heartbeat(
+        &self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        let election = self.peers.election();
+        let history = self.peers.history();
+        let fence = self.peers.fence(self.target);
+        let stream = self.peers.heartbeat_stream(self.target).ok_or_else(|| self.no_address())?;
+
+        let term = rpc.vote.leader_id.term;
+        let sent = election.heartbeat_acks.next_heartbeat();
+        let request = AppendRequest {
+            number: sent.number,
+            alone: election.leader_contact.reports_no_quorum(),
+            spare: election.quorum(term).is_spare(self.target.get()),
+            ..history.sign(message::encode_append(rpc, self.peers.cluster_id().claimed()))
+        };
+
+        let limit = election.timeouts.patience();
+        let reply = timeout(limit, self.exchange_heartbeat(&stream, request)).await.unwrap_or_else(|_| {
+            stream.close();
+            Err(Status::deadline_exceeded(format!("no answer within {limit:?}")))
+        });
+        let (response, health) = history
+            .check_append_reply(self.target, reply)
+            .and_then(message::decode_heartbeat_reply)
+            .map_err(|status| self.call_failed(&status))?;
+
+        // A conflict counts too: the follower lacks entries, but it has accepted the term.
+        if !matches!(response, Err(AppendError::HigherVote(_))) && fence.check().is_ok() {
+            history.differences.clear(self.target);
+            election.heartbeat_acks.record(self.target.get(), term, sent, health);
+        }
+        Ok(response)
+    }
+
+    async fn exchange_heartbeat(
+        &self,
+        stream: &HeartbeatStream,
+        request: AppendRequest,
+    ) -> Result<AppendReply, Status> {
+        let sent_at = Instant::now();
+        if let Some(reply) = stream.call(&request).await {
+            self.peers.record_streamed_reply(self.target, sent_at.elapsed());
+            return Ok(reply);
+        }
+
+        let mut client = self.urgent_client().map_err(|error| Status::unavailable(error.to_string()))?;
+        let request = with_deadline(request, self.peers.timeouts().patience());
+        let reply = client.heartbeat(request).await?.into_inner();
+
+        if reply.accepts_stream {
+            stream.open(client, self.peers.heartbeat_stream_broke().clone());
+        }
+        Ok(reply)
+    }
+}
