@@ -102,7 +102,7 @@ impl HeartbeatAcks {
     pub(crate) async fn wait_for_answer(&self, member: u64, period: Duration) {
         let is_recent = |ack: &Ack| ack.answer.received_at.elapsed() < period;
         // This cannot fail, because `self` holds the sender.
-        let _ = self.acks.subscribe().wait_for(|acks| acks.get(&member).is_some_and(is_recent)).await;
+        drop(self.acks.subscribe().wait_for(|acks| acks.get(&member).is_some_and(is_recent)).await);
     }
 
     /// Returns when a quorum has accepted a heartbeat of `term` with a higher number than `after`.
@@ -113,7 +113,7 @@ impl HeartbeatAcks {
             voters.is_quorum(|voter| voter == leader || acks.get(&voter).is_some_and(is_proof))
         };
         // This cannot fail, because `self` holds the sender.
-        let _ = self.acks.subscribe().wait_for(has_quorum).await;
+        drop(self.acks.subscribe().wait_for(has_quorum).await);
     }
 }
 

@@ -216,7 +216,7 @@ impl ProposalSender {
     pub(crate) async fn ended(&self) {
         let mut current = self.current.clone();
         // An error means that the sequencer has stopped, which ends every generation.
-        let _ = current.wait_for(|current| *current != Some(self.generation)).await;
+        drop(current.wait_for(|current| *current != Some(self.generation)).await);
     }
 }
 

@@ -61,7 +61,7 @@ impl Engine {
     async fn drain_and_transfer(&self) {
         // Without Raft nothing more is applied, and there is no leader to reach.
         let stopped = async {
-            let _ = self.status.subscribe().wait_for(|status| status.stopped).await;
+            drop(self.status.subscribe().wait_for(|status| status.stopped).await);
         };
         let leave = async {
             if timeout(DRAIN_TIMEOUT, self.pending.wait_until_empty()).await.is_err() {

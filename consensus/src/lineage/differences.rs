@@ -85,7 +85,7 @@ impl Differences {
     /// Waits until a peer has another history.
     pub(crate) async fn wait_for_peer(&self) {
         // An error is impossible: `self` keeps the sender alive.
-        let _ = self.found.subscribe().wait_for(|found| !found.peers.is_empty()).await;
+        drop(self.found.subscribe().wait_for(|found| !found.peers.is_empty()).await);
     }
 
     /// Waits for the next change.

@@ -208,7 +208,7 @@ impl PeerAddresses {
         let mut changes = self.shared.changes.subscribe();
         let has_moved = |_: &u64| self.address(member).as_deref() != Some(&*address);
         // An error is impossible: `self` keeps the sender alive.
-        let _ = changes.wait_for(has_moved).await;
+        drop(changes.wait_for(has_moved).await);
     }
 }
 

@@ -177,7 +177,7 @@ async fn deliver(
         let (head, body) = response.into_parts();
         let body = if let Some(kind) = kind {
             back.transmit_body(body, kind, requests_ended, |transmission| {
-                drop(process_of_body.spawn(transmission))
+                drop(process_of_body.spawn(transmission));
             })
         } else {
             Body::new(body.collect().await?)

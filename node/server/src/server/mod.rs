@@ -180,12 +180,8 @@ impl Server {
     /// Waits until a local fault stops this member's consensus, or a majority outvotes its history.
     pub async fn wait_for_fault(&self) {
         // An error means that the sender is gone, and with it consensus.
-        let _ = self
-            .context
-            .consensus
-            .status()
-            .wait_for(|status| status.stopped || status.restart.is_some())
-            .await;
+        let mut status = self.context.consensus.status();
+        drop(status.wait_for(|status| status.stopped || status.restart.is_some()).await);
     }
 
     /// Stops the member. A leader first transfers its leadership. Then the member accepts no more
