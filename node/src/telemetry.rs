@@ -25,7 +25,8 @@ pub(crate) fn start() -> Result<(), String> {
     let (filter, unknown_words) = without_unknown_words(requested.as_deref().unwrap_or(DEFAULT_LEVEL));
     // A misspelt filter must not hide the warnings about itself.
     let filter = format!("{},{}=warn", without_openraft(&with_crate_names(&filter)), module_path!());
-    let filter = EnvFilter::try_new(filter).map_err(|error| format!("CORRAL_LOG: {error}"))?;
+    let filter =
+        EnvFilter::try_new(without_trace(&filter)).map_err(|error| format!("CORRAL_LOG: {error}"))?;
     log_output::start().map_err(|error| format!("cannot start the thread of the log output: {error}"))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogOutput);
     // These errors would be reported by `eprintln!`, which may block or panic.
@@ -74,6 +75,21 @@ fn without_unknown_words(filter: &str) -> (String, Vec<&str>) {
     (known.join(","), unknown)
 }
 
+/// Lowers `trace` to `debug`, which is the most that is compiled in. [`EnvFilter`] would otherwise
+/// print advice for developers, outside the format of the log.
+fn without_trace(filter: &str) -> String {
+    let lower = |directive: &str| {
+        let (selector, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
+        match level.parse() {
+            Ok(LevelFilter::TRACE) => format!("{selector}debug"),
+            Ok(_) => directive.to_owned(),
+            // A module without a level stands for all levels.
+            Err(_) => format!("{directive}=debug"),
+        }
+    };
+    filter.split(',').map(lower).collect::<Vec<_>>().join(",")
+}
+
 /// Whether a path names a crate that logs, or begins that of a module. `node` is each `node_*`.
 fn is_module(path: &str) -> bool {
     let path = with_crate_names(path);
@@ -109,6 +125,11 @@ fn without_openraft(filter: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn trace_logs_as_much_as_debug() {
+        assert_eq!(without_trace("TRACE,node=trace,h2,tonic=warn"), "debug,node=debug,h2=debug,tonic=warn");
+    }
 
     #[test]
     fn module_of_node_is_found_in_its_crate() {
