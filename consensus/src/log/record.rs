@@ -20,24 +20,38 @@ const MEMBERSHIP: u8 = 2;
 
 const HEADER: usize = 4 + 8 + 1;
 
-/// Appends an encoded entry to `out`.
-pub(super) fn encode(entry: &Entry, out: &mut Vec<u8>) {
-    let start = out.len();
-    out.put_u32_le(0);
-    out.put_u64_le(**entry.log_id.committed_leader_id());
-    match &entry.payload {
-        EntryPayload::Blank => out.put_u8(BLANK),
-        EntryPayload::Normal(Batch(bytes)) => {
-            out.put_u8(BATCH);
-            out.extend_from_slice(bytes);
-        }
-        EntryPayload::Membership(membership) => {
-            out.put_u8(MEMBERSHIP);
-            out.extend_from_slice(&convert::encode_membership(membership).encode_to_vec());
-        }
+/// An encoded entry. It shares a batch with its entry, because a copy of a large one takes long.
+#[derive(Clone, Debug)]
+pub(super) struct EncodedEntry {
+    header: [u8; HEADER],
+    payload: Bytes,
+}
+
+impl EncodedEntry {
+    /// The bytes of the record, in order.
+    pub(super) fn parts(&self) -> [&[u8]; 2] {
+        [&self.header, &self.payload]
     }
-    let crc = checksum(entry.index(), &out[start + 4..]);
-    out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
+}
+
+/// Encodes an entry.
+pub(super) fn encode(entry: &Entry) -> EncodedEntry {
+    let (kind, payload) = match &entry.payload {
+        EntryPayload::Blank => (BLANK, Bytes::new()),
+        EntryPayload::Normal(Batch(bytes)) => (BATCH, bytes.clone()),
+        EntryPayload::Membership(membership) => {
+            (MEMBERSHIP, convert::encode_membership(membership).encode_to_vec().into())
+        }
+    };
+
+    let mut header = [0; HEADER];
+    let mut fields = &mut header[4..];
+    fields.put_u64_le(**entry.log_id.committed_leader_id());
+    fields.put_u8(kind);
+
+    let crc = checksum(entry.index(), &[&header[4..], &payload]);
+    header[..4].copy_from_slice(&crc.to_le_bytes());
+    EncodedEntry { header, payload }
 }
 
 /// Decodes the entry at `index`.
@@ -46,7 +60,7 @@ pub(super) fn decode(index: u64, record: &[u8]) -> Result<Entry, Fault> {
         return Err(damaged(index, "it is truncated"));
     }
     let mut rest = record;
-    if rest.get_u32_le() != checksum(index, rest) {
+    if rest.get_u32_le() != checksum(index, &[rest]) {
         return Err(damaged(index, "its checksum does not match"));
     }
     let log_id = LogId::new_term_index(rest.get_u64_le(), index);
@@ -72,10 +86,10 @@ pub(crate) fn size(entry: &Entry) -> usize {
     size_of::<Entry>() + payload
 }
 
-fn checksum(index: u64, covered: &[u8]) -> u32 {
+fn checksum(index: u64, covered: &[&[u8]]) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(&index.to_le_bytes());
-    crc.update(covered);
+    covered.iter().for_each(|part| crc.update(part));
     crc.finalize()
 }
 
@@ -117,8 +131,7 @@ mod tests {
     #[test]
     fn entry_survives_a_round_trip() {
         for entry in entries() {
-            let mut record = Vec::new();
-            encode(&entry, &mut record);
+            let record = encode(&entry).parts().concat();
             assert_eq!(decode(entry.index(), &record).unwrap(), entry);
         }
     }
@@ -126,8 +139,7 @@ mod tests {
     #[test]
     fn flipped_bit_is_detected() {
         for entry in entries() {
-            let mut record = Vec::new();
-            encode(&entry, &mut record);
+            let record = encode(&entry).parts().concat();
             for bit in 0..record.len() * 8 {
                 let mut flipped = record.clone();
                 flipped[bit / 8] ^= 1 << (bit % 8);
@@ -144,7 +156,7 @@ mod tests {
             let mut record = vec![0; HEADER];
             record[HEADER - 1] = kind;
             record.extend_from_slice(payload);
-            let crc = checksum(7, &record[4..]);
+            let crc = checksum(7, &[&record[4..]]);
             record[..4].copy_from_slice(&crc.to_le_bytes());
             let fault = decode(7, &record).unwrap_err();
             assert!(matches!(fault, Fault::Other(_)), "{fault:?}");
@@ -156,8 +168,7 @@ mod tests {
 
     #[test]
     fn entry_at_the_wrong_index_is_detected() {
-        let mut record = Vec::new();
-        encode(&entries()[1], &mut record);
+        let record = encode(&entries()[1]).parts().concat();
         let fault = decode(2, &record).unwrap_err().to_string();
         assert!(fault.starts_with("log entry 2 is damaged: its checksum does not match."), "{fault}");
         assert!(decode(1, &record[..record.len() - 1]).is_err());

@@ -284,9 +284,8 @@ fn log_of_format_1_is_refused() {
 /// Writes an entry without the checks of the log storage.
 fn write_unchecked(dir: &Path, index: u64, entry: &Entry) -> Result<(), Fault> {
     let (mut writer, _) = open_journal(dir, MEMBER, Duration::ZERO, LogLimits::MINIMAL).unwrap();
-    let (mut batch, mut record) = (LogBatch::default(), Vec::new());
-    super::record::encode(entry, &mut record);
-    batch.put_record(index, record);
+    let mut batch = LogBatch::default();
+    batch.put_record(index, super::record::encode(entry));
     writer.write(batch, true)
 }
 

@@ -2,7 +2,7 @@
 
 use openraft::entry::RaftEntry;
 
-use super::record;
+use super::record::{self, EncodedEntry};
 use crate::raft::types::Entry;
 
 /// Changes of the log, in order.
@@ -18,8 +18,8 @@ pub(super) enum LogChange {
     Put { key: &'static [u8], value: Vec<u8> },
     /// Deletes a metadata record.
     Delete { key: &'static [u8] },
-    /// Appends an entry, encoded by `record`.
-    Entry { index: u64, record: Vec<u8> },
+    /// Appends an entry.
+    Entry { index: u64, record: EncodedEntry },
     /// Removes the entries from `from` on.
     Truncate { from: u64 },
     /// Removes the entries before `end`.
@@ -40,14 +40,12 @@ impl LogBatch {
     /// Appends entries.
     pub(super) fn put_entries(&mut self, entries: &[Entry]) {
         for entry in entries {
-            let mut record = Vec::with_capacity(record::size(entry));
-            record::encode(entry, &mut record);
-            self.put_record(entry.index(), record);
+            self.put_record(entry.index(), record::encode(entry));
         }
     }
 
     /// Appends an encoded entry.
-    pub(super) fn put_record(&mut self, index: u64, record: Vec<u8>) {
+    pub(super) fn put_record(&mut self, index: u64, record: EncodedEntry) {
         self.changes.push(LogChange::Entry { index, record });
     }
 

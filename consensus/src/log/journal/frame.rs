@@ -118,7 +118,7 @@ pub(super) fn encode<'a>(
             write_batch::LogChange::Entry { index, record } => {
                 out.put_u8(ENTRY);
                 out.put_u64_le(*index);
-                put_bytes(record, out);
+                put_parts(&record.parts(), out);
             }
             write_batch::LogChange::Truncate { from } => {
                 out.put_u8(TRUNCATE);
@@ -162,8 +162,12 @@ fn put_overlap(Overlap { unsynced, at }: Overlap, out: &mut Vec<u8>) {
 }
 
 fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
-    out.put_u64_le(bytes.len() as u64);
-    out.extend_from_slice(bytes);
+    put_parts(&[bytes], out);
+}
+
+fn put_parts(parts: &[&[u8]], out: &mut Vec<u8>) {
+    out.put_u64_le(parts.iter().map(|part| part.len() as u64).sum());
+    parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
 /// The frame at the start of `bytes`, if it is complete and valid.
@@ -234,6 +238,7 @@ fn checksum(before: u32, bytes: &[u8]) -> u32 {
 mod tests {
     use super::*;
     use crate::log::keys;
+    use crate::raft::types::{Batch, Entry, LogId, Payload};
 
     const SALT: u32 = 0x00c0_ffee;
 
@@ -242,7 +247,8 @@ mod tests {
         batch.put(&keys::VOTE_KEY, *b"a vote");
         batch.delete(&keys::RECOVERY_KEY);
         batch.truncate(7);
-        batch.put_record(7, b"record".to_vec());
+        let payload = Payload::Normal(Batch("record".into()));
+        batch.put_entries(&[Entry { log_id: LogId::new_term_index(1, 7), payload }]);
         batch.purge(3);
         let (key, value) = (keys::MEMBER_KEY.to_vec(), vec![9]);
         let mut out = b"what was here before".to_vec();
@@ -258,7 +264,7 @@ mod tests {
         assert_eq!((frame.number, frame.size()), (5, bytes.len()));
         let found: Vec<_> = changes(frame.changes).map(Option::unwrap).collect();
         let DecodedChange::Entry { at, .. } = found[4] else { panic!("unexpected order: {found:?}") };
-        assert_eq!(&frame.changes[at..at + 14], b"\x06\0\0\0\0\0\0\0record");
+        assert!(read_bytes(&mut &frame.changes[at..]).unwrap().ends_with(b"record"));
         assert_eq!(
             found,
             [

@@ -76,9 +76,7 @@ impl SimLogDisk {
         for index in first.index()..=last.index() + 1 {
             let log_id = LogId::new_term_index(term(&before), index);
             let entry: Entry = RaftEntry::new(log_id, openraft::EntryPayload::Blank);
-            let mut bytes = Vec::new();
-            record::encode(&entry, &mut bytes);
-            durable.entries.insert(index, bytes);
+            durable.entries.insert(index, record::encode(&entry).parts().concat());
         }
         durable.metadata.remove(keys::COMMITTED_KEY.as_slice());
         disk.current = disk.durable.clone();

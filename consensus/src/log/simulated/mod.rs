@@ -339,7 +339,7 @@ impl LogImage {
                 self.metadata.remove(key);
             }
             LogChange::Entry { index, record } => {
-                self.entries.insert(*index, record.clone());
+                self.entries.insert(*index, record.parts().concat());
             }
             LogChange::Truncate { from } => drop(self.entries.split_off(from)),
             LogChange::Purge { end } => self.entries = self.entries.split_off(end),
@@ -358,6 +358,7 @@ impl LogImage {
         let mut written = BTreeMap::new();
         for change in changes.changes() {
             let LogChange::Entry { index, record } = change else { continue };
+            let record = &record.parts().concat();
             let entry = record::decode(*index, record).expect("the record is valid");
             let term = **entry.log_id.committed_leader_id();
             let before = index.checked_sub(1).and_then(|before| {
