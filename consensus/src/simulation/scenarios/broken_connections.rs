@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::steps::{leader, others, start_voters, status, with_defaults, write};
+use super::steps::{connect, leader, others, start_voters, status, with_defaults, write};
 use crate::peer::simulated::SimNetwork;
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::cluster::SimCluster;
@@ -16,6 +16,7 @@ scenarios![
     killed_leader_is_replaced_without_an_election_timeout,
     silent_leader_gets_its_whole_timeout,
     resets_do_not_depose_a_living_leader,
+    writes_continue_soon_after_a_reset,
     one_follower_cannot_end_the_lease_of_the_others,
 ];
 
@@ -75,6 +76,21 @@ fn resets_do_not_depose_a_living_leader() {
     assert!(
         runtime().block_on(elections_after_resets(Some(Bug::BrokenStreamUnanswered), Duration::ZERO)) > 5
     );
+}
+
+fn writes_continue_soon_after_a_reset() {
+    runtime().block_on(async {
+        let (cluster, leader) = start_apart(None, Duration::ZERO).await;
+
+        for _ in 0..20 {
+            let reset_at = Instant::now();
+            cluster.links().for_each(|(one, other)| cluster.network.close_connections(one, other));
+            connect(&cluster, leader).await;
+            assert!(reset_at.elapsed() < Duration::from_millis(50), "{:?}", reset_at.elapsed());
+
+            sleep(cluster.rng.millis(50..200)).await;
+        }
+    });
 }
 
 fn one_follower_cannot_end_the_lease_of_the_others() {
