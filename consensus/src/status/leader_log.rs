@@ -100,7 +100,7 @@ impl LeaderLog {
             (true, true) => "contact is restored".to_owned(),
             (true, false) => "the log gives this member another role".to_owned(),
             _ if self.contact.is_transferred(last.term) => {
-                format!("leader {leader} transferred its leadership")
+                format!("leader {leader} transferred its leadership, or tried to")
             }
             _ if last.role == Role::Leader => "this member lost contact with its quorum".to_owned(),
             _ if has_broken_stream => {

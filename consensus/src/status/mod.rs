@@ -114,7 +114,7 @@ impl Status {
             Self { stopped: true, .. } => Some("this member has stopped"),
             Self { excluded: true, .. } => Some("this member is not part of the ensemble"),
             Self { restart: Some(Restart::Outvoted), .. } => Some("a majority has another history"),
-            Self { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked"),
+            Self { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked, or was paused"),
             Self { stall: Some(Work::LogSync), .. } => Some("the disk of the log hangs"),
             Self { stall: Some(Work::StateWrite), .. } => Some("the disk of the state hangs"),
             Self { leader: None, .. } => Some("no leader"),
