@@ -74,7 +74,7 @@ use parking_lot::Mutex;
 use proto::MemberId;
 use proto::limits::{LEADERSHIP_PROOF_TIMEOUT, STALL_TIMEOUT};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::adaptive_timeouts::AdaptiveTimeouts;
 use self::ballot::Ballot;
@@ -124,6 +124,8 @@ pub(crate) struct Election {
     vote_requests: WorkClock,
     /// Wakes the timer when the leader's lease ends early.
     lease_shortened: Arc<Notify>,
+    /// Wakes [`Self::wait_for_suspect_leader`].
+    stream_broke: Arc<Notify>,
 }
 
 /// Why a candidate receives no answer.
@@ -162,6 +164,7 @@ impl Election {
             ballot: Ballot::new(own.get()),
             vote_requests: WorkClock::default(),
             lease_shortened: Arc::default(),
+            stream_broke: Arc::default(),
         }
     }
 
@@ -261,6 +264,26 @@ impl Election {
     pub(crate) fn heartbeat_stream_broke(&self, member: MemberId, heard_at: Instant) {
         self.leader_contact.record_broken_stream(member, heard_at);
         self.lease_shortened.notify_one();
+        self.stream_broke.notify_one();
+    }
+
+    /// The leader that has sent no heartbeat since its stream broke, and when that was.
+    fn broken_stream(&self) -> Option<(MemberId, Instant)> {
+        let last = self.followed_leader()?;
+        Some((last.leader, last.stream_broke_at?))
+    }
+
+    /// Waits until the leader is probably dead, and returns it. Only one task may wait.
+    pub(crate) async fn wait_for_suspect_leader(&self) -> MemberId {
+        loop {
+            self.stream_broke.notified().await;
+
+            // A leader that lives connects again at once, and nothing should compete with that.
+            sleep(self.timeouts.near().reconnect() / 2).await;
+            if let Some((leader, _)) = self.broken_stream() {
+                return leader;
+            }
+        }
     }
 
     /// Records a vote that this member has requested at `asked_at` and received. Returns whether

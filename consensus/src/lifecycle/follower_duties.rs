@@ -9,6 +9,7 @@ use crate::forward::session_touches::TouchSender;
 use crate::forward::{self, PendingProposals};
 use crate::leader::Sequencer;
 use crate::lifecycle::raft_node::RaftNode;
+use crate::peer::warm_up;
 use crate::runtime::tasks::Tasks;
 
 /// Starts to forward proposals, to request read indexes and to report session heartbeats. Also
@@ -27,6 +28,7 @@ pub(super) fn start(
         // Waking another thread would cost as much as the work itself.
         let _guard = client_runtime.enter();
         forward::start(tasks, pending, leadership.clone(), sequencer, peers.clone());
+        tasks.spawn("warm up connections", warm_up::run(peers.clone()));
     }
     let read_index = ReadIndex::start(tasks, raft.clone(), leadership.clone(), peers.clone());
     let confirm_read_index = read_index.clone();

@@ -291,6 +291,11 @@ impl Peers {
         ))
     }
 
+    /// A client for queries on the connection for log entries.
+    pub(super) fn log_probe(&self, peer: MemberId) -> Option<EnsembleClient<IdentifiedChannel>> {
+        self.connections(peer).map(|connections| new_ensemble_client(connections.log))
+    }
+
     /// A client for snapshots.
     pub(super) fn snapshot_client(&self, peer: MemberId) -> Option<RaftClient<IdentifiedChannel>> {
         self.connections(peer).map(|connections| new_raft_client(connections.snapshot))

@@ -68,6 +68,7 @@ mod server;
 pub(crate) mod simulated;
 mod tcp_connector;
 mod transport;
+pub(crate) mod warm_up;
 
 pub(crate) use connections::Peers;
 pub use data_probe::ClusterProbe;
