@@ -25,8 +25,8 @@ pub(crate) fn start() -> Result<(), String> {
     let (filter, unknown_words) = without_unknown_words(requested.as_deref().unwrap_or(DEFAULT_LEVEL));
     // A misspelt filter must not hide the warnings about itself.
     let filter = format!("{},{}=warn", without_openraft(&with_crate_names(&filter)), module_path!());
-    let filter =
-        EnvFilter::try_new(without_trace(&filter)).map_err(|error| format!("CORRAL_LOG: {error}"))?;
+    let filter = EnvFilter::try_new(without_frames(without_trace(&filter)))
+        .map_err(|error| format!("CORRAL_LOG: {error}"))?;
     log_output::start().map_err(|error| format!("cannot start the thread of the log output: {error}"))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogOutput);
     // These errors would be reported by `eprintln!`, which may block or panic.
@@ -90,6 +90,12 @@ fn without_trace(filter: &str) -> String {
     filter.split(',').map(lower).collect::<Vec<_>>().join(",")
 }
 
+/// Keeps h2 from logging each frame between members, unless the filter names it.
+fn without_frames(filter: String) -> String {
+    let debugs_all = filter.split(',').any(|directive| directive.eq_ignore_ascii_case("debug"));
+    if debugs_all && !filter.contains("h2") { format!("{filter},h2=info") } else { filter }
+}
+
 /// Whether a path names a crate that logs, or begins that of a module. `node` is each `node_*`.
 fn is_module(path: &str) -> bool {
     let path = with_crate_names(path);
@@ -125,6 +131,14 @@ fn without_openraft(filter: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn frames_are_logged_only_on_request() {
+        assert_eq!(without_frames("debug".to_owned()), "debug,h2=info");
+        for unchanged in ["off", "warn,node=debug", "debug,h2=debug"] {
+            assert_eq!(without_frames(unchanged.to_owned()), unchanged);
+        }
+    }
 
     #[test]
     fn trace_logs_as_much_as_debug() {
