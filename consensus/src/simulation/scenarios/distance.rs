@@ -8,7 +8,9 @@ use proto::MemberId;
 use proto::limits::LEADER_TRANSFER_TIMEOUT;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::steps::{all_serve, all_votes_recovered, create, ensemble, others, start, status, write};
+use super::steps::{
+    all_serve, all_votes_recovered, create, ensemble, fill_log, leader, others, start, status, write,
+};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::client_connection::SessionClient;
 use crate::simulation::cluster::SimCluster;
@@ -18,6 +20,7 @@ use crate::{ElectionTimeouts, Status};
 scenarios![
     distant_members_elect_a_leader_and_keep_it,
     distant_observer_keeps_its_leader,
+    distant_member_catches_up_with_a_new_leader,
     shutdown_without_a_quorum_does_not_grow_with_the_distance,
     named_successor_wins_although_it_is_distant_or_slow
 ];
@@ -158,4 +161,23 @@ fn named_successor_wins_although_it_is_distant_or_slow() {
             }
         });
     }
+}
+
+/// The search for the end of its log takes many round trips, and longer than `syncLimit` in all.
+fn distant_member_catches_up_with_a_new_leader() {
+    runtime().block_on(async {
+        let mut cluster = ensemble(None, 3, 1);
+        Arc::get_mut(&mut cluster).unwrap().sync_limit = Duration::from_secs(1);
+        (1..=3).for_each(|voter| cluster.network.set_round_trip(voter, 4, Duration::from_millis(400)));
+        start(&cluster, 1..=4);
+        all_serve(&cluster, &[1, 2, 3, 4]).await;
+
+        cluster.crash(4);
+        let old = leader(&cluster, &[1, 2, 3]).await;
+        fill_log(&cluster, old, 300).await;
+        cluster.crash(old);
+
+        start(&cluster, [4]);
+        all_serve(&cluster, &[4]).await;
+    });
 }
