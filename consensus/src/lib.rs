@@ -212,6 +212,11 @@ impl Consensus {
         self.member.session_touches.touch(session, Instant::now());
     }
 
+    /// How long the members wait for a disk or a peer: `syncLimit`.
+    pub fn patience(&self) -> Duration {
+        self.member.election.timeouts.patience()
+    }
+
     /// Records that a connection has ended. If this member fails later, the leader need not assume
     /// that it has heard the client until then.
     pub fn disconnected(&self, session: SessionId, attachment: Attachment) {

@@ -26,6 +26,8 @@ pub enum Configuration {
     Usual,
     /// The same for a single server.
     Single,
+    /// The same with a limit of 30 s.
+    Patient,
     /// The seed decides.
     Drawn,
 }
@@ -51,6 +53,7 @@ pub fn run_directed(
         match configuration {
             Configuration::Usual => {}
             Configuration::Single => [unstarted.voters, unstarted.observers, unstarted.size] = [1, 0, 1],
+            Configuration::Patient => unstarted.sync_limit = Duration::from_secs(30),
             Configuration::Drawn => unstarted.draw_configuration(),
         }
 

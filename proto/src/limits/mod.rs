@@ -27,7 +27,8 @@ pub use watches::*;
 
 // --- client connections: connect and disconnect --------------------------------------------------
 
-/// Time from accepting a connection to its connect request, and again to the connect response.
+/// Time from accepting a connection to its connect request, and again until it has its session.
+/// A longer `syncLimit` extends the second wait.
 /// On timeout: the server closes the connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -57,22 +57,37 @@ fn session_outlives_one_stall_of_all_disks() {
 
 #[test]
 fn client_that_returns_during_a_stall_stays_connected() {
-    check(async |client| {
-        client.controls.set_disks_stalled(true);
-        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
-        let until = Instant::now() + 3 * TIMEOUT;
-        connection.send(&Op::get_data("/", false), until).await.or(Err("connection lost"))?;
+    check(async |client| stays_connected_during_a_stall(client, Duration::from_secs(4)).await);
+}
 
-        for _ in 0..4 {
-            sleep(TIMEOUT / 3).await;
-            connection.send(&Op::ping(), until).await.or(Err("connection lost"))?;
-            next_is_ping(&mut connection).await?.then_some(()).ok_or("a read has overtaken the attach")?;
-        }
+#[test]
+fn client_that_returns_during_a_stall_waits_as_long_as_the_members_do() {
+    let violation = |seconds| {
+        let stall = Duration::from_secs(seconds);
+        let story = async move |client: &Client| stays_connected_during_a_stall(client, stall).await;
+        run(0, None, Configuration::Patient, story)
+    };
 
-        client.controls.set_fsync_time(1);
-        client.controls.set_disks_stalled(false);
-        if next_is_ping(&mut connection).await? { Err("a ping has two replies") } else { Ok(()) }
-    });
+    assert_eq!(violation(25), None);
+    assert!(violation(35).is_some(), "the connection outlasts syncLimit");
+}
+
+async fn stays_connected_during_a_stall(client: &Client, stall: Duration) -> Result<(), &'static str> {
+    let stall_end = Instant::now() + stall;
+    let until = stall_end + TIMEOUT;
+    client.controls.set_disks_stalled(true);
+    let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+    connection.send(&Op::get_data("/", false), until).await.or(Err("connection lost"))?;
+
+    while Instant::now() < stall_end {
+        sleep(TIMEOUT / 3).await;
+        connection.send(&Op::ping(), until).await.or(Err("connection lost"))?;
+        next_is_ping(&mut connection).await?.then_some(()).ok_or("a read has overtaken the attach")?;
+    }
+
+    client.controls.set_fsync_time(1);
+    client.controls.set_disks_stalled(false);
+    if next_is_ping(&mut connection).await? { Err("a ping has two replies") } else { Ok(()) }
 }
 
 #[test]

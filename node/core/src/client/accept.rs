@@ -170,8 +170,11 @@ async fn wait_for_outcome(
     outcome: impl Future<Output = Result<Option<ConnectResponse>, ConnectError>>,
     early: &mut Option<EarlyResponse>,
 ) -> Result<Option<ConnectResponse>, ConnectionEnd> {
-    let mut outcome = pin!(timeout(CONNECT_TIMEOUT, outcome));
+    // While the members wait for their disks, the client would fare no better at another one.
+    let wait_max = CONNECT_TIMEOUT.max(context.consensus.patience());
+    let mut outcome = pin!(timeout(wait_max, outcome));
     let mut service_lost = pin!(handshake::service_lost(context, request));
+
     loop {
         let expiry = OptionFuture::from(early.map(|it| sleep_until(it.valid_until)));
         let ping = early.and_then(|_| inbox.find_ping());
