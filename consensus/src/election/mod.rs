@@ -10,7 +10,7 @@
 //! 1. The leader sends a heartbeat every 90 ms, and each follower records it ([`leader_contact`]).
 //! 2. The leader dies. A follower waits for the leader's lease, and then for a random election
 //!    timeout: 320 to 400 ms together ([`timer`]). If the leader's kernel has closed the stream of
-//!    heartbeats, about 25 ms are enough. Long round trips and recurring delays extend both waits
+//!    heartbeats, about 20 ms are enough. Long round trips and recurring delays extend both waits
 //!    ([`adaptive_timeouts`], [`round_trips`], [`recent_delays`]).
 //! 3. The follower checks that it may stand: its log is complete, it was not removed, and it has
 //!    not just handed over ([`eligibility`]).
