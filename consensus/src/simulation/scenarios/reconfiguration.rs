@@ -26,14 +26,14 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// commits nothing more.
 const WRITE_LATENCY: u64 = 100;
 
-/// Whether the added member serves afterwards.
-async fn added_member_remains(bug: Option<Bug>) -> bool {
+/// Whether the added member serves afterwards. The change follows this many `entries`.
+async fn added_member_remains(bug: Option<Bug>, entries: u64) -> bool {
     let cluster = three_and_spare_members(bug, 1, |retention| retention.snapshot_every == 25);
     start(&cluster, 1..=4);
     all_serve(&cluster, &[1, 2, 3]).await;
     let old = leader(&cluster, &[1, 2, 3]).await;
     // Enough entries for a flush of the state, which then contains three members.
-    while cluster.log(old).last_durable().is_none_or(|last| last.index() < 30) {
+    while cluster.log(old).last_durable().is_none_or(|last| last.index() < entries) {
         write(&cluster, old).await;
     }
     all_serve(&cluster, &[1, 2, 3]).await;
@@ -75,8 +75,11 @@ async fn added_member_remains(bug: Option<Bug>) -> bool {
 }
 
 fn new_leader_keeps_a_change_that_it_has_not_applied() {
-    assert!(runtime().block_on(added_member_remains(None)));
-    assert!(!runtime().block_on(added_member_remains(Some(Bug::ReconcilesBeforeApply))));
+    // The bug shows only in some orders of events, so one run would depend on every timer.
+    let outcomes = |bug| [31, 34, 37].map(|entries| runtime().block_on(added_member_remains(bug, entries)));
+
+    assert_eq!(outcomes(None), [true; 3]);
+    assert!(outcomes(Some(Bug::ReconcilesBeforeApply)).contains(&false));
 }
 
 /// Two voters are replaced, and the leader dies after the joint entry. Its successor commits an
