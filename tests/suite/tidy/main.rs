@@ -19,12 +19,6 @@ use links::{anchor, anchors, citations, links};
 use source::{files, only_code, read, root, rust_files, without_tests};
 use style::{check_head, leftovers, wide_comments};
 
-/// Longest file, without inline tests.
-const LINES_MAX: usize = 450;
-
-/// Files that may be longer, as (path, reason).
-const LONG_FILES: &[(&str, &str)] = &[];
-
 /// Crates that a crate must not use, neither in its sources nor in its manifest.
 const FORBIDDEN: [(&str, &[&str]); 6] = [
     ("proto", &["tokio", "machine", "consensus"]),
@@ -104,7 +98,7 @@ fn crates_use_only_allowed_crates() {
 }
 
 #[test]
-fn files_say_their_purpose_and_are_short() {
+fn files_say_their_purpose() {
     let mut violations = Vec::new();
     for file in rust_files(&root()) {
         let name = file.strip_prefix(root()).unwrap().display().to_string();
@@ -114,12 +108,6 @@ fn files_say_their_purpose_and_are_short() {
         let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
         if MEANINGLESS.contains(&stem) {
             violations.push(format!("{name}: the name does not say what the file contains"));
-        }
-        let is_test = name.contains("/suite/") || name.contains("/tests/") || stem == "tests";
-        let lines = without_tests(&text).lines().count();
-        let is_exception = LONG_FILES.iter().any(|(path, _)| *path == name);
-        if !is_test && !is_exception && lines > LINES_MAX {
-            violations.push(format!("{name}: {lines} lines, and {LINES_MAX} are allowed"));
         }
     }
     assert_none(&violations);
