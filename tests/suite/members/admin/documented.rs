@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use harness::containers::root;
 use harness::op::flags::PERSISTENT;
@@ -9,6 +10,18 @@ use harness::{Ensemble, EnsembleOptions, Op};
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && !"_*…".contains(c))
+}
+
+/// The part of a page in which each name in snake case is a metric, a command or a field.
+fn part_about_monitoring<'a>(page: &Path, text: &'a str) -> &'a str {
+    if page.ends_with("monitoring.md") {
+        return text;
+    }
+    if page.ends_with("compatibility.md") {
+        let (_, section) = text.split_once("### AdminServer and metrics").unwrap();
+        return section.split("\n#").next().unwrap();
+    }
+    ""
 }
 
 #[test]
@@ -30,7 +43,7 @@ fn each_documented_metric_exists() {
     let mut missing = BTreeSet::new();
     for page in pages.chain(["README.md", "CHANGELOG.md"].map(|name| root().join(name))) {
         let text = fs::read_to_string(&page).unwrap();
-        let is_about_metrics = page.ends_with("monitoring.md") || page.ends_with("metrics.md");
+        let monitoring_words: BTreeSet<&str> = words(part_about_monitoring(&page, &text)).collect();
         // The section about logs names their fields.
         let text = text.split("\n## Logs\n").next().unwrap();
         let paragraphs = text.split("\n\n").filter(|paragraph| !paragraph.starts_with("Missing:"));
@@ -45,7 +58,7 @@ fn each_documented_metric_exists() {
                 "corral" | "process" => prometheus.contains(word),
                 // Exporters put this prefix before the names for Prometheus too.
                 "zk" => mntr.contains(word) || prometheus.contains(&word[3..]),
-                _ if is_about_metrics && word == word.to_lowercase() => {
+                _ if monitoring_words.contains(word) && word == word.to_lowercase() => {
                     prometheus.contains(word) || is_in_mntr(word) || answers.contains(word)
                 }
                 _ => true,
