@@ -114,10 +114,11 @@ go-zookeeper: build zookeeper ## run go-zookeeper's own tests against ZooKeeper 
 lint-scripts: ## check only the console's HTML, CSS and JavaScript, and the Python files
 	@tests/lint.sh
 
-bless: ## rewrite generated code, golden traces, revealing seeds, and the lists of keys and commands
+bless: ## rewrite generated code, golden traces, revealing seeds, and the generated parts of the manual
 	@$(NEED) build nextest
 	@UPDATE_GOLDENFILES=1 $(NEXTEST) -E \
 		'binary(generated) | binary(suite) & test(trace::) | binary(watches) | test(documentation_lists_every) | test(those_of_the_model) | test(seeds::injected_bugs)'
+	@UPDATE_GOLDENFILES=1 $(NEXTEST) --workspace --bin comparison manual::
 
 apache: server clients ## record the expected output of clients from ZooKeeper itself
 	@$(NEED) members nextest
@@ -189,7 +190,7 @@ bench: ## benchmark single functions, and count system calls (ARGS="restore --sa
 	@cargo bench --locked -p proto -p machine -p consensus --bench '*' -- $(ARGS)
 	@$(if $(ARGS),,$(MAKE) system-calls)
 
-compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and etcd: an hour (ARGS="--rows set-32 --turns 1" or STORMS=all)
+compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and etcd: an hour (ARGS="--rows set-32 --turns 1", ARGS=--store or STORMS=all)
 	@$(NEED) members python
 	@$(if $(STORMS),,$(TOOL) comparison -- $(ARGS))
 	@$(if $(ARGS),,$(TOOL) storms -- $(filter-out all,$(STORMS)))

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::{Ensemble, corral_binary};
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::ensemble::HEAP;
 use crate::results::Side;
 
-/// Contents of the report's head.
+/// The conditions of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Environment {
     pub(crate) date: String,
@@ -20,6 +21,11 @@ pub(crate) struct Environment {
     pub(crate) kernel: String,
     /// Load average of the minute before the start.
     pub(crate) load_average: String,
+    /// Cores that other work kept busy just before the start. Trial runs do not measure this.
+    pub(crate) busy_cores: Option<f64>,
+    /// SHA-256 of Corral's binary, because builds of an edited checkout share their version.
+    #[serde(default)]
+    pub(crate) checksum: String,
     /// Commit of the checkout.
     pub(crate) commit: String,
     /// Output of `corral version`.
@@ -43,6 +49,12 @@ pub(crate) struct Environment {
 /// CPU time that three JVMs need together until most of their code is compiled, in seconds.
 const JVM_WARMUP_CPU_SECONDS: f64 = 60.0;
 
+/// The most cores that other work may keep busy on a quiet machine.
+pub(crate) const BUSY_CORES_MAX: f64 = 0.2;
+
+/// For how long the other work is observed.
+const BUSY_SAMPLE_TIME: Duration = Duration::from_secs(3);
+
 /// Text in the version of a debug build.
 const DEBUG_BUILD: &str = "debug build";
 
@@ -53,6 +65,7 @@ impl Environment {
     /// If Corral is a debug build and this is not a small run.
     pub(crate) fn collect(turns: u32, seconds: f64, warmup: f64, small: bool) -> Result<Self> {
         let mut version = Command::new(corral_binary()?);
+        let binary = std::fs::File::open(corral_binary()?).context("open Corral's binary")?;
         let environment = Self {
             date: first_output_line(Command::new("date").args(["-u", "+%F %H:%M UTC"])),
             processor: read_proc("cpuinfo", "model name"),
@@ -70,6 +83,7 @@ impl Environment {
                     .current_dir(Path::new(env!("CARGO_MANIFEST_DIR"))),
             ),
             corral: first_output_line(version.arg("version")),
+            checksum: first_output_line(Command::new("sha256sum").stdin(binary)).replace("  -", ""),
             turns,
             seconds,
             warmup,
@@ -117,21 +131,43 @@ impl Environment {
         let Self { date, commit, processor, cores, load_average, corral, zookeeper, .. } = self;
         let zookeeper = if zookeeper.is_empty() { "not measured" } else { zookeeper };
         let small = if self.small { "**A small run: its figures mean nothing.** " } else { "" };
+        let cold = if self.is_cold() { "**ZooKeeper was not warmed up.** " } else { "" };
         format!(
-            "{small}Measured on {date}, commit {commit}, on {processor} with {cores} cores; load average \
-             before the start {load_average}. Corral: {corral}. ZooKeeper: {zookeeper}."
+            "{small}{cold}Measured on {date}, commit {commit}, on {processor} with {cores} cores; load \
+             average before the start {load_average}. Corral: {corral}. ZooKeeper: {zookeeper}."
         )
     }
 
     /// Whether the warm-up was too short for the JVMs.
     pub(crate) fn is_cold(&self) -> bool {
-        self.warmup * (self.cores as f64) < JVM_WARMUP_CPU_SECONDS
+        !self.zookeeper.is_empty() && self.warmup * (self.cores as f64) < JVM_WARMUP_CPU_SECONDS
     }
 
-    /// Whether Corral's binary is a debug build.
-    pub(crate) fn is_debug(&self) -> bool {
-        self.corral.contains(DEBUG_BUILD)
+    /// Whether the machine is known to have been quiet before the start.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.busy_cores.is_some_and(|busy| busy <= BUSY_CORES_MAX)
     }
+}
+
+/// Measures how many cores are not idle. The load average would not do, because it remembers the
+/// build or the previous run for minutes.
+pub(crate) fn measure_busy_cores() -> Result<f64> {
+    let read = || std::fs::read_to_string("/proc/stat").context("read /proc/stat");
+    let before = read()?;
+    std::thread::sleep(BUSY_SAMPLE_TIME);
+    busy_cores_between(&before, &read()?).context("parse /proc/stat")
+}
+
+fn busy_cores_between(before: &str, after: &str) -> Option<f64> {
+    // The first line begins with the ticks of all cores in eight states. The fourth state is idle.
+    let ticks = |stat: &str| -> Option<Vec<f64>> {
+        stat.split_whitespace().skip(1).take(8).map(|word| word.parse().ok()).collect()
+    };
+    let spent: Vec<f64> = ticks(after)?.iter().zip(ticks(before)?).map(|(end, start)| end - start).collect();
+    let idle_share = spent.get(3)? / spent.iter().sum::<f64>();
+
+    let cores = after.lines().skip(1).filter(|line| line.starts_with("cpu")).count();
+    Some((1.0 - idle_share) * cores as f64)
 }
 
 /// Returns the JVM options in a command line, without the class path.
@@ -168,6 +204,20 @@ fn read_proc(file: &str, key: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn waits_for_the_disk_and_stolen_time_count_as_busy() {
+        let before = "cpu  900 0 0 100 0 0 0 0 0 0\ncpu0\ncpu1\nintr";
+        let after = "cpu  950 0 0 400 25 0 0 25 0 0\ncpu0\ncpu1\nintr";
+        assert_eq!(busy_cores_between(before, after), Some(0.5));
+    }
+
+    #[test]
+    fn summary_warns_of_small_and_cold_runs() {
+        let summary =
+            Environment { small: true, zookeeper: "3.9.5".into(), ..Environment::default() }.summary();
+        assert!(summary.contains("A small run") && summary.contains("not warmed up"), "{summary}");
+    }
 
     #[test]
     fn jvm_options_exclude_the_class_path() {

@@ -33,7 +33,7 @@ pub(crate) fn format_value(figure: Figure, value: f64) -> String {
         Figure::LoadCpus => format!("{value:.2}"),
         Figure::Resident => mebibytes(value),
         Figure::ResidentPerZnode => format!("{value:.0} bytes"),
-        Figure::RestartMs | Figure::ReconnectMs => format!("{value:.0} ms"),
+        Figure::RestartMs | Figure::ReconnectMs => format_seconds(value / 1e3),
         Figure::RateKept => format!("{:.0} %", value * 100.0),
         Figure::P99Times => format!("{value:.2}"),
     }
@@ -60,6 +60,11 @@ pub(crate) fn format_seconds(seconds: f64) -> String {
         ..1.0 => format!("{:.1} ms", seconds * 1e3),
         _ => format!("{seconds:.2} s"),
     }
+}
+
+/// Formats a ratio, with more digits if it would otherwise be shown as zero.
+pub(crate) fn format_ratio(ratio: f64) -> String {
+    if ratio < 0.01 { format!("{ratio:.4}") } else { format!("{ratio:.2}") }
 }
 
 /// Formats a whole number with commas.

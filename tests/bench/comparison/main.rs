@@ -1,11 +1,11 @@
 //! Compares Corral with Apache ZooKeeper, etcd and the floor of the machine, under the same loads.
 //!
 //! `comparison --turns 3` measures every scenario with each server in turn, and repeats that. It
-//! writes all results to `report/results.json`, draws charts, and writes `REPORT.md` with medians
-//! and ratios. `--report-from` recreates the report from a results file.
+//! prints medians and ratios. With `--store`, it also [stores](store) the results from which
+//! `make bless` generates the tables of the manual.
 //!
-//! The loads of [`applications`] have their own results file and section of the report. The rows of
-//! [`growth`] run only on request, and their table is only printed.
+//! The loads of [`applications`] have their own results file and table. The rows of [`growth`] run
+//! only on request, and their table is only printed.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
 mod applications;
@@ -21,18 +21,19 @@ mod growth;
 mod labels;
 mod large_tree;
 mod load;
+#[cfg(test)]
+mod manual;
 mod many_watches;
 mod measure;
 mod member_join;
-mod plots;
-mod report;
-mod resource_table;
 mod resource_usage;
 mod results;
 mod scenarios;
 mod selection;
 mod slow_disk;
+mod store;
 mod summary;
+mod tables;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -43,14 +44,13 @@ use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use applications::Turn;
 use environment::Environment;
 use measure::Scale;
-use results::{Results, Run, Side, read_json, write_json};
+use results::{Measurement as _, Results, Run, Side, read_json};
 use scenarios::Scenario;
 use selection::Selection;
-
-/// Directory of the charts and results, beside the report.
-const REPORT_DIRECTORY: &str = "report";
+use store::{MANUAL_RESULTS, ResultStore};
 
 /// Compares Corral with Apache ZooKeeper, etcd and the floor of the machine, under the same loads.
 #[derive(Debug, Parser)]
@@ -62,8 +62,8 @@ struct Arguments {
     /// Servers to measure
     #[arg(long, value_delimiter = ',', default_value = "zookeeper,etcd,corral,floor")]
     sides: Vec<Side>,
-    /// Number of measurements of each scenario with each server. Without --rows, scenarios about
-    /// memory and disturbances are measured once
+    /// Number of measurements of each scenario with each server. Without --rows and --store,
+    /// scenarios about memory and disturbances are measured once
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
     /// Duration of a measurement in seconds. Default: 10, and 2 for `applications`; less with
@@ -84,10 +84,14 @@ struct Arguments {
     /// Reduce all sizes and durations, for tests
     #[arg(long)]
     small: bool,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/../bench"))]
-    out: PathBuf,
-    /// Write the report from this results file, without measuring
+    /// Store the results for the manual. That needs a quiet machine, at least three turns, and the
+    /// same build as the rows that are already stored
+    #[arg(long, conflicts_with_all = ["small", "peer_tls", "delays", "report_from"])]
+    store: bool,
+    /// Write the results into the folder `report` of this directory
+    #[arg(long)]
+    out: Option<PathBuf>,
+    /// Print the tables of this results file, without measuring
     #[arg(long)]
     report_from: Option<PathBuf>,
     /// Be a process that holds this many sessions at --servers, for another run of this program
@@ -103,43 +107,48 @@ fn main() -> Result<()> {
         return crowd::hold_sessions(sessions, &arguments.servers);
     }
     if let Some(file) = &arguments.report_from {
-        return write_report(&arguments.out, file);
+        return print_tables(file);
     }
-    let selection = Selection::of(&arguments.rows);
-    let folder = arguments.out.join(REPORT_DIRECTORY);
-    let file = folder.join("results.json");
-    let failures = measure_selection(&arguments, &selection, &file)?;
-    // A run of the applications alone adds its section to the earlier results of the scenarios.
-    if selection.is_in_report() && file.exists() {
-        write_report(&arguments.out, &file)?;
-    }
+
+    let store = choose_store(&arguments)?;
+    let failures = measure_selection(&arguments, &Selection::of(&arguments.rows), &store)?;
     ensure!(failures.is_empty(), "measurements failed: {}", failures.join("; "));
     Ok(())
 }
 
-/// Writes the report from this results file, and from that of the applications beside it.
-fn write_report(out: &Path, file: &Path) -> Result<()> {
-    let results: Results = read_json(file)?;
-    let applications = Some(file.with_file_name(applications::RESULTS_FILE)).filter(|it| it.exists());
-    let applications = applications.as_deref().map(read_json).transpose()?;
-    let section = applications.as_ref().map(applications::section);
-    let folder = out.join(REPORT_DIRECTORY);
-    create_directory(&folder)?;
-    let charts = plots::draw_all(&folder, &results)?.into_iter();
-    let charts: Vec<_> = charts.map(|(title, file)| (title, format!("{REPORT_DIRECTORY}/{file}"))).collect();
-    let path = out.join("REPORT.md");
-    let text = report::report(&results, section.as_deref(), &charts);
-    std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
-    println!("{}", path.display());
+/// Prints the tables of this results file, and of that of the applications beside it.
+fn print_tables(file: &Path) -> Result<()> {
+    println!("{}", tables::section(&read_json(file)?));
+
+    let applications_file = file.with_file_name(Turn::FILE);
+    if applications_file.exists() {
+        println!("{}", applications::section(&read_json(&applications_file)?));
+    }
     Ok(())
 }
 
-fn create_directory(path: &Path) -> Result<()> {
-    std::fs::create_dir_all(path).with_context(|| format!("create {}", path.display()))
+fn choose_store(arguments: &Arguments) -> Result<ResultStore> {
+    let folder = arguments.out.as_ref().map(|out| out.join("report"));
+    if arguments.store {
+        let has_both = [Side::ZooKeeper, Side::Corral].iter().all(|side| arguments.sides.contains(side));
+        ensure!(has_both, "the manual compares Corral with ZooKeeper; name both in --sides");
+        return Ok(ResultStore::Manual(folder.unwrap_or_else(|| MANUAL_RESULTS.into())));
+    }
+
+    let Some(folder) = folder else { return Ok(ResultStore::Nowhere) };
+    if let Ok(manual) = Path::new(MANUAL_RESULTS).canonicalize() {
+        let is_manual = folder.canonicalize().is_ok_and(|folder| folder == manual);
+        ensure!(!is_manual, "--out has the results of the manual; add --store, or name another directory");
+    }
+    Ok(ResultStore::Trial(folder))
 }
 
 /// Runs all measurements, and returns those that failed.
-fn measure_selection(arguments: &Arguments, selection: &Selection, file: &Path) -> Result<Vec<String>> {
+fn measure_selection(
+    arguments: &Arguments,
+    selection: &Selection,
+    store: &ResultStore,
+) -> Result<Vec<String>> {
     let seconds = |given: Option<f64>, default, small| {
         Duration::try_from_secs_f64(given.unwrap_or(if arguments.small { small } else { default }))
     };
@@ -148,26 +157,41 @@ fn measure_selection(arguments: &Arguments, selection: &Selection, file: &Path) 
         warmup: seconds(arguments.warmup, 30.0, 0.2).context("invalid --warmup")?,
         small: arguments.small,
     };
-    let (measured, warmup_s) = (scale.seconds.as_secs_f64(), scale.warmup.as_secs_f64());
-    let environment = Environment::collect(arguments.turns, measured, warmup_s, arguments.small)?;
+    let application_scale = Scale { seconds: seconds(arguments.seconds, 2.0, 0.2)?, ..scale };
+
+    let measured_s = scale.seconds.as_secs_f64();
+    let warmup_s = scale.warmup.as_secs_f64();
+    let mut environment = Environment::collect(arguments.turns, measured_s, warmup_s, arguments.small)?;
+    if arguments.store {
+        environment.busy_cores = Some(environment::measure_busy_cores()?);
+    }
+    let about_scenarios = Environment { peer_tls: arguments.peer_tls, ..environment.clone() };
+    let about_applications =
+        Environment { seconds: application_scale.seconds.as_secs_f64(), ..environment.clone() };
+
+    // All refusals come before the first measurement, because a run can take hours.
     let compared = [Side::ZooKeeper, Side::Corral].into_iter();
     let compared: Vec<Side> = compared.filter(|side| arguments.sides.contains(side)).collect();
     ensure!(
         !compared.is_empty() || !selection.scenarios.is_empty(),
         "these rows run only with Corral and ZooKeeper; add one of them to --sides"
     );
-    create_directory(&arguments.out.join(REPORT_DIRECTORY))?;
+    if !selection.scenarios.is_empty() {
+        store.check::<Run>(&about_scenarios)?;
+    }
+    if !selection.applications.is_empty() {
+        store.check::<Turn>(&about_applications)?;
+    }
 
     let mut failures = Vec::new();
     if !selection.scenarios.is_empty() {
-        let about = Environment { peer_tls: arguments.peer_tls, ..environment.clone() };
-        failures.extend(measure_scenarios(arguments, &selection.scenarios, scale, about, file)?.failures);
+        let results = measure_scenarios(arguments, &selection.scenarios, scale, about_scenarios, store)?;
+        println!("\n{}", tables::section(&results));
+        failures.extend(results.failures);
     }
     if !selection.applications.is_empty() && !compared.is_empty() {
-        let scale = Scale { seconds: seconds(arguments.seconds, 2.0, 0.2)?, ..scale };
-        let about = Environment { seconds: scale.seconds.as_secs_f64(), ..environment.clone() };
-        let file = file.with_file_name(applications::RESULTS_FILE);
-        let results = applications::measure(&selection.applications, &compared, scale, about, &file)?;
+        let rows = &selection.applications;
+        let results = applications::measure(rows, &compared, application_scale, about_applications, store)?;
         println!("\n{}", applications::section(&results));
         failures.extend(results.failures);
     }
@@ -185,7 +209,7 @@ fn measure_scenarios(
     scenarios: &[&'static Scenario],
     scale: Scale,
     about: Environment,
-    file: &Path,
+    store: &ResultStore,
 ) -> Result<Results> {
     let steps = planned_runs(arguments, scenarios)?;
     let mut results = Results { about, takes: Vec::new(), failures: Vec::new() };
@@ -207,7 +231,7 @@ fn measure_scenarios(
                 results.failures.push(why);
             }
         }
-        write_json(&results, file)?;
+        store.save(&results)?;
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -223,7 +247,7 @@ fn planned_runs(
     let mut steps = Vec::new();
     for delay_ms in &arguments.delays {
         for scenario in wanted.iter().filter(|scenario| scenario.waits_for_syncs || *delay_ms == 0.0) {
-            let is_repeated = scenario.measures_speed() || !arguments.rows.is_empty();
+            let is_repeated = scenario.measures_speed() || arguments.store || !arguments.rows.is_empty();
             for turn in 1..=if is_repeated { arguments.turns } else { 1 } {
                 steps.extend(arguments.sides.iter().map(|side| (*scenario, *delay_ms, turn, *side)));
             }
@@ -253,5 +277,31 @@ fn progress_bar(steps: u64) -> ProgressBar {
     match ProgressStyle::with_template("{pos}/{len} {wide_bar} {eta_precise} left  {msg}") {
         Ok(style) => bar.with_style(style),
         Err(_) => bar,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn store_of(options: &[&str]) -> Result<ResultStore> {
+        choose_store(&Arguments::try_parse_from([&["comparison"], options].concat())?)
+    }
+
+    #[test]
+    fn options_of_trials_cannot_reach_the_manual() {
+        assert!(matches!(store_of(&["--store"]), Ok(ResultStore::Manual(_))));
+        for option in ["--small", "--peer-tls", "--delays=2", "--sides=corral"] {
+            assert!(matches!(store_of(&[option]), Ok(ResultStore::Nowhere)), "{option}");
+            store_of(&["--store", option]).unwrap_err();
+        }
+        store_of(&["--out", &format!("{MANUAL_RESULTS}/..")]).unwrap_err();
+    }
+
+    #[test]
+    fn run_for_the_manual_repeats_the_long_rows_too() {
+        let arguments = Arguments::parse_from(["comparison", "--store"]);
+        let runs = planned_runs(&arguments, &[scenarios::find("tree").unwrap()]).unwrap();
+        assert_eq!(runs.len(), 3 * Side::ALL.len());
     }
 }

@@ -1,4 +1,4 @@
-//! Stores the results in a file.
+//! Defines the results and their files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,14 +12,23 @@ use crate::environment::Environment;
 use crate::resource_usage::MemberUsage;
 use crate::scenarios::Figure;
 
-/// Results of the comparison.
+/// The results of the scenarios, or of the loads of applications.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Results {
+pub(crate) struct Results<T = Run> {
     pub(crate) about: Environment,
     /// In the order of measurement.
-    pub(crate) takes: Vec<Run>,
+    pub(crate) takes: Vec<T>,
     /// Measurements that failed, with the errors.
     pub(crate) failures: Vec<String>,
+}
+
+/// One turn of a row with one server.
+pub(crate) trait Measurement: Clone + Serialize + DeserializeOwned {
+    /// Name of the file with the results of this kind.
+    const FILE: &str;
+
+    fn row(&self) -> &str;
+    fn side(&self) -> Side;
 }
 
 /// One measurement of a scenario with one server.
@@ -33,6 +42,18 @@ pub(crate) struct Run {
     pub(crate) side: Side,
     #[serde(flatten)]
     pub(crate) measured: Measured,
+}
+
+impl Measurement for Run {
+    const FILE: &str = "results.json";
+
+    fn row(&self) -> &str {
+        &self.row
+    }
+
+    fn side(&self) -> Side {
+        self.side
+    }
 }
 
 /// The measured values.

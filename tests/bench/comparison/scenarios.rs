@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Scenario {
     /// Name on the command line and in the results.
     pub(crate) id: &'static str,
-    /// Description in the report.
+    /// Description in the tables.
     pub(crate) description: &'static str,
     pub(crate) workload: Workload,
-    /// Operation that CPU time is divided by, as the report names it.
+    /// Operation that CPU time is divided by, as the tables name it.
     pub(crate) cpu_unit: &'static str,
     /// Whether the scenario waits for disk syncs, so that sync delays matter.
     pub(crate) waits_for_syncs: bool,
-    /// The figures in the report's main table.
+    /// The figures that the tables show.
     pub(crate) figures: &'static [Figure],
 }
 
@@ -102,7 +102,7 @@ const fn fanout_workload(connections: u32) -> Workload {
     }
 }
 
-/// All scenarios, in the order of the report.
+/// All scenarios, in the order of the tables.
 pub(crate) const SCENARIOS: [Scenario; 19] = [
     Scenario {
         id: "set-1",

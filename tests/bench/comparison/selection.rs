@@ -23,7 +23,7 @@ impl Selection {
         names
     }
 
-    /// Selects the rows with these names. Without names, it selects all rows of the report.
+    /// Selects the rows with these names. Without names, it selects all rows of the manual.
     pub(crate) fn of(names: &[String]) -> Self {
         if names.is_empty() {
             return Self {
@@ -41,11 +41,6 @@ impl Selection {
                 .collect(),
             dimensions: growth::DIMENSIONS.iter().filter(|it| is_named(growth::GROUP, it.id)).collect(),
         }
-    }
-
-    /// Whether the report shows any of these rows.
-    pub(crate) fn is_in_report(&self) -> bool {
-        !self.scenarios.is_empty() || !self.applications.is_empty()
     }
 }
 

@@ -6,7 +6,7 @@
 //! behind where its ratio is above 1.
 //!
 //! `rows` defines the loads, `testbed` measures one of them on one ensemble, `bystander` is the
-//! client that waits beside it, and `section` writes the table of the report.
+//! client that waits beside it, and `section` writes their table.
 
 mod bystander;
 mod rows;
@@ -14,43 +14,48 @@ mod section;
 mod testbed;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use rows::{ROWS, Row};
 pub(crate) use section::section;
+#[cfg(test)]
+pub(crate) use section::table;
 use testbed::Testbed;
 
 use crate::environment::Environment;
 use crate::measure::Scale;
-use crate::results::{Side, write_json};
+use crate::results::{Measurement, Results, Side};
+use crate::store::ResultStore;
 
 /// The name that selects all rows.
 pub(crate) const GROUP: &str = "applications";
 
-/// Name of the results file, beside that of the other scenarios.
-pub(crate) const RESULTS_FILE: &str = "applications.json";
-
 /// The results of all rows.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ApplicationResults {
-    about: Environment,
-    turns: Vec<Turn>,
-    /// Measurements that failed, with the errors.
-    pub(crate) failures: Vec<String>,
-}
+pub(crate) type ApplicationResults = Results<Turn>;
 
 /// One measurement of a row with one server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Turn {
+pub(crate) struct Turn {
     row: String,
     /// Begins with 1.
     number: u32,
     side: Side,
     #[serde(flatten)]
     costs: Costs,
+}
+
+impl Measurement for Turn {
+    const FILE: &str = "applications.json";
+
+    fn row(&self) -> &str {
+        &self.row
+    }
+
+    fn side(&self) -> Side {
+        self.side
+    }
 }
 
 /// What a load has cost.
@@ -82,7 +87,7 @@ pub(crate) fn measure(
     sides: &[Side],
     scale: Scale,
     mut about: Environment,
-    file: &Path,
+    store: &ResultStore,
 ) -> Result<ApplicationResults> {
     let mut testbeds = Vec::new();
     for side in sides {
@@ -90,7 +95,7 @@ pub(crate) fn measure(
         rows::warm_up(&mut testbed)?;
         testbeds.push((*side, testbed));
     }
-    let mut results = ApplicationResults { about, turns: Vec::new(), failures: Vec::new() };
+    let mut results = ApplicationResults { about, takes: Vec::new(), failures: Vec::new() };
     for row in rows {
         // Turn 0 does not count. It creates the row's znodes, and the JVMs compile its code.
         for number in 0..=results.about.turns {
@@ -101,14 +106,14 @@ pub(crate) fn measure(
                     Ok(_) if number == 0 => {}
                     Ok(costs) => {
                         println!("{name}: {}", section::format_costs(row, &costs));
-                        results.turns.push(Turn { row: row.id.to_owned(), number, side: *side, costs });
+                        results.takes.push(Turn { row: row.id.to_owned(), number, side: *side, costs });
                     }
                     Err(error) => {
                         println!("failed: {name}: {error:#}");
                         results.failures.push(format!("{name}: {error:#}"));
                     }
                 }
-                write_json(&results, file)?;
+                store.save(&results)?;
             }
             // Neither server always follows the other.
             testbeds.reverse();

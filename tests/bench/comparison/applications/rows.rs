@@ -17,7 +17,7 @@ use super::testbed::{Surroundings, Testbed, TreeShape, VALUE};
 use super::{Cost, Costs};
 use crate::client::{Client, ClientGroup};
 
-/// A load, and its lines in the report.
+/// A load, and its lines in the table.
 #[derive(Debug)]
 pub(crate) struct Row {
     /// Name on the command line and in the results.

@@ -1,33 +1,25 @@
-//! Writes the report's section about the loads of applications.
+//! Writes the table of the loads of applications.
 
 use std::fmt::Write as _;
 
 use super::{ApplicationResults, Cost, Costs, ROWS, Row, Turn};
-use crate::labels::{format_seconds, format_spread_with, thousands};
+use crate::labels::{format_ratio, format_seconds, format_spread_with, thousands};
 use crate::results::Side;
 use crate::summary::Spread;
+use crate::tables::table_head;
 
-/// Returns the section as Markdown.
+/// Returns what a run prints at its end.
 pub(crate) fn section(results: &ApplicationResults) -> String {
-    let about = &results.about;
-    let mut out = format!("## Loads of applications\n\n{}\n\n", about.summary());
-    if about.is_cold() && !about.zookeeper.is_empty() {
-        out.push_str("**ZooKeeper was not warmed up**, so its costs are too high.\n\n");
-    }
-    let _written = writeln!(
-        out,
-        "Every figure is a cost, so Corral is behind where the ratio is above 1. Medians of {} runs, with \
-         minimum and maximum; a ratio compares runs that follow each other. CPU time and written bytes \
-         are those of all three members, without the JVM's compiler threads.\n",
-        about.turns
-    );
-    out.push_str(
-        "| row | load | cost | ZooKeeper | Corral | Corral / ZooKeeper |\n|---|---|---|---:|---:|---:|\n",
-    );
+    format!("## Loads of applications\n\n{}\n\n{}", results.about.summary(), table(results))
+}
+
+/// Returns the costs as Markdown. Each ratio compares turns that follow each other.
+pub(crate) fn table(results: &ApplicationResults) -> String {
+    let mut out = table_head(&["load", "cost"], &["ZooKeeper", "Corral", "Corral / ZooKeeper"]);
     let mut notes = Vec::new();
     for row in &ROWS {
         let [zookeeper, corral] = [Side::ZooKeeper, Side::Corral].map(|side| {
-            let turns = results.turns.iter().filter(|turn| turn.row == row.id && turn.side == side);
+            let turns = results.takes.iter().filter(|turn| turn.row == row.id && turn.side == side);
             let turns: Vec<&Turn> = turns.collect();
             let (changes, runs) =
                 (turns.iter().filter(|turn| turn.costs.leader_changed).count(), turns.len());
@@ -65,9 +57,9 @@ fn line(row: &Row, cost: Cost, zookeeper: &[&Turn], corral: &[&Turn]) -> String 
         let other = zookeeper.iter().find(|other| other.number == turn.number)?;
         Some(value(turn)? / value(other).filter(|it| *it > 0.0)?)
     };
-    let ratios = cell(corral.iter().filter_map(ratio).collect(), |it| format!("{it:.2}"));
+    let ratios = cell(corral.iter().filter_map(ratio).collect(), format_ratio);
     let cells = [cost_name(cost), &values(zookeeper), &values(corral), &ratios].join(" | ");
-    format!("| `{}` | {} | {cells} |\n", row.id, row.description)
+    format!("| {} | {cells} |\n", row.description)
 }
 
 fn cell(values: Vec<f64>, format: impl Fn(f64) -> String) -> String {
@@ -108,8 +100,11 @@ mod tests {
             turn(2, Side::ZooKeeper, 2.0),
             turn(3, Side::Corral, 9.0),
         ];
-        let text =
-            section(&ApplicationResults { about: Environment::default(), turns, failures: Vec::new() });
+        let text = section(&ApplicationResults {
+            about: Environment::default(),
+            takes: turns,
+            failures: Vec::new(),
+        });
         let expected = "| 1.50 s (1.00 s..2.00 s) | 8.00 s (2.00 s..9.00 s) | 3.00 (2.00..4.00) |\n\n\
                         * watch-paced with Corral: the leader changed in 1 of 3 runs\n";
         assert!(text.ends_with(expected), "{text}");
