@@ -62,6 +62,7 @@ impl Machine {
     pub fn apply(&mut self, command: &Command) -> Applied {
         // Time comes from the log, because each member's own clock would give another `mtime`.
         self.globals.now = advance_clock(self.globals.now, command.time);
+
         let (outcome, effects) = match &command.action {
             Action::Open { connection, password, timeout_ms, address } => {
                 (self.open(*connection, *password, *timeout_ms, address), Effects::default())
@@ -86,6 +87,7 @@ impl Machine {
             Action::ExpireZnode { path, never_used_ms } => self.expire_znode(path, *never_used_ms),
             Action::RaiseFeatureLevel { to } => (self.raise_feature_level(*to), Effects::default()),
         };
+
         let Effects { changes, over_quota } = effects;
         if !changes.is_empty() {
             // No event is sent here. But from the history and the fired watches, any member can
@@ -96,6 +98,7 @@ impl Machine {
             }
             self.history_changed(dropped);
         }
+
         Applied { zxid: self.globals.last_zxid, outcome, changes, over_quota }
     }
 
@@ -143,6 +146,7 @@ impl Machine {
         if self.sessions.has_connection(connection) {
             return Outcome::Duplicate;
         }
+
         let zxid = self.globals.next_zxid();
         let mut time = if self.features().has_time_in_session_ids { self.globals.now } else { 0 };
         // A session may have this id if it is from ZooKeeper, or if the clock was set back.
@@ -150,6 +154,7 @@ impl Machine {
             time = time.wrapping_add(1);
         }
         let id = SessionId::opened_at(connection.member, zxid, time);
+
         let opened = self.sessions.insert(Session {
             id,
             password,
@@ -178,6 +183,7 @@ impl Machine {
         if self.sessions.has_connection(connection) {
             return Outcome::Duplicate;
         }
+
         match self.sessions.attach(id, password, connection, timeout_ms, seen, copied(address)) {
             None => Outcome::AttachRejected { connection, session: id },
             Some((previous, session)) => Outcome::Attached {
@@ -207,6 +213,7 @@ impl Machine {
             Admission::OutOfOrder => return (Outcome::OutOfOrder, Effects::default()),
             Admission::Fenced => return (Outcome::Fenced { session, attachment, seq }, Effects::default()),
         };
+
         let result = match &operation.write {
             Some(Write::CloseSession) => return self.close_session(session, Some(seq)),
             Some(Write::Reconfig(request)) => {
@@ -217,6 +224,7 @@ impl Machine {
             // Rejected with an answer that takes a zxid, as for any other failed write.
             None => Err(Code::MarshallingError),
         };
+
         // A write that fails takes a zxid too, as in ZooKeeper.
         let zxid = self.globals.next_zxid();
         let mut txn = Txn::new(&mut self.tree, &self.globals, zxid, session, identities, flags);
@@ -241,6 +249,7 @@ impl Machine {
         if config_znode::equals(&self.tree, lines) {
             return (Outcome::Duplicate, Effects::default());
         }
+
         let is_first = config_znode::is_unpublished(&self.tree);
         let zxid = if is_first { Zxid::ZERO } else { self.globals.next_zxid() };
         let change = config_znode::publish(&mut self.tree, lines, zxid, self.globals.now);
@@ -286,6 +295,7 @@ impl Machine {
         let Some(finished) = self.pending_reconfig.finish(session, attachment, seq) else {
             return (Outcome::Duplicate, Effects::default());
         };
+
         let zxid = self.globals.next_zxid();
         let (result, changes) = match error {
             Some(code) => (Err(code), SmallVec::new()),
@@ -308,21 +318,24 @@ impl Machine {
         seen: Zxid,
     ) -> Outcome {
         let Some(session) = self.sessions.get(id) else { return Outcome::Obsolete };
-        let (current, seen_when_leaving) = (session.attachment, session.seen_when_leaving(attachment));
+        let current = session.attachment;
+        let seen_when_leaving = session.seen_when_leaving(attachment);
         let update = UpdateId { attachment, number };
-        let outcome_of = |late, rejected| Outcome::WatchesUpdated {
+        let outcome_of = |late_watches, rejected| Outcome::WatchesUpdated {
             session: id,
             attachment,
             number,
             current,
-            late_watches: late,
+            late_watches,
             rejected,
         };
+
         match self.sessions.admit_watch_update(id, attachment, number, seen.min(self.globals.last_zxid)) {
             Admission::OutOfOrder => return Outcome::OutOfOrder,
             Admission::Duplicate => return outcome_of(None, 0),
             Admission::Next(_) | Admission::Fenced => {}
         }
+
         let mut rejected = 0;
         let mut late = SetWatches::default();
         let mut newest_answer = Zxid::ZERO;
@@ -341,30 +354,36 @@ impl Machine {
                 }
                 continue;
             }
+
             // The watch may have fired between the answer to the client and this update.
-            let fired = (zxid < self.globals.last_zxid)
-                .then(|| one_shot::first_event(&self.tree, &self.history, path, change.kind, zxid))
-                .flatten();
+            let fired = if zxid < self.globals.last_zxid {
+                one_shot::first_event(&self.tree, &self.history, path, change.kind, zxid)
+            } else {
+                None
+            };
             let watch = ArmedWatch { kind: change.kind, set_at: zxid, fired, missed_deletion: None };
             let result = self.watches.set_watch(id, path, watch, update);
             rejected += usize::from(result == SetResult::LimitReached);
+
             // The new member has already sent the missed events of all watches that were known when
             // the session moved, and it holds those that were set over the current attachment.
             if attachment < current && result != SetResult::AlreadyKnown {
                 change.kind.list(&mut late).push(Text::from(path.as_str()));
             }
         }
+
         self.watches.remove_received(id, seen);
-        let late = (late != SetWatches::default()).then(|| {
-            // The old member sent events for these watches until the session left, but no member
-            // has sent any after that. If it is not known what the client had seen when it left,
-            // the answers that set the watches give a safe lower bound.
-            late.relative_zxid = seen_when_leaving.unwrap_or(newest_answer);
-            // The client has not received the events of these watches after that zxid.
-            self.sessions.lower_received(id, late.relative_zxid);
-            Box::new(late)
-        });
-        outcome_of(late, rejected)
+        if late == SetWatches::default() {
+            return outcome_of(None, rejected);
+        }
+
+        // The old member sent events for the late watches until the session left, but no member
+        // has sent any after that. If it is not known what the client had seen when it left,
+        // the answers that set the watches give a safe lower bound.
+        late.relative_zxid = seen_when_leaving.unwrap_or(newest_answer);
+        // The client has not received the events of these watches after that zxid.
+        self.sessions.lower_received(id, late.relative_zxid);
+        outcome_of(Some(Box::new(late)), rejected)
     }
 
     fn set_cluster_id(&mut self, cluster: ClusterId) -> Outcome {
@@ -379,6 +398,7 @@ impl Machine {
         if self.globals.feature_level.next() != Some(to) {
             return Outcome::Obsolete;
         }
+
         let remembered_deletions = self.features().remembers_deletions;
         self.globals.feature_level = to;
         if self.features().remembers_deletions && !remembered_deletions {
@@ -390,8 +410,10 @@ impl Machine {
     /// Ends a live session, and deletes its watches and ephemeral znodes.
     fn close_session(&mut self, id: SessionId, seq: Option<Seq>) -> (Outcome, Effects) {
         let Some(ended) = self.sessions.remove(id) else { return (Outcome::Obsolete, Effects::default()) };
-        let first_watches = self.telling_watches(id, seq.is_none());
+        let has_expired = seq.is_none();
+        let first_watches = self.telling_watches(id, has_expired);
         let watches = self.watches.count_of(id);
+
         // First, so that the session's own watches do not fire for its ephemeral znodes.
         self.watches.remove_session(id);
         let zxid = self.globals.next_zxid();
@@ -399,6 +421,7 @@ impl Machine {
         let mut txn = Txn::new(&mut self.tree, &self.globals, zxid, id, anonymous, EntryFlags::default());
         delete_ephemerals(&mut txn);
         let effects = Effects { changes: txn.changes, over_quota: None };
+
         let Session { attachment, connection, address, timeout_ms, received, .. } = ended;
         let ended = Box::new(EndedSession { address, timeout_ms, received, watches, first_watches });
         (Outcome::Closed { session: id, attachment, connection, seq, ended }, effects)
@@ -407,13 +430,15 @@ impl Machine {
     /// Deletes a container or TTL znode if it has expired. Otherwise nothing changes, and no zxid
     /// is taken.
     fn expire_znode(&mut self, path: &ZnodePath, never_used_ms: Millis) -> (Outcome, Effects) {
-        let (zxid, anonymous) = (self.globals.last_zxid.next(), Text::new());
-        let identities = Identities { address: &anonymous, authenticated: &[] };
-        let (session, flags) = (SessionId::NONE, EntryFlags::default());
-        let mut txn = Txn::new(&mut self.tree, &self.globals, zxid, session, identities, flags);
+        let zxid = self.globals.last_zxid.next();
+        let no_address = Text::new();
+        let anonymous = Identities { address: &no_address, authenticated: &[] };
+        let flags = EntryFlags::default();
+        let mut txn = Txn::new(&mut self.tree, &self.globals, zxid, SessionId::NONE, anonymous, flags);
         if !delete_if_expired(&mut txn, path, never_used_ms) {
             return (Outcome::Obsolete, Effects::default());
         }
+
         let changes = txn.changes;
         self.globals.last_zxid = zxid;
         (Outcome::ZnodeExpired, Effects { changes, over_quota: None })

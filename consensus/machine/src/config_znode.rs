@@ -51,7 +51,8 @@ impl PendingReconfig {
 
     /// Starts a reconfiguration.
     pub(crate) fn start(&mut self, reconfiguration: Reconfiguration) {
-        (self.current, self.changed) = (Some(reconfiguration), true);
+        self.current = Some(reconfiguration);
+        self.changed = true;
     }
 
     /// Removes and returns the pending reconfiguration, if this write of this session requested it.
@@ -61,8 +62,9 @@ impl PendingReconfig {
         attachment: Attachment,
         seq: Seq,
     ) -> Option<Reconfiguration> {
-        let finished =
-            self.current.take_if(|it| (it.session, it.attachment, it.seq) == (session, attachment, seq))?;
+        let finished = self.current.take_if(|pending| {
+            (pending.session, pending.attachment, pending.seq) == (session, attachment, seq)
+        })?;
         self.changed = true;
         Some(finished)
     }

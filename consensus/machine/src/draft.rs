@@ -42,7 +42,8 @@ impl MachineDraft {
         match (key, record) {
             (_, Some(Record::Globals(globals))) => {
                 self.machine.history = History::new(HistoryLimits::default(), globals.pruned_to);
-                (self.machine.globals, self.machine.taken_globals) = (globals, Some(globals));
+                self.machine.globals = globals;
+                self.machine.taken_globals = Some(globals);
             }
             (RecordKey::Session(id), None) => drop(sessions.remove(id)),
             (RecordKey::Session(id), Some(Record::Session(session))) => {

@@ -73,7 +73,8 @@ impl<K: Eq + Hash, V, S: BuildHasher> IncrementalMap<K, V, S> {
         V: Default,
     {
         let Self { entries, hasher } = self;
-        let (hash, rehash) = (hasher.hash_one(key), |(key, _): &(K, V)| hasher.hash_one(key));
+        let hash = hasher.hash_one(key);
+        let rehash = |(key, _): &(K, V)| hasher.hash_one(key);
         let entry = || (key.clone(), V::default());
         &mut entries.find_or_insert(hash, |(other, _)| other == key, rehash, entry).1
     }
@@ -81,7 +82,8 @@ impl<K: Eq + Hash, V, S: BuildHasher> IncrementalMap<K, V, S> {
     /// Adds an entry, or replaces the value of a key that is there.
     pub fn insert(&mut self, key: K, value: V) {
         let Self { entries, hasher } = self;
-        let (hash, rehash) = (hasher.hash_one(&key), |(key, _): &(K, V)| hasher.hash_one(key));
+        let hash = hasher.hash_one(&key);
+        let rehash = |(key, _): &(K, V)| hasher.hash_one(key);
         match entries.find_mut(hash, |(other, _)| *other == key) {
             Some((_, old)) => *old = value,
             None => entries.insert_unique(hash, (key, value), rehash),

@@ -51,6 +51,7 @@ impl FirstEventSearch<'_> {
         if !kind.is_one_shot() {
             return FirstEvent::Waiting;
         }
+
         let first = self.first_change(Chain::Own, path).map(|(_, change)| change.kind);
         let znode = self.tree.get(path);
         let was_missing_after_gap = first.map_or(znode.is_none(), |kind| kind == ChangeKind::Created);
@@ -61,6 +62,7 @@ impl FirstEventSearch<'_> {
         if kind != WatchKind::Exist && was_deleted {
             return FirstEvent::Inferred(EventKind::Deleted);
         }
+
         self.recorded(path, kind).or_else(|| self.shown_by_stat(path, kind)).unwrap_or(FirstEvent::Waiting)
     }
 
@@ -83,14 +85,20 @@ impl FirstEventSearch<'_> {
 
     /// The first event in the history.
     fn recorded(&self, path: &str, kind: WatchKind) -> Option<FirstEvent> {
-        let first = if kind == WatchKind::Child {
-            let deleted = self.first_deletion(path).map(|found| (found, EventKind::Deleted));
-            let changed = self.first_change(Chain::Children, path).map(|it| (it, EventKind::ChildrenChanged));
-            deleted.into_iter().chain(changed).min_by_key(|((position, _), _)| *position)
-        } else {
-            self.first_change(Chain::Own, path).map(|found| (found, found.1.kind.event()))
-        };
-        first.map(|((position, change), kind)| FirstEvent::Recorded(position, kind, change.zxid))
+        if kind != WatchKind::Child {
+            let (position, change) = self.first_change(Chain::Own, path)?;
+            return Some(FirstEvent::Recorded(position, change.kind.event(), change.zxid));
+        }
+
+        // A child watch fires when its znode is deleted or its children change, whichever is first.
+        let deletion = self.first_deletion(path);
+        if let Some((position, change)) = self.first_change(Chain::Children, path)
+            && deletion.is_none_or(|(deleted_at, _)| position < deleted_at)
+        {
+            return Some(FirstEvent::Recorded(position, EventKind::ChildrenChanged, change.zxid));
+        }
+        let (position, change) = deletion?;
+        Some(FirstEvent::Recorded(position, EventKind::Deleted, change.zxid))
     }
 
     /// The event in the gap that the zxids of the znode prove.

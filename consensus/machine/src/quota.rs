@@ -78,7 +78,8 @@ impl StatsTrack {
         let text = std::str::from_utf8(data).ok()?;
         for pair in text.trim().split([',', ';']).filter(|pair| !pair.is_empty()) {
             let mut parts = pair.split('=');
-            let (name, number) = (parts.next()?, parts.next()?);
+            let name = parts.next()?;
+            let number = parts.next()?;
             let number = if number.is_empty() { MISSING } else { number.parse().ok()? };
             match name {
                 "count" => track.count = number,

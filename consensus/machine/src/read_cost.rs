@@ -36,11 +36,11 @@ impl Machine {
             Read::GetEphemerals { .. } => self.tree.ephemerals_count_of(session) * LISTED_CHILD_BYTES,
             Read::List(list) => {
                 let listed = size(&list.path, Znode::children_count) * LISTED_CHILD_BYTES;
-                if listed > INTERLEAVED_REPLY_BYTES_MAX || !list.details.is_some_and(|it| it.data) {
+                if listed > INTERLEAVED_REPLY_BYTES_MAX || !list.details.is_some_and(|details| details.data) {
                     return listed;
                 }
                 let children = lookup(&self.tree, &list.path).into_iter().flat_map(Znode::children);
-                listed + children.filter_map(|it| self.tree.get(it)).map(Znode::data_len).sum::<usize>()
+                listed + children.filter_map(|child| self.tree.get(child)).map(Znode::data_len).sum::<usize>()
             }
             Read::MultiRead(reads) | Read::KeeperMultiRead(reads) => {
                 let add = |sum, read| match sum {

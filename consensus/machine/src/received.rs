@@ -6,8 +6,8 @@ use proto::limits::IDLE_LISTENER_HISTORY_DIVISOR;
 use proto::path::ancestors;
 use proto::{SessionId, ZnodePath, Zxid};
 
-use crate::history::{Chain, DroppedDeletions};
-use crate::{ChangeKind, Machine, Outcome};
+use crate::history::DroppedDeletions;
+use crate::{Machine, Outcome};
 
 impl Machine {
     /// The zxid up to which an idle listener should be known to have received all events.
@@ -33,10 +33,11 @@ impl Machine {
         if dropped.is_empty() || !self.features().remembers_deletions {
             return;
         }
+
         // One multi can delete a path a thousand times, and only the last time counts.
         dropped.retain(|(path, _)| self.watches.count_at(path) > 0);
         dropped.sort_unstable_by(|one, other| other.cmp(one));
-        dropped.dedup_by(|one, other| one.0 == other.0);
+        dropped.dedup_by(|(path, _), (other_path, _)| path == other_path);
         for (path, zxid) in dropped {
             self.note_deletion(&path, zxid);
         }
@@ -49,11 +50,14 @@ impl Machine {
         let behind = self.sessions().filter(|session| session.received < pruned_to);
         let watches = behind.flat_map(|session| self.watches.of_session(session.id));
         let lasting = watches.filter(|(_, watch)| !watch.kind.is_one_shot());
+
         for path in lasting.map(|(path, _)| path.clone()).collect::<BTreeSet<_>>() {
-            let first = self.history.first_change(&self.tree, Chain::Own, &path, pruned_to);
-            let was_missing = first.map_or(!self.contains(&path), |(_, it)| it.kind == ChangeKind::Created);
-            let ancestor = ancestors(&path).find_map(|ancestor| self.tree.get(ancestor));
-            if let Some(latest) = ancestor.filter(|_| was_missing).map(|it| it.pzxid().min(pruned_to)) {
+            if !self.history.was_missing_at(&self.tree, &path, pruned_to) {
+                continue;
+            }
+            // The znode was not deleted after the last change of its nearest ancestor's children.
+            if let Some(ancestor) = ancestors(&path).find_map(|ancestor| self.tree.get(ancestor)) {
+                let latest = ancestor.pzxid().min(pruned_to);
                 self.note_deletion(&path, latest);
             }
         }

@@ -48,8 +48,9 @@ impl Session {
     /// The last zxid that the client had seen when it left an earlier attachment; `None` if that
     /// is not remembered.
     pub(crate) fn seen_when_leaving(&self, attachment: Attachment) -> Option<Zxid> {
-        let reconnects = usize::try_from(self.attachment.get().checked_sub(attachment.get())?).ok()?;
-        self.seen_at_reconnect.get(self.seen_at_reconnect.len().checked_sub(reconnects)?).copied()
+        let reconnects_since = self.attachment.get().checked_sub(attachment.get())?;
+        let index = self.seen_at_reconnect.len().checked_sub(usize::try_from(reconnects_since).ok()?)?;
+        self.seen_at_reconnect.get(index).copied()
     }
 }
 
@@ -152,17 +153,20 @@ impl Sessions {
         if !bool::from(session.password.ct_eq(password)) {
             return None;
         }
+
         let previous = session.connection;
         session.attachment = session.attachment.next();
         session.next_seq = Seq::new(1);
         session.connection = connection;
         session.timeout_ms = timeout_ms;
         session.address = address;
+
         if session.seen_at_reconnect.len() == RECONNECTS_REMEMBERED_MAX {
             session.seen_at_reconnect.remove(0);
         }
         session.seen_at_reconnect.push(seen);
         session.last_watch_update = 0;
+
         self.by_connection.remove(&previous);
         self.by_connection.insert(connection, id);
         self.changed.insert(id);
@@ -181,18 +185,19 @@ impl Sessions {
     ) -> Admission<'_> {
         let Some(session) = self.sessions.get_mut(&id) else { return Admission::Fenced };
         let is_current = attachment == session.attachment;
-        if is_current && number != session.last_watch_update + 1 {
-            return if number <= session.last_watch_update {
-                Admission::Duplicate
-            } else {
-                Admission::OutOfOrder
-            };
+        if is_current && number <= session.last_watch_update {
+            return Admission::Duplicate;
         }
+        if is_current && number > session.last_watch_update + 1 {
+            return Admission::OutOfOrder;
+        }
+
         self.changed.insert(id);
         session.received = session.received.max(received);
         if !is_current {
             return Admission::Fenced;
         }
+
         session.last_watch_update = number;
         Admission::Next(session)
     }
@@ -218,6 +223,7 @@ impl Sessions {
         if session.attachment != attachment {
             return Admission::Fenced;
         }
+
         match seq.cmp(&session.next_seq) {
             std::cmp::Ordering::Less => Admission::Duplicate,
             std::cmp::Ordering::Greater => Admission::OutOfOrder,

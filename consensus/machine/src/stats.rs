@@ -32,8 +32,9 @@ pub struct StateStats {
 impl Machine {
     /// Whether no client has ever changed a znode. Sessions do not count.
     pub fn is_unwritten(&self) -> bool {
-        let versions =
-            |machine: &Self, path: &str| machine.stat_at(path).map(|it| (it.mzxid, it.pzxid, it.aversion));
+        let versions = |machine: &Self, path: &str| {
+            machine.stat_at(path).map(|stat| (stat.mzxid, stat.pzxid, stat.aversion))
+        };
         let new = Self::new();
         self.tree.len() == new.tree.len()
             && new.tree.iter().all(|(path, _)| versions(self, path) == versions(&new, path))

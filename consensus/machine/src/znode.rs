@@ -143,7 +143,8 @@ impl Znode {
     pub(crate) fn set_child_changes(&mut self, pzxid: Zxid, created: i32) {
         if (pzxid, created) != (self.pzxid(), self.children_created()) {
             let uncommon = self.uncommon_mut();
-            (uncommon.pzxid, uncommon.children_created) = (pzxid, created);
+            uncommon.pzxid = pzxid;
+            uncommon.children_created = created;
         }
     }
 
@@ -223,7 +224,8 @@ impl Znode {
     /// Takes the children of the znode that this one replaces.
     pub(crate) fn adopt_children(&mut self, old: &mut Self) {
         if !old.is_leaf() {
-            let (new, old) = (self.uncommon_mut(), old.uncommon_mut());
+            let new = self.uncommon_mut();
+            let old = old.uncommon_mut();
             new.children = std::mem::take(&mut old.children);
             new.deeper_descendants = old.deeper_descendants;
         }

@@ -35,7 +35,9 @@ impl<Q: Ord> AclCheckCache<Q> {
         if acl.len() <= UNCACHED_ENTRIES_MAX {
             return check();
         }
-        self.0.entry((acl.as_ptr().addr(), question)).or_insert_with(|| (acl.clone(), check())).1
+        let key = (acl.as_ptr().addr(), question);
+        let (_, result) = self.0.entry(key).or_insert_with(|| (acl.clone(), check()));
+        *result
     }
 }
 

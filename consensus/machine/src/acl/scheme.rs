@@ -80,7 +80,8 @@ fn v6(text: &str) -> Option<IpAddr> {
         None => all = groups(text)?.try_into().ok()?,
         Some((_, back)) if back.contains("::") => return None,
         Some((front, back)) => {
-            let (front, back) = (groups(front)?, groups(back)?);
+            let front = groups(front)?;
+            let back = groups(back)?;
             if front.len() + back.len() >= all.len() {
                 return None;
             }

@@ -36,8 +36,10 @@ pub(super) fn is_legal(name: &str) -> bool {
 
 /// Splits at separators that are neither quoted nor escaped; `None` if a quote is not closed.
 fn split<'a>(name: &'a str, separators: &[char]) -> Option<Vec<&'a str>> {
-    let (mut parts, mut start) = (Vec::new(), 0);
-    let (mut quoted, mut escaped) = (false, false);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut quoted = false;
+    let mut escaped = false;
     for (at, c) in name.char_indices() {
         match c {
             _ if escaped => escaped = false,

@@ -72,11 +72,15 @@ impl DeliveredEvents {
     pub(super) fn add(&mut self, mut new: Arc<Coverage>) {
         let paths = new.watches.iter().map(|(path, _)| path).chain(new.inferred.iter().map(|(_, path)| path));
         self.bytes += new.len() * ENTRY_BYTES + paths.map(|path| path.len()).sum::<usize>();
+
+        // Merging keeps each coverage more than twice as large as the next.
         while let Some(mut last) = self.earlier.pop_if(|last| last.len() <= 2 * new.len()) {
             Arc::make_mut(&mut last).merge(&new);
             new = last;
         }
-        self.earlier.extend(Some(new).filter(|new| new.len() > 0));
+        if new.len() > 0 {
+            self.earlier.push(new);
+        }
     }
 
     /// Records that a one-shot watch was left waiting.
@@ -107,9 +111,11 @@ impl Coverage {
     }
 
     fn merge(&mut self, other: &Self) {
-        let WatchedPaths { persistent, recursive } = &mut self.watches;
-        for (own, added) in [(persistent, &other.watches.persistent), (recursive, &other.watches.recursive)] {
-            added.iter().for_each(|(path, since)| add_since(own, path.clone(), *since));
+        for (path, since) in &other.watches.persistent {
+            add_since(&mut self.watches.persistent, path.clone(), *since);
+        }
+        for (path, since) in &other.watches.recursive {
+            add_since(&mut self.watches.recursive, path.clone(), *since);
         }
         self.one_shot.extend(&other.one_shot);
         self.inferred.extend(other.inferred.iter().cloned());

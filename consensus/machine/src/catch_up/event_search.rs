@@ -30,6 +30,15 @@ pub struct EventSearch<'a> {
     found: Vec<FoundEvent>,
 }
 
+/// What has become of a watch while its client was away.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WatchFate {
+    /// It waits for events, so the caller must register it.
+    Waiting,
+    /// It has fired, or is registered already.
+    Settled,
+}
+
 impl<'a> EventSearch<'a> {
     /// Begins a search for the events that are not `delivered`.
     pub fn new(machine: &'a Machine, recipient: Recipient, delivered: &'a mut DeliveredEvents) -> Self {
@@ -46,18 +55,18 @@ impl<'a> EventSearch<'a> {
             // A request may name the same path 100,000 times.
             let mut known: HashSet<&str, RandomState> = HashSet::default();
             for text in paths.iter().filter(|path| known.insert(path)) {
-                let is_waiting = match ZnodePath::parse(text) {
+                let fate = match ZnodePath::parse(text) {
                     // An illegal path never has a znode.
-                    Err(_) => true,
+                    Err(_) => WatchFate::Waiting,
                     Ok(path) if !kind.is_one_shot() => {
                         self.add_persistent(path, kind, since.max(received));
-                        true
+                        WatchFate::Waiting
                     }
                     // It is registered already, and receives its event live or has received it.
-                    Ok(path) if self.delivered.is_waiting(kind, &path) => false,
+                    Ok(path) if self.delivered.is_waiting(kind, &path) => WatchFate::Settled,
                     Ok(path) => self.add_one_shot(&path, kind, self.since(since).first_of(&path, kind)),
                 };
-                if is_waiting {
+                if fate == WatchFate::Waiting {
                     kind.list(&mut waiting).push(text.clone());
                 }
             }
@@ -70,7 +79,8 @@ impl<'a> EventSearch<'a> {
     pub fn add_replicated(&mut self, seen: &dyn Fn(&ZnodePath, WatchKind) -> Option<Zxid>) -> SetWatches {
         let mut waiting = SetWatches::default();
         for (path, watch) in self.machine.watches.of_session(self.recipient.session) {
-            if seen(path, watch.kind).is_some_and(|since| self.add_armed(path, watch, since)) {
+            let Some(since) = seen(path, watch.kind) else { continue };
+            if self.add_armed(path, watch, since) == WatchFate::Waiting {
                 watch.kind.list(&mut waiting).push(Text::from(path.as_str()));
             }
         }
@@ -84,7 +94,7 @@ impl<'a> EventSearch<'a> {
             for text in paths {
                 if let Some(watch) = self.machine.watches.armed(self.recipient.session, text, kind)
                     && let Ok(path) = ZnodePath::parse(text)
-                    && self.add_armed(&path, watch, late.relative_zxid)
+                    && self.add_armed(&path, watch, late.relative_zxid) == WatchFate::Waiting
                 {
                     kind.list(&mut waiting).push(text.clone());
                 }
@@ -117,17 +127,20 @@ impl<'a> EventSearch<'a> {
         FirstEventSearch { tree: &self.machine.tree, history: &self.machine.history, since }
     }
 
-    /// Adds a replicated watch. Returns whether it still waits.
-    fn add_armed(&mut self, path: &ZnodePath, watch: ArmedWatch, since: Zxid) -> bool {
+    /// Adds a replicated watch.
+    fn add_armed(&mut self, path: &ZnodePath, watch: ArmedWatch, since: Zxid) -> WatchFate {
         if !watch.kind.is_one_shot() {
             // If it was set after `since`, the client has not seen the reply that set it.
             self.add_persistent(path.clone(), watch.kind, watch.set_at.max(since));
-            return true;
+            return WatchFate::Waiting;
         }
         // The client has received the event that fired it, and has not set the watch again.
-        let is_received = watch.fired.is_some_and(|fired| fired.zxid <= since);
-        !is_received
-            && self.add_one_shot(path, watch.kind, self.since(since).first_of_replicated(path, &watch))
+        if watch.fired.is_some_and(|fired| fired.zxid <= since) {
+            return WatchFate::Settled;
+        }
+
+        let first = self.since(since).first_of_replicated(path, &watch);
+        self.add_one_shot(path, watch.kind, first)
     }
 
     fn add_persistent(&mut self, path: ZnodePath, kind: WatchKind, since: Zxid) {
@@ -136,41 +149,47 @@ impl<'a> EventSearch<'a> {
             let paths = if is_recursive { &earlier.watches.recursive } else { &earlier.watches.persistent };
             paths.get(&path).is_some_and(|known| *known <= since)
         });
-        if !is_known {
-            let watches = &mut self.coverage.watches;
-            add_since(
-                if is_recursive { &mut watches.recursive } else { &mut watches.persistent },
-                path,
-                since,
-            );
+        if is_known {
+            return;
         }
+
+        let watches = &mut self.coverage.watches;
+        let paths = if is_recursive { &mut watches.recursive } else { &mut watches.persistent };
+        add_since(paths, path, since);
     }
 
-    /// Adds the first event of a one-shot watch. Returns whether the watch still waits.
-    fn add_one_shot(&mut self, path: &ZnodePath, watch: WatchKind, first: FirstEvent) -> bool {
+    /// Adds the first event of a one-shot watch, unless another watch receives the same event.
+    fn add_one_shot(&mut self, path: &ZnodePath, watch: WatchKind, first: FirstEvent) -> WatchFate {
         let Machine { tree, history, .. } = self.machine;
-        let mut earlier = self.delivered.earlier.iter();
+        let earlier = &self.delivered.earlier;
+
         match first {
             FirstEvent::Waiting => {
                 self.delivered.set_waiting(watch, path);
-                return true;
+                WatchFate::Waiting
             }
-            FirstEvent::Unknown => return true,
+            FirstEvent::Unknown => WatchFate::Waiting,
             FirstEvent::Inferred(kind) => {
                 let event = (kind, path.clone());
-                if !earlier.any(|it| it.inferred.contains(&event)) && self.coverage.inferred.insert(event) {
-                    let acl = tree.get(path).filter(|_| kind != EventKind::Deleted).map(|it| it.acl.clone());
+                let is_delivered = earlier.iter().any(|coverage| coverage.inferred.contains(&event));
+                if !is_delivered && self.coverage.inferred.insert(event) {
+                    let acl = match kind {
+                        EventKind::Deleted => None,
+                        _ => tree.get(path).map(|znode| znode.acl.clone()),
+                    };
                     self.found.push(FoundEvent { id: None, kind, path: path.clone(), acl });
                 }
+                WatchFate::Settled
             }
             FirstEvent::Recorded(position, kind, zxid) => {
                 let id = EventId { zxid, ordinal: history.ordinal(position), kind };
-                if !earlier.any(|it| it.contains(id, path)) && self.coverage.one_shot.insert(id) {
+                let is_delivered = earlier.iter().any(|coverage| coverage.contains(id, path));
+                if !is_delivered && self.coverage.one_shot.insert(id) {
                     let acl = history.acl_of_event(position, kind).cloned();
                     self.found.push(FoundEvent { id: Some(id), kind, path: path.clone(), acl });
                 }
+                WatchFate::Settled
             }
         }
-        false
     }
 }

@@ -13,8 +13,6 @@ use super::recipient::{FoundEvent, Recipient};
 use super::watched_paths::WatchedPaths;
 use crate::Machine;
 use crate::command::WatchKind;
-use crate::history::Chain;
-use crate::outcome::ChangeKind;
 use crate::tree::Tree;
 use crate::znode::Znode;
 
@@ -53,14 +51,17 @@ impl Gap {
             compared: None,
             znodes_left: CATCH_UP_ZNODES_MAX,
         };
+
+        // Of two watches at one path, the older zxid counts.
         let mut paths: Vec<_> = watches.iter().filter(|(_, since)| *since < until).collect();
         paths.sort_unstable();
         paths.dedup_by_key(|(path, _)| *path);
+
         for (path, watched_since) in paths {
-            let Some(znode) = gap.infer_deletion(machine, recipient, path, watched_since.max(since), sent)
-            else {
-                continue;
-            };
+            let lasting = gap.infer_deletion(machine, recipient, path, watched_since.max(since), sent);
+            let Some(znode) = lasting else { continue };
+
+            // `compare_next` walks the subtrees of recursive watches from their outermost roots.
             let is_walked = |path: &str| watches.covers_recursively(until, path);
             if !is_walked(path) {
                 gap.compare(watches, znode);
@@ -74,10 +75,14 @@ impl Gap {
     /// Compares one more znode of the watched subtrees. Returns false if none is left.
     pub(super) fn compare_next(&mut self, tree: &Tree, watches: &WatchedPaths) -> bool {
         let Some(root) = self.roots.front() else { return false };
-        let next = self.compared.as_ref().map_or_else(|| tree.get(root), |last| successor(tree, root, last));
-        // The subtree was deleted before its turn.
-        self.may_hide_events |= next.is_none() && self.compared.is_none();
+        let next = match &self.compared {
+            None => tree.get(root),
+            Some(last) => successor(tree, root, last),
+        };
+        let is_root_deleted = next.is_none() && self.compared.is_none();
+        self.may_hide_events |= is_root_deleted;
         self.compared = next.map(|znode| znode.path.clone());
+
         match next {
             None => drop(self.roots.pop_front()),
             Some(_) if self.znodes_left == 0 => {
@@ -92,15 +97,25 @@ impl Gap {
         true
     }
 
+    /// Infers the events that the zxids in the stat of a znode prove.
     fn compare(&mut self, watches: &WatchedPaths, znode: &Znode) {
         let is_new = |zxid, kind| self.since < zxid && watches.covers(zxid, kind, &znode.path);
-        let is_missed = |&(zxid, kind): &(Zxid, EventKind)| zxid <= self.until && is_new(zxid, kind);
-        let own = [(znode.czxid, EventKind::Created), (znode.mzxid, EventKind::DataChanged)];
-        let children = (znode.pzxid() != znode.czxid).then(|| (znode.pzxid(), EventKind::ChildrenChanged));
-        for (zxid, kind) in own.into_iter().find(is_missed).into_iter().chain(children.filter(is_missed)) {
+        let is_missed = |zxid, kind| zxid <= self.until && is_new(zxid, kind);
+        let mut add_event = |zxid, kind| {
             let acl = Some(znode.acl.clone());
             self.found.push_back((zxid, FoundEvent { id: None, kind, path: znode.path.clone(), acl }));
+        };
+
+        if is_missed(znode.czxid, EventKind::Created) {
+            add_event(znode.czxid, EventKind::Created);
+        } else if is_missed(znode.mzxid, EventKind::DataChanged) {
+            add_event(znode.mzxid, EventKind::DataChanged);
         }
+        let have_children_changed = znode.pzxid() != znode.czxid;
+        if have_children_changed && is_missed(znode.pzxid(), EventKind::ChildrenChanged) {
+            add_event(znode.pzxid(), EventKind::ChildrenChanged);
+        }
+
         // A stat has only the last change of each kind.
         self.may_hide_events |= is_new(znode.newest_zxid(), EventKind::DataChanged);
     }
@@ -117,25 +132,28 @@ impl Gap {
     ) -> Option<&'a Znode> {
         let Machine { tree, history, .. } = machine;
         let znode = tree.get(path);
-        let first = history.first_change(tree, Chain::Own, path, self.until);
-        let was_missing = first.map_or(znode.is_none(), |(_, change)| change.kind == ChangeKind::Created);
+        let was_missing = history.was_missing_at(tree, path, self.until);
         let evidence = deletion_since(machine, recipient, path, since);
+
         let deletion = match evidence {
-            Deletion::At(zxid) => Some(zxid).filter(|zxid| *zxid <= self.until),
+            Deletion::At(zxid) if zxid <= self.until => Some(zxid),
             // Without any witness, a superfluous event is better than a missing one.
             Deletion::Unknown if !machine.features().remembers_deletions => {
                 (was_missing && since >= recipient.imported.until).then_some(self.until)
             }
-            Deletion::Unknown | Deletion::None => None,
+            Deletion::At(_) | Deletion::Unknown | Deletion::None => None,
         };
+
         // The last event of a znode that exists must not be "deleted".
         let is_outdated = znode.is_some_and(|znode| self.until < znode.czxid && znode.czxid <= sent);
-        if let Some(zxid) = deletion.filter(|_| !is_outdated) {
+        if !is_outdated && let Some(zxid) = deletion {
             let event = FoundEvent { id: None, kind: EventKind::Deleted, path: path.clone(), acl: None };
             self.found.push_back((zxid, event));
         }
+
         let lasting = znode.filter(|znode| znode.czxid <= self.until);
-        self.may_hide_events |= lasting.is_none() && !(was_missing && evidence == Deletion::None);
+        let was_missing_throughout = was_missing && evidence == Deletion::None;
+        self.may_hide_events |= lasting.is_none() && !was_missing_throughout;
         lasting
     }
 }
@@ -145,7 +163,9 @@ impl Gap {
 enum Deletion {
     /// This was the last one.
     At(Zxid),
+    /// The znode was certainly not deleted.
     None,
+    /// Nothing proves a deletion, and nothing rules it out.
     Unknown,
 }
 
@@ -153,28 +173,34 @@ fn deletion_since(machine: &Machine, recipient: &Recipient, path: &ZnodePath, si
     let imported = &recipient.imported;
     let kinds = [WatchKind::Persistent, WatchKind::Recursive].into_iter();
     let mut watches = kinds.filter_map(|kind| machine.watches.armed(recipient.session, path, kind));
-    let deletions = watches.clone().filter_map(|watch| watch.missed_deletion);
-    if let Some(last) = deletions.chain(imported.paths.get(path).copied()).max().filter(|last| *last > since)
+
+    let noted_at_watches = watches.clone().filter_map(|watch| watch.missed_deletion);
+    let noted_at_zookeeper = imported.paths.get(path).copied();
+    if let Some(last) = noted_at_watches.chain(noted_at_zookeeper).max()
+        && last > since
     {
         return Deletion::At(last);
     }
+
+    // Each of these three witnesses would have shown a deletion.
     let was_watched = machine.features().remembers_deletions && watches.any(|watch| watch.set_at <= since);
     let was_followed = imported.since <= since && machine.history.pruned_to() <= imported.until;
     let ancestor = ancestors(path).find_map(|ancestor| machine.tree.get(ancestor));
-    if was_watched || was_followed || ancestor.is_some_and(|ancestor| ancestor.pzxid() <= since) {
-        Deletion::None
-    } else {
-        Deletion::Unknown
-    }
+    let is_ancestor_unchanged = ancestor.is_some_and(|ancestor| ancestor.pzxid() <= since);
+    if was_watched || was_followed || is_ancestor_unchanged { Deletion::None } else { Deletion::Unknown }
 }
 
 /// The znode after `last` in a walk through a subtree, parents first. `last` need not exist.
 fn successor<'a>(tree: &'a Tree, root: &str, last: &str) -> Option<&'a Znode> {
+    if let Some(first_child) = tree.get(last).and_then(|znode| znode.children().next()) {
+        return tree.get(first_child);
+    }
+
+    // The walk climbs towards the root until a znode has a next sibling.
     let next_sibling = |path: &str| {
         let mut siblings = tree.get(proto::path::parent(path)?)?.children_from(path);
         siblings.find(|sibling| sibling.as_str() != path)
     };
     let mut below_root = std::iter::once(last).chain(ancestors(last)).take_while(|path| *path != root);
-    let first_child = tree.get(last).and_then(|znode| znode.children().next());
-    tree.get(first_child.or_else(|| below_root.find_map(next_sibling))?)
+    tree.get(below_root.find_map(next_sibling)?)
 }

@@ -96,9 +96,11 @@ impl<'a> Output<'a> {
         acl: Option<&ArcSlice<Acl>>,
     ) {
         self.spend(proto::jute::reply::EVENT_BYTES + path.len());
+
         let may_read =
             |check: &PermissionCheck<'_>| acl.is_none_or(|acl| check.permits(acl, Permissions::READ));
-        if !self.permission_before.as_ref().is_some_and(may_read) {
+        let was_sent_before_login = self.permission_before.as_ref().is_some_and(may_read);
+        if !was_sent_before_login {
             (self.send)(MissedEvent { id, kind, path, is_withheld: !may_read(&self.permission) });
         }
     }

@@ -9,6 +9,7 @@ use proto::{EventKind, ZnodePath, Zxid};
 use super::delivered::{Coverage, ENTRY_BYTES, EventId};
 use super::gap::Gap;
 use super::recipient::{FoundEvent, MissedEvent, Output, Recipient};
+use super::watched_paths::WatchedPaths;
 use crate::Machine;
 use crate::history::{FILTERED_ROOTS_MAX, History};
 
@@ -29,7 +30,8 @@ pub struct Replay {
     earlier: Vec<Arc<Coverage>>,
     /// The events of one-shot watches, in order.
     found: VecDeque<FoundEvent>,
-    /// The watched paths that may have changes ahead; just too many for a filter if there are more.
+    /// The watched paths that may have changes ahead; empty once the history has been read. The
+    /// list is cut at `FILTERED_ROOTS_MAX + 1` paths, because that many turn the filter off.
     roots: Vec<ZnodePath>,
     /// The events from `next` up to `last` are still to come.
     next: EventId,
@@ -51,6 +53,13 @@ pub struct ReplayScope {
     coverage: Arc<Coverage>,
 }
 
+/// Why a step has stopped reading the history.
+#[derive(PartialEq, Eq)]
+enum CursorStop {
+    AtEnd,
+    OutputFull,
+}
+
 impl ReplayScope {
     /// Whether one of the watches receives this event.
     pub fn covers(&self, event: EventId, path: &str) -> bool {
@@ -66,27 +75,32 @@ impl Replay {
         earlier: Vec<Arc<Coverage>>,
         found: VecDeque<FoundEvent>,
     ) -> Self {
-        let Machine { tree, history, .. } = machine;
-        let (watches, pruned_to, zxid) = (&coverage.watches, history.pruned_to(), machine.last_zxid());
+        let watches = &coverage.watches;
+        let pruned_to = machine.history.pruned_to();
+        let zxid = machine.last_zxid();
         let since = watches.iter().map(|(_, since)| since).fold(zxid, Zxid::min);
+
+        // Events up to `pruned_to` are inferred, and later events are read from the history.
         let gap =
             (since < pruned_to).then(|| Gap::new(machine, &recipient, watches, (since, pruned_to), since));
-        let changed = watches.persistent.iter().filter(|(path, since)| {
-            let own = history.znode_changes(tree, path, **since);
-            own.chain(history.children_changes(tree, path, **since)).next().is_some()
-        });
-        let roots = changed.chain(&watches.recursive).filter(|_| since < zxid);
-        let roots = roots.take(FILTERED_ROOTS_MAX + 1).map(|(path, _)| path.clone()).collect();
+        let roots = if since < zxid { Self::roots_with_changes(machine, watches) } else { Vec::new() };
+
         let last = EventId { zxid, ordinal: u32::MAX, kind: EventKind::ChildrenChanged };
         let next = EventId::first_after(since.max(pruned_to));
-        Self {
-            earlier,
-            found,
-            roots,
-            next,
-            gap,
-            ..Self::of_event(Arc::new(ReplayScope { recipient, coverage }), last)
-        }
+        let scope = Arc::new(ReplayScope { recipient, coverage });
+        Self { earlier, found, roots, next, gap, ..Self::of_event(scope, last) }
+    }
+
+    /// The watched paths that may have missed changes. All recursive watches are among them,
+    /// because the history has no chain for a whole subtree.
+    fn roots_with_changes(machine: &Machine, watches: &WatchedPaths) -> Vec<ZnodePath> {
+        let Machine { tree, history, .. } = machine;
+        let changed = watches.persistent.iter().filter(|(path, since)| {
+            history.znode_changes(tree, path, **since).next().is_some()
+                || history.children_changes(tree, path, **since).next().is_some()
+        });
+        let roots = changed.chain(&watches.recursive).take(FILTERED_ROOTS_MAX + 1);
+        roots.map(|(path, _)| path.clone()).collect()
     }
 
     /// A replay of one event, for the watches of another replay.
@@ -151,14 +165,21 @@ impl Replay {
     pub fn step(&mut self, machine: &Machine, bytes: usize, send: &mut dyn FnMut(MissedEvent<'_>)) {
         let scope = self.scope.clone();
         let out = &mut Output::new(&scope.recipient, bytes, send);
+
+        // Inferred events come first: those of one-shot watches, and then those of the gap.
         self.send_found(None, out);
         self.infer(machine, out);
-        if out.has_room() && !self.roots.is_empty() && self.read_history(&machine.history, out) {
+
+        let can_read = out.has_room() && !self.roots.is_empty();
+        if can_read && self.read_history(&machine.history, out) == CursorStop::AtEnd {
             self.roots.clear();
-            let gap =
-                |lost| Gap::new(machine, &scope.recipient, &scope.coverage.watches, lost, self.last.zxid);
-            self.gap = self.overtaken.map(gap);
+            // The next steps infer the changes that the history has dropped ahead of the cursor.
+            let watches = &scope.coverage.watches;
+            self.gap = self
+                .overtaken
+                .map(|dropped| Gap::new(machine, &scope.recipient, watches, dropped, self.last.zxid));
         }
+
         if self.roots.is_empty() {
             self.send_found(Some(self.last), out);
         }
@@ -175,45 +196,67 @@ impl Replay {
         }
     }
 
+    /// Sends the events of the gap, until the gap is finished or the output is full.
     fn infer(&mut self, machine: &Machine, out: &mut Output<'_>) {
         // The events of the gap must be the last ones if the history was read before it.
         if self.overtaken.is_some() && self.roots.is_empty() {
             self.send_found(Some(self.last), out);
         }
+
         while out.has_room()
             && let Some(gap) = &mut self.gap
         {
             out.spend(ZNODE_COST);
-            if let Some((zxid, FoundEvent { kind, path, acl, .. })) = gap.found.pop_front() {
-                let event = (kind, path.clone());
-                // The event of a one-shot watch came before any deletion that was inferred here.
-                let is_recreated = kind == EventKind::Created && self.rewound.contains(path.as_str());
-                if kind == EventKind::Deleted {
-                    self.rewound.insert(path.as_str().into());
-                }
-                let has_fired =
-                    |it: &Coverage| !is_recreated && self.overtaken.is_none() && it.inferred.contains(&event);
-                let is_covered = |it: &Arc<Coverage>| has_fired(it) || it.watches.covers(zxid, kind, &path);
-                if !has_fired(&self.scope.coverage) && !self.earlier.iter().any(is_covered) {
-                    out.send(None, kind, &path, acl.as_ref());
-                }
+            if let Some((zxid, event)) = gap.found.pop_front() {
+                self.send_inferred(zxid, event, out);
             } else if !gap.compare_next(&machine.tree, &self.scope.coverage.watches) {
                 if gap.may_hide_events {
-                    self.possible_loss.get_or_insert((gap.since, gap.until)).1 = gap.until;
+                    let since = self.possible_loss.map_or(gap.since, |(since, _)| since);
+                    self.possible_loss = Some((since, gap.until));
                 }
                 self.gap = None;
             }
         }
     }
 
-    /// Returns whether the cursor has reached its end.
-    fn read_history(&mut self, history: &History, out: &mut Output<'_>) -> bool {
+    /// Sends an event of the gap, unless a one-shot watch or an earlier replay delivers it.
+    fn send_inferred(&mut self, zxid: Zxid, event: FoundEvent, out: &mut Output<'_>) {
+        let FoundEvent { kind, path, acl, .. } = event;
+        let is_recreated = kind == EventKind::Created && self.rewound.contains(path.as_str());
+        if kind == EventKind::Deleted {
+            self.rewound.insert(path.as_str().into());
+        }
+
+        // The event of a one-shot watch came before any deletion that was inferred here, and before
+        // the events of the history. So it cannot stand in for an event that must follow these.
+        let one_shot_counts = !is_recreated && self.overtaken.is_none();
+        let key = (kind, path.clone());
+        let has_fired = |coverage: &Coverage| one_shot_counts && coverage.inferred.contains(&key);
+        if has_fired(&self.scope.coverage) {
+            return;
+        }
+        if self.earlier.iter().any(|earlier| has_fired(earlier) || earlier.watches.covers(zxid, kind, &path))
+        {
+            return;
+        }
+
+        out.send(None, kind, &path, acl.as_ref());
+    }
+
+    /// Moves the cursor past the changes that the history has dropped, and notes them for a gap.
+    fn pass_dropped_changes(&mut self, history: &History) {
         let pruned_to = history.pruned_to();
         if self.next.zxid <= pruned_to {
             let since = self.overtaken.map_or(Zxid::new(self.next.zxid.get() - 1), |(since, _)| since);
             self.overtaken = Some((since, pruned_to.min(self.last.zxid)));
             self.next = EventId::first_after(pruned_to);
         }
+    }
+
+    /// Sends the events of the history from the cursor on.
+    fn read_history(&mut self, history: &History, out: &mut Output<'_>) -> CursorStop {
+        self.pass_dropped_changes(history);
+
         let filter = history.filter(self.roots.iter().map(ZnodePath::as_str));
         let mut position = history.position_of(self.next.zxid) + u64::from(self.next.ordinal);
         let mut previous: Option<EventId> = None;
@@ -222,9 +265,12 @@ impl Replay {
                 && let Some(next_chunk) = history.skip_chunk(position, &filter)
             {
                 out.spend(CHANGE_COST);
-                (position, previous) = (next_chunk, None);
+                position = next_chunk;
+                previous = None;
                 continue;
             }
+
+            // Counting on from the previous change saves a binary search.
             let ordinal = match previous {
                 Some(previous) if previous.zxid == change.zxid => previous.ordinal + 1,
                 Some(_) => 0,
@@ -234,11 +280,14 @@ impl Replay {
             if first > self.last {
                 break;
             }
+
+            // The cursor moves first, so that the next step resumes here if the output is full.
             self.next = self.next.max(first);
             self.send_found(Some(first), out);
             if !out.has_room() {
-                return false;
+                return CursorStop::OutputFull;
             }
+
             out.spend(CHANGE_COST + change.path.len() / 8);
             for (kind, path) in change.events() {
                 let id = EventId { kind, ..first };
@@ -246,26 +295,33 @@ impl Replay {
                     out.send(Some(id), kind, path, history.acl_of_event(position, kind));
                 }
             }
-            (position, previous) = (position + 1, Some(first));
+            position += 1;
+            previous = Some(first);
         }
-        true
+        CursorStop::AtEnd
     }
 
     /// Whether a watch of this replay receives the event. A one-shot watch is used up by it.
     fn is_due(&mut self, id: EventId, path: &str) -> bool {
-        self.found.pop_front_if(|event| event.id == Some(id)).is_some()
-            || ((self.next..=self.last).contains(&id)
-                && self.scope.covers(id, path)
-                && !self.earlier.iter().any(|earlier| earlier.contains(id, path)))
+        let fires_one_shot = self.found.pop_front_if(|event| event.id == Some(id)).is_some();
+        if fires_one_shot {
+            return true;
+        }
+
+        (self.next..=self.last).contains(&id)
+            && self.scope.covers(id, path)
+            && !self.earlier.iter().any(|earlier| earlier.contains(id, path))
     }
 
-    /// Applies [`Self::skip`].
+    /// Whether an event must be sent in spite of [`Self::skip`]. Once an event of a znode is sent,
+    /// all its later events are sent too.
     fn is_needed(&mut self, id: EventId, path: &str) -> bool {
         if self.sent.is_empty() || self.rewound.len() > SENT_EVENTS_REMEMBERED_MAX {
             return true;
         }
+
         let is_new = !self.sent.contains(&id);
-        // These all say the same, so their order does not matter.
+        // All such events of a znode are equal, so their order does not matter.
         if id.kind == EventKind::ChildrenChanged {
             return is_new;
         }

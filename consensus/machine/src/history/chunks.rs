@@ -109,7 +109,9 @@ impl Chunks {
             return None;
         }
         let acls = &self.chunk(position).acls;
-        Some(&acls[acls.partition_point(|(changed_at, _)| *changed_at < position)].1)
+        let index = acls.partition_point(|(changed_at, _)| *changed_at < position);
+        let (_, of_change) = &acls[index];
+        Some(of_change)
     }
 
     fn chunk(&self, position: ChangePosition) -> &Chunk {
@@ -127,13 +129,15 @@ impl Chunks {
         let hash = |path: &str| PathHash(self.hasher.hash_one(path));
         let Some(chunk) = self.chunks.back_mut() else { return };
         let HistoryChange { path, kind, acls } = change;
+
         chunk.filter.add(hash(&path));
         // Successive changes often concern siblings. If the parent is in the filter, so are all its
         // ancestors.
-        let before = chunk.changes.last().and_then(|before| before.path.parent());
-        if before.is_none() || before != path.parent() {
+        let previous_parent = chunk.changes.last().and_then(|last| last.path.parent());
+        if previous_parent.is_none() || previous_parent != path.parent() {
             ancestors(&path).for_each(|path| chunk.filter.add(hash(path)));
         }
+
         chunk.changes.push(StoredChange { zxid, path, kind, has_acls: acls.is_some(), previous });
         chunk.acls.extend(acls.map(|acls| (position, acls)));
     }
@@ -150,10 +154,15 @@ impl Chunks {
 
     /// The position of the first change of this transaction, or of the next one that has changes.
     pub(super) fn position_of(&self, zxid: Zxid) -> ChangePosition {
-        let (mut low, mut high) = (self.first, self.next);
+        let mut low = self.first;
+        let mut high = self.next;
         while low < high {
             let middle = low.midpoint(high);
-            (low, high) = if self.at(middle).zxid < zxid { (middle + 1, high) } else { (low, middle) };
+            if self.at(middle).zxid < zxid {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
         }
         low
     }
@@ -166,8 +175,11 @@ impl Chunks {
     /// The start of the next chunk, if one begins at `position` that has no change at or below any
     /// of these paths.
     pub(super) fn skip(&self, position: ChangePosition, roots: &[PathHash]) -> Option<ChangePosition> {
-        let may_match = || roots.iter().any(|root| self.chunk(position).filter.may_contain(*root));
-        (position.is_multiple_of(CHUNK_CHANGES) && !may_match()).then_some(position + CHUNK_CHANGES)
+        if !position.is_multiple_of(CHUNK_CHANGES) {
+            return None;
+        }
+        let may_match = roots.iter().any(|root| self.chunk(position).filter.may_contain(*root));
+        if may_match { None } else { Some(position + CHUNK_CHANGES) }
     }
 
     /// The changes of `root` and its descendants up to a zxid and before a position, newest first.
@@ -180,7 +192,11 @@ impl Chunks {
         limit: usize,
     ) -> (Vec<ChangePosition>, Option<ChangePosition>) {
         let hash = PathHash(self.hasher.hash_one(root));
-        let (mut found, mut end, mut read) = (Vec::new(), before.min(self.next), 0);
+        let mut found = Vec::new();
+        let mut end = before.min(self.next);
+        let mut read = 0;
+
+        // Each round covers one chunk. A chunk that is skipped counts as one change.
         while end > self.first && read < limit {
             let start = ((end - 1) / CHUNK_CHANGES * CHUNK_CHANGES).max(self.first);
             read += 1;

@@ -4,6 +4,7 @@ use proto::{Acl, ArcSlice, EventKind, Zxid};
 
 use super::path_filter::PathHash;
 use super::{Chain, ChangePosition, History, StoredChange, parent_with_changed_children};
+use crate::outcome::ChangeKind;
 use crate::tree::Tree;
 
 /// With more paths than these, reading a chunk is faster than testing its filter for each.
@@ -40,9 +41,10 @@ impl History {
 
     /// The filter for the subtrees at these paths.
     pub(crate) fn filter<'a>(&self, roots: impl ExactSizeIterator<Item = &'a str>) -> SubtreeFilter {
-        SubtreeFilter(
-            (roots.len() <= FILTERED_ROOTS_MAX).then(|| roots.map(|it| self.chunks.hash(it)).collect()),
-        )
+        if roots.len() > FILTERED_ROOTS_MAX {
+            return SubtreeFilter(None);
+        }
+        SubtreeFilter(Some(roots.map(|root| self.chunks.hash(root)).collect()))
     }
 
     /// A later position, if the filter rules out all changes from `position` until there.
@@ -66,8 +68,14 @@ impl History {
         since: Zxid,
     ) -> Option<(ChangePosition, &StoredChange)> {
         let links = tree.last_changes(path);
-        let mut backwards = self.chain([links.own, links.children][chain as usize], chain, path, since);
+        let head = match chain {
+            Chain::Own => links.own,
+            Chain::Children => links.children,
+        };
+        let mut backwards = self.chain(head, chain, path, since);
         let (mut oldest, _) = backwards.by_ref().take(SHORT_CHAIN).last()?;
+
+        // Only a long chain has changes left. Each step backwards now comes with a step forwards.
         let mut forwards = None;
         for (older, _) in backwards {
             let (position, hash) =
@@ -82,12 +90,24 @@ impl History {
         Some((oldest, self.chunks.at(oldest)))
     }
 
-    /// The zxid after which the changes fill this fraction of the history's limits.
+    /// Whether a path had no znode at `zxid`, or at the start of the history if that is later.
+    pub(crate) fn was_missing_at(&self, tree: &Tree, path: &str, zxid: Zxid) -> bool {
+        match self.first_change(tree, Chain::Own, path, zxid) {
+            Some((_, next_change)) => next_change.kind == ChangeKind::Created,
+            None => tree.get(path).is_none(),
+        }
+    }
+
+    /// The zxid after which the changes fill `1 / divisor` of the history's limits.
     pub(crate) fn zxid_before_last(&self, divisor: u64) -> Zxid {
-        let by_bytes = self.limits.bytes / (self.bytes / self.len().max(1) as u64).max(1);
-        let newer = by_bytes.min(self.limits.changes as u64) / divisor;
-        let position = self.chunks.next().checked_sub(newer + 1).filter(|it| *it >= self.chunks.first());
-        position.map_or(self.pruned_to, |position| self.chunks.at(position).zxid)
+        let bytes_per_change = (self.bytes / self.len().max(1) as u64).max(1);
+        let capacity = (self.limits.bytes / bytes_per_change).min(self.limits.changes as u64);
+        let newer_changes = capacity / divisor;
+
+        match self.chunks.next().checked_sub(newer_changes + 1) {
+            Some(position) if position >= self.chunks.first() => self.chunks.at(position).zxid,
+            _ => self.pruned_to,
+        }
     }
 }
 

@@ -210,7 +210,8 @@ impl History {
 
     /// Panics if an invariant does not hold.
     pub(crate) fn assert_invariants(&self, tree: &Tree) {
-        let (mut bytes, mut last) = (0, self.pruned_to);
+        let mut bytes = 0;
+        let mut last = self.pruned_to;
         let mut chains: HashMap<&str, [Vec<ChangePosition>; 2], RandomState> = HashMap::default();
         for position in self.chunks.first()..self.chunks.next() {
             let stored = self.chunks.at(position);
@@ -226,6 +227,7 @@ impl History {
                 chains.entry(parent).or_default()[Chain::Children as usize].push(position);
             }
         }
+
         let paths = tree.iter().map(|(path, _)| path).chain(tree.deleted());
         let mut deleted = 0;
         for path in paths {
@@ -241,6 +243,7 @@ impl History {
             let found = [own, children].map(|positions| positions.into_iter().rev().collect::<Vec<_>>());
             assert_eq!(found, expected, "the chains of {path}");
         }
+
         assert_eq!(deleted, tree.deleted().count(), "count of deleted paths");
         assert!(chains.is_empty(), "the tree has no chain heads for {:?}", chains.keys());
         bytes += self.acls.bytes();
@@ -252,23 +255,26 @@ impl History {
     }
 
     fn push(&mut self, tree: &mut Tree, zxid: Zxid, change: HistoryChange) {
+        // The change becomes the head of its path's chain, and of that of its parent's children.
         let position = self.chunks.next() as u32;
-        let distance = |before: u32| match position.wrapping_sub(before) {
-            // A change that has been dropped needs no link, which might not fit in a [`Distance`].
-            distance if u64::from(distance) <= self.chunks.next() - self.chunks.first() => distance,
-            _ => 0,
-        };
-        let own =
+        let previous_own =
             tree.update_last_changes(&change.path, |newest| std::mem::replace(&mut newest.own, position));
-        let sibling = parent_with_changed_children(change.kind, &change.path).map(|parent| {
+        let previous_sibling = parent_with_changed_children(change.kind, &change.path).map(|parent| {
             tree.update_last_changes(parent, |newest| std::mem::replace(&mut newest.children, position))
         });
-        let distance = [distance(own), sibling.map_or(0, distance)].map(Distance::new);
+
+        // A change that has been dropped needs no link, which might not fit in a `Distance`.
+        let distance_to = |previous: u32| {
+            let distance = position.wrapping_sub(previous);
+            if distance as usize <= self.len() { distance } else { 0 }
+        };
+        let links = [distance_to(previous_own), previous_sibling.map_or(0, distance_to)].map(Distance::new);
+
         self.bytes += change_bytes(&change.path);
         if let Some(acls) = &change.acls {
             self.bytes += self.acls.add(&acls.own) + self.acls.add(&acls.parent);
         }
-        self.chunks.push(zxid, change, distance);
+        self.chunks.push(zxid, change, links);
     }
 
     /// Drops the oldest transactions until the rest is within the limits.
@@ -310,19 +316,23 @@ impl History {
         since: Zxid,
     ) -> impl Iterator<Item = (ChangePosition, &'a StoredChange)> + use<'a> {
         let chunks = &self.chunks;
-        let distance = (chunks.next() as u32).wrapping_sub(newest);
-        let before = move |position: ChangePosition, distance: u32| {
-            let position = position
-                .checked_sub(u64::from(distance))
-                .filter(|&candidate| candidate >= chunks.first() && distance > 0)?;
+        let follow_link = move |from: ChangePosition, distance: u32| {
+            let position = from.checked_sub(u64::from(distance))?;
+            if distance == 0 || position < chunks.first() {
+                return None;
+            }
             // A link may be unset or out of date, and point to an unrelated change by coincidence.
             chunks.at(position).is_of(chain, path).then_some(position)
         };
-        std::iter::successors(before(chunks.next(), distance), move |&position| {
-            before(position, chunks.at(position).previous[chain as usize].get())
-        })
-        .map(|position| (position, chunks.at(position)))
-        .take_while(move |(_, stored)| stored.zxid > since)
+
+        let distance_to_head = (chunks.next() as u32).wrapping_sub(newest);
+        let head = follow_link(chunks.next(), distance_to_head);
+        let previous = move |&position: &ChangePosition| {
+            follow_link(position, chunks.at(position).previous[chain as usize].get())
+        };
+        std::iter::successors(head, previous)
+            .map(|position| (position, chunks.at(position)))
+            .take_while(move |(_, stored)| stored.zxid > since)
     }
 }
 

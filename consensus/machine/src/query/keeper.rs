@@ -65,7 +65,8 @@ impl Cost {
             return Err(Code::BadArguments);
         }
         let result = answer();
-        let (all, data) = result.as_ref().map_or((0, 0), |it| (it.estimated_bytes(), it.data_bytes()));
+        let (all, data) =
+            result.as_ref().map_or((0, 0), |reply| (reply.estimated_bytes(), reply.data_bytes()));
         self.bytes += examined.max(all - data);
         self.data_bytes += data;
         let fits = self.bytes <= KEEPER_REPLY_BYTES_MAX && self.data_bytes <= KEEPER_DATA_BYTES_MAX;

@@ -188,6 +188,7 @@ pub(crate) fn take_changes(
     changed_sessions.sort_unstable();
     let mut changed_znodes = tree.take_changed();
     changed_znodes.sort_unstable();
+
     let sessions = changed_sessions
         .into_iter()
         .map(|id| (RecordKey::Session(id), sessions.get(id).map(|session| Record::Session(session.clone()))));
@@ -195,8 +196,10 @@ pub(crate) fn take_changes(
         let record = tree.get(&path).map(|znode| Record::Znode(to_record(znode)));
         (RecordKey::Znode(path), record)
     });
+
     let history = history.take_changes().into_iter();
     let history = history.map(|(zxid, record)| (RecordKey::History(zxid), record.map(Record::History)));
+
     let mut ended = watches.take_ended();
     ended.sort_unstable();
     let ended = ended.into_iter().map(|session| (RecordKey::WatchesOf(session), None));
@@ -206,6 +209,7 @@ pub(crate) fn take_changes(
         let record = watches.get(session, &path).map(Record::Watch);
         (RecordKey::Watch(session, path), record)
     });
+
     let reconfiguration = reconfiguration
         .take_changed()
         .then(|| (RecordKey::Reconfiguration, reconfiguration.get().cloned().map(Record::Reconfiguration)));

@@ -34,9 +34,12 @@ pub(crate) fn restore(
     portions: impl IntoIterator<Item = Vec<Record>>,
     znodes: usize,
 ) -> Result<(GlobalsRecord, Tree, Sessions, History, Watches, PendingReconfig), RestoreError> {
-    let (mut globals, mut tree, mut sessions) = (None, Tree::empty(), Sessions::default());
-    let (mut watch_records, mut reconfiguration, mut pending_children) =
-        (Vec::new(), None, PendingChildren::default());
+    let mut globals = None;
+    let mut tree = Tree::empty();
+    let mut sessions = Sessions::default();
+    let mut watch_records = Vec::new();
+    let mut reconfiguration = None;
+    let mut pending_children = PendingChildren::default();
     tree.reserve(znodes.min(RESERVE_MAX));
     let mut newest = Zxid::ZERO;
     let mut reader = RecordReader::new(portions.into_iter());
@@ -300,7 +303,9 @@ fn check_invariants(
 pub(crate) fn from_record(tree: &mut Tree, record: ZnodeRecord) -> Znode {
     let acl = tree.intern_acl(&record.acl);
     let mut znode = Znode::new(record.path, record.data, acl, record.kind, record.czxid, record.ctime);
-    (znode.mzxid, znode.mtime, znode.version) = (record.mzxid, record.mtime, record.version);
+    znode.mzxid = record.mzxid;
+    znode.mtime = record.mtime;
+    znode.version = record.version;
     znode.set_child_changes(record.pzxid, record.children_created);
     znode.set_aversion(record.aversion);
     znode

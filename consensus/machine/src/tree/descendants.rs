@@ -44,7 +44,8 @@ impl Tree {
 
     /// Adds to the count of those ancestors of `path` that `other` does not have.
     fn add_to_own_ancestors(&mut self, path: &str, other: &str, descendants: u32) {
-        for ancestor in ancestors(path).take_while(|it| *it != "/" && !is_ancestor(it, other)) {
+        let is_own = |ancestor: &&str| *ancestor != "/" && !is_ancestor(ancestor, other);
+        for ancestor in ancestors(path).take_while(is_own) {
             // Only damaged records lack an ancestor, and their restore fails.
             if let Some(ancestor) = self.get_mut(ancestor) {
                 ancestor.add_deeper_descendants(descendants);

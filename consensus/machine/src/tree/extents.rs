@@ -49,7 +49,7 @@ impl Extents {
         self.sequence_changed(&znode.path, znode.children_created());
     }
 
-    /// The opposite.
+    /// Notes a znode that leaves the tree.
     pub(super) fn remove(&mut self, znode: &Znode) {
         self.value_changed(&znode.path, znode.data_len(), 0);
         self.sequences.remove(&znode.path);
@@ -57,9 +57,17 @@ impl Extents {
 
     pub(super) fn value_changed(&mut self, path: &ZnodePath, before: usize, after: usize) {
         let class = |bytes: usize| (bytes >= EXTENT_BYTES_MIN).then(|| bytes.ilog2());
-        if class(before) != class(after) {
-            class(before).map(|class| self.values.remove(&(class, path.clone())));
-            self.values.extend(class(after).map(|class| (class, path.clone())));
+        let old_class = class(before);
+        let new_class = class(after);
+        if old_class == new_class {
+            return;
+        }
+
+        if let Some(class) = old_class {
+            self.values.remove(&(class, path.clone()));
+        }
+        if let Some(class) = new_class {
+            self.values.insert((class, path.clone()));
         }
     }
 
@@ -122,11 +130,11 @@ impl Tree {
         let large = self.iter().filter(|(_, znode)| znode.data_len() >= EXTENT_BYTES_MIN);
         assert_eq!(
             self.extents.values,
-            large.map(|(path, it)| (it.data_len().ilog2(), path.clone())).collect()
+            large.map(|(path, znode)| (znode.data_len().ilog2(), path.clone())).collect()
         );
         for (path, bytes) in self.extents.list_bytes.iter() {
             assert_eq!(
-                self.get(path).map(|it| it.children().map(listed_bytes).sum()),
+                self.get(path).map(|znode| znode.children().map(listed_bytes).sum()),
                 Some(*bytes),
                 "{path}"
             );

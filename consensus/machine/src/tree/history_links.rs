@@ -31,6 +31,7 @@ impl Tree {
         if let Some(newest) = self.deleted.get_mut(path) {
             return update(newest);
         }
+
         // Reached only while a history is restored: the path has no znode, and this is the first
         // change of its children there.
         let mut newest = LastChanges::default();
@@ -44,10 +45,13 @@ impl Tree {
     /// Returns the tree's own copy of a path in a restored history. A path without a znode counts
     /// as deleted from now on.
     pub(crate) fn share_path(&mut self, path: &ZnodePath) -> ZnodePath {
-        let known = self.get(path).map(|znode| &znode.path);
-        if let Some(known) = known.or_else(|| Some(self.deleted.get_key_value(path)?.0)) {
-            return known.clone();
+        if let Some(znode) = self.get(path) {
+            return znode.path.clone();
         }
+        if let Some((deleted, _)) = self.deleted.get_key_value(path) {
+            return deleted.clone();
+        }
+
         self.deleted.insert(path.clone(), LastChanges::default());
         path.clone()
     }

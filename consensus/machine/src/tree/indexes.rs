@@ -124,7 +124,9 @@ impl Indexes {
 
     /// Panics if the indexes differ from the znodes in the tree.
     pub(super) fn assert_invariants<'a>(&self, znodes: impl Iterator<Item = (&'a ZnodePath, ZnodeKind)>) {
-        let (mut ephemerals, mut expirable, mut quotas) = (0, 0, 0);
+        let mut ephemerals = 0;
+        let mut expirable = 0;
+        let mut quotas = 0;
         for (path, kind) in znodes {
             match kind {
                 ZnodeKind::Persistent => {}

@@ -11,7 +11,8 @@ impl Tree {
     /// Panics if an invariant does not hold.
     pub(crate) fn assert_invariants(&self) {
         self.assert_extents();
-        let (mut children, mut bytes) = (0, 0);
+        let mut children = 0;
+        let mut bytes = 0;
         for (path, znode) in self.iter() {
             if let Some(parent) = path.parent() {
                 let is_listed = self.get(parent).is_some_and(|parent| parent.has_child(path));

@@ -82,11 +82,13 @@ impl Listings {
         let last_use = cache.by_use.last_key_value().map_or(0, |(newest, _)| newest + 1);
         let mut listing = cache.remove(&parent.path).unwrap_or_else(Listing::new);
         let result = access(&mut listing);
+
         while cache.bytes + listing.bytes > LISTINGS_BYTES_MAX
             && let Some((_, unused)) = cache.by_use.pop_first()
         {
             cache.remove(&unused);
         }
+
         cache.bytes += listing.bytes;
         cache.by_use.insert(last_use, parent.path.clone());
         cache.by_parent.insert(parent.path.clone(), Listing { last_use, ..listing });

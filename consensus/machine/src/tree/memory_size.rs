@@ -37,7 +37,8 @@ impl Tree {
     /// Panics if the running sum differs from a full count.
     pub(super) fn assert_memory_bytes(&self) {
         let mut lists: HashSet<&[Acl], RandomState> = HashSet::default();
-        let (mut bytes, mut parents) = (0, 0);
+        let mut bytes = 0;
+        let mut parents = 0;
         for (path, znode) in self.iter() {
             bytes += ZNODE_BYTES + (path.len() + znode.data_len()) as u64;
             if znode.kind() != ZnodeKind::Persistent {

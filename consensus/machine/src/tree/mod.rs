@@ -78,7 +78,8 @@ impl Tree {
         let readable = tree.intern_acl(&[Acl { permissions: Permissions::READ, id: Id::anyone() }]);
         for path in RESERVED {
             let path = ZnodePath::parse(path).expect("reserved paths are legal");
-            let (is_config, empty) = (path.as_str() == CONFIG, Some([].into()));
+            let is_config = path.as_str() == CONFIG;
+            let empty = Some([].into());
             let acl = if is_config { &readable } else { &open };
             let mut znode =
                 Znode::new(path.clone(), empty, acl.clone(), ZnodeKind::Persistent, Zxid::ZERO, 0);
@@ -132,7 +133,7 @@ impl Tree {
         self.indexes.ephemerals(owner)
     }
 
-    /// Those whose path is at least `first`.
+    /// A session's ephemeral znodes from the path `first` on.
     pub(crate) fn ephemerals_from(&self, owner: SessionId, first: &str) -> impl Iterator<Item = &ZnodePath> {
         self.indexes.ephemerals_from(owner, first)
     }
@@ -170,11 +171,13 @@ impl Tree {
         path: &str,
         known_subtrees: &BTreeMap<String, (i64, i64)>,
     ) -> (i64, i64) {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         let mut to_visit: Vec<&Znode> = self.get(path).into_iter().collect();
         while let Some(znode) = to_visit.pop() {
             if let Some((subtree_count, subtree_bytes)) = known_subtrees.get(&*znode.path) {
-                (count, bytes) = (count + subtree_count, bytes + subtree_bytes);
+                count += subtree_count;
+                bytes += subtree_bytes;
                 continue;
             }
             count += 1;
@@ -196,13 +199,17 @@ impl Tree {
 
     /// Inserts a znode. Its parent must exist, and its path must be free.
     pub(crate) fn create(&mut self, mut znode: Znode) -> SavedParent {
-        let (path, zxid) = (znode.path.clone(), znode.czxid);
+        let path = znode.path.clone();
+        let zxid = znode.czxid;
+
+        // A znode that is created again continues the history of its path.
         let links = if self.deleted.is_empty() { None } else { self.deleted.remove(&path) };
         if let Some(newest) = links {
             znode.set_last_changes(newest);
         }
         self.insert(Box::new(znode));
         self.changed.insert(path.clone());
+
         let parent = self.link(&path);
         let mut saved = parent.save_parent();
         saved.child_had_links = links.is_some();
@@ -215,6 +222,7 @@ impl Tree {
     pub(crate) fn delete(&mut self, path: &ZnodePath, zxid: Zxid) -> (Box<Znode>, SavedParent) {
         let znode = self.remove(path);
         self.deleted.insert(path.clone(), znode.last_changes());
+
         let parent = self.unlink(path);
         let saved = parent.save_parent();
         parent.set_child_changes(zxid, saved.children_created);
@@ -254,7 +262,8 @@ impl Tree {
             let Znode { mzxid, mtime, version, .. } = *old;
             SavedData { data: usage, mzxid, mtime, version }
         };
-        self.put_data(path, usage).0.data
+        let (before, _) = self.put_data(path, usage);
+        before.data
     }
 
     /// Replaces the ACL of an existing znode.
@@ -286,6 +295,7 @@ impl Tree {
         let znode = znode.expect("callers remove only existing znodes");
         assert!(znode.is_leaf(), "a removed znode has children");
         self.znodes.shrink(|znode| self.hasher.hash_one(znode.path.as_str()));
+
         self.data_bytes -= data_size(&znode);
         self.indexes.remove(path, znode.kind());
         self.extents.remove(&znode);
@@ -299,6 +309,7 @@ impl Tree {
     fn link(&mut self, path: &ZnodePath) -> &mut Znode {
         let Some(parent) = path.parent() else { return self.expect(path) };
         self.count_in_ancestors(parent, 1);
+
         let Self { znodes, hasher, parents, listings, extents, .. } = self;
         let parent = expect(znodes, hasher, parent);
         *parents += usize::from(parent.is_leaf());
@@ -312,6 +323,7 @@ impl Tree {
     fn unlink(&mut self, path: &ZnodePath) -> &mut Znode {
         let parent = path.parent().expect("the root cannot be removed");
         self.count_in_ancestors(parent, -1);
+
         let Self { znodes, hasher, parents, listings, extents, .. } = self;
         let parent = expect(znodes, hasher, parent);
         parent.remove_child(path);
@@ -325,6 +337,7 @@ impl Tree {
         self.changed.insert(path.clone());
         let Self { znodes, hasher, acls, .. } = self;
         let znode = expect(znodes, hasher, path);
+
         // Add the new ACL first: if both are the same, its count must not drop to zero.
         acls.add_znode(&new.acl);
         acls.remove_znode(&znode.acl);
@@ -339,6 +352,7 @@ impl Tree {
         let new = update(znode);
         let added = new.data.as_ref().map_or(0, |data| data.len()) as u64;
         let removed = znode.data_len() as u64;
+
         let old = SavedData {
             data: std::mem::replace(&mut znode.data, new.data),
             mzxid: std::mem::replace(&mut znode.mzxid, new.mzxid),
@@ -346,6 +360,7 @@ impl Tree {
             version: std::mem::replace(&mut znode.version, new.version),
         };
         let stat = znode.stat();
+
         self.data_bytes = self.data_bytes - removed + added;
         self.extents.value_changed(path, removed as usize, added as usize);
         (old, stat)

@@ -21,8 +21,10 @@ pub(super) fn create(txn: &mut Txn<'_>, request: &Create) -> Result<Reply, Code>
         txn.flags,
         &mut txn.auth_entries_left,
     )?;
+
     let parent = txn.tree.get(parent).ok_or(Code::NoNode)?;
     txn.permissions.require(&parent.acl, Permissions::CREATE)?;
+
     let path = if mode.sequential {
         ZnodePath::with_sequence(&request.path, parent.children_created())?
     } else {
@@ -50,6 +52,7 @@ pub(super) fn create(txn: &mut Txn<'_>, request: &Create) -> Result<Reply, Code>
     let data = copied(request.data.as_ref());
     let znode = Znode::new(path.clone(), data, entries.clone(), kind, txn.zxid, txn.time);
     let stat = znode.stat();
+
     let saved = txn.tree.create(znode);
     txn.record_undo(|| Undo::Create { path: path.clone(), parent: saved });
     enforce_quota::add_created(txn, &path, usage);

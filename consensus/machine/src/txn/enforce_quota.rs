@@ -55,25 +55,27 @@ pub(super) fn check_limits(txn: &mut Txn<'_>, path: &str, added: UsageDelta) -> 
     if limits == QuotaLimits::default() {
         return Ok(());
     }
+
     // A quota without a usage znode counts nothing, as in ZooKeeper.
     let Some(usage_znode) = txn.tree.get(&quota::stats_path(quota_path)) else { return Ok(()) };
     let usage = match StatsTrack::parse_usage(usage_znode.data.as_deref()) {
         Some(usage) => usage,
         None => count(txn, quota_path),
     };
+
     let exceeds = |limit: Option<QuotaLimit>, used: i64, added: i64| {
         limit.filter(|limit| added > 0 && used.saturating_add(added) > limit.max)
     };
     let count = exceeds(limits.count, usage.count, added.count);
     let bytes = exceeds(limits.bytes, usage.bytes, added.bytes);
     // Report a hard limit rather than a soft one.
-    let mut exceeded =
-        [(count, "count"), (bytes, "bytes")].into_iter().filter_map(|(it, resource)| Some((it?, resource)));
-    let Some(mut worst) = exceeded.next() else { return Ok(()) };
-    if let Some(other) = exceeded.next().filter(|_| !worst.0.hard) {
-        worst = other;
-    }
-    let (limit, resource) = worst;
+    let (limit, resource) = match (count, bytes) {
+        (None, None) => return Ok(()),
+        (Some(count), _) if count.hard => (count, "count"),
+        (_, Some(bytes)) => (bytes, "bytes"),
+        (Some(count), None) => (count, "count"),
+    };
+
     if txn.over_quota.is_none() {
         txn.over_quota = Some(Box::new(OverQuota { path: quota_path.to_owned(), resource, limit }));
     }
@@ -93,18 +95,16 @@ pub(super) fn add_created(txn: &mut Txn<'_>, path: &ZnodePath, usage: UsageDelta
 /// Removes a deleted znode from the usage of its quota. If the znode itself defined a quota, ends
 /// that quota.
 pub(super) fn remove_deleted(txn: &mut Txn<'_>, path: &ZnodePath, usage: UsageDelta) {
-    match quota::limits_subject(path) {
-        // The next outer quota now counts these znodes.
-        Some(quota_path) => {
-            let outer =
-                path::parent(quota_path).and_then(|above| txn.tree.quota_of(above)).map(str::to_owned);
-            match (outer, &mut txn.outer_quotas) {
-                (Some(outer), Some(waiting)) => _ = waiting.insert(outer),
-                (Some(outer), None) => recount(txn, &outer),
-                (None, _) => {}
-            }
-        }
-        None => add_usage(txn, path, usage.negated()),
+    let Some(quota_path) = quota::limits_subject(path) else {
+        return add_usage(txn, path, usage.negated());
+    };
+
+    // The next outer quota now counts the znodes of the deleted quota.
+    let Some(outer) = path::parent(quota_path).and_then(|above| txn.tree.quota_of(above)) else { return };
+    if let Some(to_recount) = &mut txn.outer_quotas {
+        to_recount.insert(outer.to_owned());
+    } else {
+        recount(txn, outer);
     }
 }
 
@@ -113,14 +113,15 @@ pub(super) fn remove_deleted(txn: &mut Txn<'_>, path: &ZnodePath, usage: UsageDe
 pub(super) fn recount_after(txn: &mut Txn<'_>, delete: impl FnOnce(&mut Txn<'_>)) {
     txn.outer_quotas = Some(BTreeSet::new());
     delete(txn);
+
     let mut counted = BTreeMap::new();
     // Innermost quotas first.
     for outer in txn.outer_quotas.take().unwrap_or_default().into_iter().rev() {
         // The quota may have been deleted too.
         if txn.tree.get(&quota::limits_path(&outer)).is_some() && is_counted(txn, &outer) {
-            let usage = txn.tree.count_subtree(&outer, &counted);
-            write_usage(txn, &outer, &StatsTrack::usage(usage.0, usage.1));
-            counted.insert(outer, usage);
+            let (count, bytes) = txn.tree.count_subtree(&outer, &counted);
+            write_usage(txn, &outer, &StatsTrack::usage(count, bytes));
+            counted.insert(outer, (count, bytes));
         }
     }
 }
@@ -142,6 +143,7 @@ pub(super) fn add_usage(txn: &mut Txn<'_>, path: &str, added: UsageDelta) {
     let Some(mut usage) = StatsTrack::parse_usage(znode.data.as_deref()) else {
         return recount(txn, quota_path);
     };
+
     let usage_path = usage_path.clone();
     usage.count = usage.count.saturating_add(added.count);
     usage.bytes = usage.bytes.saturating_add(added.bytes);

@@ -38,7 +38,9 @@ fn check_stat(txn: &Txn<'_>, path: &str, version: Version, expected: &Stat) -> R
         let short = [stat.version, stat.cversion, stat.aversion, stat.data_length, stat.num_children];
         [czxid, mzxid, ctime, mtime, ephemeral_owner, pzxid].into_iter().chain(short.map(i64::from))
     };
-    let mut pairs = fields(expected).zip(fields(&txn.find(path)?.1.stat()));
+
+    let (_, znode) = txn.find(path)?;
+    let mut pairs = fields(expected).zip(fields(&znode.stat()));
     if pairs.all(|(expected, actual)| expected == -1 || expected == actual) {
         Ok(Reply::Empty)
     } else {
@@ -66,17 +68,24 @@ fn remove_recursive(txn: &mut Txn<'_>, root: &ZnodePath, znodes_max: usize) -> R
     // Each deleted quota may count a tree of any size, so these are deleted one by one.
     let is_reserved =
         root.strip_prefix("/zookeeper").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-    let parent = root.parent().filter(|_| !is_reserved).ok_or(Code::BadArguments)?;
+    if is_reserved {
+        return Err(Code::BadArguments);
+    }
+
+    let parent = root.parent().ok_or(Code::BadArguments)?;
+
     let Some(parent) = txn.tree.get(parent) else { return Ok(()) };
     txn.permissions.require(&parent.acl, Permissions::DELETE)?;
     let Some(root) = txn.tree.get(root) else { return Ok(()) };
+
     let count = 1 + txn.tree.descendants(&root.path);
     txn.removed.znodes += count;
     if count > znodes_max || txn.removed.znodes > REMOVED_ZNODES_MAX {
         return Err(Code::NotEmpty);
     }
 
-    let (mut to_visit, mut parents_first) = (vec![root], Vec::with_capacity(count));
+    let mut to_visit = vec![root];
+    let mut parents_first = Vec::with_capacity(count);
     while let Some(znode) = to_visit.pop() {
         txn.permissions.require(&znode.acl, Permissions::DELETE)?;
         txn.removed.path_bytes += create::ancestor_path_bytes(&znode.path);
@@ -86,6 +95,7 @@ fn remove_recursive(txn: &mut Txn<'_>, root: &ZnodePath, znodes_max: usize) -> R
         to_visit.extend(znode.children().filter_map(|child| txn.tree.get(child)));
         parents_first.push(znode.path.clone());
     }
+
     parents_first.into_iter().rev().for_each(|path| delete::remove(txn, path));
     Ok(())
 }

@@ -17,6 +17,7 @@ pub(super) fn perform(txn: &mut Txn<'_>, write: &Write) -> Result<Reply, Code> {
     txn.undo = Some(Vec::new());
     let before = txn.tree.memory_bytes();
     let reply = txn.perform_any(write)?;
+
     if txn.tree.memory_bytes() > before {
         txn.roll_back();
         return Err(Code::ThrottledOp);

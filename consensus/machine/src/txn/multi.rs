@@ -12,17 +12,10 @@ pub(super) fn multi(txn: &mut Txn<'_>, operations: &[Write]) -> Result<Reply, Co
     let kinds: Vec<OpCode> =
         operations.iter().map(result_opcode).collect::<Option<_>>().ok_or(Code::MarshallingError)?;
     txn.undo.get_or_insert_default();
+
     let mut results = Vec::with_capacity(operations.len());
     for (index, (operation, kind)) in operations.iter().zip(kinds).enumerate() {
-        let before = txn.znodes_counted;
-        let result = txn.perform_one(operation).and_then(|reply| {
-            // The first recount may read a tree of any size.
-            let is_within_limit = before == 0
-                || txn.znodes_counted == before
-                || txn.znodes_counted <= QUOTA_ZNODES_PER_MULTI_MAX;
-            if is_within_limit { Ok(reply) } else { Err(Code::ThrottledOp) }
-        });
-        match result {
+        match perform_within_recount_limit(txn, operation) {
             Ok(reply) => results.push((kind, Ok(reply))),
             Err(code) => {
                 txn.roll_back();
@@ -31,6 +24,19 @@ pub(super) fn multi(txn: &mut Txn<'_>, operations: &[Write]) -> Result<Reply, Co
         }
     }
     Ok(Reply::Multi(results))
+}
+
+/// Performs one operation. Fails if it makes the multi read too many znodes to recount quotas.
+fn perform_within_recount_limit(txn: &mut Txn<'_>, operation: &Write) -> Result<Reply, Code> {
+    let counted_before = txn.znodes_counted;
+    let reply = txn.perform_one(operation)?;
+
+    // The first recount may read a tree of any size.
+    let has_recounted_again = counted_before != 0 && txn.znodes_counted != counted_before;
+    if has_recounted_again && txn.znodes_counted > QUOTA_ZNODES_PER_MULTI_MAX {
+        return Err(Code::ThrottledOp);
+    }
+    Ok(reply)
 }
 
 /// The opcode of an operation in a multi result; `None` if the operation is not allowed there.

@@ -13,22 +13,27 @@ pub(super) fn raise_counters(txn: &mut Txn<'_>, all: &[ZnodeCounters]) -> Result
         return Err(Code::Unimplemented);
     }
     for ZnodeCounters { path, version, aversion, sequence } in all {
-        txn.tree.get(path).map_or(Ok(()), |znode| require_administrator(txn, znode))?;
+        if let Some(znode) = txn.tree.get(path) {
+            require_administrator(txn, znode)?;
+        }
         if [version, aversion, sequence].iter().any(|number| number.is_negative()) {
             return Err(Code::BadVersion);
         }
     }
+
     all.iter().for_each(|counters| txn.tree.raise_counters(counters));
     Ok(Reply::Empty)
 }
 
 /// A client that could replace the znode by one of its own counts as its administrator.
 fn require_administrator(txn: &Txn<'_>, znode: &Znode) -> Result<(), Code> {
-    txn.permissions.require(&znode.acl, Permissions::ADMIN).or_else(|denied| {
-        let is_replaceable = znode.is_leaf() && !crate::tree::RESERVED.contains(&znode.path.as_str());
-        let parent = znode.path.parent().filter(|_| is_replaceable).and_then(|it| txn.tree.get(it));
-        let acl = &parent.ok_or(denied)?.acl;
-        txn.permissions.require(acl, Permissions::DELETE)?;
-        txn.permissions.require(acl, Permissions::CREATE)
-    })
+    let Err(denied) = txn.permissions.require(&znode.acl, Permissions::ADMIN) else { return Ok(()) };
+    let is_replaceable = znode.is_leaf() && !crate::tree::RESERVED.contains(&znode.path.as_str());
+    if !is_replaceable {
+        return Err(denied);
+    }
+
+    let parent = znode.path.parent().and_then(|parent| txn.tree.get(parent)).ok_or(denied)?;
+    txn.permissions.require(&parent.acl, Permissions::DELETE)?;
+    txn.permissions.require(&parent.acl, Permissions::CREATE)
 }

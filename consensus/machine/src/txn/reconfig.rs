@@ -41,12 +41,14 @@ pub(crate) fn reconfig(
     if request.version != -1 && request.version != version {
         return Err(Code::BadVersion);
     }
+
     let requested = requested_members(current, features, request).ok_or(Code::BadArguments)?;
     let voters = requested.values().filter(|line| !line.observer).count();
     let voters_min = if flags.contains(EntryFlags::STANDALONE_DISABLED) { 1 } else { 2 };
     if voters < voters_min || has_duplicate_address(&requested) {
         return Err(Code::BadArguments);
     }
+
     let config = tree.get(CONFIG).ok_or(Code::NoNode)?;
     PermissionCheck::new(identities).require(&config.acl, Permissions::WRITE)?;
     Ok(requested.iter().map(|(id, line)| config_znode::format_member(*id, line)).collect())

@@ -18,27 +18,29 @@ pub(super) fn set_data(
 ) -> Result<Reply, Code> {
     let (path, znode) = txn.find(path)?;
     txn.permissions.require(&znode.acl, Permissions::WRITE)?;
-    let new = data.map_or(&[][..], |data| data);
+    let old_data = znode.data.as_deref();
+    let new_data = data.map(|data| &**data);
+
     // Only the ensemble writes the member list. A client with write permission may request a
     // reconfiguration instead.
-    if path.as_str() == CONFIG
-        && [znode.data.as_deref().unwrap_or_default(), new]
-            .into_iter()
-            .any(|data| contains_members(data, txn.features))
-    {
+    let is_member_list = |data: Option<&[u8]>| contains_members(data.unwrap_or_default(), txn.features);
+    if path.as_str() == CONFIG && (is_member_list(old_data) || is_member_list(new_data)) {
         return Err(Code::BadArguments);
     }
-    let usage = UsageDelta::between(znode.data.as_deref(), data.map(|data| &**data));
-    let (path, acl, before) = (path.clone(), znode.acl.clone(), znode.version);
+
+    let usage = UsageDelta::between(old_data, new_data);
+    let path = path.clone();
+    let acl = znode.acl.clone();
+    let current_version = znode.version;
     enforce_quota::check_limits(txn, &path, usage)?;
-    if !version.matches(before) {
+    if !version.matches(current_version) {
         return Err(Code::BadVersion);
     }
 
     let (before, stat) = txn.tree.set_data(&path, copied(data), txn.zxid, txn.time);
     txn.record_undo(|| Undo::SetData { path: path.clone(), before });
     enforce_quota::add_usage(txn, &path, usage);
-    enforce_quota::recount_if_invalid(txn, &path, data.map(|data| &**data));
+    enforce_quota::recount_if_invalid(txn, &path, new_data);
     txn.record_change(ChangeKind::DataChanged, path, acl);
     Ok(Reply::Stat(stat))
 }

@@ -6,7 +6,10 @@ impl Watches {
     /// Panics if an invariant does not hold.
     pub(crate) fn assert_invariants(&self) {
         self.tombstones.assert_invariants();
-        let (mut bytes, mut pairs, mut watches, mut fired_watches) = (0, 0, 0, 0);
+        let mut bytes = 0;
+        let mut pairs = 0;
+        let mut watches = 0;
+        let mut fired_watches = 0;
         for (path, path_watches) in self.paths.iter() {
             assert!(self.live(path_watches.sessions()).next().is_some(), "no watch at {path}");
             assert!(
@@ -14,17 +17,19 @@ impl Watches {
                 "order of the watches at {path}"
             );
             for packed in self.live(path_watches.sessions()).flatten() {
-                let paths = self.sessions.get(&packed.session()).map(|it| &it.paths);
+                let paths = self.sessions.get(&packed.session()).map(|listed| &listed.paths);
                 assert!(
-                    paths.is_some_and(|it| it.contains(path)),
+                    paths.is_some_and(|listed| listed.contains(path)),
                     "session {} does not list {path}",
                     packed.session()
                 );
                 let ArmedWatch { set_at, fired, .. } = packed.watch();
                 if let Some(FiredEvent { zxid, .. }) = fired {
-                    let key = (zxid, path.clone(), packed.key().1);
-                    let is_known =
-                        self.sessions.get(&packed.session()).is_some_and(|it| it.fired.contains(&key));
+                    let key = (zxid, path.clone(), packed.mode());
+                    let is_known = self
+                        .sessions
+                        .get(&packed.session())
+                        .is_some_and(|listed| listed.fired.contains(&key));
                     assert!(
                         is_known,
                         "session {} does not list the watch that fired at {path}",
@@ -42,15 +47,23 @@ impl Watches {
             pairs += self.live(path_watches.sessions()).count();
         }
         assert_eq!(bytes, self.bytes, "memory of watches");
-        assert_eq!(bytes, self.sessions.values().map(|it| it.bytes).sum(), "memory of watches by session");
+        assert_eq!(
+            bytes,
+            self.sessions.values().map(|listed| listed.bytes).sum(),
+            "memory of watches by session"
+        );
         assert_eq!(watches, self.len, "count of watches");
-        assert_eq!(watches, self.sessions.values().map(|it| it.watches).sum(), "count of watches by session");
+        assert_eq!(
+            watches,
+            self.sessions.values().map(|listed| listed.watches).sum(),
+            "count of watches by session"
+        );
         assert_eq!(
             pairs,
-            self.sessions.values().map(|it| it.paths.len()).sum(),
+            self.sessions.values().map(|listed| listed.paths.len()).sum(),
             "count of watched paths by session"
         );
-        let known: usize = self.sessions.values().map(|it| it.fired.len()).sum();
+        let known: usize = self.sessions.values().map(|listed| listed.fired.len()).sum();
         assert_eq!(fired_watches, known, "count of watches that have fired, by session");
         for (session, session_watches) in self.sessions.iter() {
             assert!(session_watches.watches > 0, "session {session} is listed without watches");

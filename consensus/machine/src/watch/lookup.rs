@@ -38,7 +38,7 @@ impl Watches {
         path: &str,
         first: SessionId,
     ) -> impl Iterator<Item = (SessionId, ArmedWatch)> + use<'a> {
-        let sessions = self.paths.get(path).into_iter().flat_map(move |it| it.sessions_from(first));
+        let sessions = self.paths.get(path).into_iter().flat_map(move |watches| watches.sessions_from(first));
         self.live(sessions).flatten().map(|packed| (packed.session(), packed.watch()))
     }
 }

@@ -135,29 +135,34 @@ impl Watches {
         watch: ArmedWatch,
         update: UpdateId,
     ) -> SetResult {
-        let (packed, mode) = (PackedWatch::new(session, watch), Mode::of(watch.kind));
+        let packed = PackedWatch::new(session, watch);
+        let mode = Mode::of(watch.kind);
         if self.tombstones.is_removed_after(session, path, mode, update) {
             return SetResult::AlreadyKnown;
         }
-        match self.find(session, path, mode) {
-            Some(known) if known.watch().set_at >= watch.set_at => return SetResult::AlreadyKnown,
+
+        if let Some(known) = self.find(session, path, mode) {
             // Keep the older zxid of a persistent watch: the events since then may not have been
             // received.
-            Some(_) if matches!(mode, Mode::Persistent | Mode::Recursive) => return SetResult::AlreadyKnown,
-            Some(known) => {
-                self.paths.get_or_default(path).insert(packed);
-                self.update_fired(path, known, false);
-                self.update_fired(path, packed, true);
-                self.changed.insert((session, path.clone()));
-                return SetResult::Set;
+            let is_persistent = matches!(mode, Mode::Persistent | Mode::Recursive);
+            if is_persistent || known.watch().set_at >= watch.set_at {
+                return SetResult::AlreadyKnown;
             }
-            None => {}
+
+            // The client has set a one-shot watch again, which replaces the known watch.
+            self.paths.get_or_default(path).insert(packed);
+            self.unlist_if_fired(path, known);
+            self.list_if_fired(path, packed);
+            self.changed.insert((session, path.clone()));
+            return SetResult::Set;
         }
-        let count = self.sessions.get(&session).map_or(0, |it| it.watches);
+
+        let count = self.sessions.get(&session).map_or(0, |session_watches| session_watches.watches);
         let bytes = memory_bytes(path);
         if count >= self.limits.per_session || self.bytes() + bytes > self.limits.bytes {
             return SetResult::LimitReached;
         }
+
         self.insert(path, packed);
         self.changed.insert((session, path.clone()));
         SetResult::Set
@@ -177,6 +182,7 @@ impl Watches {
         if self.find(session, path, mode).is_some_and(|known| known.watch().set_at <= zxid) {
             self.remove(session, path, mode);
         }
+
         // During the first attachment, no update of an earlier one can be late.
         if update.attachment > Attachment::new(1) {
             let bytes_left = self.limits.bytes.saturating_sub(self.bytes);
@@ -202,12 +208,14 @@ impl Watches {
         if self.paths.is_empty() {
             return;
         }
+
         let kind = change.kind.event();
         let is_deleted = change.kind == ChangeKind::Deleted;
         let modes: &[Mode] = if is_deleted { &[Mode::Data, Mode::Child] } else { &[Mode::Data] };
         self.fire_at(&change.path, FiredEvent { zxid, kind }, modes);
-        if let (ChangeKind::Created | ChangeKind::Deleted, Some(parent)) = (change.kind, change.path.parent())
-        {
+
+        let changes_children = matches!(change.kind, ChangeKind::Created | ChangeKind::Deleted);
+        if changes_children && let Some(parent) = change.path.parent() {
             let event = FiredEvent { zxid, kind: EventKind::ChildrenChanged };
             self.fire_at(parent, event, &[Mode::Child]);
         }
@@ -216,7 +224,8 @@ impl Watches {
     /// Notes a deletion at the persistent watches of its znode whose clients may lack the event.
     pub(crate) fn note_deletion(&mut self, path: &ZnodePath, zxid: Zxid, lacks: impl Fn(SessionId) -> bool) {
         let watches = self.at(path, SessionId::from_wire(i64::MIN));
-        let behind = watches.filter(|(id, it)| !it.kind.is_one_shot() && it.set_at < zxid && lacks(*id));
+        let behind = watches
+            .filter(|(session, watch)| !watch.kind.is_one_shot() && watch.set_at < zxid && lacks(*session));
         for (session, watch) in behind.collect::<Vec<_>>() {
             let watch = ArmedWatch { missed_deletion: Some(zxid), ..watch };
             self.paths.get_or_default(path).insert(PackedWatch::new(session, watch));
@@ -233,6 +242,7 @@ impl Watches {
         for path in &paths {
             self.shrink_path(path, |path_watches| path_watches.end_session(session));
         }
+
         if paths.len() >= RANGE_PATHS_MIN {
             self.ended.push(session);
         } else {
@@ -307,6 +317,10 @@ impl Watches {
     /// empty.
     #[must_use]
     pub(crate) fn restore(&mut self, record: &WatchRecord, path: &ZnodePath) -> bool {
+        if record.watches.is_empty() && record.tombstones.is_empty() {
+            return false;
+        }
+
         for &watch in &record.watches {
             if self.find(record.session, path, Mode::of(watch.kind)).is_some() {
                 return false;
@@ -314,7 +328,6 @@ impl Watches {
             self.insert(path, PackedWatch::new(record.session, watch));
         }
         record.tombstones.iter().all(|&tombstone| self.tombstones.restore(record.session, path, tombstone))
-            && !(record.watches.is_empty() && record.tombstones.is_empty())
     }
 
     /// Skips the watches that ended sessions have left at a path.
@@ -331,30 +344,33 @@ impl Watches {
     }
 
     fn find(&self, session: SessionId, path: &str, mode: Mode) -> Option<PackedWatch> {
-        self.packed(session, path).iter().find(|packed| packed.key().1 == mode).copied()
+        self.packed(session, path).iter().find(|packed| packed.mode() == mode).copied()
     }
 
     fn insert(&mut self, path: &ZnodePath, packed: PackedWatch) {
         self.paths.get_or_default(path).insert(packed);
+        self.len += 1;
+        self.bytes += memory_bytes(path);
+
         let session_watches = self.sessions.get_or_default(&packed.session());
         session_watches.watches += 1;
         session_watches.bytes += memory_bytes(path);
-        self.len += 1;
         session_watches.paths.insert(path.clone());
-        self.bytes += memory_bytes(path);
-        self.update_fired(path, packed, true);
+        self.list_if_fired(path, packed);
     }
 
     /// Removes one watch of a session that lives on.
     fn remove(&mut self, session: SessionId, path: &ZnodePath, mode: Mode) {
         let at_path = self.packed(session, path);
-        let Some(removed) = at_path.iter().find(|packed| packed.key().1 == mode).copied() else { return };
+        let Some(removed) = at_path.iter().find(|packed| packed.mode() == mode).copied() else { return };
         let is_last_at_path = at_path.len() == 1;
+
         self.shrink_path(path, |path_watches| path_watches.remove(session, mode));
         self.len -= 1;
         self.bytes -= memory_bytes(path);
         self.changed.insert((session, path.clone()));
-        self.update_fired(path, removed, false);
+        self.unlist_if_fired(path, removed);
+
         let Some(session_watches) = self.sessions.get_mut(&session) else { return };
         session_watches.watches -= 1;
         session_watches.bytes -= memory_bytes(path);
@@ -381,21 +397,27 @@ impl Watches {
         let Some(path_watches) = self.paths.get_mut(&path) else { return };
         for packed in path_watches.fire(event, modes) {
             self.changed.insert((packed.session(), path.clone()));
-            self.update_fired(&path, packed, true);
+            self.list_if_fired(&path, packed);
         }
     }
 
-    /// Adds a watch that has fired to the session's list of those, or removes it. Does nothing for
-    /// other watches.
-    fn update_fired(&mut self, path: &ZnodePath, packed: PackedWatch, is_added: bool) {
-        let Some(FiredEvent { zxid, .. }) = packed.watch().fired else { return };
+    /// Adds a watch to the fired watches of its session, if it has fired.
+    fn list_if_fired(&mut self, path: &ZnodePath, packed: PackedWatch) {
         let (session, mode) = packed.key();
-        let Some(session_watches) = self.sessions.get_mut(&session) else { return };
-        let key = (zxid, path.clone(), mode);
-        if is_added {
-            session_watches.fired.insert(key);
-        } else {
-            session_watches.fired.remove(&key);
+        if let Some(event) = packed.watch().fired
+            && let Some(session_watches) = self.sessions.get_mut(&session)
+        {
+            session_watches.fired.insert((event.zxid, path.clone(), mode));
+        }
+    }
+
+    /// Undoes [`Self::list_if_fired`].
+    fn unlist_if_fired(&mut self, path: &ZnodePath, packed: PackedWatch) {
+        let (session, mode) = packed.key();
+        if let Some(event) = packed.watch().fired
+            && let Some(session_watches) = self.sessions.get_mut(&session)
+        {
+            session_watches.fired.remove(&(event.zxid, path.clone(), mode));
         }
     }
 }

@@ -65,7 +65,12 @@ impl PackedWatch {
 
     /// The sort key of the watches at a path.
     pub(super) fn key(&self) -> (SessionId, Mode) {
-        (self.session, Mode::of(self.kind))
+        (self.session, self.mode())
+    }
+
+    /// The mode of the watch.
+    pub(super) fn mode(&self) -> Mode {
+        Mode::of(self.kind)
     }
 }
 

@@ -80,19 +80,23 @@ impl PathWatches {
     /// Adds a watch. Returns the one of the same session and mode that it replaces.
     pub(super) fn insert(&mut self, packed: PackedWatch) -> Option<PackedWatch> {
         if let Self::Many(chunks) = self {
-            chunks.may_wait[packed.key().1 as usize] = true;
+            chunks.may_wait[packed.mode() as usize] = true;
         }
-        let chunk = self.chunk_mut(packed.session()).1;
+
+        let (_, chunk) = self.chunk_mut(packed.session());
         let index = match chunk.binary_search_by_key(&packed.key(), PackedWatch::key) {
             Ok(index) => return Some(std::mem::replace(&mut chunk[index], packed)),
             Err(index) => index,
         };
+
         let is_new_session = range_of(chunk, packed.session()).is_empty();
         // Grow by an eighth: doubling would leave up to half of the memory unused.
         if chunk.len() == chunk.capacity() {
             chunk.reserve_exact(chunk.len() / 8 + 1);
         }
         chunk.insert(index, packed);
+
+        // A chunk that has become too large is split, and the first split turns `Few` into `Many`.
         let first_half = (chunk.len() > CHUNK_WATCHES_MAX).then(|| take_first_half(chunk));
         match self {
             Self::Few(_) if first_half.is_none() => {}
@@ -113,12 +117,13 @@ impl PathWatches {
     pub(super) fn remove(&mut self, session: SessionId, mode: Mode) {
         let (key, chunk) = self.chunk_mut(session);
         let own = range_of(chunk, session);
-        let Some(index) = own.clone().find(|index| chunk[*index].key().1 == mode) else { return };
+        let Some(index) = own.clone().find(|index| chunk[*index].mode() == mode) else { return };
         chunk.remove(index);
         let is_empty = chunk.is_empty();
         if chunk.len() * 8 < chunk.capacity() {
             chunk.shrink_to_fit();
         }
+
         if let Self::Many(chunks) = self {
             chunks.len -= 1;
             chunks.sessions -= usize::from(own.len() == 1);
@@ -159,12 +164,13 @@ impl PathWatches {
         let mut fire_in = |chunk: &mut Chunk| {
             for packed in chunk {
                 let watch = packed.watch();
-                if watch.fired.is_none() && watch.set_at < event.zxid && modes.contains(&packed.key().1) {
+                if watch.fired.is_none() && watch.set_at < event.zxid && modes.contains(&packed.mode()) {
                     *packed = PackedWatch::new(packed.session(), ArmedWatch { fired: Some(event), ..watch });
                     fired.push(*packed);
                 }
             }
         };
+
         match self {
             Self::Few(chunk) => fire_in(chunk),
             // Watches that have fired stay for a while, and persistent ones for ever. A write must

@@ -49,6 +49,7 @@ impl Tombstones {
         if tombstones.insert((path.clone(), mode), update).is_none() {
             self.bytes += memory_bytes(path);
         }
+
         let mut dropped = Vec::new();
         while tombstones.len() > limits.tombstones_per_session
             || self.bytes > limits.tombstones_bytes.min(bytes_left)
@@ -59,6 +60,7 @@ impl Tombstones {
             self.bytes -= memory_bytes(&path);
             dropped.push(path);
         }
+
         if tombstones.is_empty() {
             self.sessions.remove(&session);
         }
@@ -86,7 +88,7 @@ impl Tombstones {
         let range = (path.clone(), Mode::Data)..=(path.clone(), Mode::Recursive);
         let tombstones = self.sessions.get(&session).into_iter();
         tombstones
-            .flat_map(move |it| it.range(range.clone()))
+            .flat_map(move |tombstones| tombstones.range(range.clone()))
             .map(|((_, mode), update)| WatchTombstone { kind: mode.kind(), by: *update })
     }
 
