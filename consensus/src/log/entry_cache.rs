@@ -116,6 +116,7 @@ impl EntryCache {
             self.last = Some(entry.log_id());
             self.entries.push_back(CachedEntry { entry, ticket, bytes });
         }
+
         self.bytes += added;
         self.unsaved.push_back((ticket, added));
         self.unsaved_bytes += added;
@@ -155,25 +156,23 @@ impl EntryCache {
     /// Splits `range` into the part that must be read from disk and the entries that follow in
     /// memory.
     pub(super) fn read(&self, range: Range<u64>, bytes_max: usize) -> (Range<u64>, Vec<Entry>) {
-        let range = range.start.max(self.start())..range.end.min(self.end());
-        let first = self.entries.front().map_or(self.end(), |cached| cached.entry.index());
-        let on_disk = range.start..range.end.min(first).max(range.start);
+        let start = range.start.max(self.start());
+        let end = range.end.min(self.end());
+        let first_cached = self.entries.front().map_or(self.end(), |cached| cached.entry.index());
+        let on_disk = start..end.min(first_cached).max(start);
+
+        let skip = usize::try_from(on_disk.end.saturating_sub(first_cached)).unwrap_or(usize::MAX);
+        let take = usize::try_from(end.saturating_sub(on_disk.end)).unwrap_or(usize::MAX);
+        let mut in_memory = Vec::new();
         let mut bytes = 0;
-        let skip = usize::try_from(on_disk.end.saturating_sub(first)).unwrap_or(usize::MAX);
-        let take = usize::try_from(range.end.saturating_sub(on_disk.end)).unwrap_or(usize::MAX);
-        let in_memory = self
-            .entries
-            .iter()
-            .skip(skip)
-            .take(take)
-            .take_while(|cached| {
-                // The first entry always fits, so that a large entry can be read.
-                let fits = bytes == 0 || bytes + cached.bytes <= bytes_max;
-                bytes += cached.bytes;
-                fits
-            })
-            .map(|cached| cached.entry.clone())
-            .collect();
+        for cached in self.entries.iter().skip(skip).take(take) {
+            // The first entry always fits, so that a large entry can be read.
+            if bytes > 0 && bytes + cached.bytes > bytes_max {
+                break;
+            }
+            bytes += cached.bytes;
+            in_memory.push(cached.entry.clone());
+        }
         (on_disk, in_memory)
     }
 

@@ -51,6 +51,7 @@ impl Log {
         let (mut writer, mut contents) =
             guard.retry(|| open_journal(dir, member, sync_delay, LogLimits::for_log(bytes_max)))?;
         writer.set_guard(guard);
+
         if overlaps_syncs {
             writer
                 .overlap_syncs()
@@ -58,9 +59,11 @@ impl Log {
             contents.cache.set_padding(journal::PAGE_BYTES as u64);
             tracing::info!(in_flight_max = LOG_SYNCS_IN_FLIGHT_MAX, "syncs of the log overlap");
         }
+
         // A killed process may have left its last frame unsynced, and Raft takes it for durable.
         writer.write(initial_records(member), true)?;
         writer.prepare_next_segment();
+
         let journal = writer.journal().clone();
         let in_use = journal.in_use();
         let (store, jobs) = LogStore::new(contents, Arc::new(journal));
@@ -110,6 +113,7 @@ pub(super) fn open_journal(
         }
         mark_journal(dir).map_err(failed)?;
     }
+
     let mut writer = Journal::open(dir, lock, sync_delay, limits)?;
     check_owner(&mut writer, dir, member)?;
     let contents = recovery::load(writer.journal(), limits.memory)?;
@@ -165,11 +169,12 @@ pub(super) fn format_error(dir: &Path, format: u64) -> Fault {
 
 /// Checks that the log has a known format and belongs to `member`, or marks a new log as its own.
 fn check_owner(writer: &mut JournalWriter, dir: &Path, member: MemberId) -> Result<(), Fault> {
-    let (directory, journal) = (dir.display(), writer.journal());
-    match (
-        recovery::metadata_number(journal, &keys::FORMAT_KEY)?,
-        recovery::metadata_number(journal, &keys::MEMBER_KEY)?,
-    ) {
+    let directory = dir.display();
+    let journal = writer.journal();
+    let format = recovery::metadata_number(journal, &keys::FORMAT_KEY)?;
+    let owner = recovery::metadata_number(journal, &keys::MEMBER_KEY)?;
+
+    match (format, owner) {
         (None, None) if journal.entries(0).next().is_some() => Err(unmarked_log(dir)),
         (None, None) => {
             let mut batch = initial_records(member);

@@ -59,10 +59,12 @@ pub(super) fn decode(index: u64, record: &[u8]) -> Result<Entry, Fault> {
     if record.len() < HEADER {
         return Err(damaged(index, "it is truncated"));
     }
+
     let mut rest = record;
     if rest.get_u32_le() != checksum(index, &[rest]) {
         return Err(damaged(index, "its checksum does not match"));
     }
+
     let log_id = LogId::new_term_index(rest.get_u64_le(), index);
     let payload = match rest.get_u8() {
         BLANK => EntryPayload::Blank,

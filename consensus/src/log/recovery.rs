@@ -54,8 +54,9 @@ pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fa
     let committed =
         decode_metadata::<state::Position>(log, &keys::COMMITTED_KEY)?.map(convert::decode_log_id);
     let recovery_record = log.metadata(&keys::RECOVERY_KEY)?;
-    let has_flag =
-        |flag| recovery_record.as_deref().and_then(<[u8]>::first).is_some_and(|flags| flags & flag != 0);
+    let flags = recovery_record.as_deref().and_then(<[u8]>::first).copied().unwrap_or(0);
+    let has_flag = |flag: u8| flags & flag != 0;
+
     Ok(LogContents {
         is_recovering: recovery_record.is_some(),
         may_have_lost_votes: has_flag(keys::MAY_HAVE_LOST_VOTES),
@@ -92,6 +93,7 @@ fn check_sequence(
                 "log entry {expected} has an older term than the entry before it. {RECOVERY_HINT}"
             )));
         }
+
         fingerprints.push(&entry);
         cache.append([entry], 0);
         cache.saved(0);
@@ -109,17 +111,19 @@ pub(super) fn read_range(
     let mut entries = Vec::new();
     let mut bytes = 0;
     for entry in log.entries(range.start) {
-        if bytes >= bytes_max || range.start + entries.len() as u64 >= range.end {
+        let expected = range.start + entries.len() as u64;
+        if bytes >= bytes_max || expected >= range.end {
             return Ok(entries);
         }
+
         let entry = entry?;
-        let expected = range.start + entries.len() as u64;
         if entry.index() != expected {
             return Err(gap(expected, entry.index()));
         }
         bytes += record::size(&entry);
         entries.push(entry);
     }
+
     let next = range.start + entries.len() as u64;
     if next < range.end && bytes < bytes_max {
         return Err(Fault::Damaged(format!("log entry {next} is missing. {RECOVERY_HINT}")));
@@ -136,10 +140,12 @@ pub(super) fn metadata_number(log: &dyn LogReader, key: &[u8]) -> Result<Option<
 
 fn decode_incarnations(log: &dyn LogReader) -> Result<IncarnationTable, Fault> {
     let value = log.metadata(&keys::INCARNATIONS_KEY)?.unwrap_or_default();
-    let (numbers, rest) = value.as_chunks();
-    let ((pairs, []), []) = (numbers.as_chunks(), rest) else {
+    let (numbers, extra_bytes) = value.as_chunks::<8>();
+    let (pairs, extra_numbers) = numbers.as_chunks::<2>();
+    if !extra_bytes.is_empty() || !extra_numbers.is_empty() {
         return Err(invalid_metadata(&keys::INCARNATIONS_KEY));
-    };
+    }
+
     let pairs = pairs.iter().map(|pair| pair.map(u64::from_be_bytes));
     Ok(pairs.map(|[member, incarnation]| (MemberId::new(member), Incarnation(incarnation))).collect())
 }

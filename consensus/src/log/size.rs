@@ -80,12 +80,16 @@ impl LogSize {
         if left <= bytes_max {
             return None;
         }
-        let mut purged = self.groups.iter().take_while(|group| {
-            let is_purged = left > bytes_max / 2;
+
+        let mut target = None;
+        for group in &self.groups {
+            if left <= bytes_max / 2 {
+                break;
+            }
             left -= group.bytes + padding(group.first, group.last);
-            is_purged
-        });
-        purged.by_ref().last().map(|group| group.last)
+            target = Some(group.last);
+        }
+        target
     }
 }
 

@@ -173,23 +173,30 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
         timer: &Runtime,
         commit_index: &impl CommitIndex,
     ) -> Result<Option<LogJob>, Fault> {
-        let mut written = None;
+        let mut has_written = false;
+        let mut written_index = None;
         loop {
             let delay = limits::LOG_IDLE_FRAME_DELAY + 4 * self.syncs.duration();
             if let Ok(job) = timer.block_on(async { timeout(delay, self.jobs.recv()).await }) {
                 return Ok(job);
             }
+
+            // The log is idle.
             let (committed, is_last) = commit_index();
             // A job that has just arrived may bring the entries that this index covers.
             if let Ok(job) = self.jobs.try_recv() {
                 return Ok(Some(job));
             }
-            if written.replace(committed) != Some(committed) {
+            if !has_written || written_index != committed {
+                has_written = true;
+                written_index = committed;
                 let mut pending =
                     PendingWrite { running: Some(self.syncs.begin()), ..PendingWrite::default() };
                 pending.set_committed(committed);
                 self.disk.write(pending.batch, true)?;
             }
+
+            // The commit index cannot rise any further without new entries.
             if is_last {
                 return Ok(self.jobs.blocking_recv());
             }
@@ -213,7 +220,9 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
         pending.jobs += 1;
         match job {
             LogJob::Append { entries, won_vote, committed, ticket, flushed } => {
-                won_vote.inspect(|vote| pending.set_vote(vote));
+                if let Some(vote) = &won_vote {
+                    pending.set_vote(vote);
+                }
                 pending.appends += 1;
                 pending.appended = Some(ticket);
                 pending.set_committed(committed);
@@ -271,25 +280,30 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
         let progress = self.progress.clone();
         let done = move |result: &Result<(), Fault>| {
             drop(running);
-            if result.is_ok() && entries > 0 {
-                progress.synced(started.elapsed(), entries);
-            }
-            if let (Ok(()), Some(ticket)) = (result, appended) {
-                progress.saved(ticket);
+            if result.is_ok() {
+                if entries > 0 {
+                    progress.synced(started.elapsed(), entries);
+                }
+                if let Some(ticket) = appended {
+                    progress.saved(ticket);
+                }
             }
             for waiter in waiters {
                 waiter.notify(result.as_ref().copied().map_err(|fault| io::Error::other(fault.to_string())));
             }
         };
+
         if may_overlap {
             return self.disk.append(batch, done);
         }
         complete(self.disk.write(batch, sync), done)?;
-        if !purged {
-            return Ok(());
+
+        // The purge point is durable now, so the files before it can go.
+        if purged {
+            let _running = self.syncs.begin();
+            self.disk.free()?;
         }
-        let _running = self.syncs.begin();
-        self.disk.free()
+        Ok(())
     }
 
     /// Fails all later jobs.

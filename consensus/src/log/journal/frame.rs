@@ -105,6 +105,7 @@ pub(super) fn encode<'a>(
 ) -> Range<usize> {
     out.clear();
     out.resize(HEADER, 0);
+
     for (key, value) in metadata {
         put(key, value, out);
     }
@@ -133,6 +134,8 @@ pub(super) fn encode<'a>(
     if let Some(overlap) = overlap {
         put_overlap(overlap, out);
     }
+
+    // The header is filled in last, because it has the length and the checksum of the changes.
     let written = HEADER..out.len();
     let length = written.len() as u64;
     out[..8].copy_from_slice(&number.to_le_bytes());
@@ -141,6 +144,7 @@ pub(super) fn encode<'a>(
     out[CHECKED_HEADER..CHECKED_HEADER + 4].copy_from_slice(&front.to_le_bytes());
     let check = checksum(front, &out[HEADER..]);
     out[CHECKED_HEADER + 4..HEADER].copy_from_slice(&check.to_le_bytes());
+
     out.resize(out.len().next_multiple_of(ALIGNMENT), 0);
     written
 }
@@ -151,6 +155,7 @@ fn put(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     put_bytes(value, out);
 }
 
+/// Encodes an overlap as the deletion of a key, whose length pads the frame to the end of a page.
 fn put_overlap(Overlap { unsynced, at }: Overlap, out: &mut Vec<u8>) {
     let key = [OVERLAP_TAG, unsynced];
     out.put_u8(DELETE);
@@ -174,11 +179,14 @@ fn put_parts(parts: &[&[u8]], out: &mut Vec<u8>) {
 pub(super) fn read(salt: u32, bytes: &[u8]) -> Option<Frame<'_>> {
     let (header, rest) = bytes.split_at_checked(HEADER)?;
     let mut fields = header;
-    let (number, length) = (fields.get_u64_le(), fields.get_u64_le());
-    let (front, check) = (fields.get_u32_le(), fields.get_u32_le());
+    let number = fields.get_u64_le();
+    let length = fields.get_u64_le();
+    let front = fields.get_u32_le();
+    let check = fields.get_u32_le();
     if front != checksum(salt, &header[..CHECKED_HEADER]) {
         return None;
     }
+
     let changes = rest.get(..usize::try_from(length).ok()?)?;
     (check == checksum(front, changes)).then_some(Frame { number, changes })
 }
@@ -186,7 +194,11 @@ pub(super) fn read(salt: u32, bytes: &[u8]) -> Option<Frame<'_>> {
 /// Searches `bytes` for frames with a higher number than `next`. Returns each with its offset.
 pub(super) fn later_frames(salt: u32, bytes: &[u8], next: u64) -> impl Iterator<Item = (usize, Frame<'_>)> {
     (0..bytes.len()).step_by(ALIGNMENT).filter_map(move |at| {
-        bytes[at..].first_chunk().filter(|number| u64::from_le_bytes(**number) > next)?;
+        // The number rules out most offsets without a checksum.
+        let number = u64::from_le_bytes(*bytes[at..].first_chunk()?);
+        if number <= next {
+            return None;
+        }
         Some((at, read(salt, &bytes[at..])?))
     })
 }

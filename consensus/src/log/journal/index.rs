@@ -43,7 +43,8 @@ impl JournalIndex {
 
     /// The position of an entry, if it is there.
     pub(super) fn position(&self, index: u64) -> Option<(Arc<Segment>, usize)> {
-        let position = self.positions.get(usize::try_from(index.checked_sub(self.first)?).ok()?)?;
+        let entries_before = usize::try_from(index.checked_sub(self.first)?).ok()?;
+        let position = self.positions.get(entries_before)?;
         let segment = self.segments.get((position.segment - self.deleted_segments) as usize)?;
         Some((segment.clone(), position.at as usize))
     }

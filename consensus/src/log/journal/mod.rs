@@ -127,6 +127,7 @@ impl LogReader for Journal {
                     "log entry {index} cannot be read ({error}). {RECOVERY_HINT}"
                 ))),
             };
+
             // A reader without the lock does not keep the member from deleting segments.
             let is_gone = entry.is_err() && self.0.lock.is_none() && segment.is_recycled();
             Some(if is_gone { Err(deleted_during_read(index)) } else { entry })
@@ -155,6 +156,7 @@ pub(super) fn lock(dir: &Path) -> Result<JournalLock, Fault> {
     // A file that was renamed shortly before a kill may contain acknowledged entries, and its name
     // may not be durable yet.
     JournalDir::open(dir).and_then(|dir| dir.sync()).map_err(failed)?;
+
     let options = File::options().read(true).write(true).create(true).truncate(false).clone();
     let file = options.open(dir.join("LOCK")).map_err(failed)?;
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {

@@ -47,7 +47,8 @@ impl OverlappingSyncs {
     /// Waits until another sync can start. Returns the number of syncs in flight, or `None` if one
     /// has failed.
     pub(super) fn wait_for_thread(&self) -> Option<u8> {
-        self.queue.wait_for_at_most(LOG_SYNCS_IN_FLIGHT_MAX - 1).ok()?.try_into().ok()
+        let in_flight = self.queue.wait_for_at_most(LOG_SYNCS_IN_FLIGHT_MAX - 1).ok()?;
+        u8::try_from(in_flight).ok()
     }
 
     /// Waits until all frames are durable.
@@ -79,11 +80,13 @@ impl OverlappingSyncs {
         let mut is_repeated = false;
         let mut attempt = move || {
             // Some file systems find the disk full only at the sync, and then discard the data.
-            if std::mem::replace(&mut is_repeated, true) {
+            if is_repeated {
                 file.write_all_at(&frame, at as u64)?;
             }
+            is_repeated = true;
             file.sync_data()
         };
+
         let guard = self.guard.clone();
         let delay = self.delay;
         let sync = move || {

@@ -30,13 +30,12 @@ pub(super) struct JournalEnd {
 /// is damage. If `writable` is set, the result is durable on return, so that new frames can follow.
 pub(super) fn read_all(dir: &Path, writable: bool) -> Result<(JournalIndex, JournalEnd), Fault> {
     let read_error = |error: io::Error| Fault::disk(format!("read the log in {}", dir.display()), error);
-    let (mut journal_index, mut end) =
-        (JournalIndex::default(), JournalEnd { next: 1, ..JournalEnd::default() });
     let segments = Segment::list(dir).map_err(read_error)?;
-    if let Some((first, _)) = segments.first() {
-        end.next = *first;
-    }
     let segment_count = segments.len();
+    let first_frame = segments.first().map_or(1, |(number, _)| *number);
+    let mut journal_index = JournalIndex::default();
+    let mut end = JournalEnd { next: first_frame, ..JournalEnd::default() };
+
     for (position, (number, path)) in segments.into_iter().enumerate() {
         let damaged = |what: &str| {
             Fault::Damaged(format!("the log is damaged: {what} in {}. {RECOVERY_HINT}", path.display()))
@@ -46,21 +45,14 @@ pub(super) fn read_all(dir: &Path, writable: bool) -> Result<(JournalIndex, Jour
         if number != end.next {
             return Err(damaged("missing frames before those"));
         }
+
         let salt = segment.salt;
         let segment = Arc::new(segment);
         journal_index.add_segment(segment.clone());
         end = JournalEnd { next: number, at: HEADER_SIZE, capacity: bytes.len() };
-        let mut offsets = Vec::new();
-        let mut last = None;
-        while let Some(frame) = bytes.get(end.at..).and_then(|rest| frame::read(salt, rest)) {
-            if frame.number != end.next {
-                break;
-            }
-            journal_index.add_frame(frame.changes, end.at + Frame::HEADER_SIZE)?;
-            offsets.push(end.at);
-            end = JournalEnd { next: end.next + 1, at: end.at + frame.size(), ..end };
-            last = Some(frame);
-        }
+        let unsynced = index_frames(&segment, &bytes, &mut journal_index, &mut end)?;
+
+        // A valid frame may follow a hole only if it was written while the hole was not yet synced.
         let mut orphans = Vec::new();
         for (at, later) in frame::later_frames(salt, bytes.get(end.at..).unwrap_or_default(), end.next) {
             if later.first_unsynced() > end.next {
@@ -68,17 +60,46 @@ pub(super) fn read_all(dir: &Path, writable: bool) -> Result<(JournalIndex, Jour
             }
             orphans.push(end.at + at);
         }
+
         // The segments before it were deleted only after its first frame was durable.
-        if last.is_none() && number > 1 && journal_index.metadata().is_empty() {
+        let has_frames = end.next > number;
+        if !has_frames && number > 1 && journal_index.metadata().is_empty() {
             return Err(damaged("invalid first frame"));
         }
+
         if writable && position + 1 == segment_count {
-            let unsynced = last.map(|last| offsets[last.first_unsynced().saturating_sub(number) as usize]);
-            settle_end(&segment, &bytes[..end.at.min(bytes.len())], unsynced, &orphans)
-                .map_err(read_error)?;
+            let valid = &bytes[..end.at.min(bytes.len())];
+            settle_end(&segment, valid, unsynced, &orphans).map_err(read_error)?;
         }
     }
     Ok((journal_index, end))
+}
+
+/// Adds the consecutive valid frames in the `bytes` of a segment to the index, and moves `end`
+/// behind them. Returns the offset of the first frame that may not be durable, if there are frames.
+fn index_frames(
+    segment: &Segment,
+    bytes: &[u8],
+    journal_index: &mut JournalIndex,
+    end: &mut JournalEnd,
+) -> Result<Option<usize>, Fault> {
+    let first_number = end.next;
+    let mut offsets = Vec::new();
+    let mut last = None;
+    while let Some(rest) = bytes.get(end.at..)
+        && let Some(frame) = frame::read(segment.salt, rest)
+        && frame.number == end.next
+    {
+        journal_index.add_frame(frame.changes, end.at + Frame::HEADER_SIZE)?;
+        offsets.push(end.at);
+        end.next += 1;
+        end.at += frame.size();
+        last = Some(frame);
+    }
+
+    let Some(last) = last else { return Ok(None) };
+    let synced_frames = last.first_unsynced().saturating_sub(first_number);
+    Ok(Some(offsets[synced_frames as usize]))
 }
 
 /// Makes the `valid` bytes of the last segment durable from the offset `unsynced` on, and erases
@@ -125,8 +146,10 @@ impl ReadBuffer {
             // The buffer has no valid content until the read succeeds.
             self.segment = None;
             segment.file.read_exact_at(&mut self.bytes, at as u64)?;
-            (self.segment, self.start) = (Some(segment.clone()), at);
+            self.segment = Some(segment.clone());
+            self.start = at;
         }
+
         let from = at - self.start;
         Ok(&self.bytes[from..from + length])
     }

@@ -44,8 +44,9 @@ impl Segment {
             let entry = entry?;
             let name = entry.file_name();
             let number = name.to_str().and_then(|name| name.strip_prefix(SEGMENT));
-            segments
-                .extend(number.and_then(|it| u64::from_str_radix(it, 16).ok()).map(|it| (it, entry.path())));
+            segments.extend(
+                number.and_then(|hex| u64::from_str_radix(hex, 16).ok()).map(|number| (number, entry.path())),
+            );
         }
         segments.sort_unstable();
         Ok(segments)

@@ -49,7 +49,8 @@ impl SegmentPool {
     /// the `useful` ones.
     pub(super) fn recycle(&self, segment: &Segment, useful: &RangeInclusive<u64>) -> io::Result<()> {
         let path = segment.retire(&self.dir)?;
-        let (dir, spare_path) = (self.dir.clone(), path.clone());
+        let dir = self.dir.clone();
+        let spare_path = path.clone();
         let is_useful = useful.contains(&segment.file.metadata()?.len());
         let prepare = move || SpareFile::prepare(&dir, &spare_path);
         if is_useful && self.run_in_background(LOG_SPARE_SEGMENTS_MAX, prepare) {
@@ -72,6 +73,7 @@ impl SegmentPool {
             }
             state.in_progress += 1;
         }
+
         let state = self.state.clone();
         let done = move |result: io::Result<SpareFile>| {
             let mut state = state.lock();
@@ -84,6 +86,7 @@ impl SegmentPool {
                 }
             }
         };
+
         let failed = done.clone();
         let thread = std::thread::Builder::new().name("log ahead".to_owned()).spawn(move || {
             lower_priority();

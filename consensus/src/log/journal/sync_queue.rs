@@ -90,6 +90,7 @@ impl Reports {
         if let Err(fault) = result {
             reported.first_failure.get_or_insert_with(|| fault.to_string());
         }
+
         // Under the lock, so that a frame which follows the acknowledgement knows of it.
         done(&reported.result());
         reported.count += 1;

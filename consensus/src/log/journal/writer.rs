@@ -57,7 +57,7 @@ impl JournalWriter {
                 continue_in(&journal, &segment_pool, spare, LOG_SEGMENT_BYTES_MIN, &mut end)?
             }
         };
-        let (frame, guard) = (Vec::new(), Arc::default());
+
         Ok(Self {
             syncs: None,
             journal,
@@ -66,9 +66,9 @@ impl JournalWriter {
             segment_pool,
             segment_bytes_max,
             sync_delay,
-            frame,
+            frame: Vec::new(),
             usual_frame_bytes: 0,
-            guard,
+            guard: Arc::default(),
         })
     }
 
@@ -93,7 +93,8 @@ impl JournalWriter {
         let journal_index = self.journal.0.index.lock();
         // The first frame of a segment repeats the metadata records, because earlier segments can
         // be deleted.
-        let metadata = (self.end.at == HEADER_SIZE).then(|| journal_index.metadata()).into_iter().flatten();
+        let is_first_frame = self.end.at == HEADER_SIZE;
+        let metadata = is_first_frame.then(|| journal_index.metadata()).into_iter().flatten();
         frame::encode(self.segment.salt, self.end.next, metadata, changes, overlap, &mut self.frame)
     }
 
@@ -116,6 +117,7 @@ impl JournalWriter {
             // Filling a new file first would take longer than writing to an empty one.
             None => (SpareFile::create(self.segment_pool.dir(), 0)?, self.next_capacity()),
         };
+
         self.segment = continue_in(&self.journal, &self.segment_pool, spare, capacity, &mut self.end)?;
         self.prepare_next_segment();
         Ok(())
@@ -130,11 +132,14 @@ impl JournalWriter {
     /// error it can be called again, and then overwrites the incomplete frame.
     fn write_frame(&mut self, batch: &LogBatch) -> io::Result<Range<usize>> {
         let mut changes = self.encode(batch, None);
+
         // A segment has at least one frame, of any size.
-        if self.end.at + self.frame.len() > self.end.capacity && self.end.at > HEADER_SIZE {
+        let is_first_frame = self.end.at <= HEADER_SIZE;
+        if !self.frame_fits() && !is_first_frame {
             self.start_segment()?;
             changes = self.encode(batch, None);
         }
+
         self.segment.file.write_all_at(&self.frame, self.end.at as u64)?;
         self.segment.file.sync_data()?;
         if !self.sync_delay.is_zero() {
@@ -149,13 +154,19 @@ impl JournalWriter {
         let syncs = self.syncs.as_mut()?;
         let unsynced = syncs.wait_for_thread()?;
         syncs.open_segment(&self.segment).ok()?;
+
         let changes = self.encode(batch, Some(Overlap { unsynced, at: self.end.at }));
-        if self.end.at + self.frame.len() > self.end.capacity {
+        if !self.frame_fits() {
             return None;
         }
         // This thread writes all frames in order, so a killed process leaves no hole.
         self.segment.file.write_all_at(&self.frame, self.end.at as u64).ok()?;
         Some(changes)
+    }
+
+    /// Whether the segment has room for the frame in the buffer.
+    fn frame_fits(&self) -> bool {
+        self.end.at + self.frame.len() <= self.end.capacity
     }
 
     /// Moves the end behind the frame in the buffer, and adds its `changes` to the index.
@@ -190,14 +201,18 @@ impl Disk for JournalWriter {
         if let Some(syncs) = &self.syncs {
             syncs.wait_for_all()?;
         }
+
         let guard = self.guard.clone();
         let mut attempts = 0;
         let changes = guard.retry(|| {
             attempts += 1;
             self.write_frame(&batch).map_err(|error| Fault::disk("write the log", error))
         })?;
-        if attempts > 1 {
-            // Another program would take the rest of the ballast that was freed for this frame.
+
+        let was_disk_full = attempts > 1;
+        if was_disk_full {
+            // Allocate space for the next frames now, because another program would take the rest
+            // of the ballast that was freed for this frame.
             let ahead = (self.end.capacity.saturating_sub(self.end.at) as u64).min(DIRTY_BYTES_MAX / 2);
             let _full = fallocate(&self.segment.file, FallocateFlags::empty(), self.end.at as u64, ahead);
         }
@@ -208,6 +223,7 @@ impl Disk for JournalWriter {
         let Some(changes) = self.write_overlapping_frame(&batch) else {
             return complete(self.write(batch, true), done);
         };
+
         let at = self.end.at;
         if let Err(fault) = self.advance(changes) {
             return complete(Err(fault), done);

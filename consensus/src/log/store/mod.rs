@@ -93,6 +93,15 @@ struct LogMetadata {
     last_ticket: Ticket,
 }
 
+/// What an append takes to the log thread besides its entries.
+struct AppendMetadata {
+    ticket: Ticket,
+    /// The commit index. All entries up to it are already in the queue.
+    committed: Option<LogId>,
+    /// The vote that is to be written with the entries.
+    won_vote: Option<Vote>,
+}
+
 /// The start of a log. Keeps no file open.
 #[derive(Clone)]
 pub(crate) struct LogStart(Arc<SharedEntryCache>);
@@ -129,6 +138,7 @@ impl LogStore {
         } = contents;
         let known_cluster_id = KnownClusterId::new(cluster);
         known_cluster_id.search(cache.entries());
+
         let (jobs, receiver) = mpsc::channel(limits::LOG_JOBS_PER_SYNC_MAX);
         let cache = Arc::new(SharedEntryCache {
             entries: Mutex::new(cache),
@@ -151,6 +161,7 @@ impl LogStore {
             file_edits,
             last_ticket: 0,
         }));
+
         let incarnations = Incarnations::new(incarnations);
         let lineage = Lineage::new(fingerprints, committed);
         (Self { disk, cache, metadata, known_cluster_id, incarnations, lineage, jobs }, receiver)
@@ -172,7 +183,7 @@ impl LogStore {
         let _ = self.send_job(self.stop_job()).await;
     }
 
-    /// The same for a thread that may wait.
+    /// Writes the remaining jobs and ends the writer, from a thread that may block.
     pub(super) fn stop_blocking(&self) {
         let _ = self.jobs.blocking_send(self.stop_job());
     }
@@ -248,7 +259,7 @@ impl LogStore {
         self.metadata.lock().began_empty
     }
 
-    /// Records that, before the first entry arrives.
+    /// Records that this log has begun without a state. Call it before the first entry arrives.
     pub(crate) async fn save_began_empty(&self) -> Result<(), io::Error> {
         self.metadata.lock().began_empty = true;
         self.save_recovery(keys::BEGAN_EMPTY).await
@@ -283,7 +294,11 @@ impl LogStore {
             let cache = self.cache.entries.lock();
             (cache.start(), cache.last())
         };
-        let Some(last) = last.filter(|_| applied.index() >= from) else { return Ok(()) };
+        let Some(last) = last else { return Ok(()) };
+        if applied.index() < from {
+            return Ok(());
+        }
+
         let is_consistent = if last.index() < applied.index() {
             // openraft treats a log that ends before `applied` as purged up to there, unless the
             // log ends in a later term.
@@ -295,6 +310,7 @@ impl LogStore {
         if is_consistent {
             return Ok(());
         }
+
         tracing::warn!(
             state = %applied, log = %last,
             "the log ends with entries that were never committed; restarting it after the state"
@@ -341,6 +357,7 @@ impl LogStore {
                 self.incarnations.set_durable(table);
                 continue;
             }
+
             let (saved, result) = oneshot::channel();
             let job = LogJob::SaveIncarnations { table: table.clone(), saved };
             // The log thread reports its own faults.
@@ -365,12 +382,15 @@ impl LogStore {
         Ok(())
     }
 
-    /// Numbers an append. Also returns the commit index: all entries up to it are already in the
-    /// queue. The last value is the vote that is to be written with the entries.
-    fn next_ticket(&self) -> (Ticket, Option<LogId>, Option<Vote>) {
+    /// Numbers an append, and takes the metadata that is written with it.
+    fn begin_append(&self) -> AppendMetadata {
         let mut metadata = self.metadata.lock();
         metadata.last_ticket += 1;
-        (metadata.last_ticket, metadata.committed, metadata.won_vote.take())
+        AppendMetadata {
+            ticket: metadata.last_ticket,
+            committed: metadata.committed,
+            won_vote: metadata.won_vote.take(),
+        }
     }
 
     fn stop_job(&self) -> LogJob {
@@ -386,8 +406,10 @@ impl LogStore {
         if on_disk.is_empty() {
             return Ok(in_memory);
         }
+
         // The disk may be slow, and this thread runs the elections.
-        let (reader, missing) = (self.disk.clone(), on_disk.clone());
+        let reader = self.disk.clone();
+        let missing = on_disk.clone();
         let mut entries = match runtime::blocking(move || reader.read(missing, bytes_max)).await {
             Ok(entries) => entries,
             // The entries were purged before the read. The reader is too far behind and gets
@@ -395,6 +417,7 @@ impl LogStore {
             Err(_) if self.cache.entries.lock().start() > on_disk.start => return Ok(Vec::new()),
             Err(fault) => return Err(fault.into()),
         };
+
         // Entries in memory follow only if all before them were read from disk.
         if on_disk.end - on_disk.start == entries.len() as u64 && bytes_max == usize::MAX {
             entries.extend(in_memory);

@@ -11,7 +11,7 @@ use proto::limits;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::LogStore;
+use super::{AppendMetadata, LogStore};
 use crate::log::writer::LogJob;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -80,7 +80,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         {
             let mut metadata = self.metadata.lock();
-            if vote.committed && metadata.vote.is_some_and(|saved| saved.leader_id == vote.leader_id) {
+            let has_saved_candidate_won =
+                vote.committed && metadata.vote.is_some_and(|saved| saved.leader_id == vote.leader_id);
+            if has_saved_candidate_won {
                 metadata.vote = Some(*vote);
                 metadata.won_vote = Some(*vote);
                 return Ok(());
@@ -88,9 +90,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             metadata.won_vote = None;
             metadata.saving_vote = Some(*vote);
         }
+
         let (saved, receiver) = oneshot::channel();
         self.send_job(LogJob::Vote { vote: *vote, saved }).await?;
         receiver.await.map_err(|_| io::Error::other("the log thread has stopped"))??;
+
         let mut metadata = self.metadata.lock();
         metadata.vote = metadata.saving_vote.take();
         metadata.voted_at = Some(Instant::now());
@@ -100,7 +104,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     /// Written to disk with the next entries, after a pause, or at the end.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.metadata.lock().committed = committed;
-        committed.inspect(|committed| self.lineage.commit(*committed));
+        if let Some(committed) = committed {
+            self.lineage.commit(committed);
+        }
         Ok(())
     }
 
@@ -114,14 +120,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        let (ticket, committed, won_vote) = self.next_ticket();
+        let AppendMetadata { ticket, committed, won_vote } = self.begin_append();
         self.known_cluster_id.search(&entries);
         self.lineage.append(&entries);
+
         // openraft may read the entries when this returns, before they are on disk.
         let has_grown = self.cache.entries.lock().append(entries.iter().cloned(), ticket);
         if has_grown {
             self.cache.growth.notify_one();
         }
+
         self.send_job(LogJob::Append { entries, won_vote, committed, ticket, flushed }).await?;
         self.wait_for_flush().await
     }

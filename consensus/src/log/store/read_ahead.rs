@@ -36,11 +36,12 @@ impl LogStore {
         if !matches!(&entry.payload, Payload::Normal(Batch(batch)) if batch.is_empty()) {
             return Ok(entry);
         }
+
         let index = entry.log_id.index();
-        let whole = self.read(index..index + 1, usize::MAX).await?.pop();
-        whole
-            .filter(|whole| whole.log_id == entry.log_id)
-            .ok_or_else(|| io::Error::other(format!("the committed log entry {index} is missing")))
+        match self.read(index..index + 1, usize::MAX).await?.pop() {
+            Some(whole) if whole.log_id == entry.log_id => Ok(whole),
+            _ => Err(io::Error::other(format!("the committed log entry {index} is missing"))),
+        }
     }
 }
 
@@ -53,6 +54,7 @@ fn empty_large_batches(entries: &mut [Entry]) {
     if !entries.iter().any(is_large) {
         return;
     }
+
     for entry in entries {
         if let Payload::Normal(Batch(batch)) = &mut entry.payload {
             // A small batch is copied, because it may share its buffer with a large one.
