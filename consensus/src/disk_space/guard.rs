@@ -62,6 +62,7 @@ impl SpaceGuard {
         while is_disk_full(&result) && self.ballast.release(RELEASE_BYTES) {
             result = write();
         }
+
         let fault = match &result {
             Err(fault) if fault.is_disk_full() && self.may_wait.load(Relaxed) => fault,
             _ => return result,
@@ -69,6 +70,7 @@ impl SpaceGuard {
         if self.waiting_writes.fetch_add(1, Relaxed) == 0 {
             error!(%fault, "disk full: this member waits for free space, and may fall behind");
         }
+
         while is_disk_full(&result) && self.may_wait.load(Relaxed) {
             std::thread::sleep(FULL_DISK_RETRY_DELAY);
             result = write();

@@ -111,18 +111,22 @@ impl DiskSpace {
         } else {
             vec![disk(state_dir, false, true), disk(log_dir, true, false)]
         };
-        let [log_usage, state_usage] = [log_dir, state_dir].map(|dir| Usage::of(dir, config.disk_reserve));
+
+        let log_usage = Usage::of(log_dir, config.disk_reserve);
+        let state_usage = Usage::of(state_dir, config.disk_reserve);
         let unit = |usage: &Option<Usage>| usage.as_ref().map_or(DISK_UNIT_BYTES_MAX, Usage::unit);
         let log = Arc::new(SpaceGuard::new(log_dir, unit(&log_usage)));
         let state = Arc::new(SpaceGuard::new(state_dir, unit(&state_usage)));
         if state_usage.is_some_and(|usage| usage.is_nearly_full(0)) {
             state.ballast.release(u64::MAX);
         }
+
         let log_bytes_max = log_usage.map(|usage| usage.size / LOG_DISK_DIVISOR);
         if let Some(bytes) = log_bytes_max.filter(|bytes| *bytes < config.retention.bytes_max) {
             let directory = log_dir.display();
             info!(%directory, bytes, "the log is limited to a quarter of its disk, below corral.logMaxMiB");
         }
+
         Self {
             disks,
             reserve: config.disk_reserve,
@@ -143,7 +147,8 @@ impl DiskSpace {
     pub(crate) async fn run(self: Arc<Self>, state_size: impl Fn() -> StateSize + Clone + Send + 'static) {
         loop {
             let _elapsed = timeout(DISK_CHECK_INTERVAL, self.log.wait_for_growth()).await;
-            let (space, state_size) = (self.clone(), state_size.clone());
+            let space = self.clone();
+            let state_size = state_size.clone();
             // A disk that hangs blocks the call. Then the last values remain.
             let measured = runtime::blocking(move || {
                 space.measure(state_size());
@@ -204,28 +209,41 @@ impl DiskSpace {
     pub(crate) fn measure(&self, state: StateSize) {
         for disk in &self.disks {
             let Some(usage) = Usage::of(&disk.dir, self.reserve) else { continue };
-            let compaction_bytes = if disk.has_state { state.compaction_bytes } else { 0 };
-            // RocksDB takes seconds to recover from a failed write, so it gets its space before.
-            if disk.has_state && usage.is_nearly_full(compaction_bytes) {
-                self.state.ballast.release(u64::MAX);
-            }
-            let ballasts = [
-                (disk.has_log, &self.log, usage.log_ballast()),
-                (disk.has_state, &self.state, usage.state_ballast(state)),
-            ];
-            // Space that was given up must not count as free, or it would end the low state.
-            let mut spare = usage.free;
-            for (_, guard, wanted) in ballasts.into_iter().filter(|(is_here, ..)| *is_here) {
-                let missing = wanted.saturating_sub(guard.ballast.bytes());
-                spare = spare.saturating_sub(missing);
-                if missing == 0 || spare >= usage.reserve / 2 + compaction_bytes {
-                    guard.ballast.resize(wanted);
-                }
-            }
+            let spare = self.fit_ballasts(disk, &usage, state);
+
             disk.record(&usage, spare);
         }
+
         let is_low = self.disks.iter().any(|disk| disk.is_low.load(Ordering::Relaxed));
         self.is_low.send_if_modified(|was_low| std::mem::replace(was_low, is_low) != is_low);
+    }
+
+    /// Resizes the ballasts on a disk. Returns the bytes that would be free if they were complete.
+    fn fit_ballasts(&self, disk: &Disk, usage: &Usage, state: StateSize) -> u64 {
+        let compaction_bytes = if disk.has_state { state.compaction_bytes } else { 0 };
+        // RocksDB takes seconds to recover from a failed write, so it gets its space before.
+        if disk.has_state && usage.is_nearly_full(compaction_bytes) {
+            self.state.ballast.release(u64::MAX);
+        }
+
+        // Space that was given up must not count as free, or it would end the low state.
+        let mut spare = usage.free;
+        let mut fit = |guard: &SpaceGuard, wanted: u64| {
+            let missing = wanted.saturating_sub(guard.ballast.bytes());
+            spare = spare.saturating_sub(missing);
+            // A ballast may always shrink, but it grows only if that leaves enough room.
+            if missing == 0 || spare >= usage.reserve / 2 + compaction_bytes {
+                guard.ballast.resize(wanted);
+            }
+        };
+
+        if disk.has_log {
+            fit(&self.log, usage.log_ballast());
+        }
+        if disk.has_state {
+            fit(&self.state, usage.state_ballast(state));
+        }
+        spare
     }
 }
 
@@ -238,6 +256,7 @@ impl Disk {
         self.is_low.store(is_low, Ordering::Relaxed);
         self.is_running_out.store(spare < reserve / 2, Ordering::Relaxed);
         self.headroom.store(if is_low { 0 } else { spare - reserve }, Ordering::Relaxed);
+
         let directory = self.dir.display();
         match (was_low, is_low) {
             (false, true) => warn!(
@@ -254,8 +273,8 @@ impl Usage {
     /// `None` if the file system reports no size.
     fn of(dir: &Path, configured_reserve: u64) -> Option<Self> {
         let stats = statvfs(dir).ok().filter(|stats| stats.f_blocks > 0)?;
-        let [size, free] =
-            [stats.f_blocks, stats.f_bavail].map(|blocks| blocks.saturating_mul(stats.f_frsize));
+        let size = stats.f_blocks.saturating_mul(stats.f_frsize);
+        let free = stats.f_bavail.saturating_mul(stats.f_frsize);
         // A small disk would otherwise be low from the beginning.
         Some(Self { size, free, reserve: configured_reserve.min(size / DISK_RESERVE_DIVISOR) })
     }
@@ -279,15 +298,23 @@ impl Usage {
     /// 24 units. RocksDB does nothing else until a larger one fits, so that needs room too, and
     /// some for the flushes that come before it.
     fn state_ballast(&self, state: StateSize) -> u64 {
+        if self.reserve == 0 {
+            return 0;
+        }
+
         let unit = self.unit();
-        let usual = (unit * (state.bytes.div_ceil(unit) + 1).min(24)).min(self.reserve / 2);
-        if self.reserve == 0 { 0 } else { usual.max(state.compaction_bytes / unit * unit + usual / 2) }
+        let usual_units = (state.bytes.div_ceil(unit) + 1).min(24);
+        let usual = (unit * usual_units).min(self.reserve / 2);
+        let largest_due = state.compaction_bytes / unit * unit;
+        let flushes = usual / 2;
+        usual.max(largest_due + flushes)
     }
 }
 
 /// The gap between the two thresholds keeps a disk from changing its state every second.
 fn is_low(was_low: bool, free: u64, reserve: u64) -> bool {
-    free < if was_low { reserve + reserve / 8 } else { reserve }
+    let threshold = if was_low { reserve + reserve / 8 } else { reserve };
+    free < threshold
 }
 
 fn device(dir: &Path) -> Option<u64> {

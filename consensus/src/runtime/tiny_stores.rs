@@ -13,7 +13,7 @@ pub const fn has_tiny_stores(seed: u64) -> bool {
 
 /// Returns `tiny` instead of `limit` in such a member.
 pub(crate) fn limit_or(limit: usize, tiny: usize) -> usize {
-    let is_tiny = sim_process::with_current(|process| process.is_some_and(|it| it.has_tiny_stores));
+    let is_tiny = sim_process::with_current(|process| process.is_some_and(|process| process.has_tiny_stores));
     if is_tiny { tiny } else { limit }
 }
 

@@ -62,8 +62,12 @@ impl Backup {
     /// Reads the whole view to compute size and digest. Blocks on the disk. `stale` is recorded in
     /// the backup.
     pub(crate) fn read(view: Arc<dyn ReadView>, member: MemberId, stale: bool) -> Result<Self, Fault> {
-        let (mut digest, mut records, mut znodes, mut globals) = (Digest::default(), 0, 0, None);
-        let (mut bytes, mut checksum) = (0, Checksum::default());
+        let mut digest = Digest::default();
+        let mut records = 0;
+        let mut znodes = 0;
+        let mut globals = None;
+        let mut bytes = 0;
+        let mut checksum = Checksum::default();
         for piece in pieces(&*view) {
             let piece = piece?;
             checksum.add(&piece);

@@ -45,6 +45,7 @@ impl StateBatch {
             self.last_deleted = Some(keys::encode(key));
         }
         self.pruned_to = self.pruned_to.max(pruned_to(&changes));
+
         if let Some(batch) = &mut self.encoded {
             encode(&changes, batch);
         }
@@ -73,6 +74,7 @@ fn encode(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
             batch.delete_range(start, end);
             continue;
         }
+
         let encoded = keys::encode(key);
         match record {
             Some(record) => batch.put(encoded, record::encode(record)),
@@ -84,13 +86,14 @@ fn encode(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
 
 /// Adds the transactions that are still in the history after these changes.
 fn encode_history(changes: &[(RecordKey, Option<Record>)], batch: &mut WriteBatch) {
-    let transactions = changes.iter().filter_map(|(key, record)| match key {
-        RecordKey::History(zxid) => Some((*zxid, record)),
+    let pruned_to = pruned_to(changes);
+    let is_kept = |zxid: Zxid| pruned_to.is_none_or(|pruned_to| zxid > pruned_to);
+    let kept = changes.iter().filter_map(|change| match change {
+        (RecordKey::History(zxid), Some(record)) if is_kept(*zxid) => Some((*zxid, record)),
         _ => None,
     });
-    let pruned_to = pruned_to(changes);
-    let kept = transactions.filter(|(zxid, _)| pruned_to.is_none_or(|pruned_to| *zxid > pruned_to));
-    for (key, pack) in history_pack::pack(kept.filter_map(|(zxid, record)| Some((zxid, record.as_ref()?)))) {
+
+    for (key, pack) in history_pack::pack(kept) {
         batch.put(key, pack);
     }
 }

@@ -77,10 +77,13 @@ pub(super) fn enable(options: &mut Options, unit: u64) {
 
 /// Runs until the member stops.
 pub(crate) async fn collect_garbage(store: StateStore, disk_space: Arc<DiskSpace>) {
-    let (mut is_collecting, mut has_failed) = (false, false);
+    let mut is_collecting = false;
+    let mut has_failed = false;
     loop {
         sleep(if is_collecting { COLLECTING_INTERVAL } else { DISK_CHECK_INTERVAL }).await;
-        let (store, unit, headroom) = (store.clone(), disk_space.state.unit(), disk_space.state_headroom());
+        let store = store.clone();
+        let unit = disk_space.state.unit();
+        let headroom = disk_space.state_headroom();
         let adjust = move || {
             let Some(database) = store.database() else { return Ok(false) };
             let share = database.blob_files().share_to_collect(unit, headroom);
@@ -93,7 +96,8 @@ pub(crate) async fn collect_garbage(store: StateStore, disk_space: Arc<DiskSpace
         {
             warn!(%error, "cannot adjust the collection of blob files; their garbage may stay on disk");
         }
-        (is_collecting, has_failed) = (matches!(adjusted, Ok(true)), adjusted.is_err());
+        is_collecting = matches!(adjusted, Ok(true));
+        has_failed = adjusted.is_err();
     }
 }
 

@@ -92,12 +92,8 @@ impl Database {
         let progress = read_position(&snapshot)?;
         // This counts all records; most of them are znodes.
         let estimated_records = self.property(ESTIMATE_NUM_KEYS) as usize;
-        let machine = load(
-            &snapshot,
-            estimated_records,
-            globals(&snapshot)?.pruned_to,
-            &self.dir.display().to_string(),
-        )?;
+        let pruned_to = globals(&snapshot)?.pruned_to;
+        let machine = load(&snapshot, estimated_records, pruned_to, &self.dir.display().to_string())?;
         Ok((machine, progress))
     }
 
@@ -108,6 +104,8 @@ impl Database {
         if let Some(key) = &changes.last_deleted {
             self.last_deleted.lock().clone_from(key);
         }
+
+        // The history that was pruned since the last write is deleted in the same batch.
         let start = *self.history_start.lock();
         let Some(pruned_to) = changes.pruned_to.filter(|pruned_to| *pruned_to >= start) else {
             return self.write_batch(batch);
@@ -115,6 +113,8 @@ impl Database {
         for range in keys::history_between(start, pruned_to) {
             batch.delete_range(range.start, range.end);
         }
+
+        // The start moves only after a success, because a failed write is tried again.
         self.write_batch(batch)?;
         *self.history_start.lock() = pruned_to.next();
         Ok(())
@@ -361,24 +361,30 @@ impl DatabaseView<'_> {
     /// All records as they are sent to other members.
     pub(crate) fn records(&self) -> Result<impl Iterator<Item = Result<state::Record, Fault>>, Fault> {
         let GlobalsRecord { pruned_to, feature_level, .. } = globals(&self.snapshot)?;
-        let records = scan(&self.snapshot, ..).flat_map(|batch| {
-            let (records, fault) =
-                batch.map_or_else(|fault| (None, Some(fault)), |it| (Some(it.records()), None));
+        let stored = scan(&self.snapshot, ..).flat_map(|batch| {
+            let (records, fault) = match batch {
+                Ok(batch) => (Some(batch.records()), None),
+                Err(fault) => (None, Some(fault)),
+            };
             records.into_iter().flatten().map(Ok).chain(fault.map(Err))
         });
-        Ok(records.flat_map(move |item| {
-            let (one, many) = match item {
-                Ok((key, pack)) if keys::is_packed_history(&key) => (None, unpack_records(pack, pruned_to)),
-                Ok((key, _)) if *key == keys::FORMAT_KEY => (
-                    Some(Ok(snapshot_record(
-                        key,
-                        keys::snapshot_format(feature_level).to_be_bytes().to_vec(),
-                    ))),
-                    Vec::new(),
-                ),
-                item => (Some(item.map(|(key, value)| snapshot_record(key, value))), Vec::new()),
-            };
-            one.into_iter().chain(many)
+
+        // A pack of history becomes many records. Any other record stays one, and needs no `Vec`.
+        Ok(stored.flat_map(move |item| {
+            let mut single = None;
+            let mut unpacked = Vec::new();
+            match item {
+                Ok((key, pack)) if keys::is_packed_history(&key) => {
+                    unpacked = unpack_records(pack, pruned_to);
+                }
+                Ok((key, _)) if *key == keys::FORMAT_KEY => {
+                    let format = keys::snapshot_format(feature_level).to_be_bytes().to_vec();
+                    single = Some(Ok(snapshot_record(key, format)));
+                }
+                Ok((key, value)) => single = Some(Ok(snapshot_record(key, value))),
+                Err(fault) => single = Some(Err(fault)),
+            }
+            single.into_iter().chain(unpacked)
         }))
     }
 }
@@ -399,16 +405,15 @@ fn snapshot_record(key: impl Into<Bytes>, value: impl Into<Bytes>) -> state::Rec
 
 /// The values that have no record of their own.
 fn globals(snapshot: &SnapshotWithThreadMode<'_, DB>) -> Result<GlobalsRecord, Fault> {
-    let record = snapshot.get(keys::encode(&RecordKey::Globals)).map_err(|error| read_error(&error))?;
-    match record
-        .map(|record| decode_record(&keys::encode(&RecordKey::Globals), record.into()))
-        .transpose()?
-        .flatten()
+    let key = keys::encode(&RecordKey::Globals);
+    if let Some(value) = snapshot.get(&key).map_err(|error| read_error(&error))?
+        && let Some(Record::Globals(globals)) = decode_record(&key, value.into())?
     {
-        Some(Record::Globals(record)) => Ok(record),
-        // Without this record there is no state, which the caller reports.
-        _ => Ok(GlobalsRecord::default()),
+        return Ok(globals);
     }
+
+    // Without this record there is no state, which the caller reports.
+    Ok(GlobalsRecord::default())
 }
 
 fn read_position(snapshot: &SnapshotWithThreadMode<'_, DB>) -> Result<AppliedPosition, Fault> {

@@ -157,7 +157,9 @@ fn compute(view: PendingView, stopping: &AtomicBool) -> DigestResult {
 fn compute_from_view(view: &dyn ReadView, stopping: &AtomicBool) -> Result<StateDigest, Fault> {
     let (reader, mut pieces) = mpsc::channel(SNAPSHOT_CHUNKS_AHEAD_MAX);
     view.send_to(reader);
-    let (mut digest, mut records, mut last_zxid) = (Digest::default(), 0, None);
+    let mut digest = Digest::default();
+    let mut records = 0;
+    let mut last_zxid = None;
     while let Some(piece) = pieces.blocking_recv() {
         if stopping.load(Ordering::Acquire) {
             return Err(Fault::Other("the member is stopping".to_owned()));
@@ -177,7 +179,8 @@ fn compute_from_view(view: &dyn ReadView, stopping: &AtomicBool) -> Result<State
     let (Some(applied), Some(zxid)) = (applied, last_zxid) else {
         return Err(Fault::Other("the state is empty".to_owned()));
     };
-    let (term, index) = (**applied.committed_leader_id(), applied.index());
+    let term = **applied.committed_leader_id();
+    let index = applied.index();
     Ok(StateDigest { term, index, zxid, digest: digest.get(), records })
 }
 

@@ -43,7 +43,8 @@ impl DatabaseDirs {
         // The log may have been purged because of a state whose name is not durable yet.
         durable::fsync(root).map_err(|error| failed("sync", root, error))?;
         let current = read_current(root)?;
-        let (mut next, mut left_over) = (1, Vec::new());
+        let mut next = 1;
+        let mut left_over = Vec::new();
         for entry in fs::read_dir(root).map_err(|error| failed("list", root, error))? {
             let name = entry.map_err(|error| failed("list", root, error))?.file_name();
             let Some(number) = name.to_str().and_then(parse_number) else { continue };

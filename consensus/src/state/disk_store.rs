@@ -70,6 +70,7 @@ impl DiskStore {
             None => database.load()?,
         };
         database.enable_compactions()?;
+
         let current = Arc::new(RwLock::new(Some(Arc::new(database))));
         let (jobs, receiver) = mpsc::channel(limits::PERSIST_BATCHES_MAX);
         let (written, progress_of_thread) = watch::channel(progress.applied);
@@ -78,6 +79,7 @@ impl DiskStore {
             .name("state".to_owned())
             .spawn(move || writer.run())
             .map_err(|error| Fault::Other(format!("start the state thread: {error}")))?;
+
         let shared = DiskStoreState {
             directory,
             current,
@@ -114,9 +116,11 @@ impl StateBackend for DiskStore {
             let mut buffer = self.shared.write_buffer.lock().await;
             *self.shared.added.lock() = progress.applied;
             buffer.add(changes, progress);
+
             let bytes_max = limits::PERSIST_BATCH_BYTES_MAX.min(self.shared.directory.guard.unit() as usize);
             // The age of the changes is no reason to let apply wait for a slow disk.
-            if buffer.is_full(bytes_max) || (buffer.is_due(bytes_max) && self.shared.jobs.capacity() > 0) {
+            let has_queue_room = || self.shared.jobs.capacity() > 0;
+            if buffer.is_full(bytes_max) || (buffer.is_due(bytes_max) && has_queue_room()) {
                 self.shared.submit_buffer(&mut buffer).await?;
             }
             Ok(())
@@ -182,9 +186,17 @@ impl StateBackend for DiskStore {
             self.shared.jobs.blocking_send(StateJob::Write { changes, progress }).ok();
         }
         self.shared.jobs.blocking_send(StateJob::Stop).ok();
+
         let thread = self.shared.thread.lock().take();
-        let durable = thread
-            .and_then(|thread| thread.join().inspect_err(|_| error!("the state thread panicked")).ok()?);
+        let durable = match thread.map(JoinHandle::join) {
+            Some(Ok(durable)) => durable,
+            Some(Err(_)) => {
+                error!("the state thread panicked");
+                None
+            }
+            None => None,
+        };
+
         if let Some(database) = self.shared.current.write().take() {
             let in_use = database.in_use();
             database.cancel_compactions();
@@ -267,9 +279,11 @@ impl ReceivedSnapshot for ReceivedDiskState {
         let mut machine = machine.take();
         database.load_history(&mut machine)?;
         let database = Arc::new(database);
+
         // Keep the directory even if the next step fails, because `CURRENT` may already name it.
         database.cancel_delete();
         shared.directory.set_current(&database)?;
+
         // The collected changes belong to the old state.
         let mut buffer = shared.write_buffer.blocking_lock();
         *buffer = WriteBuffer::default();
@@ -291,11 +305,12 @@ impl StateWriter {
     /// Runs until a [`StateJob::Stop`], until the queue is closed, or until the first error.
     /// Returns the durable position after a stop.
     fn run(mut self) -> Option<LogId> {
-        let mut next = self.jobs.blocking_recv();
-        while let Some(job) = next {
-            next = match job {
+        // A write may take a job of another kind from the queue, which then comes next.
+        let mut taken_job = None;
+        while let Some(job) = taken_job.take().or_else(|| self.jobs.blocking_recv()) {
+            match job {
                 StateJob::Write { changes, progress } => match self.write(changes, progress) {
-                    Ok(other_job) => other_job,
+                    Ok(other_job) => taken_job = other_job,
                     Err(fault) => {
                         // The log keeps applied entries until they are in the state, so nothing is
                         // lost.
@@ -303,18 +318,13 @@ impl StateWriter {
                         return None;
                     }
                 },
-                StateJob::Replace { database, applied } => {
-                    self.replace(database, applied);
-                    None
-                }
+                StateJob::Replace { database, applied } => self.replace(database, applied),
                 StateJob::OpenView(sender) => {
                     // The caller may be gone.
                     sender.send(self.open_view()).ok();
-                    None
                 }
                 StateJob::Stop => return self.flush(),
             }
-            .or_else(|| self.jobs.blocking_recv());
         }
         None
     }
@@ -326,11 +336,13 @@ impl StateWriter {
         let mut records = changes.len();
         let mut last = progress;
         batch.add(changes);
-        let mut other_job = None;
+
         let database = self.current.read().clone().ok_or_else(stopped)?;
-        let mut limit = (limits::PERSIST_RECORDS_PER_WRITE_MAX, self.guard.unit() as usize);
+        let mut other_job = None;
+        let mut records_max = limits::PERSIST_RECORDS_PER_WRITE_MAX;
+        let mut bytes_max = self.guard.unit() as usize;
         self.guard.retry(|| {
-            while other_job.is_none() && records < limit.0 && batch.bytes() < limit.1 {
+            while other_job.is_none() && records < records_max && batch.bytes() < bytes_max {
                 match self.jobs.try_recv() {
                     Ok(StateJob::Write { changes, progress }) => {
                         records += changes.len();
@@ -341,11 +353,14 @@ impl StateWriter {
                     Err(_) => break,
                 }
             }
+
             // If the disk is full, the next attempts take more from the queue. So apply goes on,
             // and with it reads and deletes.
-            limit = (usize::MAX, limits::FULL_DISK_BACKLOG_BYTES_MAX);
+            records_max = usize::MAX;
+            bytes_max = limits::FULL_DISK_BACKLOG_BYTES_MAX;
             database.write(&mut batch, &last)
         })?;
+
         self.written.send_replace(last.applied);
         Ok(other_job)
     }

@@ -21,22 +21,23 @@ const INLINE_ACL_ENTRIES_MAX: usize = 1_024;
 /// Encodes the changes of a transaction.
 pub(super) fn encode(history: &HistoryRecord) -> state::History {
     let all_acls = history.changes.iter().filter_map(|change| change.acls.as_ref());
-    let are_few =
-        all_acls.map(|acls| acls.own.len() + acls.parent.len()).sum::<usize>() <= INLINE_ACL_ENTRIES_MAX;
+    let acl_entries: usize = all_acls.map(|acls| acls.own.len() + acls.parent.len()).sum();
     let mut lists = AclLists::default();
+
     let changes = history.changes.iter().map(|change| {
         let path = Bytes::copy_from_slice(change.path.as_bytes());
         let kind = change.kind.event().to_wire().unsigned_abs();
         let plain = state::PastChange { path, kind, ..state::PastChange::default() };
         match &change.acls {
             None => plain,
-            Some(acls) if are_few => {
-                let [own, parent] =
-                    [&acls.own, &acls.parent].map(|list| list.iter().map(encode_acl).collect());
+            Some(acls) if acl_entries <= INLINE_ACL_ENTRIES_MAX => {
+                let own = acls.own.iter().map(encode_acl).collect();
+                let parent = acls.parent.iter().map(encode_acl).collect();
                 state::PastChange { acls: Some(state::PastAcls { own, parent }), ..plain }
             }
             Some(acls) => {
-                let (own, parent) = (lists.number_of(&acls.own), lists.number_of(&acls.parent));
+                let own = lists.number_of(&acls.own);
+                let parent = lists.number_of(&acls.parent);
                 state::PastChange { own, parent, ..plain }
             }
         }
@@ -62,15 +63,17 @@ fn decode_change(change: state::PastChange, lists: &[ArcSlice<Acl>]) -> Result<H
         let list = usize::try_from(number).ok().and_then(|number| lists.get(number.checked_sub(1)?));
         list.cloned().ok_or_else(|| format!("no ACL list with number {number}"))
     };
+
     let acls = match (change.acls, change.own, change.parent) {
         (None, 0, 0) => None,
         (None, own, parent) => Some(ChangeAcls { own: list_at(own)?, parent: list_at(parent)? }),
         (Some(acls), ..) => {
-            let [own, parent] =
-                [acls.own, acls.parent].map(|list| list.into_iter().map(decode_acl).collect());
+            let own = acls.own.into_iter().map(decode_acl).collect();
+            let parent = acls.parent.into_iter().map(decode_acl).collect();
             Some(ChangeAcls { own, parent })
         }
     };
+
     let path = std::str::from_utf8(&change.path).ok().and_then(|path| ZnodePath::parse(path).ok());
     Ok(HistoryChange {
         path: path.ok_or_else(|| format!("invalid path: {:?}", change.path))?,

@@ -20,7 +20,10 @@ const RECORD_BYTES: usize = BLOB_BYTES_MIN / 2;
 
 /// Packs the history of transactions, which come in order. Returns keys and values.
 pub(super) fn pack<'a>(transactions: impl Iterator<Item = (Zxid, &'a Record)>) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let (mut packs, mut past, mut bytes) = (Vec::new(), state::Past::default(), 0);
+    let mut packs = Vec::new();
+    let mut past = state::Past::default();
+    let mut bytes = 0;
+
     let mut transactions = transactions.peekable();
     while let Some((zxid, transaction)) = transactions.next() {
         let history = Bytes::from(record::encode(transaction));
@@ -28,7 +31,8 @@ pub(super) fn pack<'a>(transactions: impl Iterator<Item = (Zxid, &'a Record)>) -
         past.transactions.push(state::PastTransaction { zxid: zxid.get(), history });
         if bytes >= RECORD_BYTES || transactions.peek().is_none() {
             packs.push((keys::packed_history(zxid), past.encode_to_vec()));
-            (past, bytes) = (state::Past::default(), 0);
+            past = state::Past::default();
+            bytes = 0;
         }
     }
     packs

@@ -37,7 +37,9 @@ pub(super) fn load(
     directory: &str,
 ) -> Result<Machine, Fault> {
     thread::scope(|scope| {
-        let (mut inputs, mut outputs, mut threads) = (Vec::new(), Vec::new(), Vec::new());
+        let mut inputs = Vec::new();
+        let mut outputs = Vec::new();
+        let mut threads = Vec::new();
         for _ in 0..DECODERS {
             let (input, batches) = sync_channel(QUEUED_BATCHES_MAX);
             let (decoded, output) = sync_channel(QUEUED_BATCHES_MAX);
@@ -46,6 +48,7 @@ pub(super) fn load(
             threads.push(scope.spawn(move || decode_all(&batches, pruned_to, &decoded)));
         }
         threads.push(scope.spawn(move || read_all(snapshot, &inputs)));
+
         let restored = Machine::restore_sorted(records, merge_in_turn(outputs));
         // A fault of a thread also makes the state incomplete, so report the fault first.
         for thread in threads {
@@ -157,8 +160,12 @@ impl StateBuilder {
         let Self { records, thread, fault } = self;
         drop(records);
         let built = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        let built = built.map_err(|error| invalid_snapshot(&error));
-        fault.map_or(built, Err)
+
+        // A record that was not decoded makes the state incomplete, so report that fault first.
+        if let Some(fault) = fault {
+            return Err(fault);
+        }
+        built.map_err(|error| invalid_snapshot(&error))
     }
 }
 

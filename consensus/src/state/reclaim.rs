@@ -36,32 +36,38 @@ pub(crate) async fn reclaim_space(
     let mut peak = 0;
     let mut last_step: Option<Instant> = None;
     let mut pass = Pass::default();
+
     loop {
         if pass.is_done() {
             sleep(DISK_CHECK_INTERVAL).await;
         }
+
         let live = state_bytes();
         peak = peak.max(live);
         let is_urgent = disk_space.is_low();
+        // While the disk has room, only bloated blob files are worth a new pass.
         if pass.is_done() && !is_urgent && blob_bytes(&store).await < 2 * (live + garbage_min) {
             continue;
         }
+
         let Some(database) = store.written_database().await else { return };
-        // Each test has a blind spot: the first one overwritten records, the second one
-        // compression.
+        // Both signs of garbage are needed: `has_shrunk` misses overwritten records, and
+        // `is_bloated` misses garbage in files that compress well.
         let has_shrunk = peak - live >= garbage_min;
         let is_bloated = database.file_bytes() >= live + garbage_min;
         let may_repeat = pass.is_done() && last_step.is_none_or(|at| at.elapsed() >= REPEAT_AFTER);
-        let begins = has_shrunk && is_urgent || is_bloated && may_repeat;
+        let begins = (has_shrunk && is_urgent) || (is_bloated && may_repeat);
         if begins {
             peak = live;
         } else if pass.is_done() {
             continue;
         }
+
         let step = runtime::blocking(move || pass.step(&database, begins).map(|()| pass));
         // The next flush for Raft reports a failed disk.
         let Ok(rest) = step.await else { return };
-        (pass, last_step) = (rest, Some(Instant::now()));
+        pass = rest;
+        last_step = Some(Instant::now());
     }
 }
 

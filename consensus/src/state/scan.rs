@@ -19,7 +19,8 @@ pub(super) struct RecordBatch {
 impl RecordBatch {
     /// Keys and values, which share the buffer.
     pub(super) fn records(self) -> impl ExactSizeIterator<Item = (Bytes, Bytes)> {
-        let (bytes, mut begin) = (Bytes::from(self.bytes), 0);
+        let bytes = Bytes::from(self.bytes);
+        let mut begin = 0;
         self.ends.into_iter().map(move |(key_end, end)| {
             let record = (bytes.slice(begin..key_end), bytes.slice(key_end..end));
             begin = end;
@@ -39,6 +40,7 @@ pub(super) fn scan(
     options.set_readahead_size(BATCH_BYTES);
     let mut iterator = snapshot.raw_iterator_opt(options);
     iterator.seek_to_first();
+
     let mut remaining = Some(iterator);
     std::iter::from_fn(move || {
         let iterator = remaining.as_mut()?;
@@ -53,6 +55,7 @@ pub(super) fn scan(
             batch.ends.push((key_end, batch.bytes.len()));
             iterator.next();
         }
+
         let status = iterator.status();
         remaining = None;
         match status {
