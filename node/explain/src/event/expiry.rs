@@ -7,7 +7,7 @@ use proto::Zxid;
 
 use super::facts::Facts;
 use super::rules::{Doubt, EventVerdict, confirmation};
-use super::watches::is_one_shot;
+use super::watches::{TableEntry, is_one_shot};
 
 /// Clients ping this often in each timeout.
 const PINGS_PER_TIMEOUT: Millis = 3;
@@ -36,7 +36,7 @@ pub(super) fn unheard<'a>(
     let has_missed_ping = silence > Millis::from(end.timeout_ms) / PINGS_PER_TIMEOUT;
     // A client answers the event of a one-shot watch at once, with its next read.
     let would_answer =
-        facts.spans.iter().any(|it| is_one_shot(it.kind) && it.fired_in_table == Some(Some(zxid)));
+        facts.spans.iter().any(|it| is_one_shot(it.kind) && it.in_table == TableEntry::Fired(zxid));
     match silence {
         ..=0 => None,
         _ if has_missed_ping => Some(EventVerdict::Unheard(last.last_packet)),

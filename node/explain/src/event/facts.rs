@@ -190,6 +190,12 @@ impl<'a> Facts<'a> {
         attaches.chain(connections.map(|(_, it)| it.attachment)).max().unwrap_or(Attachment::new(1))
     }
 
+    /// Whether the session is known not to have reconnected since a transaction.
+    pub(super) fn has_stayed_since(&self, zxid: Zxid) -> bool {
+        let (last, _) = self.last_attachment();
+        self.attachment_at(zxid) == last
+    }
+
     /// Whether the session may have moved within a timeout before or after a change.
     pub(super) fn may_have_moved_near(&self, change: &PathChange) -> bool {
         let (last, timeout) = self.last_attachment();

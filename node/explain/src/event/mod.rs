@@ -2,12 +2,14 @@
 //!
 //! The question is always about one path and one transaction: was this session sent an event that
 //! names this path? So a new child counts as a change at its parent's path. [`facts`] finds the
-//! changes, [`watches`] rebuilds the watches of that time, [`rules`] judges, and [`wording`] says
-//! it. If the question names an [`address`], each of its sessions is judged.
+//! changes, [`watches`] rebuilds the watches of that time, [`proofs`] says whether those are all,
+//! [`rules`] judges, and [`wording`] says it. If the question names an [`address`], each of its
+//! sessions is judged.
 
 mod address;
 mod expiry;
 pub(super) mod facts;
+mod proofs;
 pub(super) mod rules;
 mod watches;
 mod wording;

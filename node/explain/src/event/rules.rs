@@ -16,7 +16,8 @@ use proto::{Attachment, MemberId, Zxid};
 
 use super::expiry::{had_left, unheard};
 use super::facts::{Coverage, Facts, PathChange};
-use super::watches::{WatchSpan, WatchState};
+use super::proofs::WatchProofs;
+use super::watches::{TableEntry, WatchSpan, WatchState};
 
 /// A member removes a watch only when the removal is replicated. So it may still send events of
 /// that watch for this many milliseconds.
@@ -109,7 +110,8 @@ impl EventVerdict<'_> {
 
 /// Judges the last change that the question includes.
 pub(crate) fn judge<'a>(facts: &'a Facts<'_>) -> EventVerdict<'a> {
-    let (history, story) = (facts.history, &facts.story);
+    let Facts { history, story, .. } = facts;
+
     // The record of an event shows its change, even if the history or an old state lacks that.
     if let Some(recorded) = history.until.and_then(|zxid| recorded(facts, zxid)) {
         return recorded;
@@ -120,6 +122,7 @@ pub(crate) fn judge<'a>(facts: &'a Facts<'_>) -> EventVerdict<'a> {
     if story.live.is_none() && story.end().is_none() {
         return EventVerdict::Unknown(Doubt::Session);
     }
+
     let verdict = match history.changes.first() {
         Some(change) => judge_change(facts, change),
         None if history.since == Zxid::ZERO => EventVerdict::NothingChanged,
@@ -136,7 +139,9 @@ pub(crate) fn judge<'a>(facts: &'a Facts<'_>) -> EventVerdict<'a> {
 
 /// Judges one change.
 pub(super) fn judge_change<'a>(facts: &'a Facts<'_>, change: &PathChange) -> EventVerdict<'a> {
-    let (story, zxid) = (&facts.story, change.zxid);
+    let story = &facts.story;
+    let zxid = change.zxid;
+
     if let Some(recorded) = recorded(facts, zxid) {
         return recorded;
     }
@@ -152,24 +157,19 @@ pub(super) fn judge_change<'a>(facts: &'a Facts<'_>, change: &PathChange) -> Eve
     if is_in_gap(facts, zxid) {
         return EventVerdict::PossiblyLost;
     }
+    judge_by_watches(facts, change)
+}
+
+/// Judges a change by the watches that would report it.
+fn judge_by_watches<'a>(facts: &'a Facts<'_>, change: &PathChange) -> EventVerdict<'a> {
+    let history = facts.history;
     let reports =
-        |span: &&WatchSpan| facts.history.at(zxid).any(|it| span.reports(&facts.history.path, it.event));
+        |span: &&WatchSpan| history.at(change.zxid).any(|part| span.reports(&history.path, part.event));
     let (earlier, later): (Vec<_>, Vec<_>) =
-        facts.spans.iter().filter(reports).partition(|it| it.set_at < zxid);
-    // A watch that was set again has the state of its last setting.
-    let is_last = |span: &WatchSpan| {
-        !earlier.iter().any(|it| it.set_at > span.set_at && it.is_in_slot(&span.path, span.kind))
-    };
-    let states = earlier.iter().map(|span| (*span, span.state_at(zxid, facts.history)));
-    let states: Vec<_> =
-        states.filter(|(span, state)| *state != WatchState::Uncertain || is_last(span)).collect();
-    let active = states.iter().filter(|(_, state)| *state == WatchState::Active);
-    let due = active.map(|(span, _)| (span, judge_due(facts, change, span)));
-    let is_sent = |verdict: &EventVerdict<'_>| matches!(verdict, EventVerdict::SentByInference(_));
-    // One watch that has sent the event is enough, whatever has become of the others.
-    if let Some((_, verdict)) =
-        due.min_by_key(|(span, verdict)| (!is_sent(verdict), span.is_late, span.removal.is_some()))
-    {
+        facts.spans.iter().filter(reports).partition(|span| span.set_at < change.zxid);
+    let states = states_at(facts, change.zxid, &earlier);
+
+    if let Some(verdict) = judge_active_watches(facts, change, &states) {
         return verdict;
     }
     if states.iter().any(|(_, state)| *state == WatchState::Uncertain) {
@@ -178,9 +178,44 @@ pub(super) fn judge_change<'a>(facts: &'a Facts<'_>, change: &PathChange) -> Eve
     if let Some(verdict) = states.iter().find_map(|(span, state)| inherited(facts, change, span, *state)) {
         return verdict;
     }
+
     // The watch that was set last gives the reason, because the records lose it last.
     let last = states.into_iter().max_by_key(|(span, _)| span.last_request);
     judge_not_due(facts, change, last, later.first().copied())
+}
+
+/// The state of each of these watches at a later transaction.
+fn states_at<'a>(facts: &Facts<'_>, zxid: Zxid, spans: &[&'a WatchSpan]) -> Vec<(&'a WatchSpan, WatchState)> {
+    let was_set_again = |span: &WatchSpan| {
+        spans.iter().any(|other| other.set_at > span.set_at && other.is_in_slot(&span.path, span.kind))
+    };
+
+    let mut states = Vec::new();
+    for &span in spans {
+        match span.state_at(zxid, facts.history) {
+            // A watch that was set again has the state of its last setting.
+            WatchState::Uncertain if was_set_again(span) => {}
+            state => states.push((span, state)),
+        }
+    }
+    states
+}
+
+/// The verdict if any watch was active, so that the event was due.
+fn judge_active_watches<'a>(
+    facts: &'a Facts<'_>,
+    change: &PathChange,
+    states: &[(&'a WatchSpan, WatchState)],
+) -> Option<EventVerdict<'a>> {
+    let active = states.iter().filter(|(_, state)| *state == WatchState::Active);
+    let verdicts = active.map(|(span, _)| (span, judge_due(facts, change, span)));
+
+    // One watch that has sent the event is enough, whatever has become of the others.
+    let (_, best) = verdicts.min_by_key(|(span, verdict)| {
+        let is_sent = matches!(verdict, EventVerdict::SentByInference(_));
+        (!is_sent, span.is_late, span.removal.is_some())
+    })?;
+    Some(best)
 }
 
 /// A client cannot set a watch again before it has its event. So until then, later changes have the
@@ -193,9 +228,11 @@ fn inherited<'a>(
 ) -> Option<EventVerdict<'a>> {
     let WatchState::UsedUp(fired) = state else { return None };
     // The table keeps a fired watch until its event is confirmed.
-    if confirmation(facts, fired).is_some() || facts.knows_table && span.fired_in_table != Some(Some(fired)) {
+    let has_left_table = facts.knows_table && span.in_table != TableEntry::Fired(fired);
+    if confirmation(facts, fired).is_some() || has_left_table {
         return None;
     }
+
     let before_history = PathChange {
         zxid: fired,
         time: None,
@@ -220,98 +257,142 @@ fn judge_not_due<'a>(
     last: Option<(&'a WatchSpan, WatchState)>,
     next: Option<&'a WatchSpan>,
 ) -> EventVerdict<'a> {
-    let (zxid, coverage) = (change.zxid, facts.coverage(change.zxid, change.time));
-    let was_nothing_sent = coverage.is_complete();
-    // A member that fails takes its newest watches with it. But if the session lived on for two
-    // timeouts, its member still reached the leader.
-    let timeout = facts.last_attachment().1;
-    let is_replicated =
-        |until: Millis| change.time.is_some_and(|time| until.saturating_sub(time) > 2 * timeout);
-    let knows_all = facts.knows_all_watches() && coverage.lost_until.is_none_or(is_replicated);
-    // A forgotten watch that was active would have left an event, an entry in the table or a
-    // removal.
-    let has_left_no_trace = was_nothing_sent
-        && facts.knows_table
-        && !(change.is_restricted && coverage.lacks_notices)
-        && facts.story.watch_requests.iter().all(|it| it.is_set || it.zxid < zxid);
-    // Around a move, the client can have a watch that its old member has not replicated. If that
-    // fires before the client has listed it, only the record of its event shows that it existed.
-    let would_show_event = was_nothing_sent && !change.is_restricted && !coverage.awaits_catch_up;
-    let may_lack_watch = !would_show_event && facts.may_have_moved_near(change);
-    let is_proven = !may_lack_watch
-        && (knows_all || has_left_no_trace && last.is_some_and(|(span, _)| facts.knows_watches_after(span)));
+    let proofs = WatchProofs::of(facts, change, last.map(|(span, _)| span));
+    let was_nothing_sent = proofs.was_nothing_sent();
 
-    let is_open =
-        |span: &&WatchSpan| span.set_at < zxid && span.removal.as_ref().is_none_or(|it| it.zxid >= zxid);
-    let is_long_removed = |span: &WatchSpan| {
-        span.removal
-            .as_ref()
-            .zip(change.time)
-            .is_some_and(|(removal, time)| time - removal.at.time > REMOVAL_DELAY_MAX)
-    };
-    match (last, next) {
-        _ if !is_proven && facts.knows_all_watches() => {
-            let fired = if let Some((_, WatchState::UsedUp(fired))) = last { Some(fired) } else { None };
-            EventVerdict::Unknown(Doubt::NewestWatches(fired))
+    if !proofs.exclude_unknown_watch() {
+        if !facts.knows_all_watches() {
+            return EventVerdict::Unknown(Doubt::Watches { was_nothing_sent });
         }
-        _ if !is_proven => EventVerdict::Unknown(Doubt::Watches { was_nothing_sent }),
-        (Some((span, WatchState::UsedUp(fired))), again) => EventVerdict::WatchUsedUp { span, fired, again },
-        (Some((span, _)), _) if was_nothing_sent || is_long_removed(span) => EventVerdict::WatchRemoved(span),
-        (Some((span, _)), _) => EventVerdict::Unknown(Doubt::Connection(span)),
-        (None, Some(span)) => EventVerdict::WatchTooLate(span),
-        (None, None) => {
-            facts.spans.iter().rfind(is_open).map_or(EventVerdict::NoWatch, EventVerdict::WrongWatch)
-        }
+        let fired = if let Some((_, WatchState::UsedUp(fired))) = last { Some(fired) } else { None };
+        return EventVerdict::Unknown(Doubt::NewestWatches(fired));
     }
+
+    if let Some((span, WatchState::UsedUp(fired))) = last {
+        return EventVerdict::WatchUsedUp { span, fired, again: next };
+    }
+    if let Some((removed, _)) = last {
+        if was_nothing_sent || was_removed_long_before(removed, change) {
+            return EventVerdict::WatchRemoved(removed);
+        }
+        return EventVerdict::Unknown(Doubt::Connection(removed));
+    }
+    if let Some(span) = next {
+        return EventVerdict::WatchTooLate(span);
+    }
+    match facts.spans.iter().rfind(|span| was_open_at(span, change.zxid)) {
+        Some(span) => EventVerdict::WrongWatch(span),
+        None => EventVerdict::NoWatch,
+    }
+}
+
+fn was_open_at(span: &WatchSpan, zxid: Zxid) -> bool {
+    span.set_at < zxid && span.removal.as_ref().is_none_or(|removal| removal.zxid >= zxid)
+}
+
+fn was_removed_long_before(span: &WatchSpan, change: &PathChange) -> bool {
+    let Some(removal) = &span.removal else { return false };
+    change.time.is_some_and(|time| time - removal.at.time > REMOVAL_DELAY_MAX)
+}
+
+/// An event that was due, with the facts that may have kept it from the client.
+struct DueEvent<'a> {
+    span: &'a WatchSpan,
+    coverage: Coverage,
+    /// An ACL may keep the event from a client.
+    is_restricted: bool,
+    /// The client did not list the watch at a later reconnect.
+    was_given_up: bool,
 }
 
 /// Judges an event that was due, and of which no connection has a record.
 fn judge_due<'a>(facts: &'a Facts<'_>, change: &PathChange, span: &'a WatchSpan) -> EventVerdict<'a> {
-    let (story, zxid, coverage) = (&facts.story, change.zxid, facts.coverage(change.zxid, change.time));
-    let unknown = EventVerdict::Unknown(Doubt::Connection(span));
+    let zxid = change.zxid;
+    let has_stayed = facts.has_stayed_since(zxid);
+
     if span.is_late {
         return EventVerdict::Unknown(Doubt::LateWatch(span));
     }
-    match has_moved_without(facts, span) {
-        Some(true) => return EventVerdict::PossiblyLost,
-        // A catch-up may have lacked a change that has left the history.
-        Some(false)
-            if zxid > facts.history.since || facts.attachment_at(zxid) == facts.last_attachment().0 => {}
-        _ => return unknown,
+    match watch_transfer(facts, span) {
+        WatchTransfer::PossiblyLost => return EventVerdict::PossiblyLost,
+        WatchTransfer::Unknown => return EventVerdict::Unknown(Doubt::Connection(span)),
+        WatchTransfer::Kept => {}
     }
-    // A list at a reconnect gives up the watches that it lacks, together with their events. But if
-    // the watch was set again after the change, the removal concerns that one.
-    let is_renewal = |it: &WatchSpan| it.set_at >= zxid && it.removal == span.removal;
-    let was_given_up = !facts.spans.iter().any(is_renewal)
-        && span.removal.as_ref().is_some_and(|it| u64::from(it.order.0) > facts.attachment_at(zxid).get());
-    let is_restricted = change.is_restricted || facts.history.at(zxid).any(|it| it.is_restricted);
-    if had_left(facts, change.time) && facts.attachment_at(zxid) == facts.last_attachment().0 {
+    // A catch-up may have lacked a change that has left the history.
+    if zxid <= facts.history.since && !has_stayed {
+        return EventVerdict::Unknown(Doubt::Connection(span));
+    }
+    if had_left(facts, change.time) && has_stayed {
         return EventVerdict::SessionEnded(Some(span));
     }
-    if !coverage.is_complete() {
-        let is_overtaken = confirmation(facts, zxid).is_some() || coverage.lost_until.is_none();
-        return match is_overtaken {
-            true if !is_restricted && !was_given_up => {
-                unheard(facts, zxid, change.time).unwrap_or(EventVerdict::SentByInference(span))
-            }
-            false if had_member_failed(facts, change, coverage) => {
-                EventVerdict::Waiting(span, WaitReason::MemberFailed)
-            }
-            _ => unknown,
-        };
+
+    let event = DueEvent {
+        span,
+        coverage: facts.coverage(zxid, change.time),
+        is_restricted: change.is_restricted || facts.history.at(zxid).any(|part| part.is_restricted),
+        was_given_up: was_given_up(facts, span, zxid),
+    };
+    if event.coverage.is_complete() {
+        judge_unsent(facts, &event)
+    } else {
+        judge_unrecorded(facts, change, &event)
     }
-    let current = story.live.as_ref().and_then(|live| story.connection(live.attachment));
-    match current.map(|(_, record)| record).filter(|record| record.end.is_none()) {
-        // The watch may also have been removed only after a catch-up had withheld the event.
-        _ if is_restricted && (coverage.lacks_notices || was_given_up) => unknown,
-        _ if was_given_up => EventVerdict::WatchGivenUp(span),
-        _ if story.end().is_some() => EventVerdict::SessionEnded(Some(span)),
-        None => EventVerdict::Waiting(span, WaitReason::Disconnected),
-        Some(open) if !open.is_caught_up => EventVerdict::Waiting(span, WaitReason::NoRequestYet),
-        // The catch-up of an older release withholds events without a notice.
-        Some(open) if open.unsent_events == 0 && is_restricted => EventVerdict::Withheld(None),
-        Some(_) => EventVerdict::Waiting(span, WaitReason::Queued),
+}
+
+/// A list at a reconnect gives up the watches that it lacks, together with their events. But if the
+/// watch was set again after the change, the removal concerns the new watch.
+fn was_given_up(facts: &Facts<'_>, span: &WatchSpan, zxid: Zxid) -> bool {
+    let Some(removal) = &span.removal else { return false };
+    let (attachment, ..) = removal.order;
+
+    let is_after_reconnect = u64::from(attachment) > facts.attachment_at(zxid).get();
+    let was_set_again = facts.spans.iter().any(|other| other.set_at >= zxid && other.removal == span.removal);
+    is_after_reconnect && !was_set_again
+}
+
+/// Judges an event whose record may have been lost.
+fn judge_unrecorded<'a>(facts: &'a Facts<'_>, change: &PathChange, event: &DueEvent<'a>) -> EventVerdict<'a> {
+    let DueEvent { span, coverage, is_restricted, was_given_up } = *event;
+    // Events leave in order, so this one has left if later ones have.
+    let is_overtaken = confirmation(facts, change.zxid).is_some() || coverage.lost_until.is_none();
+
+    if is_overtaken && !is_restricted && !was_given_up {
+        return unheard(facts, change.zxid, change.time).unwrap_or(EventVerdict::SentByInference(span));
     }
+    if !is_overtaken && had_member_failed(facts, change, coverage) {
+        return EventVerdict::Waiting(span, WaitReason::MemberFailed);
+    }
+    EventVerdict::Unknown(Doubt::Connection(span))
+}
+
+/// Says why no connection has sent an event.
+fn judge_unsent<'a>(facts: &Facts<'_>, event: &DueEvent<'a>) -> EventVerdict<'a> {
+    let DueEvent { span, coverage, is_restricted, was_given_up } = *event;
+    let story = &facts.story;
+
+    // The watch may also have been removed only after a catch-up had withheld the event.
+    if is_restricted && (coverage.lacks_notices || was_given_up) {
+        return EventVerdict::Unknown(Doubt::Connection(span));
+    }
+    if was_given_up {
+        return EventVerdict::WatchGivenUp(span);
+    }
+    if story.end().is_some() {
+        return EventVerdict::SessionEnded(Some(span));
+    }
+
+    let connection = match story.live.as_ref().and_then(|live| story.connection(live.attachment)) {
+        Some((_, connection)) if connection.end.is_none() => connection,
+        _ => return EventVerdict::Waiting(span, WaitReason::Disconnected),
+    };
+    if !connection.is_caught_up {
+        return EventVerdict::Waiting(span, WaitReason::NoRequestYet);
+    }
+    // The catch-up of an older release withholds events without a notice.
+    if connection.unsent_events == 0 && is_restricted {
+        return EventVerdict::Withheld(None);
+    }
+    EventVerdict::Waiting(span, WaitReason::Queued)
 }
 
 /// Judges a change deeper in the subtree, which the question may have meant.
@@ -323,6 +404,7 @@ fn judge_descendants<'a>(facts: &'a Facts<'_>) -> Option<EventVerdict<'a>> {
         let has_had_children = history.stat.is_some_and(|stat| stat.cversion != 0);
         return (is_before_history && has_had_children).then_some(EventVerdict::Unknown(Doubt::History));
     };
+
     let is_open =
         |it: &&WatchSpan| it.path == history.path && it.set_at < deeper.zxid && it.removal.is_none();
     let open = facts.spans.iter().filter(is_open).max_by_key(|it| it.kind == WatchKind::Recursive);
@@ -339,15 +421,25 @@ fn judge_descendants<'a>(facts: &'a Facts<'_>) -> Option<EventVerdict<'a>> {
 
 /// The verdict if a member has recorded that it sent or withheld the event.
 fn recorded<'a>(facts: &'a Facts<'_>, zxid: Zxid) -> Option<EventVerdict<'a>> {
-    let (story, path_hash) = (&facts.story, path_hash(&facts.history.path));
-    let sent = story.connections.iter().rev().find_map(|(member, connection)| {
+    let path_hash = path_hash(&facts.history.path);
+    for (member, connection) in facts.story.connections.iter().rev() {
         let mut sent = connection.events.iter().rev().skip(connection.unsent_events);
-        let event = sent.find(|it| it.zxid == zxid && it.path_hash == path_hash)?;
-        let doubt = unheard(facts, zxid, Some(event.time)).filter(|_| event.time > connection.last_packet);
-        Some(doubt.unwrap_or(EventVerdict::Sent(*member, connection, event)))
-    });
-    let withheld = withholding(facts, zxid).filter(|_| !may_have_been_sent_later(facts, zxid));
-    sent.or(withheld.map(|record| EventVerdict::Withheld(Some(record))))
+        let Some(event) = sent.find(|event| event.zxid == zxid && event.path_hash == path_hash) else {
+            continue;
+        };
+
+        let was_silent_since = event.time > connection.last_packet;
+        if was_silent_since && let Some(doubt) = unheard(facts, zxid, Some(event.time)) {
+            return Some(doubt);
+        }
+        return Some(EventVerdict::Sent(*member, connection, event));
+    }
+
+    let record = withholding(facts, zxid)?;
+    if may_have_been_sent_later(facts, zxid) {
+        return None;
+    }
+    Some(EventVerdict::Withheld(Some(record)))
 }
 
 /// The member that has recorded that it withheld the event, and the time.
@@ -360,10 +452,16 @@ pub(super) fn withholding(facts: &Facts<'_>, zxid: Zxid) -> Option<(MemberId, Mi
 /// that has not seen its zxid still lists the watch, or returns with other identities.
 fn may_have_been_sent_later(facts: &Facts<'_>, zxid: Zxid) -> bool {
     let story = &facts.story;
-    let (attachment, last) = (facts.attachment_at(zxid), facts.last_attachment().0);
-    let knows_last = story.end().is_some() || story.is_current && story.live.is_some();
-    let had_seen_it = story.attach(attachment.next()).is_some_and(|(_, next)| next.seen >= zxid);
-    !(had_seen_it || knows_last && (attachment == last || facts.coverage(zxid, None).is_complete()))
+    let next_attach = story.attach(facts.attachment_at(zxid).next());
+    if next_attach.is_some_and(|(_, attach)| attach.seen >= zxid) {
+        return false;
+    }
+
+    let knows_last_attachment = story.end().is_some() || (story.is_current && story.live.is_some());
+    if !knows_last_attachment {
+        return true;
+    }
+    !facts.has_stayed_since(zxid) && !facts.coverage(zxid, None).is_complete()
 }
 
 /// The zxid up to which the client has received all events, if it includes this one. If a reconnect
@@ -377,28 +475,47 @@ pub(super) fn confirmation(facts: &Facts<'_>, zxid: Zxid) -> Option<(Zxid, Optio
 
 /// Whether a catch-up of the session has lacked this transaction, while it had a watch there.
 fn is_in_gap(facts: &Facts<'_>, zxid: Zxid) -> bool {
-    let lacks = |kind: &_| matches!(*kind, NoticeKind::IncompleteCatchUp { since, until } if since < zxid && zxid <= until);
-    facts.spans.iter().any(|it| it.set_at < zxid) && facts.story.notices.iter().any(|(_, it)| lacks(&it.kind))
+    let had_watch = facts.spans.iter().any(|span| span.set_at < zxid);
+    let was_skipped = facts.story.notices.iter().any(|(_, notice)| match notice.kind {
+        NoticeKind::IncompleteCatchUp { since, until } => since < zxid && zxid <= until,
+        _ => false,
+    });
+    had_watch && was_skipped
 }
 
-/// Whether the session has moved after a limit had kept watches from being replicated, perhaps this
-/// one. `None` if the records do not tell.
-fn has_moved_without(facts: &Facts<'_>, span: &WatchSpan) -> Option<bool> {
+/// Whether a watch has followed its session through all moves.
+enum WatchTransfer {
+    Kept,
+    /// The session has moved after a limit had kept watches from being replicated.
+    PossiblyLost,
+    /// The records do not reach back to the watch.
+    Unknown,
+}
+
+fn watch_transfer(facts: &Facts<'_>, span: &WatchSpan) -> WatchTransfer {
     let story = &facts.story;
-    if span.fired_in_table.is_some() || facts.last_attachment().0 == Attachment::new(1) {
-        return Some(false);
+    let (last_attachment, _) = facts.last_attachment();
+    if span.in_table != TableEntry::Absent || last_attachment == Attachment::new(1) {
+        return WatchTransfer::Kept;
     }
-    let mut rejections =
-        story.events.iter().filter(|it| matches!(it.kind, SessionEventKind::WatchesRejected { .. }));
-    let has_moved =
-        rejections.any(|it| it.at.zxid >= span.set_at && story.attaches().any(|(at, _)| at > it.at));
-    (has_moved || story.events_since.is_some_and(|since| since.zxid < span.set_at)).then_some(has_moved)
+
+    for event in &story.events {
+        let is_rejection = matches!(event.kind, SessionEventKind::WatchesRejected { .. });
+        if is_rejection && event.at.zxid >= span.set_at && story.attaches().any(|(at, _)| at > event.at) {
+            return WatchTransfer::PossiblyLost;
+        }
+    }
+
+    let knows_all_rejections = story.events_since.is_some_and(|since| since.zxid < span.set_at);
+    if knows_all_rejections { WatchTransfer::Kept } else { WatchTransfer::Unknown }
 }
 
 /// Whether the session is still with the member that it had at a change, and that member had
 /// already fallen silent.
 fn had_member_failed(facts: &Facts<'_>, change: &PathChange, coverage: Coverage) -> bool {
-    let (Some(live), Some(time)) = (&facts.story.live, change.time) else { return false };
+    let Some(live) = &facts.story.live else { return false };
+    let Some(time) = change.time else { return false };
+
     let mut silent = facts.story.witnesses.iter().flat_map(|(_, it)| &it.silent_members);
     !coverage.has_sent_later
         && facts.attachment_at(change.zxid) == live.attachment

@@ -21,8 +21,16 @@ pub(crate) struct WatchSpan {
     pub(super) is_late: bool,
     /// The first removal after it.
     pub(super) removal: Option<WatchRequest>,
-    /// If it is in the replicated table: the transaction that has fired it, if any has.
-    pub(super) fired_in_table: Option<Option<Zxid>>,
+    pub(super) in_table: TableEntry,
+}
+
+/// What the replicated table of watches says about a watch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TableEntry {
+    Absent,
+    Unfired,
+    /// This transaction has fired the watch, and the client has not confirmed the event.
+    Fired(Zxid),
 }
 
 /// A watch at the time of a change that it would report.
@@ -60,15 +68,16 @@ pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[Know
                 last_request,
                 is_late,
                 removal: None,
-                fired_in_table: None,
+                in_table: TableEntry::Absent,
             });
         }
     }
     let concerns =
         |watched: &ZnodePath| watched == path || proto::path::ancestors(path).any(|up| **watched == *up);
     for KnownWatch { path, kind, set_at, fired } in table.iter().filter(|it| concerns(&it.path)).cloned() {
+        let in_table = fired.map_or(TableEntry::Unfired, TableEntry::Fired);
         match spans.iter_mut().rfind(|it| it.set_at == set_at && it.is_in_slot(&path, kind)) {
-            Some(span) => span.fired_in_table = Some(fired),
+            Some(span) => span.in_table = in_table,
             None => spans.push(WatchSpan {
                 path,
                 kind,
@@ -77,7 +86,7 @@ pub(super) fn rebuild(path: &ZnodePath, requests: &[WatchRequest], table: &[Know
                 last_request: None,
                 is_late: false,
                 removal: None,
-                fired_in_table: Some(fired),
+                in_table,
             }),
         }
     }
@@ -109,12 +118,17 @@ impl WatchSpan {
             // A change at the zxid of the removal came before it.
             let is_between =
                 |at: Zxid| self.set_at < at && at < zxid && removed.is_none_or(|removed| at <= removed);
-            let changes = history.changes.iter().rev().filter(|it| self.reports(&history.path, it.event));
-            let mut firings = self.fired_in_table.flatten().into_iter().chain(changes.map(|it| it.zxid));
-            if let Some(fired) = firings.find(|at| is_between(*at)) {
+            if let TableEntry::Fired(fired) = self.in_table
+                && is_between(fired)
+            {
                 return WatchState::UsedUp(fired);
             }
-            if self.set_at < history.since && self.fired_in_table.is_none() {
+            for change in history.changes.iter().rev() {
+                if self.reports(&history.path, change.event) && is_between(change.zxid) {
+                    return WatchState::UsedUp(change.zxid);
+                }
+            }
+            if self.set_at < history.since && self.in_table == TableEntry::Absent {
                 return WatchState::Uncertain;
             }
         }

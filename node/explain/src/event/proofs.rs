@@ -1,0 +1,143 @@
+//! Decides whether the records prove that a session had no other watches than the known ones.
+//!
+//! A verdict such as "no watch was set" blames the application. It is wrong if the members have
+//! merely forgotten a watch, or never learnt of it.
+use machine::Millis;
+
+use super::facts::{Coverage, Facts, PathChange};
+use super::watches::WatchSpan;
+
+/// What the records say about the watches of a session at the time of one change.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct WatchProofs {
+    coverage: Coverage,
+    change_time: Option<Millis>,
+    session_timeout: Millis,
+    /// An ACL may keep the event from a client.
+    is_restricted: bool,
+    /// The records of watch requests reach back to the opening of the session.
+    reach_opening: bool,
+    /// They reach back to the last known watch before the change.
+    reach_last_watch: bool,
+    /// Each watch is known that the session has now, or had at its end.
+    knows_table: bool,
+    /// The session has removed a watch since the change.
+    has_later_removal: bool,
+    /// The session may have moved within a timeout of the change.
+    may_have_moved: bool,
+}
+
+impl WatchProofs {
+    /// `last` is the last watch before the change that would have reported it.
+    pub(super) fn of(facts: &Facts<'_>, change: &PathChange, last: Option<&WatchSpan>) -> Self {
+        let (_, session_timeout) = facts.last_attachment();
+        let mut requests = facts.story.watch_requests.iter();
+        Self {
+            coverage: facts.coverage(change.zxid, change.time),
+            change_time: change.time,
+            session_timeout,
+            is_restricted: change.is_restricted,
+            reach_opening: facts.knows_all_watches(),
+            reach_last_watch: last.is_some_and(|span| facts.knows_watches_after(span)),
+            knows_table: facts.knows_table,
+            has_later_removal: requests.any(|request| !request.is_set && request.zxid >= change.zxid),
+            may_have_moved: facts.may_have_moved_near(change),
+        }
+    }
+
+    /// Whether it is proven that no unknown watch was active.
+    pub(super) fn exclude_unknown_watch(&self) -> bool {
+        !self.move_may_hide_watch() && (self.all_requests_are_known() || self.no_watch_has_left_a_trace())
+    }
+
+    /// Whether a record would exist if the event had been sent.
+    pub(super) const fn was_nothing_sent(&self) -> bool {
+        self.coverage.is_complete()
+    }
+
+    /// A member that fails takes its newest watches with it. But if the session lived on for two
+    /// timeouts, its member still reached the leader.
+    fn all_requests_are_known(&self) -> bool {
+        let were_replicated = match (self.coverage.lost_until, self.change_time) {
+            (None, _) => true,
+            (Some(until), Some(time)) => until.saturating_sub(time) > 2 * self.session_timeout,
+            (Some(_), None) => false,
+        };
+        self.reach_opening && were_replicated
+    }
+
+    /// A forgotten watch that was active would have left an event, an entry in the table or a
+    /// removal.
+    const fn no_watch_has_left_a_trace(&self) -> bool {
+        let may_have_withheld = self.is_restricted && self.coverage.lacks_notices;
+        let has_left_no_event = self.was_nothing_sent() && !may_have_withheld;
+        self.reach_last_watch && has_left_no_event && self.knows_table && !self.has_later_removal
+    }
+
+    /// Around a move, the client can have a watch that its old member has not replicated. If that
+    /// fires before the client has listed it, only the record of its event shows that it existed.
+    const fn move_may_hide_watch(&self) -> bool {
+        let would_show_event =
+            self.was_nothing_sent() && !self.is_restricted && !self.coverage.awaits_catch_up;
+        self.may_have_moved && !would_show_event
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holds_after(mut proofs: WatchProofs, edit: fn(&mut WatchProofs)) -> bool {
+        edit(&mut proofs);
+        proofs.exclude_unknown_watch()
+    }
+
+    #[test]
+    fn requests_of_a_lost_connection_are_known_only_after_two_timeouts() {
+        let base = WatchProofs {
+            coverage: Coverage { lost_until: Some(1_201), ..Coverage::default() },
+            change_time: Some(1_000),
+            session_timeout: 100,
+            reach_opening: true,
+            ..WatchProofs::default()
+        };
+        assert!(base.exclude_unknown_watch());
+        assert!(holds_after(base, |proofs| proofs.coverage.lost_until = None));
+
+        assert!(!holds_after(base, |proofs| proofs.coverage.lost_until = Some(1_200)));
+        assert!(!holds_after(base, |proofs| proofs.coverage.lost_until = Some(Millis::MIN)));
+        assert!(!holds_after(base, |proofs| proofs.change_time = None));
+        assert!(!holds_after(base, |proofs| proofs.reach_opening = false));
+    }
+
+    #[test]
+    fn forgotten_watch_is_excluded_only_if_each_trace_would_show() {
+        let base = WatchProofs { reach_last_watch: true, knows_table: true, ..WatchProofs::default() };
+        let restricted = WatchProofs { is_restricted: true, ..base };
+        assert!(restricted.exclude_unknown_watch());
+        assert!(holds_after(base, |proofs| proofs.coverage.lacks_notices = true));
+
+        assert!(!holds_after(restricted, |proofs| proofs.coverage.lacks_notices = true));
+        assert!(!holds_after(base, |proofs| proofs.coverage.has_sent_later = true));
+        assert!(!holds_after(base, |proofs| proofs.knows_table = false));
+        assert!(!holds_after(base, |proofs| proofs.has_later_removal = true));
+        assert!(!holds_after(base, |proofs| proofs.reach_last_watch = false));
+    }
+
+    #[test]
+    fn move_hides_a_watch_unless_its_event_would_show() {
+        let stayed = WatchProofs { reach_opening: true, ..WatchProofs::default() };
+        let moved = WatchProofs { may_have_moved: true, ..stayed };
+        assert!(moved.exclude_unknown_watch());
+
+        let ways_to_hide_the_event: [fn(&mut WatchProofs); 3] = [
+            |proofs| proofs.is_restricted = true,
+            |proofs| proofs.coverage.awaits_catch_up = true,
+            |proofs| proofs.coverage.has_sent_later = true,
+        ];
+        for hide_event in ways_to_hide_the_event {
+            assert!(holds_after(stayed, hide_event));
+            assert!(!holds_after(moved, hide_event));
+        }
+    }
+}
