@@ -1,4 +1,7 @@
 //! Decides whether a member founds an ensemble, joins one, waits or refuses, as one pure function.
+//!
+//! [`decide`] derives the [`Findings`] from a [`Situation`], and then tries the [`RULES`] in order.
+//! `docs/internals/membership.md` explains them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,20 +61,268 @@ pub(crate) enum Step {
 /// The next step, and what keeps the member from serving or voting.
 pub(crate) type Decision = (Step, Option<Hindrance>);
 
-/// Decides by the first rule that applies.
-pub(crate) fn decide(it: &Situation) -> Decision {
-    it.keep_trees_apart().or_else(|| it.found()).unwrap_or_else(|| it.join())
+/// Returns `None` if the rule does not apply.
+type Rule = fn(&Situation, &Findings<'_>) -> Option<Decision>;
+
+/// The first three rules keep two trees apart, so they precede all others.
+const RULES: [Rule; 7] = [
+    discard_unwritten_tree,
+    refuse_beside_other_ensemble,
+    await_new_voters,
+    found_ensemble,
+    refuse_after_removal,
+    refill_replaced_log,
+    discard_foreign_incarnation,
+];
+
+/// Decides by the first rule that applies. If none does, the member joins its ensemble.
+pub(crate) fn decide(situation: &Situation) -> Decision {
+    let findings = Findings::of(situation);
+    for rule in RULES {
+        if let Some(decision) = rule(situation, &findings) {
+            return decision;
+        }
+    }
+    join(situation, &findings)
+}
+
+/// The facts that several rules need.
+struct Findings<'a> {
+    /// The member has no leader, and could elect itself without the other voters of its file.
+    could_lead_alone: bool,
+    /// It could do so because it has run without server lines.
+    is_former_single: bool,
+    /// The members that belong to another ensemble.
+    strangers: Vec<u64>,
+    /// A voter of its file belongs to an ensemble to which this member must yield.
+    has_rival: bool,
+    /// The disk of its ensemble with the newest membership.
+    newest: &'a Disk,
+    /// A peer of its own ensemble has data.
+    has_ensemble: bool,
+    /// The newest membership of that ensemble lacks this member, and no leader refutes that.
+    is_unlisted: bool,
+}
+
+impl<'a> Findings<'a> {
+    fn of(situation: &'a Situation) -> Self {
+        let Situation { id, disk, file, answers, has_leader, .. } = situation;
+        let could_lead_alone = disk.is_alone(*id) && situation.must_ask_first() && !has_leader;
+        let is_former_single = situation.is_single && could_lead_alone;
+
+        // The data of a single server may be an accident, so it yields to any other.
+        let strangers = situation.strangers();
+        let mut foreign_voters = strangers.iter().filter(|stranger| file.contains(stranger));
+        let has_rival = foreign_voters.any(|voter| is_former_single || situation.yields_to(&answers[voter]));
+
+        let newest = situation.newest();
+        let has_ensemble = situation.peers().any(|(_, disk)| disk.has_data());
+        let is_unlisted = has_ensemble && !has_leader && !newest.members.contains(id);
+
+        Self { could_lead_alone, is_former_single, strangers, has_rival, newest, has_ensemble, is_unlisted }
+    }
+}
+
+/// A tree that no client has written to gives way to the ensemble of the file.
+fn discard_unwritten_tree(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
+    let is_dispensable = findings.could_lead_alone && !situation.is_written;
+    if is_dispensable && (findings.is_former_single || findings.has_rival) {
+        return Some((Step::BeginEmpty, None));
+    }
+    None
+}
+
+/// The voters of one file must not serve two trees.
+fn refuse_beside_other_ensemble(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
+    let cannot_choose = situation.ensemble().is_none() && !findings.strangers.is_empty();
+    if findings.has_rival || cannot_choose {
+        return Some((Step::Refuse, Some(Hindrance::OtherEnsemble(findings.strangers.clone()))));
+    }
+    None
+}
+
+/// A former single server waits for all voters, because a silent voter may have the real data.
+fn await_new_voters(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
+    let silent = situation.silent(situation.file.iter().copied());
+    if findings.is_former_single && !silent.is_empty() {
+        return Some((Step::Refuse, Some(Hindrance::NewVoters(silent))));
+    }
+    None
+}
+
+/// If no disk has data, the voters found an ensemble. A majority of them is not enough, because the
+/// missing voter may be the only one with data.
+fn found_ensemble(situation: &Situation, _: &Findings<'_>) -> Option<Decision> {
+    let Situation { id, disk: own, file, .. } = situation;
+    let has_had_data =
+        |disk: &Disk| !situation.is_stranger(disk) && (disk.has_data() || disk.log.lost_entries);
+    if situation.disks().any(|(_, disk)| has_had_data(disk)) {
+        return None;
+    }
+    let is_founder = own.log.last_log_id.is_none() && file.contains(id);
+    if !is_founder && own.cluster.is_none() {
+        return None;
+    }
+
+    let silent = situation.silent(file.iter().copied());
+    if situation.is_misled() {
+        return Some((Step::Learn, Some(Hindrance::Founders(silent))));
+    }
+    if !silent.is_empty() {
+        return Some((Step::Wait, Some(Hindrance::Founders(silent))));
+    }
+
+    // The member has promised something to an ensemble of which nothing is left.
+    if own.cluster.is_some() || own.log.term > 0 {
+        return Some((Step::BeginEmpty, None));
+    }
+
+    // All founders must write the same first entry.
+    for (peer, disk) in &situation.answers {
+        if file.contains(peer) && disk.voters.iter().any(|voters| voters != file) {
+            return Some((Step::Wait, Some(Hindrance::OtherVoters(*peer, disk.voter_ids().collect()))));
+        }
+    }
+
+    match situation.ensemble() {
+        None => Some((Step::Found, None)),
+        Some(_) => Some((Step::Wait, None)),
+    }
+}
+
+/// A member that has data, and is missing from the newest membership, was removed.
+fn refuse_after_removal(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
+    if findings.is_unlisted && situation.disk.has_data() && situation.may_promise {
+        return Some((Step::Refuse, Some(Hindrance::Removed)));
+    }
+    None
+}
+
+/// A member that has had a newer log than this one is refilled.
+fn refill_replaced_log(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
+    if !situation.may_promise || !situation.is_replaced(situation.id, &situation.disk) {
+        return None;
+    }
+
+    // Of two machines with one id, only one is called by a quorum.
+    let is_intact = |id| situation.peers().any(|(peer, disk)| peer == id && disk.is_intact());
+    let is_wanted = findings.newest.is_quorum(|id| is_intact(id) && situation.callers.contains_key(&id));
+    let step = if is_wanted { Step::Refill } else { Step::Wait };
+    Some((step, Some(Hindrance::Replaced(situation.id))))
+}
+
+/// An incarnation that no disk with data knows is that of an earlier ensemble.
+fn discard_foreign_incarnation(situation: &Situation, findings: &Findings<'_>) -> Option<Decision> {
+    let own = &situation.disk;
+    if own.has_data() || !situation.silent(findings.newest.voter_ids()).is_empty() {
+        return None;
+    }
+    let rejects_intact_peer = situation
+        .peers()
+        .any(|(peer, disk)| disk.is_intact() && disk.incarnation(peer) < own.incarnation(peer));
+    if !rejects_intact_peer {
+        return None;
+    }
+
+    let step = if own.log.lost_entries { Step::Refill } else { Step::BeginEmpty };
+    Some((step, None))
+}
+
+/// A new log joins by voter recovery. Any other log is left to Raft.
+fn join(situation: &Situation, findings: &Findings<'_>) -> Decision {
+    let (step, hindrance) = match situation.disk.log.new_log {
+        Some(_) => recover(situation, findings.newest),
+        None if situation.has_leader => (Step::Wait, None),
+        None => (Step::Wait, why_no_leader(situation, findings)),
+    };
+
+    if findings.is_unlisted && step != Step::Refuse {
+        return (step, Some(Hindrance::NotAdded));
+    }
+    (step, hindrance)
+}
+
+fn why_no_leader(situation: &Situation, findings: &Findings<'_>) -> Option<Hindrance> {
+    let missing = situation.missing(findings.newest, Hindrance::NoMajority);
+    let has_quorum = findings.newest.is_quorum(|id| id == situation.id || situation.is_peer(id));
+    if !has_quorum {
+        return missing;
+    }
+
+    // After a restore, the others may follow a leader whose log this member rejects.
+    if matches!(missing, Some(Hindrance::Replaced(_))) {
+        return missing;
+    }
+    if findings.has_ensemble && !situation.is_called() {
+        return Some(Hindrance::NotCalled);
+    }
+    situation.voter_ahead.map(Hindrance::NewerData)
+}
+
+/// The steps of a new log. `docs/internals/voter-recovery.md` has their proof.
+fn recover(situation: &Situation, newest: &Disk) -> Decision {
+    let id = situation.id;
+    let own = situation.disk.incarnation(id);
+    let missing = situation.missing(newest, Hindrance::NoVote);
+    // What follows from all answers, and from those of the peers that accept this incarnation.
+    let heard = situation.assess_peers(newest, |_| true);
+    let confirmed = situation.assess_peers(newest, |disk| disk.incarnation(id) == own);
+
+    let is_hopeless = heard.is_majority_lost || (missing.is_none() && heard.required_log.is_none());
+    if is_hopeless && !situation.has_leader {
+        return (Step::Refuse, Some(Hindrance::MajorityLost));
+    }
+
+    if situation.may_promise {
+        let step = if confirmed.required_log.is_some() { Step::Join(confirmed) } else { Step::Wait };
+        return (step, missing);
+    }
+
+    // With so few answers, a claim would only lock the old log out.
+    if !heard.covers_terms {
+        let step = if situation.is_misled() { Step::Learn } else { Step::Wait };
+        return (step, missing);
+    }
+
+    let highest = situation.peers().map(|(_, disk)| disk.incarnation(id)).max().unwrap_or_default();
+    let is_required = situation.peers().any(|(_, disk)| disk.requires_incarnation && disk.has_data());
+    let must_claim = highest > own || (is_required && own == Incarnation::FIRST);
+    // Without this wait, a machine with a wrong `myid` would lock out a healthy member.
+    if !situation.is_called() && (must_claim || situation.ensemble() != situation.disk.cluster) {
+        return (Step::Wait, Some(Hindrance::NotCalled));
+    }
+    if must_claim {
+        return (Step::Claim(highest), missing);
+    }
+
+    // A single voter that still accepts the old machine could lead a quorum with it.
+    let needs_all = own > Incarnation::FIRST && newest.has_voter(id);
+    let may_acknowledge = confirmed.covers_terms && situation.old_votes_expired && !needs_all;
+    if confirmed.required_log.is_some() || may_acknowledge {
+        return (Step::Join(confirmed), missing);
+    }
+
+    let step = if missing.is_some() { Step::Learn } else { Step::Wait };
+    (step, missing)
 }
 
 impl Situation {
     /// The ensemble of this member. An empty disk takes the only one, or that of a majority.
     pub(crate) fn ensemble(&self) -> Option<ClusterId> {
-        let only = |counts: &dyn Fn(&Disk) -> bool| {
-            let mut clusters = self.answers.values().filter(|it| counts(it)).filter_map(|it| it.cluster);
-            clusters.next().filter(|first| clusters.all(|other| other == *first))
-        };
-        let is_majority = |it: &Disk| self.is_majority(|other| other.cluster == it.cluster);
-        self.disk.cluster.or_else(|| only(&|_| true)).or_else(|| only(&is_majority))
+        if let Some(own) = self.disk.cluster {
+            return Some(own);
+        }
+        if let Some(only) = self.only_ensemble(|_| true) {
+            return Some(only);
+        }
+        self.only_ensemble(|disk| self.is_majority(|other| other.cluster == disk.cluster))
+    }
+
+    /// The ensemble that the selected answers name, if they name exactly one.
+    fn only_ensemble(&self, selects: impl Fn(&Disk) -> bool) -> Option<ClusterId> {
+        let mut clusters = self.answers.values().filter(|disk| selects(disk)).filter_map(|disk| disk.cluster);
+        let first = clusters.next()?;
+        clusters.all(|other| other == first).then_some(first)
     }
 
     /// Whether the quorum of the log may not be a majority of the file, so that Raft protects
@@ -80,152 +331,60 @@ impl Situation {
         self.disk.log.last_log_id.is_some() && !self.file.iter().all(|id| self.disk.has_voter(*id))
     }
 
-    fn keep_trees_apart(&self) -> Option<Decision> {
-        let is_free = self.disk.is_alone(self.id) && self.must_ask_first() && !self.has_leader;
-        let is_single = self.is_single && is_free;
-        let strangers = self.strangers();
-        let is_kin = |it: &Disk| !self.is_stranger(it) && (it.has_data() || it.cluster.is_some());
-        // The data of a single server may be an accident, so it yields to any other.
-        // And no minority begins to serve because the other ensemble lacks its quorum just now.
-        let may_serve =
-            |it: &Disk| self.can_serve(it) || (it.has_data() && self.is_excluded && self.must_ask_first());
-        let is_rival = |id| is_single || (may_serve(&self.answers[id]) && !self.is_majority(is_kin));
-        let has_rival = strangers.iter().any(|id| self.file.contains(id) && is_rival(id));
-        if is_free && !self.is_written && (is_single || has_rival) {
-            return Some((Step::BeginEmpty, None));
-        }
-        if has_rival || (self.ensemble().is_none() && !strangers.is_empty()) {
-            return Some((Step::Refuse, Some(Hindrance::OtherEnsemble(strangers))));
-        }
-        // As for a new ensemble, the missing voter may be the only one with the real data.
-        let silent = self.silent(self.file.iter().copied());
-        (is_single && !silent.is_empty()).then_some((Step::Refuse, Some(Hindrance::NewVoters(silent))))
+    /// Whether the ensemble of a stranger may serve, while this member's is a minority of the file.
+    fn yields_to(&self, stranger: &Disk) -> bool {
+        // A minority must not begin to serve because the other ensemble lacks its quorum just now.
+        let is_about_to_serve = self.is_excluded && self.must_ask_first();
+        let may_serve = self.can_serve(stranger) || (stranger.has_data() && is_about_to_serve);
+        let is_own = |disk: &Disk| !self.is_stranger(disk) && (disk.has_data() || disk.cluster.is_some());
+        may_serve && !self.is_majority(is_own)
     }
 
-    /// A majority is not enough here, because the missing voter may be the only one with data.
-    fn found(&self) -> Option<Decision> {
-        let knows_data = |it: &Disk| !self.is_stranger(it) && (it.has_data() || it.log.lost_entries);
-        let is_founder = self.disk.log.last_log_id.is_none() && self.file.contains(&self.id);
-        if self.disks().any(|(_, it)| knows_data(it)) || !(is_founder || self.disk.cluster.is_some()) {
-            return None;
-        }
-        let silent = self.silent(self.file.iter().copied());
-        let differs = |it: &Disk| it.voters.iter().any(|voters| *voters != self.file);
-        let differing = self.answers.iter().find(|(id, it)| self.file.contains(id) && differs(it));
-        Some(if self.is_misled() {
-            (Step::Learn, Some(Hindrance::Founders(silent)))
-        } else if !silent.is_empty() {
-            (Step::Wait, Some(Hindrance::Founders(silent)))
-        } else if self.disk.cluster.is_some() || self.disk.log.term > 0 {
-            // It has promised something to an ensemble of which nothing is left.
-            (Step::BeginEmpty, None)
-        } else if let Some((id, disk)) = differing {
-            (Step::Wait, Some(Hindrance::OtherVoters(*id, disk.voter_ids().collect())))
-        } else {
-            (if self.ensemble().is_none() { Step::Found } else { Step::Wait }, None)
-        })
+    fn assess_peers(&self, newest: &Disk, selects: impl Fn(&Disk) -> bool) -> RecoveryAssessment {
+        let logs = self.peers().filter(|(_, disk)| selects(disk)).map(|(id, disk)| (id, disk.log));
+        assess((self.id, self.disk.log), &newest.voters, &logs.collect())
     }
 
-    fn join(&self) -> Decision {
-        let newest = self.newest();
-        let has_ensemble = self.peers().any(|(_, it)| it.has_data());
-        let is_unlisted = has_ensemble && !self.has_leader && !newest.members.contains(&self.id);
-        if is_unlisted && self.disk.has_data() && self.may_promise {
-            return (Step::Refuse, Some(Hindrance::Removed));
-        }
-        if self.may_promise && self.is_replaced(self.id, &self.disk) {
-            // Of two machines with one id, only one is called by a quorum.
-            let is_intact = |id| self.peers().any(|(peer, it)| peer == id && it.is_intact());
-            let is_wanted = newest.is_quorum(|id| is_intact(id) && self.callers.contains_key(&id));
-            return (if is_wanted { Step::Refill } else { Step::Wait }, Some(Hindrance::Replaced(self.id)));
-        }
-        // An incarnation that no disk with data knows is that of an earlier ensemble.
-        let is_fenced =
-            |(id, it): (u64, &Disk)| it.is_intact() && it.incarnation(id) < self.disk.incarnation(id);
-        if !self.disk.has_data() && self.silent(newest.voter_ids()).is_empty() && self.peers().any(is_fenced)
-        {
-            return (if self.disk.log.lost_entries { Step::Refill } else { Step::BeginEmpty }, None);
-        }
-        let (step, hindrance) = match self.disk.log.new_log {
-            Some(_) => self.recover(newest),
-            None if self.has_leader => (Step::Wait, None),
-            None if newest.is_quorum(|id| id == self.id || self.peers().any(|(peer, _)| peer == id)) => {
-                // After a restore, the others may follow a leader whose log this member rejects.
-                let replaced = self
-                    .missing(newest, Hindrance::NoMajority)
-                    .filter(|it| matches!(it, Hindrance::Replaced(_)));
-                let not_called = (has_ensemble && !self.is_called()).then_some(Hindrance::NotCalled);
-                (Step::Wait, replaced.or(not_called).or(self.voter_ahead.map(Hindrance::NewerData)))
-            }
-            None => (Step::Wait, self.missing(newest, Hindrance::NoMajority)),
-        };
-        (step, if is_unlisted && step != Step::Refuse { Some(Hindrance::NotAdded) } else { hindrance })
-    }
-
-    /// The steps of a new log. `docs/internals/voter-recovery.md` has their proof.
-    fn recover(&self, newest: &Disk) -> Decision {
-        let assess_if = |counts: &dyn Fn(&Disk) -> bool| {
-            let logs = self.peers().filter(|(_, it)| counts(it)).map(|(id, it)| (id, it.log));
-            assess((self.id, self.disk.log), &newest.voters, &logs.collect())
-        };
-        let own = self.disk.incarnation(self.id);
-        let (heard, confirmed) = (assess_if(&|_| true), assess_if(&|it| it.incarnation(self.id) == own));
-        let missing = self.missing(newest, Hindrance::NoVote);
-        if (heard.is_majority_lost || (missing.is_none() && heard.required_log.is_none())) && !self.has_leader
-        {
-            return (Step::Refuse, Some(Hindrance::MajorityLost));
-        }
-        let highest = self.peers().map(|(_, it)| it.incarnation(self.id)).max().unwrap_or_default();
-        let is_required = self.peers().any(|(_, it)| it.requires_incarnation && it.has_data());
-        let must_claim = highest > own || (is_required && own == Incarnation::FIRST);
-        // A single voter that still accepts the old machine could lead a quorum with it.
-        let needs_all = own > Incarnation::FIRST && newest.has_voter(self.id);
-        let step = if self.may_promise {
-            confirmed.required_log.map_or(Step::Wait, |_| Step::Join(confirmed))
-        } else if !heard.covers_terms {
-            // A claim would only lock the old log out.
-            if self.is_misled() { Step::Learn } else { Step::Wait }
-        } else if !self.is_called() && (must_claim || self.ensemble() != self.disk.cluster) {
-            // Otherwise a machine with a wrong `myid` would lock out a healthy member.
-            return (Step::Wait, Some(Hindrance::NotCalled));
-        } else if must_claim {
-            Step::Claim(highest)
-        } else if confirmed.required_log.is_some()
-            || (confirmed.covers_terms && self.old_votes_expired && !needs_all)
-        {
-            Step::Join(confirmed)
-        } else {
-            missing.as_ref().map_or(Step::Wait, |_| Step::Learn)
-        };
-        (step, missing)
-    }
-
-    /// Says why not all voters count, if they do not.
+    /// Says why not all voters count, if they do not. `silence` words that voters do not answer.
     fn missing(&self, newest: &Disk, silence: fn(Vec<u64>) -> Hindrance) -> Option<Hindrance> {
-        let strangers = Vec::from_iter(self.strangers().into_iter().filter(|id| newest.has_voter(*id)));
-        let mut unheard = self.answers.keys().filter(|id| self.peers().all(|(peer, _)| peer != **id));
-        match unheard.find(|id| newest.has_voter(**id)) {
-            Some(id) if strangers.is_empty() => Some(Hindrance::Replaced(*id)),
-            Some(_) => Some(Hindrance::OtherEnsemble(strangers)),
-            None => Some(self.silent(newest.voter_ids())).filter(|it| !it.is_empty()).map(silence),
+        let ignored_voter = self.answers.keys().find(|id| !self.is_peer(**id) && newest.has_voter(**id));
+        if let Some(ignored_voter) = ignored_voter {
+            let strangers = Vec::from_iter(self.strangers().into_iter().filter(|id| newest.has_voter(*id)));
+            if strangers.is_empty() {
+                return Some(Hindrance::Replaced(*ignored_voter));
+            }
+            return Some(Hindrance::OtherEnsemble(strangers));
         }
+
+        let silent = self.silent(newest.voter_ids());
+        if silent.is_empty() { None } else { Some(silence(silent)) }
     }
 
-    /// The disk of its ensemble with the newest membership. Of equals, its own is the last.
+    /// The disk of its ensemble with the newest membership. This member's own disk wins a tie.
     fn newest(&self) -> &Disk {
-        let disks = self.peers().map(|(_, it)| it).chain([&self.disk]);
-        disks.max_by_key(|it| it.members_at).unwrap_or(&self.disk)
+        let disks = self.peers().map(|(_, disk)| disk).chain([&self.disk]);
+        disks.max_by_key(|disk| disk.members_at).unwrap_or(&self.disk)
     }
 
     /// The answers that count: those of its own ensemble, from logs that no other has replaced.
     pub(crate) fn peers(&self) -> impl Iterator<Item = (u64, &Disk)> {
-        let is_outdated = |id, it: &Disk| it.log.new_log.is_none() && self.is_replaced(id, it);
-        self.disks().filter(move |(id, it)| *id != self.id && !self.is_stranger(it) && !is_outdated(*id, it))
+        let is_outdated = |id, disk: &Disk| disk.log.new_log.is_none() && self.is_replaced(id, disk);
+        self.disks()
+            .filter(move |(id, disk)| *id != self.id && !self.is_stranger(disk) && !is_outdated(*id, disk))
     }
 
+    fn is_peer(&self, id: u64) -> bool {
+        self.peers().any(|(peer, _)| peer == id)
+    }
+
+    /// Whether the ensemble knows a newer incarnation of member `id` than its `disk` has. A witness
+    /// without data does not overrule a disk with data.
     fn is_replaced(&self, id: u64, disk: &Disk) -> bool {
-        let mut newer = self.disks().filter(|(_, it)| it.incarnation(id) > disk.incarnation(id));
-        newer.any(|(_, it)| !self.is_stranger(it) && it.has_data() >= disk.has_data())
+        self.disks().any(|(_, witness)| {
+            witness.incarnation(id) > disk.incarnation(id)
+                && !self.is_stranger(witness)
+                && (witness.has_data() || !disk.has_data())
+        })
     }
 
     /// Whether all addresses in the file seem wrong. A leader that calls has the right ones.
@@ -242,17 +401,17 @@ impl Situation {
     }
 
     fn strangers(&self) -> Vec<u64> {
-        self.disks().filter(|(_, it)| self.is_stranger(it)).map(|(id, _)| id).collect()
+        self.disks().filter(|(_, disk)| self.is_stranger(disk)).map(|(id, _)| id).collect()
     }
 
     /// Whether the ensemble of a peer has its quorum. Voters outside the file are taken to run.
     fn can_serve(&self, peer: &Disk) -> bool {
-        let is_with = |id| self.answers.get(&id).is_some_and(|it| it.cluster == peer.cluster);
+        let is_with = |id| self.answers.get(&id).is_some_and(|disk| disk.cluster == peer.cluster);
         peer.has_data() && peer.is_quorum(|id| is_with(id) || !self.file.contains(&id))
     }
 
     fn is_majority(&self, counts: impl Fn(&Disk) -> bool) -> bool {
-        2 * self.disks().filter(|(id, it)| self.file.contains(id) && counts(it)).count() > self.file.len()
+        2 * self.disks().filter(|(id, disk)| self.file.contains(id) && counts(disk)).count() > self.file.len()
     }
 
     fn silent(&self, members: impl Iterator<Item = u64>) -> Vec<u64> {
@@ -260,6 +419,6 @@ impl Situation {
     }
 
     fn disks(&self) -> impl Iterator<Item = (u64, &Disk)> {
-        self.answers.iter().map(|(id, it)| (*id, it)).chain([(self.id, &self.disk)])
+        self.answers.iter().map(|(id, disk)| (*id, disk)).chain([(self.id, &self.disk)])
     }
 }
