@@ -149,6 +149,12 @@ impl Consensus {
         self.member.replica.read_blocking(read)
     }
 
+    /// Waits until the replica meets `condition`, by an apply or by a snapshot. It may miss a state
+    /// that does not last. `condition` must be short, because it blocks the writer.
+    pub async fn wait_for(&self, condition: impl Fn(&Machine) -> bool) {
+        self.member.replica.wait_for(condition).await;
+    }
+
     /// Waits until this member has applied everything that was committed on any member at the time
     /// of the call. The leader confirms its leadership with a quorum first.
     ///

@@ -7,6 +7,7 @@ use machine::{Applied, Command, Machine, Record, RecordKey};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use proto::Zxid;
 use proto::limits::{APPLY_LOCK_HOLD_MAX, APPLY_LOCK_WAIT};
+use tokio::sync::Notify;
 
 use crate::runtime::beside_other_tasks;
 
@@ -80,6 +81,8 @@ pub(crate) struct Replica {
     machine: RwLock<Machine>,
     hooks: Vec<Arc<dyn ApplyHook>>,
     listener: Arc<dyn ApplyListener>,
+    /// Notified once after each batch of commands, and after each snapshot.
+    changed: Notify,
 }
 
 impl Replica {
@@ -89,7 +92,7 @@ impl Replica {
         hooks: Vec<Arc<dyn ApplyHook>>,
         listener: Arc<dyn ApplyListener>,
     ) -> Self {
-        Self { machine: RwLock::new(machine), hooks, listener }
+        Self { machine: RwLock::new(machine), hooks, listener, changed: Notify::new() }
     }
 
     /// Reports a measurement to the listener.
@@ -112,27 +115,43 @@ impl Replica {
         read(&self.machine.read())
     }
 
+    /// Waits until the state meets `condition`, by an apply or by a snapshot. It may miss a state
+    /// that does not last. `condition` blocks the writer, so it must be short.
+    pub(crate) async fn wait_for(&self, condition: impl Fn(&Machine) -> bool) {
+        loop {
+            // Created before the read, so that a change right after the read is not missed.
+            let changed = self.changed.notified();
+            if self.read(&condition) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
     /// Applies `commands`, and appends the records that they change to `changes`.
     ///
     /// All members apply an entry at about the same time. If a long apply stopped their heartbeats,
     /// they would elect a new leader, so Raft's other tasks go on beside it. They also go on while
     /// the apply waits for a long read.
     pub(crate) fn apply(&self, commands: &[Command], changes: &mut Changes) {
-        let (mut rest, mut locked) = (commands, self.machine.try_write_for(APPLY_LOCK_WAIT));
+        let mut rest = commands;
+        let mut locked = self.machine.try_write_for(APPLY_LOCK_WAIT);
+
+        // Usually the lock is free and the work is short, so the other tasks can wait.
         if let Some(machine) = locked.take_if(|machine| !machine.is_bulk(commands)) {
             rest = self.apply_locked(machine, rest, changes);
         }
+
         if !rest.is_empty() {
             beside_other_tasks(|| {
                 while !rest.is_empty() {
-                    rest = self.apply_locked(
-                        locked.take().unwrap_or_else(|| self.machine.write()),
-                        rest,
-                        changes,
-                    );
+                    let machine = locked.take().unwrap_or_else(|| self.machine.write());
+                    rest = self.apply_locked(machine, rest, changes);
                 }
             });
         }
+
+        self.changed.notify_waiters();
     }
 
     /// Applies commands until [`APPLY_LOCK_HOLD_MAX`] has passed. Returns the rest.
@@ -192,6 +211,8 @@ impl Replica {
             self.listener.replaced(&old, &machine);
             old
         };
+
+        self.changed.notify_waiters();
     }
 }
 
@@ -199,6 +220,7 @@ impl Replica {
 mod tests {
     use std::sync::mpsc;
 
+    use futures_util::FutureExt;
     use machine::{Action, EntryFlags, Operation};
     use parking_lot::Mutex;
     use proto::request::Write;
@@ -248,6 +270,24 @@ mod tests {
         let replica = Replica::new(Machine::new(), Vec::new(), listener.clone());
         replica.apply(&[large_multi(), large_multi(), large_multi()], &mut Vec::new());
         assert_eq!(*listener.holds.lock(), 3);
+    }
+
+    #[test]
+    fn wait_ends_with_the_apply_or_snapshot_that_meets_its_condition() {
+        let replica = Replica::new(Machine::new(), Vec::new(), Arc::new(SlowApply::default()));
+        let apply_at = |time| replica.apply(&[Command { time, ..large_multi() }], &mut Vec::new());
+
+        let mut applied = Box::pin(replica.wait_for(|machine| machine.clock() == 2));
+        for time in [1, 2] {
+            assert!(applied.as_mut().now_or_never().is_none());
+            apply_at(time);
+        }
+        assert!(applied.now_or_never().is_some());
+
+        let mut replaced = Box::pin(replica.wait_for(|machine| machine.clock() != 2));
+        assert!(replaced.as_mut().now_or_never().is_none());
+        replica.replace(Machine::new());
+        assert!(replaced.now_or_never().is_some());
     }
 
     fn large_multi() -> Command {

@@ -1,4 +1,4 @@
-//! Publishes which member leads.
+//! Publishes which member leads, and runs a duty of the leader while this member does.
 
 use std::sync::Arc;
 
@@ -24,6 +24,51 @@ pub(crate) struct Leadership {
     pub(crate) is_self: bool,
 }
 
+impl Leadership {
+    /// Whether this member is the leader of `term`.
+    pub(crate) fn leads_in(&self, term: u64) -> bool {
+        self.is_self && self.term == term
+    }
+}
+
+/// Calls `duty` whenever this member leads, and again if it returns while this member still leads.
+/// Returns when Raft has stopped.
+///
+/// The end of the term does not cancel `duty`, which may have to finish a step or to clean up. It
+/// passes the work that can be cancelled to [`LeaderTerm::run`].
+pub(crate) async fn while_leading(
+    mut leadership: watch_channel::Receiver<Leadership>,
+    mut duty: impl AsyncFnMut(LeaderTerm),
+) {
+    while let Ok(number) = leadership.wait_for(|now| now.is_self).await.map(|now| now.term) {
+        duty(LeaderTerm { number, leadership: leadership.clone() }).await;
+    }
+}
+
+/// A term in which this member was elected.
+pub(crate) struct LeaderTerm {
+    pub(crate) number: u64,
+    leadership: watch_channel::Receiver<Leadership>,
+}
+
+impl LeaderTerm {
+    /// Runs `work`. If the term ends first, it cancels `work` and returns `None`.
+    pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.ended() => None,
+            output = work => Some(output),
+        }
+    }
+
+    /// Returns when this member no longer leads in this term.
+    pub(crate) async fn ended(&self) {
+        let mut leadership = self.leadership.clone();
+        // An error means that Raft has stopped, which ends the term too.
+        drop(leadership.wait_for(|now| !now.leads_in(self.number)).await);
+    }
+}
+
 /// Signals each change of this member's vote, role, leader or membership. It closes when Raft has
 /// stopped.
 pub(crate) type RoleChanges = watch_channel::Receiver<()>;
@@ -46,6 +91,7 @@ pub(crate) fn publish(
             // Copied at once, because Raft blocks while a reference to its metrics is held.
             let known = metrics.borrow_watched().clone();
             set_voters(VoterSets::of(known.membership_config.membership()));
+
             let now = Leadership {
                 leader: known.current_leader.map(MemberId::new),
                 term: known.vote.leader_id.term,
@@ -53,6 +99,7 @@ pub(crate) fn publish(
             };
             sender.send_if_modified(|published| std::mem::replace(published, now) != now);
             role_changed.send_replace(());
+
             while has_same_roles(&known, &metrics.borrow_watched()) {
                 if metrics.changed().await.is_err() {
                     // Raft has stopped, so this member knows no leader.

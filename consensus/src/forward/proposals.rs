@@ -92,7 +92,7 @@ impl Forwarder {
         };
         tokio::select! {
             biased;
-            () = sender.ended() => "epoch ended".to_owned(),
+            () = sender.ended() => "generation ended".to_owned(),
             ended = send_all => {
                 let Err(ended): Result<std::convert::Infallible, crate::leader::GenerationEnded> = ended;
                 ended.to_string()

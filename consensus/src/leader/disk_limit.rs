@@ -21,7 +21,7 @@ use tracing::{info, warn};
 use crate::apply::Raft;
 use crate::disk_space::DiskSpace;
 use crate::election::Election;
-use crate::election::leadership::Leadership;
+use crate::election::leadership::{Leadership, while_leading};
 use crate::leader::transfer::transfer_leadership_to;
 use crate::runtime::watch_channel;
 
@@ -142,21 +142,13 @@ pub(crate) struct DiskLimitTask {
 
 impl DiskLimitTask {
     /// Runs until the member stops.
-    pub(crate) async fn run(mut self) {
-        loop {
-            let term = match self.leadership.wait_for(|leadership| leadership.is_self).await {
-                Ok(leadership) => leadership.term,
-                Err(_) => return,
-            };
+    pub(crate) async fn run(self) {
+        while_leading(self.leadership.clone(), async move |term| {
             self.limit.start_term();
-            let mut leadership = self.leadership.clone();
-            tokio::select! {
-                biased;
-                _ = leadership.wait_for(|now| !now.is_self || now.term != term) => {}
-                () = self.enforce() => {}
-            }
+            term.run(self.enforce()).await;
             *self.limit.is_full.lock() = None;
-        }
+        })
+        .await;
     }
 
     async fn enforce(&self) {

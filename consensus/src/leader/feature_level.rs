@@ -29,9 +29,6 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 /// How often it checks whether the level can be raised.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How often a request checks whether the level was raised.
-const REQUEST_CHECK_INTERVAL: Duration = Duration::from_millis(10);
-
 /// The duty to raise the feature level. Clones share the requests of operators.
 #[derive(Clone)]
 pub(crate) struct FeatureLevelRaise {
@@ -117,13 +114,8 @@ impl FeatureLevelRaise {
         }
         // A request that has failed must not raise the level later.
         let _waiting = WaitingRequest::new(&self.requests);
-        let is_raised = || self.replica.read(Machine::feature_level) >= next;
-        let raised = timeout(FEATURE_LEVEL_RAISE_TIMEOUT, async {
-            while !is_raised() {
-                sleep(REQUEST_CHECK_INTERVAL).await;
-            }
-        });
-        let obstacles = match raised.await {
+        let raised = self.replica.wait_for(|machine| machine.feature_level() >= next);
+        let obstacles = match timeout(FEATURE_LEVEL_RAISE_TIMEOUT, raised).await {
             Ok(()) => Vec::new(),
             Err(_) => vec!["the leader is changing the membership, or has lost its majority".to_owned()],
         };

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use crate::apply::Raft;
-use crate::election::leadership::Leadership;
+use crate::election::leadership::{Leadership, while_leading};
 use crate::election::{Election, openraft_overrides};
 use crate::leader::backlog::Backlog;
 use crate::leader::transfer_leadership;
@@ -50,20 +50,25 @@ pub(crate) struct Handover<L> {
 
 impl<L: Fn() -> bool> Handover<L> {
     /// Runs until Raft has stopped.
-    pub(crate) async fn run(self, mut leadership: watch_channel::Receiver<Leadership>) {
+    pub(crate) async fn run(self, leadership: watch_channel::Receiver<Leadership>) {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::NoHandover) {
             return;
         }
-        let (mut backlog, mut backoff) = (Backlog::default(), Backoff::default());
-        while let Ok(term) = leadership.wait_for(|now| now.is_self).await.map(|now| now.term) {
+
+        let mut backlog = Backlog::default();
+        let mut backoff = Backoff::default();
+        // A hand-over ends the term and goes on after that, so the term must not cancel it.
+        while_leading(leadership, async move |term| {
+            let term = term.number;
             let stuck_since = backlog.stuck_since(&self.raft.metrics().borrow_watched());
             if let Some(cause) = self.obstacle(term, stuck_since, &mut backoff) {
                 warn!(term, cause, "this leader cannot do its work; it hands over");
                 self.hand_over(term).await;
             }
             self.election.metronome.next_beat(self.election.timeouts.near().election_max).await;
-        }
+        })
+        .await;
     }
 
     /// Why another voter should lead. This one has committed nothing since `stuck_since`.

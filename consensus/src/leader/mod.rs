@@ -2,13 +2,13 @@
 //!
 //! The state machine reads no clock and no local setting. So whatever depends on time, memory or
 //! disks is decided by one member, the leader, and reaches the others as part of the log. Every
-//! member runs the tasks of this module. They wait until
-//! [`Leadership`](crate::election::leadership::Leadership) names this member, and wait again when
-//! its term ends. The next leader starts from the replicated state and the members' reports.
+//! member runs the tasks of this module. They wait in
+//! [`while_leading`](crate::election::leadership::while_leading) until it is elected, and again
+//! after its term. The next leader starts from the replicated state and the members' reports.
 //!
 //! | duty | files |
 //! |---|---|
-//! | pack proposals into entries, with timestamp and flags | [`sequencer`], [`log_clock`] |
+//! | pack proposals into entries, with timestamp and flags | [`sequencer`], [`window`], [`log_clock`] |
 //! | reject writes that add data | [`memory_limit`], [`reserve`], [`disk_limit`] |
 //! | end sessions | [`session_tracker`], [`absences`], [`session_clock`], [`session_expiry`] |
 //! | delete empty containers and expired TTL znodes | [`reaper`] |
@@ -53,6 +53,7 @@ mod session_clock;
 mod session_expiry;
 mod session_tracker;
 mod transfer;
+mod window;
 
 pub(crate) use digest_marker::{append_comparison, append_digest_marker};
 pub(crate) use disk_limit::DiskLimit;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info};
 
 use crate::config::ContainerCleanup;
-use crate::election::leadership::Leadership;
+use crate::election::leadership::{Leadership, while_leading};
 use crate::entry;
 use crate::leader::Sequencer;
 use crate::replica::Replica;
@@ -38,19 +38,11 @@ impl Reaper {
         tasks.spawn("delete expired znodes", self.run());
     }
 
-    async fn run(mut self) {
-        loop {
-            let term = match self.leadership.wait_for(|leadership| leadership.is_self).await {
-                Ok(leadership) => leadership.term,
-                Err(_) => return,
-            };
-            let mut leadership = self.leadership.clone();
-            tokio::select! {
-                biased;
-                _ = leadership.wait_for(|now| !now.is_self || now.term != term) => {}
-                () = self.check_repeatedly() => {}
-            }
-        }
+    async fn run(self) {
+        while_leading(self.leadership.clone(), async move |term| {
+            term.run(self.check_repeatedly()).await;
+        })
+        .await;
     }
 
     /// Checks all candidates once each interval. The first check is one interval after this member

@@ -6,6 +6,7 @@
 //! not seen applied.
 
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,20 +17,21 @@ use futures_util::stream::FuturesUnordered;
 use machine::{EntryFlags, Machine};
 use openraft::impls::OneshotResponder;
 use proto::limits::{
-    BATCH_BYTES_MAX, BATCH_HOLD_MAX, BATCHES_IN_FLIGHT_MAX, LARGE_TRANSACTION_BYTES,
-    SEQUENCER_QUEUE_BYTES_MAX, SEQUENCER_QUEUE_MAX,
+    BATCH_HOLD_MAX, BATCHES_IN_FLIGHT_MAX, LARGE_TRANSACTION_BYTES, SEQUENCER_QUEUE_BYTES_MAX,
+    SEQUENCER_QUEUE_MAX,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::debug;
 
 use crate::apply::Raft;
 use crate::election::leader_lease::LeaderLease;
-use crate::election::leadership::Leadership;
+use crate::election::leadership::{LeaderTerm, Leadership, while_leading};
 use crate::entry;
 use crate::leader::disk_limit::DiskLimit;
 use crate::leader::log_clock::LogClock;
-use crate::leader::memory_limit::MemoryLimit;
+use crate::leader::memory_limit::{Admitted, MemoryLimit};
 use crate::leader::pending_transactions::PendingTransactions;
+use crate::leader::window::{EntrySize, Window};
 use crate::raft::types::Batch;
 use crate::replica::{ApplyListener, Measurement, Replica};
 use crate::runtime::clock;
@@ -42,9 +44,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 /// How long [`Sequencer::propose_until`] waits for an applied proposal before it proposes again.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
-
-/// How often it checks whether the proposal is applied.
-const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The Raft operations that the sequencer needs.
 pub(crate) trait RaftLog: Send + Sync + 'static {
@@ -92,7 +91,7 @@ pub(crate) struct ProposalSender {
 
 /// The generation of a [`ProposalSender`] has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the leader's epoch has ended")]
+#[error("the sequencer's generation has ended")]
 pub(crate) struct GenerationEnded;
 
 #[derive(Debug)]
@@ -119,7 +118,6 @@ impl Sequencer {
         let (generation_sender, generation) = watch_channel::channel(None);
         let task = SequencerTask {
             log,
-            leadership,
             generation_sender,
             queue: receiver,
             flags,
@@ -128,7 +126,8 @@ impl Sequencer {
             disk_limit,
             generation: 0,
         };
-        tasks.spawn("sequence", task.run());
+        tasks.spawn("sequence", task.run(leadership));
+
         Self { queue, byte_permits: Arc::new(Semaphore::new(SEQUENCER_QUEUE_BYTES_MAX)), generation }
     }
 
@@ -157,28 +156,31 @@ impl Sequencer {
     pub(crate) async fn propose_until(
         &self,
         transaction: Bytes,
-        is_applied: impl Fn() -> bool,
+        replica: &Replica,
+        is_applied: impl Fn(&Machine) -> bool,
     ) -> Result<(), GenerationEnded> {
-        while !is_applied() {
+        while !replica.read(&is_applied) {
             let sender = self.sender().await?;
             // Another member may have led in the meantime.
-            if is_applied() {
+            if replica.read(&is_applied) {
                 break;
             }
-            if sender.push(transaction.clone()).await.is_err() {
-                continue;
-            }
-            let repeat_at = tokio::time::Instant::now() + REPEAT_AFTER;
-            while !is_applied() && tokio::time::Instant::now() < repeat_at {
-                tokio::time::sleep(CHECK_INTERVAL).await;
+
+            if sender.push(transaction.clone()).await.is_ok() {
+                // A queued transaction can still be lost.
+                let _ = tokio::time::timeout(REPEAT_AFTER, replica.wait_for(&is_applied)).await;
             }
         }
         Ok(())
     }
 
     fn sender_for(&self, generation: u64) -> ProposalSender {
-        let (queue, byte_permits) = (self.queue.clone(), self.byte_permits.clone());
-        ProposalSender { generation, queue, byte_permits, current: self.generation.clone() }
+        ProposalSender {
+            generation,
+            queue: self.queue.clone(),
+            byte_permits: self.byte_permits.clone(),
+            current: self.generation.clone(),
+        }
     }
 }
 
@@ -192,23 +194,26 @@ impl ProposalSender {
         if *self.current.borrow() != Some(self.generation) {
             return Err(GenerationEnded);
         }
-        let permit = self.reserve(transaction.len()).await?;
-        self.queue
-            .send(QueuedTransaction { generation: self.generation, transaction, _permits: permit })
-            .await
-            .map_err(|_| GenerationEnded)
+
+        let permits = self.reserve(transaction.len()).await?;
+        let queued = QueuedTransaction { generation: self.generation, transaction, _permits: permits };
+        self.queue.send(queued).await.map_err(|_| GenerationEnded)
     }
 
+    /// Waits until the queue has room for a large transaction. A small one needs no permits.
     async fn reserve(&self, bytes: usize) -> Result<Option<OwnedSemaphorePermit>, GenerationEnded> {
         if bytes < LARGE_TRANSACTION_BYTES {
             return Ok(None);
         }
+
         // A transaction larger than the whole queue waits until the queue is empty.
         let bytes = u32::try_from(bytes.min(SEQUENCER_QUEUE_BYTES_MAX)).unwrap_or(u32::MAX);
         tokio::select! {
             biased;
             () = self.ended() => Err(GenerationEnded),
-            permits = self.byte_permits.clone().acquire_many_owned(bytes) => permits.map(Some).map_err(|_| GenerationEnded),
+            permits = self.byte_permits.clone().acquire_many_owned(bytes) => {
+                permits.map(Some).map_err(|_| GenerationEnded)
+            }
         }
     }
 
@@ -223,7 +228,6 @@ impl ProposalSender {
 /// The task of a [`Sequencer`].
 struct SequencerTask<L> {
     log: L,
-    leadership: watch_channel::Receiver<Leadership>,
     generation_sender: watch_channel::Sender<Option<u64>>,
     queue: mpsc::Receiver<QueuedTransaction>,
     flags: EntryFlags,
@@ -235,92 +239,107 @@ struct SequencerTask<L> {
     generation: u64,
 }
 
+/// The payload of the next entry.
+struct PackedBatch<'a> {
+    encoded: Bytes,
+    size: EntrySize,
+    /// Its claim on the memory reserve, which must be kept until the entry is applied.
+    admitted: Option<Admitted<'a>>,
+}
+
 impl<L: RaftLog> SequencerTask<L> {
-    async fn run(mut self) {
-        loop {
-            let term = match self.leadership.wait_for(|leadership| leadership.is_self).await {
-                Ok(leadership) => leadership.term,
-                Err(_) => return,
-            };
-            if let Err(error) = self.run_term(term).await {
-                debug!(term, epoch = self.generation, %error, "proposal epoch ended: the log rejected an entry");
+    async fn run(mut self, leadership: watch_channel::Receiver<Leadership>) {
+        while_leading(leadership, async move |term| {
+            if let Err(error) = self.run_generation(&term).await {
+                debug!(
+                    term = term.number, generation = self.generation, %error,
+                    "proposal generation ended: the log rejected an entry"
+                );
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
-        }
+        })
+        .await;
     }
 
-    /// Sequences proposals until this member no longer leads. Returns an error if an entry was
-    /// rejected.
-    async fn run_term(&mut self, term: u64) -> Result<(), AppendError> {
+    /// Sequences proposals until the term ends. Returns an error if an entry was rejected.
+    async fn run_generation(&mut self, term: &LeaderTerm) -> Result<(), AppendError> {
         self.log.confirm_leadership().await?;
+
         self.generation += 1;
         self.generation_sender.send_replace(Some(self.generation));
         let ended = self.propose_entries(term).await;
         self.generation_sender.send_replace(None);
+
         // Frees the callers that wait for space in the queue. Items of a past generation are
         // dropped.
         while self.queue.try_recv().is_ok() {}
         ended
     }
 
-    async fn propose_entries(&mut self, term: u64) -> Result<(), AppendError> {
+    /// Proposes all entries that the window allows, waits for the next event, and repeats that.
+    async fn propose_entries(&mut self, term: &LeaderTerm) -> Result<(), AppendError> {
+        // The entries in flight borrow the limit, so it cannot be borrowed from `self`.
         let memory_limit = self.memory_limit.clone();
         let mut in_flight = FuturesUnordered::new();
-        let (mut transactions_in_flight, mut bytes_in_flight) = (0, 0);
+        let mut window = Window::default();
         let mut waiting = PendingTransactions::default();
-        let mut leadership = self.leadership.clone();
-        // Whether the newest entry has been in flight for `BATCH_HOLD_MAX`.
-        let mut is_slow = false;
-        let mut hold = std::pin::pin!(tokio::time::sleep(BATCH_HOLD_MAX));
+        let mut term_ended = pin!(term.ended());
+        let mut hold = pin!(tokio::time::sleep(BATCH_HOLD_MAX));
+
         loop {
-            while self.has_room(in_flight.len(), bytes_in_flight, is_slow) {
+            while window.has_room(memory_limit.entries_in_flight_max()) {
                 self.drain_queue(&mut waiting);
-                let competing = if is_slow { 0 } else { transactions_in_flight };
-                if !waiting.should_propose(competing, self.entries_under_load) {
+                if !waiting.should_propose(window.transactions_to_await(), self.entries_under_load) {
                     break;
                 }
-                self.log.batched(waiting.since.map_or(Duration::ZERO, |since| since.elapsed()));
-                let (lacks_memory, lacks_disk) = (memory_limit.is_full(), self.disk_limit.is_full());
-                let (count, admitted) = match lacks_memory && !lacks_disk {
-                    true => self.log.read(|machine| memory_limit.admit(machine, waiting.next_entry())),
-                    false => (waiting.next_entry().len(), None),
-                };
-                let transactions = waiting.take(count);
-                let is_full = (lacks_memory || lacks_disk) && admitted.is_none();
-                let flags = self.flags | EntryFlags::MEMORY_FULL.when(is_full);
-                let batch = entry::encode_batch(clock::wall(), flags, transactions);
-                let bytes = batch.len();
-                let applied = self.log.append(term, batch).await;
-                transactions_in_flight += count;
-                bytes_in_flight += bytes;
+
+                let PackedBatch { encoded, size, admitted } = self.next_batch(&mut waiting, &memory_limit);
+                let applied = self.log.append(term.number, encoded).await;
+
+                window.add(size);
                 in_flight.push(async move {
                     let _until_applied = admitted;
-                    applied.await.map(|()| (count, bytes))
+                    applied.await.map(|()| size)
                 });
-                is_slow = false;
                 hold.as_mut().reset(tokio::time::Instant::now() + BATCH_HOLD_MAX);
             }
+
+            // Without room, transactions stay in the queue, which gives the senders backpressure.
+            let has_room = window.has_room(memory_limit.entries_in_flight_max());
             tokio::select! {
                 biased;
-                _ = leadership.wait_for(|now| !now.is_self || now.term != term) => return Ok(()),
-                Some(applied) = in_flight.next() => {
-                    let (count, bytes) = applied?;
-                    transactions_in_flight -= count;
-                    bytes_in_flight -= bytes;
-                }
-                Some(item) = self.queue.recv(), if self.has_room(in_flight.len(), bytes_in_flight, is_slow) => {
-                    self.accept(item, &mut waiting);
-                }
-                () = &mut hold, if !is_slow && !in_flight.is_empty() => is_slow = true,
+                () = &mut term_ended => return Ok(()),
+                Some(applied) = in_flight.next() => window.remove(applied?),
+                Some(item) = self.queue.recv(), if has_room => self.accept(item, &mut waiting),
+                () = &mut hold, if window.may_become_slow() => window.mark_slow(),
             }
         }
     }
 
-    /// Whether another entry may join those in flight. While commits are slow, many small entries
-    /// count like few large ones. A held transaction would miss the next fsync, and wait for three.
-    fn has_room(&self, entries: usize, bytes: usize, is_slow: bool) -> bool {
-        let counted = if is_slow { bytes.div_ceil(BATCH_BYTES_MAX).min(entries) } else { entries };
-        counted < self.memory_limit.entries_in_flight_max()
+    /// Packs the oldest waiting transactions, with the time and the verdict of the two limits.
+    fn next_batch<'a>(
+        &self,
+        waiting: &mut PendingTransactions,
+        memory_limit: &'a MemoryLimit,
+    ) -> PackedBatch<'a> {
+        self.log.batched(waiting.since.map_or(Duration::ZERO, |since| since.elapsed()));
+
+        let lacks_memory = memory_limit.is_full();
+        let lacks_disk = self.disk_limit.is_full();
+
+        // Some writes may exceed the memory limit by using its reserve, but none the disk limit.
+        let (count, admitted) = if lacks_memory && !lacks_disk {
+            self.log.read(|machine| memory_limit.admit(machine, waiting.next_entry()))
+        } else {
+            (waiting.next_entry().len(), None)
+        };
+        let rejects_new_data = (lacks_memory || lacks_disk) && admitted.is_none();
+        let flags = self.flags | EntryFlags::MEMORY_FULL.when(rejects_new_data);
+
+        let transactions = waiting.take(count);
+        let encoded = entry::encode_batch(clock::wall(), flags, transactions);
+        let size = EntrySize { transactions: count, bytes: encoded.len() };
+        PackedBatch { encoded, size, admitted }
     }
 
     /// Moves queued transactions into `waiting`, as many as one entry may carry.
@@ -368,8 +387,10 @@ impl RaftLog for MeteredRaft {
             // If Raft rejects the correction, it rejects the batch too.
             drop(append(&self.raft, term, correction).await);
         }
+
         self.listener.measured(Measurement::Proposed(batch.len()));
-        let (started_at, listener) = (Instant::now(), self.listener.clone());
+        let started_at = Instant::now();
+        let listener = self.listener.clone();
         let applied = append(&self.raft, term, batch).await;
         Box::pin(async move {
             applied.await?;
@@ -404,7 +425,7 @@ mod tests {
     use futures_util::FutureExt;
     use machine::Machine;
     use parking_lot::Mutex;
-    use proto::limits::BATCH_TRANSACTIONS_MAX;
+    use proto::limits::{BATCH_BYTES_MAX, BATCH_TRANSACTIONS_MAX};
     use proto::{Attachment, MemberId, SessionId};
     use tokio::sync::oneshot;
 

@@ -2,21 +2,20 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::select;
 use machine::Machine;
 use openraft::async_runtime::WatchReceiver;
 use proto::limits::ENDING_ITEMS_MAX;
 use proto::{Attachment, SessionId};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::backlog::Backlog;
 use super::sequencer::{ProposalSender, Sequencer};
 use super::session_tracker::SessionTracker;
 use crate::apply::Raft;
-use crate::election::leadership::Leadership;
+use crate::election::leadership::{Leadership, while_leading};
 use crate::entry;
 use crate::replica::Replica;
 #[cfg(any(test, feature = "simulation"))]
@@ -26,9 +25,6 @@ use crate::runtime::watch_channel;
 /// Up to this number, sessions that expire together are logged one by one. For more, the log has
 /// only their number, so that the cause stays visible.
 const LOGGED_SESSIONS_MAX: usize = 10;
-
-/// How often the leader looks whether a portion of expiries is applied.
-const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The task of a [`SessionTracker`].
 pub(crate) struct SessionExpiry {
@@ -40,13 +36,13 @@ pub(crate) struct SessionExpiry {
 
 impl SessionExpiry {
     /// Runs until Raft has stopped.
-    pub(crate) async fn run(self, mut leadership: watch_channel::Receiver<Leadership>) {
-        while let Ok(term) = leadership.wait_for(|now| now.is_self).await.map(|now| now.term) {
-            self.replica.read(|machine| self.tracker.start_term(term, machine));
-            let ended = async { leadership.wait_for(|now| !now.is_self || now.term != term).await.is_ok() };
-            select(pin!(ended), pin!(self.expire_sessions(term))).await;
+    pub(crate) async fn run(self, leadership: watch_channel::Receiver<Leadership>) {
+        while_leading(leadership, async move |term| {
+            self.replica.read(|machine| self.tracker.start_term(term.number, machine));
+            term.run(self.expire_sessions(term.number)).await;
             *self.tracker.clocks.lock() = None;
-        }
+        })
+        .await;
     }
 
     async fn expire_sessions(&self, term: u64) {
@@ -122,10 +118,10 @@ impl SessionExpiry {
                 return;
             }
             if items >= ENDING_ITEMS_MAX {
-                let lives = |it: &Machine| it.session(session).is_some_and(|it| it.attachment == attachment);
-                while self.replica.read(lives) {
-                    sleep(EXPIRY_CHECK_INTERVAL).await;
-                }
+                let has_ended_or_moved = |machine: &Machine| {
+                    machine.session(session).is_none_or(|current| current.attachment != attachment)
+                };
+                self.replica.wait_for(has_ended_or_moved).await;
                 items = 0;
             }
         }

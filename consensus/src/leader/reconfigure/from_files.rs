@@ -121,12 +121,15 @@ impl Reconfigurer {
 
     async fn publish(&self, list: &ServerList) -> Result<(), ReconfigError> {
         let transaction = entry::encode_member_list(&list.lines());
-        let published = self.sequencer.propose_until(transaction, || self.is_published(list)).await;
+        let lines = text_lines(list);
+        let is_published = |machine: &Machine| machine.has_member_list(&lines);
+
+        let published = self.sequencer.propose_until(transaction, &self.replica, is_published).await;
         published.map_err(|_| ReconfigError::NotLeader)
     }
 
     fn is_published(&self, list: &ServerList) -> bool {
-        let lines: Vec<Text> = list.lines().into_iter().map(Text::from).collect();
+        let lines = text_lines(list);
         self.replica.read(|machine| machine.has_member_list(&lines))
     }
 
@@ -177,4 +180,8 @@ impl Reconfigurer {
             }
         }
     }
+}
+
+fn text_lines(list: &ServerList) -> Vec<Text> {
+    list.lines().into_iter().map(Text::from).collect()
 }

@@ -27,7 +27,7 @@ use tracing::{info, warn};
 
 use crate::apply::Raft;
 use crate::election::Election;
-use crate::election::leadership::Leadership;
+use crate::election::leadership::{Leadership, while_leading};
 use crate::entry;
 use crate::leader::reconfig_requested::ReconfigRequested;
 use crate::leader::{FeatureLevelRaise, Sequencer, transfer};
@@ -77,19 +77,13 @@ enum ReconfigError {
 impl Reconfigurer {
     /// Executes requested reconfigurations whenever this member leads.
     pub(crate) async fn run(self) {
-        let mut leadership = self.leadership.clone();
-        loop {
-            let term = match leadership.wait_for(|leadership| leadership.is_self).await {
-                Ok(leadership) => leadership.term,
-                Err(_) => return,
-            };
-            let mut changes = self.leadership.clone();
-            tokio::select! {
-                biased;
-                _ = async { changes.wait_for(|now| !now.is_self || now.term != term).await.is_ok() } => {}
-                () = self.execute_requests(term) => sleep(CHECK_INTERVAL).await,
+        while_leading(self.leadership.clone(), async move |term| {
+            let has_failed = term.run(self.execute_requests(term.number)).await.is_some();
+            if has_failed {
+                sleep(CHECK_INTERVAL).await;
             }
-        }
+        })
+        .await;
     }
 
     /// Executes reconfigurations until Raft rejects a step that only a leader can take.
@@ -187,9 +181,11 @@ impl Reconfigurer {
                 true
             }
         };
-        let is_done = || self.replica.read(|machine| machine.pending_reconfiguration() != Some(request));
+
+        let is_done = |machine: &Machine| machine.pending_reconfiguration() != Some(request);
         let result = entry::encode_reconfig_result(request, is_rejected);
-        self.sequencer.propose_until(result, is_done).await.map_err(|_| ReconfigError::NotLeader)?;
+        let proposed = self.sequencer.propose_until(result, &self.replica, is_done).await;
+        proposed.map_err(|_| ReconfigError::NotLeader)?;
         if is_rejected {
             return Ok(());
         }
@@ -269,7 +265,7 @@ impl Reconfigurer {
             // it is done.
             transfer::transfer_leadership_to(&self.raft, &self.election, |id| voters.contains(&id)).await;
             let mut leadership = self.leadership.clone();
-            let term_ended = leadership.wait_for(|now| !now.is_self || now.term != term);
+            let term_ended = leadership.wait_for(|now| !now.leads_in(term));
             if timeout_at(Instant::now() + LEADER_TRANSFER_TIMEOUT, term_ended).await.is_ok() {
                 return Err(ReconfigError::NotLeader);
             }

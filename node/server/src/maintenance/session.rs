@@ -5,15 +5,12 @@ use anyhow::{Context as _, Result, bail, ensure};
 use node_core::context::ServerContext;
 use node_core::recorder::connections::NoticeKind;
 use proto::SessionId;
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 
 use super::calls::{Call, catch_up};
 
 /// Longest wait until this member has applied the expiry.
 const END_WAIT: Duration = Duration::from_secs(5);
-
-/// How often the session is looked up meanwhile.
-const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns when the session has ended.
 ///
@@ -25,13 +22,17 @@ pub(crate) async fn end(context: &ServerContext, id: SessionId, operator: &str) 
     let before = attachment().with_context(|| {
         format!("there is no session {id}: `corral explain session {id}` says whether it has ended")
     })?;
+
     let proposed = request_end(context, id, operator.to_owned()).await;
     let is_proposed = proposed.with_context(|| format!("session {id} may live on"))?;
     ensure!(is_proposed, "session {id} has just ended by itself, or the leader has changed: try again");
-    let deadline = Instant::now() + END_WAIT;
-    while attachment() == Some(before) && Instant::now() < deadline {
-        sleep(CHECK_INTERVAL).await;
-    }
+
+    let ended_or_moved = context
+        .consensus
+        .wait_for(|machine| machine.session(id).is_none_or(|session| session.attachment != before));
+    // The check below also covers a timeout.
+    let _ = timeout(END_WAIT, ended_or_moved).await;
+
     // The leader may have known a newer attachment than this member.
     catch_up(context).await.with_context(|| format!("session {id} may live on"))?;
     if attachment().is_some() {
