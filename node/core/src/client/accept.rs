@@ -11,7 +11,7 @@ use machine::Machine;
 use proto::jute::{connect, reply};
 use proto::limits::CONNECT_TIMEOUT;
 use proto::request::{ConnectRequest, Dialect};
-use proto::{Id, Reply, SessionId, Text, Xid};
+use proto::{Id, Reply, SessionId, Text, Xid, Zxid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -52,6 +52,7 @@ pub(super) async fn serve_client(
 ) -> ConnectionEnd {
     let dialect =
         if incoming.is_keeper { Box::pin(keeper_dialect(context)).await } else { Dialect::ZooKeeper };
+
     // Boxed, because the memory of the handshake is then freed for the rest of the connection.
     let connected = Box::pin(connect(context, &mut stream, incoming, dialect, &mut inbox)).await;
     let end = match connected {
@@ -64,6 +65,7 @@ pub(super) async fn serve_client(
             end
         }
     };
+
     if end.needs_graceful_close() {
         close_socket(stream).await;
     }
@@ -74,34 +76,27 @@ pub(super) async fn serve_client(
 async fn connect(
     context: &ServerContext,
     stream: &mut impl ClientStream,
-    IncomingConnection { peer, uses_tls, identities: tls_identities, connect_deadline, .. }: &IncomingConnection,
+    incoming: &IncomingConnection,
     dialect: Dialect,
     inbox: &mut Inbox,
 ) -> Result<ConnectedClient, ConnectionEnd> {
+    let peer = incoming.peer;
     let (request, request_bytes) = tokio::select! {
         biased;
-        request = timeout_at(*connect_deadline, read_connect_request(context, stream, inbox)) => {
+        request = timeout_at(incoming.connect_deadline, read_connect_request(context, stream, inbox)) => {
             request.map_err(|_| ConnectionEnd::ConnectTimeout)??
         }
         () = context.shutdown.cancelled() => return Err(ConnectionEnd::ClosedByServer(CloseReason::Shutdown)),
     };
-    let (arrived, mut traffic) = (Instant::now(), context.stats.add_connection(*peer, consensus::wall()));
-    traffic.set_uses_tls(*uses_tls);
+
+    let arrived = Instant::now();
+    let mut traffic = context.stats.add_connection(peer, consensus::wall());
+    traffic.set_uses_tls(incoming.uses_tls);
     traffic.packet_received(request_bytes);
     context.metrics.counts.connection_request_count.inc();
-    if !context.drain.admits(request.session) {
-        return Err(ConnectionEnd::ClosedByServer(CloseReason::Drained));
-    }
-    let names_session = request.session != SessionId::NONE;
-    if !context.throttle.admits_connection(names_session, &context.metrics) {
-        context.metrics.counts.connection_rejected.inc();
-        return Err(ConnectionEnd::ConnectionThrottled);
-    }
-    // The client may have given up while this member was frozen. Its request would take the session
-    // away from the member where it has continued.
-    if stream.is_closed_by_client() {
-        return Err(ConnectionEnd::ClientDisconnected);
-    }
+    admit(context, stream, &request)?;
+
+    // The connection is registered before it proposes, because apply looks up its mailbox there.
     let limit_error = limit_error::of_port(dialect, context.config.limit_error);
     let mailbox = Arc::new(Mailbox::new(&context.budget, limit_error));
     let slot = context.registry.add_connection(mailbox.clone(), request.read_only == Some(true));
@@ -110,33 +105,94 @@ async fn connect(
 
     // Requests that the client pipelined after its connect request stay in `inbox` until the
     // session is attached.
-    let response =
+    let attaching =
         handshake::open_or_attach(context, slot.id(), &request, address.clone(), &mailbox, &mut taken);
     let mut early = None;
-    let response = wait_for_outcome(context, stream, inbox, &request, response, &mut early);
-    // The client may already be connecting to another member. A proposal that is sent later would
-    // take the session away from there.
-    let response = response.await.inspect_err(|_: &ConnectionEnd| context.consensus.withdraw(slot.id()));
-    let session = match response.and_then(|session| session.ok_or(ConnectionEnd::SessionRejected)) {
-        Ok(session) => session,
-        Err(end) if end.rejects_session() && early.is_none() => {
-            send_response(stream, &request, None).await?;
-            return Err(end);
-        }
-        Err(end) => return Err(end),
-    };
+    let outcome = wait_for_outcome(context, stream, inbox, &request, attaching, &mut early).await;
+    if outcome.is_err() {
+        // The client may already be connecting to another member. A proposal that is sent later
+        // would take the session away from there.
+        context.consensus.withdraw(slot.id());
+    }
+    let session = session_or_reject(context, stream, &request, outcome, early).await?;
+
     let mut outbox = BytesMut::new();
-    match early {
-        None => handshake::write_response(&mut outbox, &request, Some(&session)),
-        Some(early) if early.is_overtaken(session.attachment) => {
+    if early.is_none() {
+        handshake::write_response(&mut outbox, &request, Some(&session));
+    }
+    tracing::debug!(session = %session.session, attachment = %session.attachment, %peer, "session attached");
+
+    let (client, zxid) = register_client(context, incoming, &request, &session, address, &mailbox);
+    traffic.begin_record(session.session, session.attachment, peer, zxid);
+    traffic.set_users(&client.identities);
+    traffic.other_packet_sent();
+    let is_new = request.session == SessionId::NONE;
+    traffic.session_opened(session.session, session.timeout_ms, is_new.then(|| (arrived.elapsed(), zxid)));
+
+    let responded_at = early.map(|early| early.sent_at);
+    Ok(ConnectedClient { session, arrived, responded_at, client, mailbox, taken, outbox, traffic, slot })
+}
+
+/// Decides whether a connect request may go on to the handshake.
+fn admit(
+    context: &ServerContext,
+    stream: &impl ClientStream,
+    request: &ConnectRequest,
+) -> Result<(), ConnectionEnd> {
+    if !context.drain.admits(request.session) {
+        return Err(ConnectionEnd::ClosedByServer(CloseReason::Drained));
+    }
+
+    let names_session = request.session != SessionId::NONE;
+    if !context.throttle.admits_connection(names_session, &context.metrics) {
+        context.metrics.counts.connection_rejected.inc();
+        return Err(ConnectionEnd::ConnectionThrottled);
+    }
+
+    // The client may have given up while this member was frozen. Its request would take the session
+    // away from the member where it has continued.
+    if stream.is_closed_by_client() {
+        return Err(ConnectionEnd::ClientDisconnected);
+    }
+    Ok(())
+}
+
+/// Returns the session if the connection may serve it. Tells the client if its session is rejected.
+async fn session_or_reject(
+    context: &ServerContext,
+    stream: &mut impl ClientStream,
+    request: &ConnectRequest,
+    outcome: Result<Option<ConnectResponse>, ConnectionEnd>,
+    early: Option<EarlyResponse>,
+) -> Result<ConnectResponse, ConnectionEnd> {
+    let end = match outcome {
+        Ok(Some(session)) if early.is_some_and(|early| early.is_overtaken(session.attachment)) => {
             context.consensus.disconnected(session.session, session.attachment);
             return Err(ConnectionEnd::ClosedByServer(CloseReason::SessionMoved));
         }
-        Some(_) => {}
+        Ok(Some(session)) => return Ok(session),
+        Ok(None) => ConnectionEnd::SessionRejected,
+        Err(end) => end,
+    };
+
+    // A connection has only one connect response, so no rejection can follow an early response.
+    if end.rejects_session() && early.is_none() {
+        send_response(stream, request, None).await?;
     }
-    tracing::debug!(session = %session.session, attachment = %session.attachment, %peer, "session attached");
+    Err(end)
+}
+
+/// Adds the client to the watch table. Returns its state, and the last zxid at that time.
+fn register_client(
+    context: &ServerContext,
+    incoming: &IncomingConnection,
+    request: &ConnectRequest,
+    session: &ConnectResponse,
+    address: Text,
+    mailbox: &Arc<Mailbox>,
+) -> (ClientState, Zxid) {
     let mut identities = auth::initial_identities(&context.config.auth);
-    identities.extend(tls_identities.iter().cloned());
+    identities.extend(incoming.identities.iter().cloned());
     let watcher = context.watches.add_watcher(
         session.session,
         mailbox.clone(),
@@ -144,20 +200,17 @@ async fn connect(
         Arc::from(&*identities),
     );
     let zxid = context.consensus.read(Machine::last_zxid);
+
     // A read-only session has no replicated watches, so there is nothing to catch up with.
-    let has_reconnected = names_session && !session.read_only;
+    let has_reconnected = request.session != SessionId::NONE && !session.read_only;
     if has_reconnected {
         watcher.expect_late_watches(true);
     }
     let catch_up = CatchUpState::new(has_reconnected, request.last_zxid, context.config.infers_delivery);
-    traffic.begin_record(session.session, session.attachment, *peer, zxid);
-    traffic.set_users(&identities);
-    let client = ClientState::new(context, &session, address, identities, watcher, catch_up, limit_error);
-    let is_new = !names_session;
-    traffic.other_packet_sent();
-    traffic.session_opened(session.session, session.timeout_ms, is_new.then(|| (arrived.elapsed(), zxid)));
-    let responded_at = early.map(|it| it.sent_at);
-    Ok(ConnectedClient { session, arrived, responded_at, client, mailbox, taken, outbox, traffic, slot })
+
+    let client =
+        ClientState::new(context, session, address, identities, watcher, catch_up, mailbox.limit_error);
+    (client, zxid)
 }
 
 /// Waits for the outcome of the handshake. If the session is revalidated before that, sends the
@@ -176,8 +229,9 @@ async fn wait_for_outcome(
     let mut service_lost = pin!(handshake::service_lost(context, request));
 
     loop {
-        let expiry = OptionFuture::from(early.map(|it| sleep_until(it.valid_until)));
-        let ping = early.and_then(|_| inbox.find_ping());
+        let expiry = OptionFuture::from(early.map(|early| sleep_until(early.valid_until)));
+        // The member first owes the connect response, and then a reply to each ping.
+        let ping = if early.is_some() { inbox.find_ping() } else { None };
         let owes_packet = early.is_none() || ping.is_some();
 
         let revalidated = tokio::select! {

@@ -59,79 +59,145 @@ pub(super) async fn open_or_attach(
     mailbox: &Arc<Mailbox>,
     taken: &mut VecDeque<Delivery>,
 ) -> Result<Option<ConnectResponse>, ConnectError> {
-    // A client must never see an older state than before. If its zxid is ahead, this member may
-    // only lag, so it first catches up with the leader. This check must precede the proposal: an
-    // attach would take the session away from its present connection, even if its history is not
-    // this ensemble's.
-    let is_ahead = || context.consensus.read(|machine| request.last_zxid > machine.last_zxid());
     let timeout_ms = negotiate_timeout(request.timeout_ms, &context.config.session);
     if *context.serving.borrow() == Serving::ReadOnly {
-        return if is_ahead() {
-            Err(ConnectError::ClientAhead)
-        } else {
-            open_read_only(context, connection, request, timeout_ms)
-        };
+        return open_read_only(context, connection, request, timeout_ms);
     }
+
     // The attach may wait long for the log, or be lost with its leader. Its client is alive anyway.
     if knows_password(context, request) {
         context.consensus.touch(request.session);
     }
-    if is_ahead() {
+
+    // This check must precede the attach, which would take the session away from its present
+    // connection, even if the client's history is not this ensemble's.
+    let mut handshake = Handshake { context, connection, request, timeout_ms, address, mailbox, taken };
+    handshake.check_zxid().await?;
+
+    // The member that held a read-only session has forgotten it.
+    if is_read_only(context, request.session) {
+        return Ok(None);
+    }
+    if request.session == SessionId::NONE { handshake.open().await } else { handshake.attach().await }
+}
+
+/// A connect request on its way through the log.
+struct Handshake<'a> {
+    context: &'a ServerContext,
+    connection: ConnectionId,
+    request: &'a ConnectRequest,
+    /// The negotiated session timeout.
+    timeout_ms: u32,
+    address: Text,
+    mailbox: &'a Mailbox,
+    /// Keeps the deliveries that follow the outcome, for the connection.
+    taken: &'a mut VecDeque<Delivery>,
+}
+
+impl Handshake<'_> {
+    /// Ensures that the client never sees an older state than before.
+    async fn check_zxid(&mut self) -> Result<(), ConnectError> {
+        let Self { context, request, .. } = *self;
+        if !is_client_ahead(context, request) {
+            return Ok(());
+        }
+
+        // This member may only lag, so it first catches up with the leader.
         tokio::select! {
             biased;
             confirmed = context.consensus.wait_for_read_index() => confirmed?,
             () = context.shutdown.cancelled() => return Err(ConnectError::Closed(CloseReason::Shutdown)),
         }
-        if is_ahead() {
-            // "Expired" is final for the client, so it rests on the log and not on a read index.
-            // This attach has no effect, and it follows every transaction that the client can have
-            // seen in this ensemble.
-            let (session, password, seen) = (SessionId::NONE, Bytes::new(), Zxid::ZERO);
-            let attach = Proposal::Attach { connection, session, password, timeout_ms, seen, address };
-            propose(context, attach, mailbox, taken).await?;
-            // The connection cannot go on: a second copy of that attach may still be applied, and
-            // would pass for the outcome of the real one.
-            return Err(match (is_ahead(), request.session) {
-                (false, _) => ConnectError::ClientAhead,
-                (true, SessionId::NONE) => ConnectError::ForeignZxidWithoutSession(request.last_zxid),
-                (true, _) => ConnectError::ForeignZxid(request.last_zxid),
-            });
+        if !is_client_ahead(context, request) {
+            return Ok(());
+        }
+
+        // "Expired" is final for the client, so it rests on the log and not on a read index. This
+        // attach has no effect, and it follows every transaction that the client can have seen in
+        // this ensemble.
+        let barrier = Proposal::Attach {
+            connection: self.connection,
+            session: SessionId::NONE,
+            password: Bytes::new(),
+            timeout_ms: self.timeout_ms,
+            seen: Zxid::ZERO,
+            address: self.address.clone(),
+        };
+        propose(context, barrier, self.mailbox, self.taken).await?;
+
+        // The connection ends even if the member has caught up now: a second copy of the barrier
+        // may still be applied, and would pass for the outcome of the real attach.
+        if !is_client_ahead(context, request) {
+            Err(ConnectError::ClientAhead)
+        } else if request.session == SessionId::NONE {
+            Err(ConnectError::ForeignZxidWithoutSession(request.last_zxid))
+        } else {
+            Err(ConnectError::ForeignZxid(request.last_zxid))
         }
     }
-    // The member that held a read-only session has forgotten it. A password of the wrong length is
-    // rejected here, without a log entry.
-    let is_new = request.session == SessionId::NONE;
-    if is_read_only(context, request.session) || !is_new && request.password.len() != PASSWORD_BYTES {
-        return Ok(None);
-    }
-    if is_new {
+
+    /// Opens a new session.
+    async fn open(self) -> Result<Option<ConnectResponse>, ConnectError> {
+        let Self { context, connection, timeout_ms, address, mailbox, taken, .. } = self;
+
         // The first clients of a new ensemble may still know their ids from the one before it.
         if context.consensus.read(Machine::last_zxid) == Zxid::ZERO {
             context.wait_for_feature(FeatureLevel::has_time_in_session_ids).await;
         }
+
         let open = Proposal::Open { connection, password: secret(), timeout_ms, address };
-        return propose(context, open, mailbox, taken).await;
+        propose(context, open, mailbox, taken).await
     }
-    if has_zookeeper_password(context, request) && stored_password(context, request).is_none() {
-        context.consensus.wait_for_read_index().await?;
+
+    /// Moves the session that the client names to this connection.
+    async fn attach(self) -> Result<Option<ConnectResponse>, ConnectError> {
+        let Self { context, connection, request, timeout_ms, address, mailbox, taken } = self;
+
+        // A password of the wrong length is rejected without a log entry.
+        if request.password.len() != PASSWORD_BYTES {
+            return Ok(None);
+        }
+
+        // The log accepts only the stored password, so this member puts it in place of ZooKeeper's.
+        // If the member does not know the session yet, it catches up first.
+        if has_zookeeper_password(context, request) && stored_password(context, request).is_none() {
+            context.consensus.wait_for_read_index().await?;
+        }
+        let stored = stored_password(context, request);
+        let is_replaced = stored.is_some();
+        let password = stored.unwrap_or_else(|| request.password.clone());
+
+        let attach = Proposal::Attach {
+            connection,
+            session: request.session,
+            password,
+            timeout_ms,
+            seen: request.last_zxid,
+            address,
+        };
+        let response = propose(context, attach, mailbox, taken).await?;
+
+        // The member has learnt of the session too late to replace the password. The session lives,
+        // so the client must try again instead of being told that it has expired.
+        if response.is_none() && !is_replaced && stored_password(context, request).is_some() {
+            return Err(ConnectError::ClientAhead);
+        }
+        Ok(response)
     }
-    let stored = stored_password(context, request);
-    let password = stored.clone().unwrap_or_else(|| request.password.clone());
-    let (session, seen) = (request.session, request.last_zxid);
-    let attach = Proposal::Attach { connection, session, password, timeout_ms, seen, address };
-    let response = propose(context, attach, mailbox, taken).await?;
-    if response.is_none() && stored.is_none() && stored_password(context, request).is_some() {
-        // The log has rejected the wrong password, because this member did not know the session.
-        return Err(ConnectError::ClientAhead);
-    }
-    Ok(response)
+}
+
+/// Whether the client has seen a transaction that this member has not applied.
+fn is_client_ahead(context: &ServerContext, request: &ConnectRequest) -> bool {
+    context.consensus.read(|machine| request.last_zxid > machine.last_zxid())
 }
 
 /// Returns when this member has not served for a third of the requested timeout. The client has no
 /// lease yet, and needs the rest of its time for another member.
 pub(super) async fn service_lost(context: &ServerContext, request: &ConnectRequest) {
     let timeout_ms = negotiate_timeout(request.timeout_ms, &context.config.session);
-    while context.serves_within(lease::ANSWERS.of(Duration::from_millis(timeout_ms.into()))).await {
+    let wait_max = lease::ANSWERS.of(Duration::from_millis(timeout_ms.into()));
+
+    while context.serves_within(wait_max).await {
         if context.serving.clone().wait_for(|now| *now == Serving::No).await.is_err() {
             // A member that shuts down waits for the outcome.
             return std::future::pending().await;
@@ -152,6 +218,7 @@ async fn propose(
         return Err(ConnectError::Closed(CloseReason::Shutdown));
     }
     context.consensus.propose(proposal);
+
     loop {
         let reason = mailbox.take(taken);
         match (taken.pop_front(), reason) {
@@ -175,7 +242,8 @@ fn is_read_only(context: &ServerContext, session: SessionId) -> bool {
 /// Whether this member has the session, and the client has a password for it.
 pub(super) fn knows_password(context: &ServerContext, request: &ConnectRequest) -> bool {
     let password = context.consensus.read(|machine| Some(machine.session(request.session)?.password));
-    password.is_some_and(|it| it.ct_eq(&request.password).into() || has_zookeeper_password(context, request))
+    let Some(password) = password else { return false };
+    bool::from(password.ct_eq(&request.password)) || has_zookeeper_password(context, request)
 }
 
 /// Replaces the stored password by ZooKeeper's, if clients are to receive that one.
@@ -198,8 +266,11 @@ fn has_zookeeper_password(context: &ServerContext, request: &ConnectRequest) -> 
 /// The stored password of a known session, if the client uses ZooKeeper's password instead. The log
 /// cannot have ZooKeeper's, because a session has no id yet when its password is proposed.
 fn stored_password(context: &ServerContext, request: &ConnectRequest) -> Option<Bytes> {
-    let stored = || context.consensus.read(|machine| Some(machine.session(request.session)?.password));
-    has_zookeeper_password(context, request).then(stored)?.map(Bytes::from_owner)
+    if !has_zookeeper_password(context, request) {
+        return None;
+    }
+    let password = context.consensus.read(|machine| Some(machine.session(request.session)?.password));
+    password.map(Bytes::from_owner)
 }
 
 /// Opens a read-only session if the client accepts one.
@@ -209,6 +280,9 @@ fn open_read_only(
     request: &ConnectRequest,
     timeout_ms: u32,
 ) -> Result<Option<ConnectResponse>, ConnectError> {
+    if is_client_ahead(context, request) {
+        return Err(ConnectError::ClientAhead);
+    }
     if request.read_only != Some(true) {
         return Err(ConnectError::NeedsWrites);
     }
@@ -217,6 +291,7 @@ fn open_read_only(
     if request.session != SessionId::NONE && !is_read_only(context, request.session) {
         return Err(ConnectError::NeedsLeader);
     }
+
     match context.registry.open_read_only(connection, request.session, &request.password, timeout_ms) {
         ReadOnlyConnect::Opened(response) => Ok(Some(response)),
         ReadOnlyConnect::Rejected => Ok(None),
@@ -230,6 +305,7 @@ pub(super) fn write_response(
     request: &ConnectRequest,
     response: Option<&ConnectResponse>,
 ) {
+    // Old clients send no read-only flag, and expect none.
     let read_only = request.read_only.map(|_| response.is_some_and(|response| response.read_only));
     match response {
         Some(ConnectResponse { session, password, timeout_ms, .. }) => {
@@ -244,7 +320,8 @@ pub(super) fn write_response(
 /// Zero and negative values become the minimum.
 pub(super) fn negotiate_timeout(requested_ms: i32, config: &SessionConfig) -> u32 {
     let millis = |bound: Duration| u32::try_from(bound.as_millis()).unwrap_or(u32::MAX);
-    let (min, max) = (millis(config.timeout_min), millis(config.timeout_max));
+    let min = millis(config.timeout_min);
+    let max = millis(config.timeout_max);
     u32::try_from(requested_ms).unwrap_or(0).min(max).max(min)
 }
 

@@ -28,6 +28,7 @@ use super::stream::{ClientStream, WordStream};
 use super::{accept, tls_handshake};
 use crate::auth;
 use crate::context::ServerContext;
+use crate::metrics::Metrics;
 use crate::recorder::connections::RefusedConnection;
 use crate::session::mailbox::CloseReason;
 use crate::tls::{ClientTls, starts_with_tls, subject};
@@ -88,7 +89,7 @@ impl ClientListener {
         Self { is_keeper, ..self }
     }
 
-    /// Whether they do.
+    /// Whether its clients speak the dialect of ClickHouse Keeper.
     pub const fn is_keeper(&self) -> bool {
         self.is_keeper
     }
@@ -109,7 +110,9 @@ impl ClientListener {
 
     async fn run(mut self, context: Arc<ServerContext>, words: Arc<dyn WordHandler>, tasks: TaskTracker) {
         let limits = Arc::new(ConnectionLimits::new(&context.config.clients));
-        let (refusal_log, file_limit_log) = (RefusalLog::default(), LogLimiter::default());
+        let refusal_log = RefusalLog::default();
+        let file_limit_log = LogLimiter::default();
+
         loop {
             let accepted = tokio::select! {
                 accepted = self.listener.accept() => accepted,
@@ -125,10 +128,12 @@ impl ClientListener {
                     continue;
                 }
             };
+
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
             let Some(connection_permit) = ConnectionLimits::admit(&limits, peer.ip()) else {
                 context.metrics.counts.connection_rejected.inc();
-                context.recorder.refused(peer.ip(), format!("{} is reached", limits.reached_limit().0));
+                let (key, _) = limits.reached_limit();
+                context.recorder.refused(peer.ip(), format!("{key} is reached"));
                 refusal_log.too_many_connections(peer, limits.reached_limit());
                 continue;
             };
@@ -143,7 +148,10 @@ impl ClientListener {
                 }
                 continue;
             };
-            let (context, mode, refusal_log) = (context.clone(), self.mode.clone(), refusal_log.clone());
+
+            let context = context.clone();
+            let mode = self.mode.clone();
+            let refusal_log = refusal_log.clone();
             let is_keeper = self.is_keeper;
             let words = words.clone();
             tasks.spawn(async move {
@@ -151,25 +159,33 @@ impl ClientListener {
                 if let Err(error) = set_socket_options(&stream) {
                     tracing::debug!(%peer, %error, "cannot set the options of a socket");
                 }
+
                 let end = accept_tls(&context, stream, peer, mode, is_keeper, Some(&*words)).await;
-                match &end {
-                    Err(ConnectionEnd::ConnectTimeout) => {
-                        context.metrics.counts.sessionless_connections_expired.inc()
-                    }
-                    Err(ConnectionEnd::ClosedByServer(CloseReason::AuthFailed)) => {
-                        context.metrics.levels.auth_failed_count.inc()
-                    }
-                    Err(ConnectionEnd::ClientDisconnected) => {
-                        context.metrics.counts.connection_drop_count.inc()
-                    }
-                    Err(end) if end.is_slow_client() => context.metrics.slow_clients_closed.inc(),
-                    _ => 0,
-                };
                 if let Err(end) = end {
+                    count_end(&context.metrics, &end);
                     refusal_log.connection_ended(peer, &end);
                 }
             });
         }
+    }
+}
+
+/// Counts the end of a connection, if its reason has a metric.
+fn count_end(metrics: &Metrics, end: &ConnectionEnd) {
+    match end {
+        ConnectionEnd::ConnectTimeout => {
+            metrics.counts.sessionless_connections_expired.inc();
+        }
+        ConnectionEnd::ClosedByServer(CloseReason::AuthFailed) => {
+            metrics.levels.auth_failed_count.inc();
+        }
+        ConnectionEnd::ClientDisconnected => {
+            metrics.counts.connection_drop_count.inc();
+        }
+        _ if end.is_slow_client() => {
+            metrics.slow_clients_closed.inc();
+        }
+        _ => {}
     }
 }
 
@@ -201,6 +217,7 @@ async fn accept_tls(
             uses_tls.then_some(tls)
         }
     };
+
     let Some(tls) = tls else {
         let levels = &context.metrics.levels;
         if peer.ip().is_loopback() {
@@ -216,6 +233,7 @@ async fn accept_tls(
         )
         .await;
     };
+
     let (stream, connect_deadline) = tokio::select! {
         accepted = Box::pin(tls_handshake::accept(context, &tls, stream, connect_deadline)) => accepted?,
         () = context.shutdown.cancelled() => return Ok(()),
@@ -228,6 +246,7 @@ async fn accept_tls(
             auth::certificate_identities(subject, &context.config.auth)
         }
     };
+
     // Boxed, because the future of a connection without TLS would otherwise reserve memory for a
     // TLS stream.
     Box::pin(dispatch(
@@ -253,12 +272,16 @@ async fn dispatch(
         () = context.shutdown.cancelled() => return Ok(()),
     };
     read.map_err(|_| ConnectionEnd::ConnectTimeout)?.map_err(|_| ConnectionEnd::ClientDisconnected)?;
+
     let answering = words.and_then(|words| words.answer(first, &mut stream, incoming.peer));
-    if let Some(answered) = OptionFuture::from(answering.map(|it| timeout(ADMIN_REQUEST_TIMEOUT, it))).await {
+    if let Some(answered) =
+        OptionFuture::from(answering.map(|work| timeout(ADMIN_REQUEST_TIMEOUT, work))).await
+    {
         answered.map_err(|_| ConnectionEnd::ClientDisconnected)??;
         close_socket(stream).await;
         return Ok(());
     }
+
     // A new client also waits during an election, because no other member has a leader either.
     // After the time limit the connection closes without a response, and the client tries another
     // member.
@@ -271,6 +294,7 @@ async fn dispatch(
         context.recorder.refused(incoming.peer.ip(), RefusedConnection::NO_SERVICE.to_owned());
         return Ok(());
     }
+
     let inbox = Inbox::new(&context.budget.requests, &first);
     Err(accept::serve_client(context, stream, &incoming, inbox).await)
 }
@@ -308,9 +332,11 @@ pub fn connect_in_memory(
     identities: Vec<proto::Id>,
 ) -> tokio::io::DuplexStream {
     let (near, far) = tokio::io::duplex(proto::limits::SOCKET_READ_BYTES_MAX);
-    let (peer, connect_deadline) = (SocketAddr::new(address, 0), Instant::now() + CONNECT_TIMEOUT);
+    let peer = SocketAddr::new(address, 0);
+    let connect_deadline = Instant::now() + CONNECT_TIMEOUT;
     let incoming =
         IncomingConnection { peer, uses_tls: false, is_keeper: false, identities, connect_deadline };
+
     // The client sees the end of the stream if the connection fails.
     tokio::spawn(async move { drop(dispatch(&context, far, incoming, None).await) });
     near
@@ -363,6 +389,7 @@ impl ConnectionLimits {
         if !within(counts.total, self.total) || !within(from_address, self.per_address) {
             return None;
         }
+
         counts.total += 1;
         counts.by_address.insert(address, from_address + 1);
         Some(ConnectionPermit { limits: self.clone(), address })

@@ -59,7 +59,7 @@ pub(super) async fn revalidate(
         let Some(renewal) = context.consensus.renew_session(request.session).await else { continue };
 
         // The log has moved on. If this member does not follow, its client is better off elsewhere.
-        if previous.is_some_and(|it| it.response.attachment != renewal.attachment) {
+        if previous.is_some_and(|previous| previous.response.attachment != renewal.attachment) {
             return None;
         }
 
@@ -81,6 +81,6 @@ fn acceptable_session(context: &ServerContext, request: &ConnectRequest) -> Opti
     let session = context.consensus.read(|machine| {
         let session = machine.session(request.session)?;
         (request.last_zxid <= machine.last_zxid()).then(|| ConnectResponse::for_session(session))
-    });
-    session.filter(|_| knows_password(context, request))
+    })?;
+    knows_password(context, request).then_some(session)
 }

@@ -26,11 +26,13 @@ pub(super) async fn accept(
         context.metrics.counts.tls_handshake_exceeded.inc();
         return Err(ConnectionEnd::TlsHandshakeLimit);
     };
+
     let mut first_bytes = [0; 4];
     timeout_at(deadline, stream.peek(&mut first_bytes))
         .await
         .map_err(|_| ConnectionEnd::ConnectTimeout)??;
     let turn = tls.queue.next_turn(&stream).await.ok_or(ConnectionEnd::ClientDisconnected)?;
+
     // The time in the queue does not count.
     let deadline = Instant::now() + CONNECT_TIMEOUT;
     let handshake = async {
@@ -43,15 +45,16 @@ pub(super) async fn accept(
         Ok(stream)
     };
     let accepted = timeout_at(deadline, handshake).await;
-    let stream = accepted.map_err(|_| ConnectionEnd::ConnectTimeout)?.map_err(|error| {
-        if DISCOVERY_WORDS.contains(&&first_bytes) {
-            return ConnectionEnd::ClientDisconnected;
+
+    match accepted.map_err(|_| ConnectionEnd::ConnectTimeout)? {
+        Ok(stream) => Ok((stream, deadline)),
+        Err(_) if DISCOVERY_WORDS.contains(&&first_bytes) => Err(ConnectionEnd::ClientDisconnected),
+        Err(error) => {
+            context.metrics.counts.unsuccessful_handshake.inc();
+            context.metrics.levels.auth_failed_count.inc();
+            Err(ConnectionEnd::TlsHandshakeFailed(error))
         }
-        context.metrics.counts.unsuccessful_handshake.inc();
-        context.metrics.levels.auth_failed_count.inc();
-        ConnectionEnd::TlsHandshakeFailed(error)
-    })?;
-    Ok((stream, deadline))
+    }
 }
 
 /// Checks that the client's certificate, if it has one, belongs to its address.

@@ -39,6 +39,7 @@ impl LateLogin {
         }
         recipient.identities_before =
             Some(std::mem::replace(&mut self.identities, recipient.identities.clone()));
+
         let mut delivered = DeliveredEvents::default();
         let mut search = EventSearch::new(machine, recipient, &mut delivered);
         for (request, received) in &self.requests {

@@ -59,6 +59,7 @@ pub(super) fn catch_up(consensus: &Consensus, client: &mut ClientState, mailbox:
             send_events_of_late_watches
         }
     };
+
     consensus.read(|machine| {
         if !machine.has_history() {
             return mailbox.close(CloseReason::NoHistory);
@@ -87,7 +88,7 @@ pub(super) struct CatchUpState {
     has_withheld_event: bool,
     /// The estimated memory of the watches in the client's lists.
     listed_bytes: u64,
-    /// That of its replicated watches, when a list first met the memory limit.
+    /// The estimated memory of its replicated watches, when a list first met the memory limit.
     granted_bytes: Option<u64>,
     /// The events sent by the catch-up, for deduplication. Kept until the client sets a new watch.
     delivered: DeliveredEvents,
@@ -200,12 +201,14 @@ pub(super) fn catch_up_before_reply(machine: &Machine, client: &mut ClientState,
     if matches!(client.catch_up.phase, Phase::Done) || client.must_authenticate {
         return;
     }
+
     match std::mem::replace(&mut client.catch_up.phase, Phase::Done) {
         Phase::LoggingIn => {
-            let seen = (client.catch_up.client_zxid, received_zxid(machine, client));
+            let client_zxid = client.catch_up.client_zxid;
+            let received = received_zxid(machine, client);
             let mut search =
                 EventSearch::new(machine, client.watcher.recipient(), &mut client.catch_up.delivered);
-            add_known_watches(&mut search, &client.watcher, seen, None);
+            add_known_watches(&mut search, &client.watcher, client_zxid, received, None);
             out.extend(client.watcher.begin(search.finish(), CatchUpCause::Attach));
         }
         Phase::Listing(list, _) => {
@@ -240,48 +243,85 @@ pub(super) fn restore_watches(
         // The client would take the zxid of a reply as seen, although it has received no events.
         return ControlFlow::Break(CloseReason::WatchLimit);
     }
+
     let kinds = ListedKinds::of(op);
     client.catch_up.listed_kinds = client.catch_up.listed_kinds.max(kinds);
     if kinds == ListedKinds::All {
         client.watcher.expect_late_watches(false);
     }
-    let (seen, received) = (client.catch_up.client_zxid, received_zxid(machine, client));
-    let ClientState { session, catch_up: state, watcher, watch_replicator, metrics, .. } = client;
-    let first_list = matches!(state.phase, Phase::LoggingIn).then(|| {
-        // A watch whose event the client has seen is over, whatever the list says.
-        let known = machine.watches_of(*session, None);
-        let known = known.filter(|(_, watch)| watch.fired.is_none_or(|event| event.zxid > seen));
-        WatchList::begin(known.map(|(path, watch)| (path, watch.kind)), kinds, watches)
-    });
-    let mut search = EventSearch::new(machine, watcher.recipient(), state.delivered_to(watches));
-    let mut cause = CatchUpCause::SetWatches;
-    if first_list.is_some() && machine.watch_count_of(*session) > 0 {
-        add_known_watches(&mut search, watcher, (seen, received), first_list.as_ref());
-        cause = if search.is_empty() { cause } else { CatchUpCause::Attach };
-    }
-    // The request may contain watches that were never replicated, and their events may be older.
-    let zxid = machine.last_zxid();
-    watcher.register_all(&search.add_listed(watches, received), |path, kind| {
-        metrics.watches.armed_of(kind).inc();
-        watch_replicator.record(path, kind, zxid, true);
-    });
-    out.extend(watcher.begin(search.finish(), cause));
 
+    let received = received_zxid(machine, client);
+    let first_list = match client.catch_up.phase {
+        Phase::LoggingIn => Some(begin_list(machine, client, kinds, watches)),
+        Phase::Listing(..) | Phase::Done => None,
+    };
+    out.extend(search_listed_watches(machine, client, watches, received, first_list.as_ref()));
+
+    // The list may continue, and a login may follow it.
+    let phase = &mut client.catch_up.phase;
     if let Some(list) = first_list {
-        state.phase = Phase::Listing(Box::new(list), LateLogin::new(watcher.recipient().identities));
-    } else if let Phase::Listing(list, _) = &mut state.phase {
+        let mut late_login = LateLogin::new(client.watcher.recipient().identities);
+        late_login.keep(watches, received);
+        *phase = Phase::Listing(Box::new(list), late_login);
+    } else if let Phase::Listing(list, late_login) = phase {
         list.extend(kinds, watches);
-    }
-    if let Phase::Listing(_, late_login) = &mut state.phase {
         late_login.keep(watches, received);
     }
+
     send_events_of_late_watches(machine, client, out);
     count_list_memory(client);
+
     // The client takes the zxid of a reply as seen. If the connection broke now, the client would
     // send its remaining lists with this zxid, and would lose the events that those watches missed
     // before it. So the reply does not exceed the zxid that the client named.
+    let zxid = machine.last_zxid();
     let reply_zxid = if client.catch_up.is_complete() { zxid } else { zxid.min(watches.relative_zxid) };
     ControlFlow::Continue(reply_zxid)
+}
+
+/// Compares the first request of a list with the replicated watches of the session.
+fn begin_list(
+    machine: &Machine,
+    client: &ClientState,
+    kinds: ListedKinds,
+    watches: &SetWatches,
+) -> WatchList {
+    // A watch whose event the client has seen is over, whatever the list says.
+    let client_zxid = client.catch_up.client_zxid;
+    let known = machine
+        .watches_of(client.session, None)
+        .filter(|(_, watch)| watch.fired.is_none_or(|event| event.zxid > client_zxid))
+        .map(|(path, watch)| (path, watch.kind));
+    WatchList::begin(known, kinds, watches)
+}
+
+/// Registers the listed watches that still wait, and returns the missed events. The request that
+/// begins the `first_list` runs step 1 in the same search, so that all events have one order.
+fn search_listed_watches(
+    machine: &Machine,
+    client: &mut ClientState,
+    watches: &SetWatches,
+    received: Zxid,
+    first_list: Option<&WatchList>,
+) -> Option<Delivery> {
+    let ClientState { session, catch_up: state, watcher, watch_replicator, metrics, .. } = client;
+    let client_zxid = state.client_zxid;
+    let mut search = EventSearch::new(machine, watcher.recipient(), state.delivered_to(watches));
+
+    let mut cause = CatchUpCause::SetWatches;
+    if first_list.is_some() && machine.watch_count_of(*session) > 0 {
+        add_known_watches(&mut search, watcher, client_zxid, received, first_list);
+        if !search.is_empty() {
+            cause = CatchUpCause::Attach;
+        }
+    }
+
+    // The request may contain watches that were never replicated, and their events may be older.
+    watcher.register_all(&search.add_listed(watches, received), |path, kind| {
+        metrics.watches.armed_of(kind).inc();
+        watch_replicator.record(path, kind, machine.last_zxid(), true);
+    });
+    watcher.begin(search.finish(), cause)
 }
 
 /// Returns whether the memory limit allows this list. A client whose list is refused loses its
@@ -291,31 +331,40 @@ fn may_restore(machine: &Machine, client: &mut ClientState, watches: &SetWatches
     let state = &mut client.catch_up;
     let listed = WatchKind::lists(watches).into_iter().flat_map(|(_, paths)| paths);
     state.listed_bytes += listed.map(|path| unshared_bytes(path)).sum::<u64>();
+    if client.watcher.may_restore() {
+        return true;
+    }
+
     // Computed once, because the listed watches are replicated too.
     let granted = || machine.watches_of(client.session, None).map(|(path, _)| unshared_bytes(path)).sum();
-    client.watcher.may_restore()
-        || state.listed_bytes <= *state.granted_bytes.get_or_insert_with(granted) + CONNECTION_WATCH_BYTES_MIN
+    let granted_bytes = *state.granted_bytes.get_or_insert_with(granted);
+    state.listed_bytes <= granted_bytes + CONNECTION_WATCH_BYTES_MIN
 }
 
 /// Returns the zxid up to which the client has evidently received all events. It is read as late as
 /// possible, because a member that stops replicates it while the client reconnects.
 fn received_zxid(machine: &Machine, client: &ClientState) -> Zxid {
-    let session = machine.session(client.session).filter(|_| client.catch_up.infers_delivery);
-    session.map_or(Zxid::ZERO, |session| session.received)
+    if !client.catch_up.infers_delivery {
+        return Zxid::ZERO;
+    }
+    machine.session(client.session).map_or(Zxid::ZERO, |session| session.received)
 }
 
 /// Runs step 1: adds the replicated watches, except for those that `list` holds back.
 fn add_known_watches(
     search: &mut EventSearch<'_>,
     watcher: &Watcher,
-    (client_zxid, received): (Zxid, Zxid),
+    client_zxid: Zxid,
+    received: Zxid,
     list: Option<&WatchList>,
 ) {
+    // The zxid after which the events of a watch count as missed.
     let seen = |path: &ZnodePath, kind: WatchKind| match list {
         Some(list) if list.holds_back(path, kind) => None,
         Some(list) if list.proves_waiting(path, kind) => Some(client_zxid),
         _ => Some(received.max(client_zxid)),
     };
+
     // These watches are replicated already.
     watcher.register_all(&search.add_replicated(&seen), |_, _| {});
     watcher.expect_replacements(search.fired().map(|path| unshared_bytes(path)).sum());
@@ -338,13 +387,16 @@ fn send_events_of_late_watches(machine: &Machine, client: &mut ClientState, out:
     if matches!(client.catch_up.phase, Phase::LoggingIn) {
         return;
     }
+
     for mut late in std::mem::take(&mut client.catch_up.late_watches) {
         let state = &mut client.catch_up;
         // The lists that the client has sent cover these watches too.
         match state.listed_kinds {
             ListedKinds::None => {}
             ListedKinds::OneShot => {
-                [&mut late.data, &mut late.exist, &mut late.child].into_iter().for_each(Vec::clear);
+                late.data.clear();
+                late.exist.clear();
+                late.child.clear();
             }
             ListedKinds::All => continue,
         }
@@ -355,6 +407,7 @@ fn send_events_of_late_watches(machine: &Machine, client: &mut ClientState, out:
     }
 }
 
+/// Counts what the catch-up keeps of the lists against the memory limit for watches.
 fn count_list_memory(client: &mut ClientState) {
     let state = &mut client.catch_up;
     let kept = if let Phase::Listing(_, late_login) = &state.phase { late_login.bytes } else { 0 };

@@ -36,7 +36,11 @@ impl ListedKinds {
     }
 
     fn contains(self, kind: WatchKind) -> bool {
-        self == Self::All || self == Self::OneShot && kind.is_one_shot()
+        match self {
+            Self::None => false,
+            Self::OneShot => kind.is_one_shot(),
+            Self::All => true,
+        }
     }
 }
 
@@ -71,11 +75,16 @@ impl WatchList {
             expects_more: false,
         };
         list.extend(kinds, request);
+
+        // If the unlisted watches would fill a request, that request is probably still to come.
         let covered = || list.unlisted.iter().filter(|(_, kind)| kinds.contains(*kind));
-        let (count, is_more_known) = (covered().count(), is_full(covered().map(|(path, _)| path.as_str())));
-        list.expects_more |= is_more_known;
+        let count = covered().count();
+        let fill_a_request = is_full(covered().map(|(path, _)| path.as_str()));
+        list.expects_more |= fill_a_request;
+
         if !list.expects_more {
-            (list.held_back, list.held_back_count) = (kinds, count);
+            list.held_back = kinds;
+            list.held_back_count = count;
         }
         list
     }
@@ -86,9 +95,12 @@ impl WatchList {
         for (kind, paths) in lists {
             for path in paths.iter().filter_map(|path| ZnodePath::parse(path).ok()) {
                 let was_unlisted = self.unlisted.remove(&(path, slot(kind)));
-                self.held_back_count -= usize::from(was_unlisted && self.held_back.contains(kind));
+                if was_unlisted && self.held_back.contains(kind) {
+                    self.held_back_count -= 1;
+                }
             }
         }
+
         self.kinds = self.kinds.max(kinds);
         self.expects_more = is_full(lists.into_iter().flat_map(|(_, paths)| paths).map(|path| &**path));
         self.has_short_request |= !self.expects_more;
