@@ -38,7 +38,7 @@ impl Turn {
             let is_first = queue.enter(ticket, waker);
             self.is_waiting = true;
 
-            // After it has entered, so that a release in between finds the waker.
+            // The pool is checked after entering, so that a release in between finds the waker.
             if !is_first || self.pool.is_exhausted() {
                 self.has_asked = true;
                 return false;

@@ -60,12 +60,14 @@ pub(super) async fn check_sasl_token(
         }
         return (exchange, None);
     };
+
     let nonce = || STANDARD.encode(secret::<NONCE_BYTES>());
     let result = exchange.step(config, context.ticket_checker.as_ref(), &token, nonce).await;
     if let Err(Refusal { cause, detail }) = &result
         && context.failed_sasl_log.allows(&(cause.clone(), peer.clone()))
     {
-        let detail = detail.get(..detail.floor_char_boundary(DETAIL_BYTES_MAX)).filter(|it| !it.is_empty());
+        let detail =
+            detail.get(..detail.floor_char_boundary(DETAIL_BYTES_MAX)).filter(|text| !text.is_empty());
         tracing::warn!(%peer, cause, detail, "SASL login refused");
     }
     (exchange, Some(result))
@@ -74,12 +76,19 @@ pub(super) async fn check_sasl_token(
 /// Applies the result of a SASL token, and returns the reply. If this server offers no SASL, the
 /// reply has no token, as in ZooKeeper, and the client decides whether to go on without a login.
 pub(super) fn continue_sasl(client: &mut ClientState, config: &AuthConfig, outcome: SaslOutcome) -> Reply {
-    let Some((sasl, result)) = config.sasl.as_ref().zip(outcome) else { return Reply::SaslToken(None) };
-    let accepted = result.ok().and_then(|SaslAnswer { token, user }| {
-        let added = user.map_or(Ok(()), |user| auth::add_sasl_user(user, sasl, &mut client.identities));
-        added.ok().map(|()| token)
-    });
+    let Some(sasl) = &config.sasl else { return Reply::SaslToken(None) };
+    let Some(result) = outcome else { return Reply::SaslToken(None) };
+
+    let accepted = match result {
+        Ok(SaslAnswer { token, user: None }) => Some(token),
+        Ok(SaslAnswer { token, user: Some(user) }) => {
+            let is_added = auth::add_sasl_user(user, sasl, &mut client.identities).is_ok();
+            is_added.then_some(token)
+        }
+        Err(_) => None,
+    };
     client.publish_identities(config);
+
     match accepted {
         Some(token) => Reply::SaslToken(token.map(Bytes::from)),
         None if auth::requires_sasl(config) => Reply::SaslFailed(Code::SessionClosedRequireSaslAuth),

@@ -84,7 +84,9 @@ impl DeliveryAck {
         let transfer_micros = bytes as u64 * 1_000_000 / u64::from(DELIVERY_BYTES_PER_SECOND_MIN);
         let backlog_ends = self.backlog_ends.max(now) + Duration::from_micros(transfer_micros);
         self.backlog_ends = backlog_ends.min(now + DELIVERY_BACKLOG_MAX);
-        if let Some(zxid) = self.next_checkpoint.take_if(|_| is_all_sent && now >= self.next_checkpoint_at) {
+
+        let is_checkpoint_due = is_all_sent && now >= self.next_checkpoint_at;
+        if is_checkpoint_due && let Some(zxid) = self.next_checkpoint.take() {
             self.checkpoints.push_back((self.backlog_ends + self.timeout, zxid));
             self.next_checkpoint_at = now + self.timeout / CHECKPOINTS_PER_TIMEOUT;
         }

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use machine::{Machine, WatchKind};
 use node_config::AuthConfig;
-use proto::request::{List, Read};
+use proto::request::{List, Read, WatcherType};
 use proto::{Code, Reply, Stat, Xid, Zxid};
 
 use super::authenticate::{add_credentials, continue_sasl};
@@ -33,21 +33,26 @@ pub(super) fn answer(
     request: LocalRequest,
     out: &mut Vec<Delivery>,
 ) -> ControlFlow<CloseReason> {
-    if !machine.has_history() && (client.catch_up.is_due() || matches!(request, LocalRequest::SetWatches(_)))
-    {
+    let is_login = matches!(request, LocalRequest::Auth(_) | LocalRequest::Sasl(_));
+    let is_watch_list = matches!(request, LocalRequest::SetWatches(_));
+    let needs_history = client.catch_up.is_due() || is_watch_list;
+    if needs_history && !machine.has_history() {
         return ControlFlow::Break(CloseReason::NoHistory);
     }
-    let mut zxid = machine.last_zxid();
-    match &request {
-        // Credentials decide which missed events the client may see, so they are answered first.
-        LocalRequest::Auth(_) | LocalRequest::Sasl(_) => zxid = Zxid::ZERO,
-        LocalRequest::SetWatches(_) => {}
-        _ => catch_up_before_reply(machine, client, out),
+
+    // Credentials decide which missed events the client may see, so they are answered first. A list
+    // of watches has its own catch-up.
+    if !is_login && !is_watch_list {
+        catch_up_before_reply(machine, client, out);
     }
-    let mut outcome = ControlFlow::Continue(());
+
     // As in ZooKeeper, every ping gets the reserved xid, whatever the client sent.
     let xid = if matches!(request, LocalRequest::Ping) { Xid::PING } else { info.xid };
-    let is_login = matches!(request, LocalRequest::Auth(_) | LocalRequest::Sasl(_));
+    let mut zxid = if is_login { Zxid::ZERO } else { machine.last_zxid() };
+
+    // An arm that returns `Break` closes the connection without a reply. An arm that sets `outcome`
+    // closes it after the reply.
+    let mut outcome = ControlFlow::Continue(());
     let result = match request {
         LocalRequest::Read(read) => match (query(machine, client, traffic, &read), read) {
             // ZooKeeper sends a reply of any size, and Java's client then drops the connection.
@@ -97,14 +102,7 @@ pub(super) fn answer(
             client.add_watch(&path, persistent_kind(recursive)).map(|()| Reply::NoError)
         }
         LocalRequest::FindWatches { path, kind, remove } => {
-            // Watches of the requests before this one must be in the table for the lookup.
-            client.register_watches(machine);
-            let found = client.watcher.find(&path, kind, remove);
-            // The persistent watch has delivered its events, and delivers no more.
-            if remove && found.iter().any(|it| matches!(it, WatchKind::Persistent | WatchKind::Recursive)) {
-                client.catch_up.persistent_watch_removed();
-            }
-            if found.is_empty() { Err(Code::NoWatcher) } else { Ok(Reply::Empty) }
+            find_watches(machine, client, &path, kind, remove)
         }
         LocalRequest::WhoAmI => {
             Ok(Reply::Identities(auth::who_am_i(&client.address, config, &client.identities)))
@@ -125,6 +123,7 @@ pub(super) fn answer(
             Err(code)
         }
     };
+
     out.push(Delivery::Reply { xid, zxid, result });
     if is_login {
         traffic.set_users(&client.identities);
@@ -154,6 +153,29 @@ pub(super) fn interleaved(
         LocalRequest::BeyondLimit(reply) => Known(reply),
         _ => return None,
     })
+}
+
+/// Answers `checkWatches`, or `removeWatches` if `remove` is set.
+fn find_watches(
+    machine: &Machine,
+    client: &mut ClientState,
+    path: &str,
+    watcher_type: WatcherType,
+    remove: bool,
+) -> Result<Reply, Code> {
+    // Watches of the requests before this one must be in the table for the lookup.
+    client.register_watches(machine);
+    let found = client.watcher.find(path, watcher_type, remove);
+    if found.is_empty() {
+        return Err(Code::NoWatcher);
+    }
+
+    let has_persistent =
+        found.iter().any(|kind| matches!(kind, WatchKind::Persistent | WatchKind::Recursive));
+    if remove && has_persistent {
+        client.catch_up.persistent_watch_removed();
+    }
+    Ok(Reply::Empty)
 }
 
 fn fact(data: &[u8]) -> Reply {
@@ -197,6 +219,7 @@ pub(super) fn count_read(read: &Read, result: &Result<Reply, Code>, traffic: &mu
             return;
         }
     };
+
     let bytes = match reply {
         Reply::Children(names) | Reply::ChildrenStat(names, _) => names.text_bytes(),
         Reply::Listing(listing) => listing.names.text_bytes() + reply.data_bytes(),

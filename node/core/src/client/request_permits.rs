@@ -52,9 +52,11 @@ impl RequestPermits {
         let Some(limit) = self.throttle.limits.large.filter(|limit| limit.is_large(bytes)) else {
             return Ok(());
         };
+        // The caller asks again after each read, until the whole frame has arrived.
         if self.announced_bytes > 0 {
             return Ok(());
         }
+
         let bytes_before = self.throttle.large_bytes.fetch_add(bytes, Relaxed);
         self.large_bytes += bytes;
         if bytes_before + bytes > limit.bytes {
@@ -84,35 +86,47 @@ impl RequestPermits {
         now: Instant,
     ) -> Result<bool, ConnectionEnd> {
         let (Some(limit), Some(front)) = (self.throttle.limits.requests, pipeline.first_queued()) else {
-            (self.stalled_since, self.retry_at) = (None, None);
+            self.clear_stall();
             return Ok(true);
         };
+
         let has_capacity = self.throttle.in_flight.load(Relaxed) < limit.max;
-        let stalled_since = match self.stalled_since {
-            None if has_capacity => return Ok(true),
-            None => *self.stalled_since.insert(now),
-            Some(stalled_since) => stalled_since,
-        };
+        if has_capacity && self.stalled_since.is_none() {
+            return Ok(true);
+        }
+
+        // Only the time for which the limit has blocked a request counts as its wait.
+        let stalled_since = *self.stalled_since.get_or_insert(now);
         let waited = |arrived: Instant| now.saturating_duration_since(stalled_since.max(arrived));
-        if limit.stale_latency && waited(front.arrived.arrived) > timeout {
+        let front_waited = waited(front.arrived.arrived);
+        if limit.stale_latency && front_waited > timeout {
             metrics.counts.stale_requests.inc();
             if limit.drop_stale {
                 metrics.counts.stale_requests_dropped.inc_by(pipeline.queued_count() as u64);
                 return Err(ConnectionEnd::StaleRequest);
             }
         }
-        if has_capacity {
-            (self.stalled_since, self.retry_at) = (None, None);
-            metrics.summaries.request_throttle_queue_time_ms.record_duration(waited(front.arrived.arrived));
-            if let Some(max) = limit.wait_max {
-                let rejected = pipeline.reject_overdue(|arrived| waited(arrived.arrived) > max);
-                metrics.counts.throttled_ops.inc_by(rejected);
+
+        if !has_capacity {
+            if self.retry_at.is_none() {
+                self.retry_at = Some(now + limit.stall);
+                metrics.counts.request_throttle_wait_count.inc();
             }
-        } else if self.retry_at.is_none() {
-            self.retry_at = Some(now + limit.stall);
-            metrics.counts.request_throttle_wait_count.inc();
+            return Ok(false);
         }
-        Ok(has_capacity)
+
+        self.clear_stall();
+        metrics.summaries.request_throttle_queue_time_ms.record_duration(front_waited);
+        if let Some(wait_max) = limit.wait_max {
+            let rejected = pipeline.reject_overdue(|request| waited(request.arrived) > wait_max);
+            metrics.counts.throttled_ops.inc_by(rejected);
+        }
+        Ok(true)
+    }
+
+    const fn clear_stall(&mut self) {
+        self.stalled_since = None;
+        self.retry_at = None;
     }
 
     /// Returns when to check again whether the next request may start.

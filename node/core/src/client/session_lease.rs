@@ -37,11 +37,18 @@ pub(super) struct SessionLease {
     attached_at: Instant,
     /// The newest sign of life of the client that the leader is known to have.
     confirmed_touch: Instant,
-    /// The next one after that, and the last.
-    unconfirmed_touches: Option<(Instant, Instant)>,
+    /// The signs of life after that.
+    unconfirmed_touches: Option<Touches>,
     in_doubt_since: Option<Instant>,
     check_at: Instant,
     is_valid: bool,
+}
+
+/// The times of the first and the last of some signs of life.
+#[derive(Clone, Copy, Debug)]
+struct Touches {
+    first: Instant,
+    last: Instant,
 }
 
 impl SessionLease {
@@ -59,38 +66,48 @@ impl SessionLease {
 
     /// Records a sign of life of the client, which the next report will carry.
     pub(super) fn touched(&mut self, now: Instant) {
-        self.unconfirmed_touches = Some((self.unconfirmed_touches.map_or(now, |(first, _)| first), now));
+        let first = self.unconfirmed_touches.map_or(now, |touches| touches.first);
+        self.unconfirmed_touches = Some(Touches { first, last: now });
     }
 
     /// Judges the lease. All signs of life before `confirmed_at` have reached a leader.
     pub(super) fn check(&mut self, now: Instant, confirmed_at: Instant) -> Lease {
-        match self.unconfirmed_touches {
-            Some((_, last)) if last < confirmed_at => {
-                (self.confirmed_touch, self.unconfirmed_touches) = (last, None);
-            }
-            Some((first, last)) if first < confirmed_at => {
-                (self.confirmed_touch, self.unconfirmed_touches) = (first, Some((last, last)));
-            }
-            _ => {}
-        }
-
-        self.is_valid = false;
-        self.check_at = now + self.timeout / CHECKS_PER_TIMEOUT;
+        self.confirm_touches(confirmed_at);
         let doubt_at = confirmed_at.max(self.attached_at) + answer_time(self.timeout);
+        // A client that pings late has less time left than others.
+        let valid_until = doubt_at.min(self.confirmed_touch + self.timeout);
+
+        self.is_valid = now < valid_until;
+        if self.is_valid {
+            self.in_doubt_since = None;
+            self.check_at = valid_until;
+            return Lease::Valid;
+        }
+        self.check_at = now + self.timeout / CHECKS_PER_TIMEOUT;
+
+        // The reports still reach the leader, so the client would fare no better elsewhere.
         if now < doubt_at {
             self.in_doubt_since = None;
-            // A client that pings late has less time left than others.
-            if now < self.confirmed_touch + self.timeout {
-                self.check_at = doubt_at.min(self.confirmed_touch + self.timeout);
-                self.is_valid = true;
-                return Lease::Valid;
-            }
-        } else if now >= *self.in_doubt_since.get_or_insert(now) + lease::HOLDS.of(self.timeout) {
-            // The hold counts from the first check, so that the next report has its chance
-            // after a pause of this process.
-            return Lease::Lost;
+            return Lease::InDoubt;
         }
-        Lease::InDoubt
+
+        // The hold counts from the first check, so that the next report has its chance after a
+        // pause of this process.
+        let in_doubt_since = *self.in_doubt_since.get_or_insert(now);
+        let lost_at = in_doubt_since + lease::HOLDS.of(self.timeout);
+        if now < lost_at { Lease::InDoubt } else { Lease::Lost }
+    }
+
+    /// Advances `confirmed_touch` to the newest known sign of life before `confirmed_at`.
+    fn confirm_touches(&mut self, confirmed_at: Instant) {
+        let Some(Touches { first, last }) = self.unconfirmed_touches else { return };
+        if last < confirmed_at {
+            self.confirmed_touch = last;
+            self.unconfirmed_touches = None;
+        } else if first < confirmed_at {
+            self.confirmed_touch = first;
+            self.unconfirmed_touches = Some(Touches { first: last, last });
+        }
     }
 
     /// Whether the last check has found the lease valid.
@@ -98,7 +115,7 @@ impl SessionLease {
         self.is_valid
     }
 
-    /// Whether that still holds.
+    /// Whether the lease is still valid at `now`, without another check.
     pub(super) fn covers(&self, now: Instant) -> bool {
         self.is_valid && now < self.check_at
     }

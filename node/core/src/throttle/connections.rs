@@ -42,6 +42,7 @@ impl ConnectionThrottle {
     /// a random number from 0 to 1, excluding 1.
     pub(crate) fn admit(&mut self, has_session: bool, now: Instant, chance: f64) -> Decision {
         self.refill(now);
+
         let ConnectionThrottleConfig { open_weight, renew_weight, .. } = self.config;
         let wanted = if has_session { renew_weight } else { open_weight };
         if self.drops_at_random(now, chance) || wanted > self.tokens {
@@ -69,6 +70,7 @@ impl ConnectionThrottle {
 
     fn drops_at_random(&mut self, now: Instant, chance: f64) -> bool {
         let Some(freeze_time) = self.config.freeze_time else { return false };
+
         if now.saturating_duration_since(self.probability_updated_at) > freeze_time {
             let low_deficit = (f64::from(self.config.tokens) * self.config.decrease_ratio).round();
             if self.tokens == 0 {
@@ -78,6 +80,7 @@ impl ConnectionThrottle {
             }
             self.probability_updated_at = now;
         }
+
         chance < self.drop_probability
     }
 

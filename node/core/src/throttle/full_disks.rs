@@ -36,10 +36,12 @@ impl FullDisks {
     /// Learns from an applied command.
     pub(crate) fn applied(&self, machine: &Machine, command: &Command, applied: &Applied) {
         let was_rejecting = self.is_rejecting.load(Relaxed);
-        let is_rejecting = command.flags.contains(EntryFlags::MEMORY_FULL)
-            && (was_rejecting
-                || matches!(applied.outcome, Outcome::Answered { result: Err(Code::ThrottledOp), .. }))
+        let is_rejected = matches!(applied.outcome, Outcome::Answered { result: Err(Code::ThrottledOp), .. });
+        // The leader sets the same flag for full memory and for full disks.
+        let are_disks_full = command.flags.contains(EntryFlags::MEMORY_FULL)
             && self.state_bytes_max.is_none_or(|max| machine.state_bytes() <= max);
+        let is_rejecting = are_disks_full && (was_rejecting || is_rejected);
+
         if is_rejecting {
             *self.last_entry.lock() = Some(Instant::now());
         }
@@ -78,6 +80,7 @@ fn growth(machine: &Machine, write: &Write) -> i64 {
     let length = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, |data| data.len() as i64);
     let znode = |path: &str| ZNODE_BYTES as i64 + path.len() as i64;
     let is_sequential = |create: &Create| create.mode(true).is_ok_and(|mode| mode.sequential);
+
     match write {
         Write::Create(create) | Write::Keeper(KeeperWrite::CreateIfNotExists(create))
             if is_sequential(create) || !machine.contains(&create.path) =>

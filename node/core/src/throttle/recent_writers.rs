@@ -29,7 +29,8 @@ impl RecentWriters {
         let mut latest = self.0.lock();
         let other = match *latest {
             Some(before) if before.session == session => before.other_session,
-            before => before.map(|before| before.zxid),
+            Some(before) => Some(before.zxid),
+            None => None,
         };
         *latest = Some(LastWrite { session, zxid, other_session: other });
     }

@@ -132,7 +132,9 @@ impl Connection<'_> {
             self.traffic.events_sent(1, frame.len());
 
             let body = frame.get(4..).unwrap_or_default();
-            if let Some((zxid, (kind, path))) = read_zxid(body).zip(read_event(body)) {
+            if let Some(zxid) = read_zxid(body)
+                && let Some((kind, path)) = read_event(body)
+            {
                 self.traffic.event_encoded(zxid, kind, path, false);
             }
 
@@ -181,14 +183,15 @@ impl Connection<'_> {
     /// a reply, reconnect, and repeat the request.
     fn warn_large_reply(&self, bytes: usize) {
         self.context.metrics.large_replies.inc();
-        let (session, peer) = (self.client.session, &self.client.address);
+        let session = self.client.session;
+        let peer = &self.client.address;
         if self.context.client_limit_log.allows(&"replies") {
             // A reply does not have the path of its request, but its size tells.
             let bytes_max = self.context.config.clients.frame_bytes;
             let near = self.context.consensus.read(|machine| machine.near_limits(bytes_max));
             let percent = (bytes * 100 / bytes_max.max(1)) as u64;
-            let alike = near.iter().find(|it| it.percent.abs_diff(percent) <= 1);
-            let znode_of_this_size = alike.map(|it| it.path.as_str());
+            let alike = near.iter().find(|znode| znode.percent.abs_diff(percent) <= 1);
+            let znode_of_this_size = alike.map(|znode| znode.path.as_str());
             tracing::warn!(%session, %peer, bytes, znode_of_this_size, "reply is larger than jute.maxbuffer; most clients will disconnect");
         }
     }

@@ -132,17 +132,12 @@ impl Inbox {
                 return Ok(Next::Incomplete);
             };
             let cost = cost(header, bytes);
-            let is_small = SMALL_READ_BYTES + self.cost + cost <= CONNECTION_ALLOWANCE_BYTES;
-            let is_admitted = is_small
-                || match waker {
-                    Some(waker) => self.account.admit(cost, waker),
-                    None => self.account.may_grow(cost),
-                };
-            if !is_admitted {
+            if !self.ask_budget(cost, waker) {
                 return Ok(Next::HeldBack);
             }
             self.admit(bytes, cost);
         }
+
         let Some(frame) = frame::take(&mut self.buffer, bytes_max)? else { return Ok(Next::Incomplete) };
         self.admitted = None;
         if self.buffer.capacity() == 0 {
@@ -152,10 +147,24 @@ impl Inbox {
         Ok(Next::Frame(frame))
     }
 
+    /// Returns whether a frame of this cost may have its memory now.
+    fn ask_budget(&mut self, cost: usize, waker: Option<&Waker>) -> bool {
+        let is_within_allowance = SMALL_READ_BYTES + self.cost + cost <= CONNECTION_ALLOWANCE_BYTES;
+        if is_within_allowance {
+            return true;
+        }
+        match waker {
+            Some(waker) => self.account.admit(cost, waker),
+            None => self.account.may_grow(cost),
+        }
+    }
+
+    /// Counts the next frame, and makes the buffer large enough for all its `bytes`.
     fn admit(&mut self, bytes: usize, cost: usize) {
         self.admitted = Some(bytes);
         self.costs.push_back(cost);
         self.cost += cost;
+
         if self.buffer.capacity() < bytes {
             if bytes < self.read_bytes && self.may_allocate(self.read_bytes) {
                 self.reallocate(self.read_bytes);
@@ -179,6 +188,7 @@ impl Inbox {
         if self.is_within_frame() || self.buffer.capacity() - len >= SPARE_BYTES_MIN {
             return true;
         }
+
         let wanted = self.read_bytes.max(2 * len);
         if wanted <= SOCKET_READ_BYTES_MAX && self.may_allocate(wanted) {
             self.reallocate(wanted);
@@ -237,11 +247,10 @@ impl Inbox {
         self.cost -= self.costs.drain(..answered).sum::<usize>();
         self.watch_bytes = watch_bytes;
         self.update_account();
+
         // Requests refer to the buffer, so it cannot be freed before they are answered.
-        if self.costs.is_empty()
-            && self.buffer.len() < HEADER_BYTES
-            && (self.allocated > self.read_bytes || !self.account.may_grow(0))
-        {
+        let is_idle = self.costs.is_empty() && self.buffer.len() < HEADER_BYTES;
+        if is_idle && (self.allocated > self.read_bytes || !self.account.may_grow(0)) {
             self.reallocate(SMALL_READ_BYTES);
             self.costs = VecDeque::new();
         }
@@ -250,7 +259,7 @@ impl Inbox {
 
     /// Empties the inbox. Its requests and watches count until the result is dropped.
     pub(super) fn take_charge(&mut self) -> Charge {
-        let incomplete = self.admitted.and_then(|_| self.costs.pop_back()).unwrap_or(0);
+        let incomplete = if self.admitted.is_some() { self.costs.pop_back().unwrap_or(0) } else { 0 };
         let bytes = self.cost - incomplete + self.watch_bytes;
         *self = Self::new(self.account.pool(), &[]);
         Charge::new(self.account.pool(), bytes)

@@ -150,7 +150,12 @@ impl Buf for Outbox {
     }
 
     fn chunks_vectored<'a>(&'a self, slots: &mut [IoSlice<'a>]) -> usize {
-        slots.iter_mut().zip(self.slices()).map(|(slot, slice)| *slot = IoSlice::new(slice)).count()
+        let mut filled = 0;
+        for (slot, slice) in slots.iter_mut().zip(self.slices()) {
+            *slot = IoSlice::new(slice);
+            filled += 1;
+        }
+        filled
     }
 
     fn advance(&mut self, mut bytes: usize) {
@@ -164,6 +169,7 @@ impl Buf for Outbox {
                 self.buffer = BytesMut::new();
             }
         }
+
         let Some(large) = &mut self.large else { return };
         large.unsent_bytes -= bytes;
         while let Some(chunk) = large.chunks.pop_front_if(|chunk| chunk.len() <= bytes) {

@@ -33,6 +33,7 @@ impl Connection<'_> {
         Ok(is_finished)
     }
 
+    /// Encodes the next events of a replay, within `bytes` and the space of the outbox.
     fn step(
         &mut self,
         machine: &Machine,
@@ -45,6 +46,7 @@ impl Connection<'_> {
         if missed.are_live() && missed.replay.lacks_history(machine) {
             return Err(CloseReason::BeyondHistory);
         }
+
         let Self { client, outbox, traffic, .. } = self;
         let is_first_step = !std::mem::replace(&mut missed.has_begun, true);
         if is_first_step && missed.cause == Some(CatchUpCause::Late) {
@@ -52,7 +54,9 @@ impl Connection<'_> {
             missed.replay.skip(client.watcher.sent_events());
         }
 
-        let (bytes_before, mut count, mut ids) = (outbox.remaining(), 0, Vec::new());
+        let bytes_before = outbox.remaining();
+        let mut count = 0;
+        let mut ids = Vec::new();
         missed.replay.step(machine, bytes.min(outbox.space()), &mut |event: MissedEvent<'_>| {
             let zxid = event.id.map_or(Zxid::ZERO, |id| id.zxid);
             if event.is_withheld {
@@ -67,6 +71,7 @@ impl Connection<'_> {
                 count += 1;
             }
         });
+
         if count > 0 {
             traffic.events_sent(count, outbox.remaining() - bytes_before);
             self.delivery_ack.event_encoded();
@@ -75,7 +80,10 @@ impl Connection<'_> {
             client.watcher.record_sent(&ids);
             client.metrics.watches.replayed(cause).inc_by(count as u64);
         }
-        if let Some((since, until)) = missed.replay.possible_loss().filter(|_| missed.replay.is_finished()) {
+
+        if let Some((since, until)) = missed.replay.possible_loss()
+            && missed.replay.is_finished()
+        {
             self.report_possible_loss(machine, since, until);
         }
         Ok(())
@@ -85,6 +93,7 @@ impl Connection<'_> {
         let session = self.client.session;
         self.context.metrics.watches.incomplete_catch_ups.inc();
         self.context.recorder.notice(session, NoticeKind::IncompleteCatchUp { since, until });
+
         // An ensemble has no history of ZooKeeper, whose zxids are of an earlier epoch.
         if since.get() >> 32 == machine.last_zxid().get() >> 32 {
             tracing::warn!(

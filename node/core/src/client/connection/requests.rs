@@ -135,7 +135,8 @@ impl Connection<'_> {
                 Some(Step::Propose { seq, op, body }) => {
                     self.log_share.proposed(seq, log_bytes, now);
                     self.permits.acquire();
-                    if let Some(first) = first.filter(|_| seq.get() % WRITES_PER_SAMPLE == 1) {
+                    let is_sampled = seq.get() % WRITES_PER_SAMPLE == 1;
+                    if is_sampled && let Some(first) = first {
                         let waited = now.into_std() - first.arrived.arrived;
                         self.context.recorder.stages.add(WriteStage::Connection, waited);
                     }
@@ -160,14 +161,17 @@ impl Connection<'_> {
     fn interleave_reads(&mut self) -> bool {
         let Self { context, client, pipeline, mailbox, outbox, .. } = self;
         let Some(count) = pipeline.reads_before_write() else { return false };
-        let (watcher, has_reconnected) = (client.watcher.id(), client.catch_up.has_reconnected());
+        let watcher = client.watcher.id();
+        let has_reconnected = client.catch_up.has_reconnected();
         let expected_bytes = pipeline.interleaved_reply_bytes();
         outbox.update_account(expected_bytes);
+
         let hand_over = |after, requests: &[LocalRequest], bytes| {
-            let reads = requests.iter().map(|it| interleaved(client, &context.config.auth, it));
+            let reads = requests.iter().map(|request| interleaved(client, &context.config.auth, request));
             let Some(reads) = reads.collect() else { return false };
-            (expected_bytes + bytes <= SMALL_SEND_BYTES || outbox.account.may_grow(bytes))
-                && mailbox.leave_to_apply(WaitingReads { after, reads, watcher, has_reconnected })
+            // Apply cannot wait for memory, so the replies must have their room now.
+            let has_room = expected_bytes + bytes <= SMALL_SEND_BYTES || outbox.account.may_grow(bytes);
+            has_room && mailbox.leave_to_apply(WaitingReads { after, reads, watcher, has_reconnected })
         };
         context.consensus.read(|machine| {
             pipeline.interleave(count, |read| machine.estimate_reply(read, client.session), hand_over)
@@ -182,8 +186,13 @@ impl Connection<'_> {
             let is_rejected = consensus.read(|machine| adds_data(machine, &write));
             is_rejected.then(|| limit_error::reject(self.mailbox.limit_error, &write))
         });
-        metrics.writes_rejected.inc_by(is_rejected.into());
-        if is_rejected && full_disks.take_probe() {
+        if !is_rejected {
+            return;
+        }
+        metrics.writes_rejected.inc();
+
+        // A watch update is a small entry, which shows whether the disks are still full.
+        if full_disks.take_probe() {
             self.client.watch_replicator.request_update();
         }
     }
@@ -243,6 +252,7 @@ impl Connection<'_> {
                 let outcome = answer(machine, client, traffic, auth, info, request, replies);
                 reply_bytes += replies.iter().skip(measured).map(Delivery::estimated_bytes).sum::<usize>();
                 measured = replies.len();
+
                 if let ControlFlow::Break(reason) = outcome {
                     pipeline.close();
                     mailbox.extend(replies.drain(..));
@@ -253,6 +263,7 @@ impl Connection<'_> {
                     break;
                 }
             }
+
             // The lock is still held, so later transactions find the new watches, and their events
             // follow these replies.
             client.register_watches(machine);

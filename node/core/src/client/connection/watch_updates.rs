@@ -48,14 +48,18 @@ impl Connection<'_> {
         if self.session.read_only || self.delivery_ack.has_unconfirmed_events() {
             return;
         }
-        let (session, zxid) = (self.client.session, self.delivery_ack.last_reply());
+
+        let session = self.client.session;
+        let zxid = self.delivery_ack.last_reply();
         let (is_due, level) = self.context.consensus.read(|machine| {
             let due_at = machine.confirmation_due_at().min(zxid);
-            (machine.session(session).is_some_and(|it| it.received < due_at), machine.feature_level())
+            let is_due = machine.session(session).is_some_and(|session| session.received < due_at);
+            (is_due, machine.feature_level())
         });
         if !is_due || !self.client.watcher.is_listener() {
             return;
         }
+
         if level.has_event_confirmations() {
             self.context.idle_listeners.add(session, zxid);
         } else {
@@ -65,7 +69,8 @@ impl Connection<'_> {
 
     /// Applies the notices of the mailbox. Returns whether a removal has waited for them.
     pub(super) fn on_watch_notices(&mut self, notices: Vec<WatchNotice>) -> bool {
-        let (replicator, mut has_changes) = (&mut self.client.watch_replicator, false);
+        let replicator = &mut self.client.watch_replicator;
+        let mut has_changes = false;
         for notice in notices {
             match notice {
                 WatchNotice::Set(path, kind, zxid) => {
@@ -81,6 +86,7 @@ impl Connection<'_> {
                 WatchNotice::UpdateApplied(number) => replicator.applied(number),
             }
         }
+
         if has_changes {
             // The next write is in the log already, and its reply waits for these watches.
             self.replicate_all_watches();

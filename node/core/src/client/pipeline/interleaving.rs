@@ -38,8 +38,9 @@ impl<N: Copy> Pipeline<N> {
         if self.in_flight.is_empty() || self.blocking_write.is_some() {
             return None;
         }
+
         let room = INTERLEAVED_READS_MAX - self.interleaved.len();
-        let count = self.queued.iter().take(room).take_while(|it| it.kind.may_be_passed()).count();
+        let count = self.queued.iter().take(room).take_while(|queued| queued.kind.may_be_passed()).count();
         let is_next_waiting = matches!(
             self.queued.get(count)?.kind,
             RequestKind::Write(..) | RequestKind::Sync(_, Progress::Needed)
@@ -56,13 +57,14 @@ impl<N: Copy> Pipeline<N> {
         estimate: impl Fn(&Read) -> usize,
         hand_over: impl FnOnce(Seq, &[LocalRequest], usize) -> bool,
     ) -> bool {
-        let Some((_, last_write, _)) = self.in_flight.back() else { return false };
-        let (mut sizes, mut total) = (Vec::with_capacity(count), self.interleaved_reply_bytes);
+        let Some(last_write) = self.in_flight.back() else { return false };
+
+        let mut sizes = Vec::with_capacity(count);
+        let mut total = self.interleaved_reply_bytes;
         for queued in self.queued.iter().take(count) {
-            let size = if let RequestKind::Local(LocalRequest::Read(read)) = &queued.kind {
-                estimate(read)
-            } else {
-                0
+            let size = match &queued.kind {
+                RequestKind::Local(LocalRequest::Read(read)) => estimate(read),
+                _ => 0,
             };
             sizes.push(size);
             total += size;
@@ -70,11 +72,14 @@ impl<N: Copy> Pipeline<N> {
                 return false;
             }
         }
+
+        // The requests are cloned, because they stay in the queue if `hand_over` refuses them.
         let requests: Vec<_> =
-            self.queued.iter().take(count).filter_map(|it| it.kind.clone().into_local()).collect();
-        if !hand_over(*last_write, &requests, total - self.interleaved_reply_bytes) {
+            self.queued.iter().take(count).filter_map(|queued| queued.kind.clone().into_local()).collect();
+        if !hand_over(last_write.seq, &requests, total - self.interleaved_reply_bytes) {
             return false;
         }
+
         self.interleaved_reply_bytes = total;
         for ((queued, request), reply_bytes) in self.queued.drain(..count).zip(requests).zip(sizes) {
             let QueuedRequest { info, bytes, .. } = queued;
@@ -93,7 +98,7 @@ impl<N: Copy> Pipeline<N> {
         self.interleaved.front().is_some_and(InterleavedRead::is_removal)
     }
 
-    /// Returns whether any of them does.
+    /// Returns whether any interleaved read removes a watch.
     pub(crate) fn has_interleaved_removal(&self) -> bool {
         self.interleaved.iter().any(InterleavedRead::is_removal)
     }

@@ -65,6 +65,14 @@ pub(crate) struct RequestInfo<N> {
     pub(crate) arrived: N,
 }
 
+/// A write that is proposed and not answered.
+#[derive(Debug)]
+struct WriteInFlight<N> {
+    info: RequestInfo<N>,
+    seq: Seq,
+    bytes: usize,
+}
+
 /// The unanswered requests of one connection.
 ///
 /// Invariants:
@@ -74,7 +82,7 @@ pub(crate) struct RequestInfo<N> {
 /// * no request is accepted after a `closeSession` or a forbidden operation.
 #[derive(Debug)]
 pub(crate) struct Pipeline<N> {
-    in_flight: VecDeque<(RequestInfo<N>, Seq, usize)>,
+    in_flight: VecDeque<WriteInFlight<N>>,
     interleaved: VecDeque<InterleavedRead<N>>,
     /// Estimated bytes of the replies to the interleaved reads.
     interleaved_reply_bytes: usize,
@@ -206,7 +214,26 @@ impl<N: Copy> Pipeline<N> {
         if self.closing {
             return;
         }
-        let kind = match request {
+
+        let kind = self.classify(request);
+        self.bytes += bytes;
+        if bytes > self.large_threshold {
+            self.large_bytes += bytes;
+        }
+
+        let queued = QueuedRequest { info: RequestInfo { xid, arrived }, bytes, kind };
+        if self.reconfig_started && queued.is_ping() {
+            // During a membership change, a ping overtakes everything but earlier pings.
+            let pings = self.queued.iter().take_while(|queued| queued.is_ping()).count();
+            self.queued.insert(pings, queued);
+        } else {
+            self.queued.push_back(queued);
+        }
+    }
+
+    /// Decides how a request is served, and closes the pipeline if no request may follow it.
+    fn classify(&mut self, request: Result<Request, Code>) -> RequestKind {
+        match request {
             Ok(Request::Write(OpCode::CloseSession, _)) if self.read_only => {
                 self.closing = true;
                 RequestKind::Local(LocalRequest::Close)
@@ -240,17 +267,6 @@ impl<N: Copy> Pipeline<N> {
                 RequestKind::Local(LocalRequest::Forbidden(Code::Unimplemented))
             }
             Err(code) => RequestKind::Local(LocalRequest::Rejected(code)),
-        };
-        self.bytes += bytes;
-        if bytes > self.large_threshold {
-            self.large_bytes += bytes;
-        }
-        let queued = QueuedRequest { info: RequestInfo { xid, arrived }, bytes, kind };
-        if self.reconfig_started && queued.is_ping() {
-            let pings = self.queued.iter().take_while(|queued| queued.is_ping()).count();
-            self.queued.insert(pings, queued);
-        } else {
-            self.queued.push_back(queued);
         }
     }
 
@@ -278,7 +294,7 @@ impl<N: Copy> Pipeline<N> {
                 let waits = self.blocking_write.is_some()
                     || !self.interleaved.is_empty()
                     || self.reads_before_write().is_some();
-                (!waits).then(|| self.start_removals())
+                if waits { None } else { Some(self.start_removals()) }
             }
             RequestKind::Sync(_, Progress::Needed | Progress::InFlight)
             | RequestKind::Removal(_, _, Progress::InFlight) => None,
@@ -299,9 +315,10 @@ impl<N: Copy> Pipeline<N> {
     fn start_write(&mut self) -> Option<Step> {
         let QueuedRequest { info, bytes, kind } = self.queued.pop_front()?;
         let RequestKind::Write(op, body) = kind else { return None };
+
         let seq = self.next_seq;
         self.next_seq = seq.next();
-        self.in_flight.push_back((info, seq, bytes));
+        self.in_flight.push_back(WriteInFlight { info, seq, bytes });
         if op == OpCode::Reconfig || may_walk_a_subtree(op, &body) {
             self.blocking_write = Some(seq);
         }
@@ -345,9 +362,11 @@ impl<N: Copy> Pipeline<N> {
     /// Completes a write. Returns `None` if it is not the oldest one in flight, which the order
     /// of the log rules out.
     pub(crate) fn complete_write(&mut self, seq: Seq) -> Option<RequestInfo<N>> {
-        let (info, _, bytes) = self.in_flight.pop_front_if(|(_, oldest, _)| *oldest == seq)?;
+        let WriteInFlight { info, bytes, .. } = self.in_flight.pop_front_if(|oldest| oldest.seq == seq)?;
         self.release_bytes(bytes);
-        if self.blocking_write.take_if(|blocking| *blocking == seq).is_some() {
+
+        if self.blocking_write == Some(seq) {
+            self.blocking_write = None;
             self.reconfig_started = false;
         }
         Some(info)
@@ -365,7 +384,7 @@ impl<N: Copy> Pipeline<N> {
 
     /// Returns the oldest write in flight.
     pub(crate) fn oldest_write(&self) -> Option<Seq> {
-        self.in_flight.front().map(|(_, seq, _)| *seq)
+        self.in_flight.front().map(|write| write.seq)
     }
 
     /// Records that the read index is confirmed.
@@ -381,7 +400,9 @@ impl<N: Copy> Pipeline<N> {
     /// Records the result of [`Step::CheckToken`].
     pub(crate) fn token_checked(&mut self, outcome: SaslOutcome) {
         // Pings may have overtaken the token.
-        if let Some(queued) = self.queued.iter_mut().find(|it| matches!(it.kind, RequestKind::Token(None))) {
+        if let Some(queued) =
+            self.queued.iter_mut().find(|queued| matches!(queued.kind, RequestKind::Token(None)))
+        {
             queued.kind = RequestKind::Local(LocalRequest::Sasl(Box::new(outcome)));
         }
     }
@@ -402,12 +423,13 @@ impl<N: Copy> Pipeline<N> {
         if !self.queued.back().is_some_and(QueuedRequest::is_close) {
             return Vec::new();
         }
+
         // Writes after unprocessed credentials would run without these identities, so they are
         // dropped.
         let mut has_identities = true;
         self.queued.retain(|queued| {
             has_identities &= !queued.kind.is_login();
-            queued.is_close() || has_identities && matches!(queued.kind, RequestKind::Write(..))
+            queued.is_close() || (has_identities && matches!(queued.kind, RequestKind::Write(..)))
         });
         std::iter::from_fn(|| self.start_write()).collect()
     }

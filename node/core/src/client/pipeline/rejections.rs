@@ -11,21 +11,7 @@ impl<N: Copy> Pipeline<N> {
     pub(crate) fn reject_overdue(&mut self, is_overdue: impl Fn(&N) -> bool) -> u64 {
         let mut rejected = 0;
         for QueuedRequest { info, kind, .. } in &mut self.queued {
-            let is_exempt = kind.is_login()
-                || matches!(
-                    kind,
-                    RequestKind::Local(
-                        LocalRequest::Ping
-                            | LocalRequest::SetWatches(_)
-                            | LocalRequest::Close
-                            | LocalRequest::Rejected(_)
-                            | LocalRequest::BeyondLimit(_)
-                            | LocalRequest::Forbidden(_)
-                    ) | RequestKind::Write(OpCode::CloseSession, _)
-                        | RequestKind::Sync(_, Progress::InFlight | Progress::Done)
-                        | RequestKind::Removal(_, _, Progress::InFlight | Progress::Done)
-                );
-            if !is_exempt && is_overdue(&info.arrived) {
+            if may_be_throttled(kind) && is_overdue(&info.arrived) {
                 *kind = RequestKind::Local(LocalRequest::Rejected(Code::ThrottledOp));
                 rejected += 1;
             }
@@ -50,9 +36,11 @@ impl<N: Copy> Pipeline<N> {
         rejection: impl Fn(OpCode, &Bytes) -> Result<Reply, Code>,
     ) {
         // A pipeline that is closing has dropped the request.
-        let Some(last) = self.queued.back_mut().filter(|last| last.info.xid == xid && !self.closing) else {
+        if self.closing {
             return;
-        };
+        }
+        let Some(last) = self.queued.back_mut().filter(|last| last.info.xid == xid) else { return };
+
         last.kind = RequestKind::Local(match &last.kind {
             RequestKind::Write(op, body) => LocalRequest::BeyondLimit(rejection(*op, body)),
             _ => LocalRequest::Rejected(Code::BadArguments),
@@ -71,4 +59,26 @@ impl<N: Copy> Pipeline<N> {
         front.kind = RequestKind::Local(LocalRequest::BeyondLimit(reply));
         true
     }
+}
+
+/// Whether a request is rejected when it is overdue.
+fn may_be_throttled(kind: &RequestKind) -> bool {
+    let is_essential = matches!(
+        kind,
+        RequestKind::Local(LocalRequest::Ping | LocalRequest::SetWatches(_) | LocalRequest::Close)
+            | RequestKind::Write(OpCode::CloseSession, _)
+    );
+    let is_rejected = matches!(
+        kind,
+        RequestKind::Local(
+            LocalRequest::Rejected(_) | LocalRequest::BeyondLimit(_) | LocalRequest::Forbidden(_)
+        )
+    );
+    let has_started = matches!(
+        kind,
+        RequestKind::Sync(_, Progress::InFlight | Progress::Done)
+            | RequestKind::Removal(_, _, Progress::InFlight | Progress::Done)
+    );
+
+    !(kind.is_login() || is_essential || is_rejected || has_started)
 }
