@@ -65,10 +65,12 @@ impl ServingMonitor {
         while self.wait_until_serving(&mut status).await.is_ok() {
             self.serving.send_replace(Serving::ReadWrite);
             tracing::info!(after_ms = since.elapsed().as_millis() as u64, "serving clients");
-            let Ok(ended) = status.wait_for(|status| status.obstacle().is_some()).await.map(|it| it.clone())
-            else {
-                break;
+
+            let ended = match status.wait_for(|status| status.obstacle().is_some()).await {
+                Ok(status) => status.clone(),
+                Err(_) => break,
             };
+
             self.serving.send_replace(Serving::No);
             since = Instant::now();
             if ended.lagging || ended.stall.is_some() {
@@ -95,18 +97,10 @@ impl ServingMonitor {
             if current.obstacle().is_none() {
                 return Ok(());
             }
-            // The ensemble has removed this member, or goes on without it, so waiting is useless. A
-            // blocked thread may be a short pause of the whole machine.
-            if current.excluded || matches!(current.stall, Some(Work::LogSync | Work::StateWrite)) {
-                let connections = self.registry.close_all_replicated(CloseReason::NoLeader);
-                if connections > 0 {
-                    tracing::warn!(connections, cause = current.obstacle(), "clients disconnected");
-                }
-            }
-            let since = current
-                .leaderless_since
-                .filter(|_| self.read_only_mode && !is_read_only && may_serve_reads(&current));
-            let read_only_at = since.map(|since| Instant::from_std(since) + READ_ONLY_MODE_DELAY);
+
+            self.disconnect_if_left_behind(&current);
+
+            let read_only_at = if is_read_only { None } else { self.read_only_mode_begins_at(&current) };
             tokio::select! {
                 biased;
                 changed = status.changed() => changed?,
@@ -118,7 +112,30 @@ impl ServingMonitor {
         }
     }
 
-    // In both functions the new state is published before connections are closed. A client that
+    /// Disconnects the clients if the ensemble has removed this member, or goes on without it,
+    /// because they would wait in vain.
+    fn disconnect_if_left_behind(&self, status: &Status) {
+        // Other stalls do not count: a blocked thread may be a short pause of the whole machine.
+        let is_disk_stalled = matches!(status.stall, Some(Work::LogSync | Work::StateWrite));
+        if !status.excluded && !is_disk_stalled {
+            return;
+        }
+
+        let connections = self.registry.close_all_replicated(CloseReason::NoLeader);
+        if connections > 0 {
+            tracing::warn!(connections, cause = status.obstacle(), "clients disconnected");
+        }
+    }
+
+    /// Returns when read-only mode begins if this status lasts.
+    fn read_only_mode_begins_at(&self, status: &Status) -> Option<Instant> {
+        if !self.read_only_mode || !may_serve_reads(status) {
+            return None;
+        }
+        Some(Instant::from_std(status.leaderless_since?) + READ_ONLY_MODE_DELAY)
+    }
+
+    // The next two functions publish the new state before they close connections. A client that
     // connects meanwhile must not wait for a leader when read-only mode begins, nor get a read-only
     // session when it has ended.
 
@@ -133,11 +150,9 @@ impl ServingMonitor {
     fn leave_read_only_mode(&self, status: &Status) {
         let serves = status.obstacle().is_none();
         self.serving.send_replace(if serves { Serving::ReadWrite } else { Serving::No });
-        self.registry.leave_read_only_mode(if status.stopped {
-            CloseReason::NoLeader
-        } else {
-            CloseReason::LeavingReadOnlyMode
-        });
+
+        let reason = if status.stopped { CloseReason::NoLeader } else { CloseReason::LeavingReadOnlyMode };
+        self.registry.leave_read_only_mode(reason);
         tracing::info!("leaving read-only mode");
     }
 }
@@ -154,7 +169,13 @@ async fn age_status(
         if time_left.is_zero() {
             current.stall.get_or_insert(Work::Raft);
         }
-        checked.send_if_modified(|known| std::mem::replace(known, current.clone()) != current);
+        checked.send_if_modified(|known| {
+            let has_changed = *known != current;
+            *known = current;
+            has_changed
+        });
+
+        // A blocked thread publishes nothing, so only the timer can reveal it.
         tokio::select! {
             biased;
             changed = status.changed() => if changed.is_err() { return },

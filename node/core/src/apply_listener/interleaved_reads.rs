@@ -1,4 +1,6 @@
 //! Answers the reads that stand between two writes of a session, right after the first write.
+use std::ops::ControlFlow;
+
 use machine::{Identities, Machine};
 use proto::limits::MULTI_READ_BYTES_MAX;
 use proto::request::Read;
@@ -23,45 +25,61 @@ impl ApplyListener {
         if !mailbox.is_open() {
             return;
         }
+
         let zxid = machine.last_zxid();
         let watcher = self.watches.in_apply(waiting, mailbox, zxid);
         let mut listed_bytes = 0;
         for request in &waiting.reads {
+            // The result is `None` if the memory limit rejects the watch of the request.
             let result = match request {
                 Interleaved::Read(read) => {
-                    // These replies were small before the writes. Their work grows with their size.
-                    if matches!(
-                        read,
-                        Read::MultiRead(_)
-                            | Read::KeeperMultiRead(_)
-                            | Read::List(_)
-                            | Read::GetEphemerals { .. }
-                    ) {
-                        listed_bytes += machine.estimate_reply(read, session);
-                    }
                     let identities = Identities { address, authenticated };
-                    let result = (listed_bytes <= MULTI_READ_BYTES_MAX)
-                        .then(|| machine.read(read, session, identities));
-                    let is_too_large =
-                        |it: &_| matches!((read, it), (Read::MultiRead(_), &Err(Code::MarshallingError)));
-                    let Some(result) = result.filter(|result| !is_too_large(result)) else {
-                        return mailbox.close(CloseReason::ReplyTooLarge);
-                    };
-                    watch_of(read, &result)
-                        .is_none_or(|(path, kind)| watcher.set(path, kind))
-                        .then_some(result)
+                    let result =
+                        match read_within_limit(machine, read, session, identities, &mut listed_bytes) {
+                            ControlFlow::Continue(result) => result,
+                            ControlFlow::Break(reason) => return mailbox.close(reason),
+                        };
+                    match watch_of(read, &result) {
+                        Some((path, kind)) => watcher.set(path, kind).then_some(result),
+                        None => Some(result),
+                    }
                 }
                 Interleaved::AddWatch(path, kind) => watcher.set(path, *kind).then_some(Ok(Reply::NoError)),
                 Interleaved::FindWatches { path, kind, remove } => {
-                    Some(if watcher.find(path, *kind, *remove) {
-                        Ok(Reply::Empty)
-                    } else {
-                        Err(Code::NoWatcher)
-                    })
+                    let is_found = watcher.find(path, *kind, *remove);
+                    Some(if is_found { Ok(Reply::Empty) } else { Err(Code::NoWatcher) })
                 }
                 Interleaved::Known(result) => Some(result.clone()),
             };
             mailbox.push(Delivery::InterleavedReply { zxid, result });
         }
+    }
+}
+
+/// Performs a read, or returns `Break` if its reply is too large. `listed_bytes` sums the estimated
+/// replies of the reads that cover many znodes.
+fn read_within_limit(
+    machine: &Machine,
+    read: &Read,
+    session: SessionId,
+    identities: Identities<'_>,
+    listed_bytes: &mut usize,
+) -> ControlFlow<CloseReason, Result<Reply, Code>> {
+    // Such a reply was small when the connection left it to apply, but writes may have enlarged it
+    // since. The work grows with its size, and holds up all other clients.
+    let covers_many_znodes = matches!(
+        read,
+        Read::MultiRead(_) | Read::KeeperMultiRead(_) | Read::List(_) | Read::GetEphemerals { .. }
+    );
+    if covers_many_znodes {
+        *listed_bytes += machine.estimate_reply(read, session);
+    }
+    if *listed_bytes > MULTI_READ_BYTES_MAX {
+        return ControlFlow::Break(CloseReason::ReplyTooLarge);
+    }
+
+    match (read, machine.read(read, session, identities)) {
+        (Read::MultiRead(_), Err(Code::MarshallingError)) => ControlFlow::Break(CloseReason::ReplyTooLarge),
+        (_, result) => ControlFlow::Continue(result),
     }
 }

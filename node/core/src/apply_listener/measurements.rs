@@ -1,5 +1,6 @@
 //! Turns applied transactions and the measurements of `consensus` into metrics and warnings.
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use consensus::Measurement;
 use machine::{Applied, ChangeKind, Machine, Outcome};
@@ -15,24 +16,8 @@ use crate::stats::Flush;
 impl ApplyListener {
     /// Counts a transaction.
     pub(super) fn count(&self, machine: &Machine, applied: &Applied) {
-        let (counts, is_leader) = (&self.metrics.counts, self.metrics.is_leader.load(Relaxed));
-        match &applied.outcome {
-            Outcome::Answered { .. } | Outcome::Opened { .. } => counts.commit_count.inc(),
-            Outcome::Closed { seq, .. } => {
-                counts.stale_sessions_expired.inc_by(u64::from(is_leader && seq.is_none()));
-                counts.commit_count.inc()
-            }
-            Outcome::Attached { connection, .. } => {
-                counts
-                    .connection_revalidate_count
-                    .inc_by(u64::from(self.registry.is_of_this_member(*connection)));
-                counts.revalidate_count.inc_by(u64::from(is_leader))
-            }
-            _ => 0,
-        };
-        if matches!(applied.outcome, Outcome::Answered { result: Err(Code::ThrottledOp), .. }) {
-            self.metrics.writes_rejected.inc();
-        }
+        self.count_outcome(&applied.outcome);
+
         if let Some(over_quota) = applied.over_quota.as_deref() {
             self.metrics.watches.over_quota(over_quota.limit.hard).inc();
             if self.metrics.is_leader.load(Relaxed) {
@@ -40,12 +25,46 @@ impl ApplyListener {
             }
             self.quota_log.exceeded(over_quota);
         }
+
         for change in &applied.changes {
             let bytes = match change.kind {
                 ChangeKind::Created | ChangeKind::DataChanged => machine.data_bytes_at(&change.path),
                 ChangeKind::Deleted => 0,
             };
             self.stats.namespaces().record_write(&change.path, bytes);
+        }
+    }
+
+    fn count_outcome(&self, outcome: &Outcome) {
+        let counts = &self.metrics.counts;
+        let is_leader = self.metrics.is_leader.load(Relaxed);
+
+        match outcome {
+            Outcome::Answered { result, .. } => {
+                counts.commit_count.inc();
+                if matches!(result, Err(Code::ThrottledOp)) {
+                    self.metrics.writes_rejected.inc();
+                }
+            }
+            Outcome::Opened { .. } => {
+                counts.commit_count.inc();
+            }
+            Outcome::Closed { seq, .. } => {
+                let has_expired = seq.is_none();
+                if is_leader && has_expired {
+                    counts.stale_sessions_expired.inc();
+                }
+                counts.commit_count.inc();
+            }
+            Outcome::Attached { connection, .. } => {
+                if self.registry.is_of_this_member(*connection) {
+                    counts.connection_revalidate_count.inc();
+                }
+                if is_leader {
+                    counts.revalidate_count.inc();
+                }
+            }
+            _ => {}
         }
     }
 
@@ -62,15 +81,7 @@ impl ApplyListener {
                 summaries.fsynctime.record_duration(took);
                 stages.add(WriteStage::Sync, pauses.without_pause(took));
                 if took > self.slow_sync_threshold {
-                    self.stats.record_slow_sync();
-                    self.recorder.member_event(MemberEventKind::SlowSync { millis: took.as_millis() as i64 });
-                    if self.slow_sync_log.allows(&()) {
-                        tracing::warn!(
-                            ?took,
-                            entries,
-                            "log sync was slow; writes wait if the quorum needs this member"
-                        );
-                    }
+                    self.report_slow_sync(took, entries);
                 }
                 summaries.sync_processor_batch_size.record(entries as u64);
             }
@@ -104,6 +115,14 @@ impl ApplyListener {
                 counts.snap_count.inc();
                 summaries.follower_sync_time.record_duration(took);
             }
+        }
+    }
+
+    fn report_slow_sync(&self, took: Duration, entries: usize) {
+        self.stats.record_slow_sync();
+        self.recorder.member_event(MemberEventKind::SlowSync { millis: took.as_millis() as i64 });
+        if self.slow_sync_log.allows(&()) {
+            tracing::warn!(?took, entries, "log sync was slow; writes wait if the quorum needs this member");
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use consensus::{LogLimiter, Measurement};
 use machine::{Action, Applied, Command, Machine, Outcome};
-use proto::Attachment;
+use proto::{Attachment, Code, Reply};
 
 use crate::audit::AuditLog;
 use crate::metrics::Metrics;
@@ -87,17 +87,11 @@ impl ApplyListener {
         match &applied.outcome {
             Outcome::Answered { session, attachment, seq, result } => {
                 self.recent_writers.record(*session, zxid);
-                let write = match &command.action {
-                    Action::Write { operation, .. } => operation.write.as_ref(),
-                    _ => None,
-                };
-                let result_with = |code| {
-                    write
-                        .and_then(|it| limit_error::translate(code, it, result))
-                        .unwrap_or_else(|| result.clone())
-                };
+
+                let result_with = |code| result_for_port(command, result, code);
                 let waiting = self.registry.write_applied(*session, *attachment, *seq, zxid, result_with);
-                if let (Some((reads, mailbox)), Action::Write { identities, .. }) = (waiting, &command.action)
+                if let Some((reads, mailbox)) = waiting
+                    && let Action::Write { identities, .. } = &command.action
                 {
                     self.answer_reads(machine, *session, identities, &reads, &mailbox);
                 }
@@ -121,9 +115,10 @@ impl ApplyListener {
             }
             Outcome::Fenced { session, attachment, .. } => self.registry.write_fenced(*session, *attachment),
             Outcome::WatchesUpdated { session, attachment, number, current, late_watches, rejected } => {
-                let update = (*attachment, *number);
+                let late = late_watches.as_deref();
                 let is_here =
-                    self.registry.watch_update_applied(*session, update, *current, late_watches.as_deref());
+                    self.registry.watch_update_applied(*session, *attachment, *number, *current, late);
+
                 self.metrics.watches.left_out.inc_by(*rejected as u64);
                 if is_here && *rejected > 0 && self.unreplicated_watch_log.allows(&()) {
                     tracing::warn!(
@@ -147,6 +142,17 @@ impl ApplyListener {
             | Outcome::FeatureLevelRaised => {}
         }
     }
+}
+
+/// The result of a write for a client whose port reports an exceeded limit as `limit_code`.
+fn result_for_port(command: &Command, result: &Result<Reply, Code>, limit_code: Code) -> Result<Reply, Code> {
+    if let Action::Write { operation, .. } = &command.action
+        && let Some(write) = operation.write.as_ref()
+        && let Some(translated) = limit_error::translate(limit_code, write, result)
+    {
+        return translated;
+    }
+    result.clone()
 }
 
 #[cfg(test)]

@@ -91,7 +91,8 @@ impl Drain {
     /// Whether any session was last attached to this member. Its client may be connected, be on its
     /// way, or have lost its connection before the drain, and may have no other address.
     pub fn has_sessions(&self) -> bool {
-        self.consensus.read(|machine| machine.sessions().any(|it| it.connection.member == self.member))
+        self.consensus
+            .read(|machine| machine.sessions().any(|session| session.connection.member == self.member))
     }
 
     /// Suspends or resumes the drain. Returns whether that is a change.
@@ -113,14 +114,16 @@ impl Drain {
             // The client of an expired session must learn that, and may have no other member.
             return id != SessionId::NONE;
         };
+
+        // The first attempt of a session begins the time for which it is turned away.
         let mut state = self.state.lock();
-        let now = TurnedAway { at: Instant::now(), attachment: session.attachment };
-        let turned_away = state.turned_away.entry(id).or_insert(now);
+        let this_attempt = TurnedAway { at: Instant::now(), attachment: session.attachment };
+        let turned_away = state.turned_away.entry(id).or_insert(this_attempt);
         match turned_away.whereabouts(Some(&session), self.member) {
             Whereabouts::Moving => turned_away.at.elapsed() >= TURN_AWAY_FOR.min(timeout(&session) / 4),
             Whereabouts::Returned => true,
             Whereabouts::Gone => {
-                *turned_away = now;
+                *turned_away = this_attempt;
                 false
             }
         }
@@ -140,8 +143,11 @@ impl Drain {
         let mut followed = Vec::new();
         self.state.lock().turned_away.retain(|id, turned_away| {
             let whereabouts = self.locate(*id, *turned_away);
-            followed.extend((whereabouts != Whereabouts::Gone).then_some((*id, whereabouts)));
-            whereabouts != Whereabouts::Gone
+            if whereabouts == Whereabouts::Gone {
+                return false;
+            }
+            followed.push((*id, whereabouts));
+            true
         });
         followed
     }
@@ -163,10 +169,13 @@ impl TurnedAway {
         let has_reconnected = session.attachment != self.attachment;
         // Without a connection, the session would have expired by then.
         let is_recent = self.at.elapsed() < 2 * timeout(session);
-        match has_reconnected {
-            false if is_recent => Whereabouts::Moving,
-            true if session.connection.member == own => Whereabouts::Returned,
-            _ => Whereabouts::Gone,
+
+        if has_reconnected && session.connection.member == own {
+            Whereabouts::Returned
+        } else if !has_reconnected && is_recent {
+            Whereabouts::Moving
+        } else {
+            Whereabouts::Gone
         }
     }
 }

@@ -52,8 +52,11 @@ impl EventBlocks {
             let charge = Mutex::new(Charge::new(&self.pool, 0));
             Arc::new(Block { frames: [const { OnceLock::new() }; BLOCK_EVENTS], charge })
         });
+
+        // This slot is still empty, so `get_or_init` stores the frame.
         let bytes = block.frames[self.len].get_or_init(|| frame).len();
         let selection = Selection { block: block.clone(), bits: 1 << self.len };
+
         self.len += 1;
         self.bytes += bytes;
         block.charge.lock().set(size_of::<Block>() + self.bytes);
@@ -147,6 +150,7 @@ impl Events {
         if self.first.bits == 0 {
             self.first = self.rest.pop_front()?;
         }
+
         let index = self.first.bits.trailing_zeros();
         self.first.bits ^= 1 << index;
         self.first.block.frames[index as usize].get()

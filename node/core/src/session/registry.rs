@@ -118,6 +118,7 @@ impl Registry {
                 connection.session = None;
             }
         }
+
         // If the client has disconnected meanwhile, the session stays without a connection until
         // the client returns or the session expires.
         if let Some(connection) = self.connection_mut(&mut state, connection_id) {
@@ -161,21 +162,22 @@ impl Registry {
     ) -> ReadOnlyConnect {
         let mut state = self.state.lock();
         let State { read_only_period, connections, .. } = &mut *state;
-        let (Some(period), Some(connection)) = (read_only_period, connections.get_mut(&connection_id.number))
-        else {
+        let Some(period) = read_only_period else { return ReadOnlyConnect::PeriodEnded };
+        let Some(connection) = connections.get_mut(&connection_id.number) else {
             return ReadOnlyConnect::PeriodEnded;
         };
+
         let session = match named {
             SessionId::NONE => period.open_session(),
             known if period.authenticates(known, password) => known,
             _ => return ReadOnlyConnect::Rejected,
         };
         connection.has_read_only_session = true;
-        let (attachment, password) = (Attachment::new(0), period.password());
+
         ReadOnlyConnect::Opened(ConnectResponse {
             session,
-            attachment,
-            password,
+            attachment: Attachment::new(0),
+            password: period.password(),
             timeout_ms,
             read_only: true,
         })
@@ -220,10 +222,10 @@ impl Registry {
     ) -> Option<(WaitingReads, Arc<Mailbox>)> {
         let state = self.state.lock();
         let mailbox = &state.attached_session(session, attachment)?.mailbox;
-        Some((
-            mailbox.push_write_reply(seq, zxid, result_with_limit_error(mailbox.limit_error))?,
-            mailbox.clone(),
-        ))
+
+        let result = result_with_limit_error(mailbox.limit_error);
+        let reads = mailbox.push_write_reply(seq, zxid, result)?;
+        Some((reads, mailbox.clone()))
     }
 
     /// Records the end of a session: closed by write `seq` of its client, or expired.
@@ -258,14 +260,16 @@ impl Registry {
     pub(crate) fn watch_update_applied(
         &self,
         session: SessionId,
-        update: (Attachment, u64),
+        proposed_by: Attachment,
+        number: u64,
         current: Attachment,
         late: Option<&SetWatches>,
     ) -> bool {
         let state = self.state.lock();
         let Some(attached) = state.attached_session(session, current) else { return false };
-        let (attachment, number) = update;
-        if attachment == current {
+
+        // Each connection numbers its own updates.
+        if proposed_by == current {
             attached.mailbox.notify(WatchNotice::UpdateApplied(number));
         }
         if let Some(late) = late {
@@ -283,12 +287,15 @@ impl Registry {
 
     /// Updates all sessions after a snapshot replaced the replicated state.
     pub(crate) fn snapshot_installed(&self, old: &Machine, new: &Machine) {
+        // The snapshot may contain an open or an attach for which a connection here still waits.
         for session in new.sessions().filter(|session| self.is_of_this_member(session.connection)) {
             let attached = self.state.lock().sessions.get(&session.id).map(|attached| attached.connection);
             if attached != Some(session.connection.number) {
                 self.session_attached(session.connection, ConnectResponse::for_session(session));
             }
         }
+
+        // It may also have ended or moved a session, or contain its writes and watches.
         for (id, attached) in &self.state.lock().sessions {
             match new.session(*id) {
                 None => attached.mailbox.close(CloseReason::SessionExpired),
@@ -308,8 +315,14 @@ impl Registry {
     /// Closes all connections that depend on a leader, and returns their number.
     pub(crate) fn close_all_replicated(&self, reason: CloseReason) -> usize {
         let state = self.state.lock();
-        let replicated = state.connections.values().filter(|connection| !connection.has_read_only_session);
-        replicated.map(|connection| connection.mailbox.close(reason)).count()
+        let mut closed = 0;
+        for connection in state.connections.values() {
+            if !connection.has_read_only_session {
+                connection.mailbox.close(reason);
+                closed += 1;
+            }
+        }
+        closed
     }
 
     /// Closes all connections.
@@ -322,7 +335,11 @@ impl Registry {
     /// Returns the sessions attached here. A mailbox is gone when its connection has ended.
     pub fn attached(&self) -> Vec<(SessionId, Attachment, Weak<Mailbox>)> {
         let state = self.state.lock();
-        state.sessions.iter().map(|(id, it)| (*id, it.attachment, Arc::downgrade(&it.mailbox))).collect()
+        state
+            .sessions
+            .iter()
+            .map(|(id, attached)| (*id, attached.attachment, Arc::downgrade(&attached.mailbox)))
+            .collect()
     }
 
     /// Returns whether a session has a connection here.
@@ -343,6 +360,7 @@ fn late_watches(session: &Session, old: &Machine, new: &Machine) -> Option<SetWa
     let last_seen = *session.seen_at_reconnect.last()?;
     let known_before: HashSet<_, Hashing> =
         old.watches_of(session.id, None).map(|(path, watch)| (path, watch.kind)).collect();
+
     let mut late = SetWatches { relative_zxid: last_seen, ..SetWatches::default() };
     let mut is_late = false;
     for (path, watch) in new.watches_of(session.id, None) {

@@ -122,11 +122,13 @@ impl Mailbox {
     /// long catch-up cannot overflow the mailbox. Returns false while few events wait.
     pub(crate) fn defer_event(&self, scope: Arc<ReplayScope>, event: EventId) -> bool {
         let mut state = self.lock();
-        if state.closed.is_some()
-            || !(CATCH_UP_LIVE_EVENTS_MAX..MAILBOX_EVENTS_MAX).contains(&state.queued.events)
-        {
+        let has_few_events = state.queued.events < CATCH_UP_LIVE_EVENTS_MAX;
+        let is_full = state.queued.events >= MAILBOX_EVENTS_MAX;
+        if state.closed.is_some() || has_few_events || is_full {
             return false;
         }
+
+        // Consecutive deferred events share one replay. Only a replay of live events has no cause.
         if let Some(Delivery::MissedEvents(last)) = state.queue.back_mut()
             && last.cause.is_none()
             && Arc::ptr_eq(last.replay.scope(), &scope)
@@ -159,12 +161,14 @@ impl Mailbox {
         reads
     }
 
-    /// Leaves reads to the apply of the write before them. Returns `false` if that is over.
+    /// Leaves reads to the apply of the write before them. Returns `false` if that write is
+    /// already applied.
     pub(crate) fn leave_to_apply(&self, reads: WaitingReads) -> bool {
         let mut state = self.lock();
         if state.last_write >= Some(reads.after) {
             return false;
         }
+
         // The reads behind a `sync` come later than those before it.
         match state.waiting_reads.back_mut().filter(|last| last.after == reads.after) {
             Some(last) => last.reads.extend(reads.reads),
@@ -179,7 +183,7 @@ impl Mailbox {
         self.wakeup.task.wake();
     }
 
-    /// Locks the state, and completes its queue.
+    /// Locks the state, and moves the events that apply has added without the lock into the queue.
     fn lock(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if let Some(Delivery::Events(events)) = state.queue.back_mut() {
@@ -194,6 +198,7 @@ impl Mailbox {
         push(&mut state);
         let wake = was_empty || state.closed != reason_before;
         drop(state);
+
         // The push that finds the mailbox empty wakes the connection, which then takes everything.
         if wake {
             self.wakeup.task.wake();
@@ -321,9 +326,12 @@ impl State {
         if self.queued.events >= MAILBOX_EVENTS_MAX || self.events.overdraws_pool() {
             return self.overflow();
         }
+
         self.queued.events += 1;
         let reference_bytes = if let Some(Delivery::Events(events)) = self.queue.back_mut() {
-            if !events.push(event) {
+            // The accounts count blocks, so a further event of the same block adds nothing.
+            let is_first_of_block = events.push(event);
+            if !is_first_of_block {
                 return;
             }
             size_of::<Selection>()
@@ -331,6 +339,7 @@ impl State {
             self.queue.push_back(Delivery::Events(Events::new(event)));
             size_of::<Delivery>()
         };
+
         self.queued.reference_bytes += reference_bytes;
         self.queued.block_bytes += event.bytes.max(BLOCK_BYTES);
         self.update_accounts();
