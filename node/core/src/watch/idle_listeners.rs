@@ -38,6 +38,7 @@ impl IdleListeners {
                 self.added.notified().await;
             }
             tokio::time::sleep(IDLE_LISTENER_INTERVAL).await;
+
             let mut waiting = self.received.lock();
             let received =
                 std::iter::from_fn(|| waiting.pop_first()).take(IDLE_LISTENERS_PER_TRANSACTION_MAX);

@@ -31,6 +31,8 @@ impl UpdatePace {
         {
             return now;
         }
+
+        // The update waits for the end of the present round, which all connections share.
         let into_round = (now - started).as_nanos() % WATCH_UPDATE_DELAY_MAX.as_nanos();
         now + WATCH_UPDATE_DELAY_MAX - Duration::from_nanos_u128(into_round)
     }

@@ -92,6 +92,7 @@ impl PathWatchers {
             fired(id, modes.is_empty());
             !modes.is_empty()
         };
+
         let has_watchers = match self {
             Self::None => false,
             Self::One(id, modes) => stays(*id, modes),
@@ -108,9 +109,16 @@ impl PathWatchers {
     }
 
     /// Calls `fired` for every connection with a recursive watch.
-    pub(super) fn fire_recursive(&self, fired: impl FnMut(WatcherId)) {
-        if !matches!(self, Self::Many(many) if many.recursive == 0) {
-            self.iter().filter(|(_, modes)| modes.has(Modes::RECURSIVE)).map(|(id, _)| id).for_each(fired);
+    pub(super) fn fire_recursive(&self, mut fired: impl FnMut(WatcherId)) {
+        if let Self::Many(many) = self
+            && many.recursive == 0
+        {
+            return;
+        }
+        for (id, modes) in self.iter() {
+            if modes.has(Modes::RECURSIVE) {
+                fired(id);
+            }
         }
     }
 

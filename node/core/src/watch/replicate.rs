@@ -90,8 +90,9 @@ impl WatchReplicator {
 
     /// Returns whether a watch that was set before the transaction `zxid` is not replicated yet.
     pub(crate) fn lacks_watch_before(&self, zxid: Zxid) -> bool {
-        let oldest = self.in_flight.iter().find_map(|update| update.first_zxid);
-        oldest.or(self.queued.front().map(|change| change.zxid)).is_some_and(|oldest| oldest < zxid)
+        let oldest_in_flight = self.in_flight.iter().find_map(|update| update.first_zxid);
+        let oldest_queued = self.queued.front().map(|change| change.zxid);
+        oldest_in_flight.or(oldest_queued).is_some_and(|oldest| oldest < zxid)
     }
 
     /// Returns the next update, if there is one.
@@ -99,19 +100,14 @@ impl WatchReplicator {
         if self.queued.is_empty() && self.received_zxid.is_none() {
             return None;
         }
-        let mut bytes = 0;
-        let mut fits = |change: &WatchChange| {
-            let is_first = bytes == 0;
-            bytes += change.path.len();
-            is_first || bytes <= WATCH_UPDATE_BYTES_MAX
-        };
-        let count =
-            self.queued.iter().take(WATCH_CHANGES_PER_UPDATE_MAX).take_while(|change| fits(change)).count();
+
+        let count = self.changes_that_fit();
         let changes: Vec<_> = self.queued.drain(..count).collect();
         if self.queued.is_empty() {
             // Frees the memory: most connections set a few watches, and then none for a long time.
             self.queued = VecDeque::new();
         }
+
         self.last_number += 1;
         let bytes = changes.iter().map(|change| change.path.len()).sum();
         let first_zxid = changes.first().map(|change| change.zxid);
@@ -121,11 +117,26 @@ impl WatchReplicator {
             bytes,
             first_zxid,
         });
+
         Some(WatchUpdate {
             number: self.last_number,
             changes,
             received_zxid: self.received_zxid.take().unwrap_or(Zxid::ZERO),
         })
+    }
+
+    /// Returns how many of the queued changes fit into one update. The first change always fits.
+    fn changes_that_fit(&self) -> usize {
+        let mut count = 0;
+        let mut bytes = 0;
+        for change in self.queued.iter().take(WATCH_CHANGES_PER_UPDATE_MAX) {
+            bytes += change.path.len();
+            if count > 0 && bytes > WATCH_UPDATE_BYTES_MAX {
+                break;
+            }
+            count += 1;
+        }
+        count
     }
 
     /// Records that an update was applied.

@@ -37,6 +37,7 @@ impl SentEvents {
     /// Adds as many of these events as the limits allow. The first events count most, because a
     /// one-shot watch receives the first event after the reconnect.
     pub(super) fn record(&mut self, events: &[EventId], memory: &mut SentEventsMemory) {
+        // The record must have no gap, so it does not resume when memory becomes free.
         self.is_recording &= memory.bytes < memory.bytes_max;
         if self.is_recording {
             memory.bytes -= self.bytes();

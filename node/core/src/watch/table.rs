@@ -120,17 +120,22 @@ impl WatchedPaths {
         let unshared = unshared_bytes(&path);
         let before = self.all.len();
         self.all.insert(path, ());
-        let count = (self.all.len() - before) as u64;
-        self.bytes += count * unshared;
+        if self.all.len() == before {
+            return 0;
+        }
+
+        self.bytes += unshared;
         self.peak_bytes = self.peak_bytes.max(self.bytes);
-        count * WATCH_BYTES
+        WATCH_BYTES
     }
 
     /// Returns by how much the estimated memory of the table shrinks.
     fn remove(&mut self, path: &str) -> u64 {
-        let count = u64::from(self.all.remove(path).is_some());
-        self.bytes -= count * unshared_bytes(path);
-        count * WATCH_BYTES
+        if self.all.remove(path).is_none() {
+            return 0;
+        }
+        self.bytes -= unshared_bytes(path);
+        WATCH_BYTES
     }
 }
 
@@ -162,6 +167,7 @@ impl Table {
                 path.into()
             }
         };
+
         let node = self.nodes.get_or_default(&path);
         let mut is_new = false;
         for &(side, mode) in kind.entries() {
@@ -172,6 +178,7 @@ impl Table {
             self.recursive += usize::from(mode == Modes::RECURSIVE && !modes.has(mode));
             watchers.set(id, modes.with(mode));
         }
+
         if is_new {
             self.bytes += self.paths_mut(id).insert(path);
             self.paths_mut(id).is_listener |= matches!(kind, Kind::Persistent | Kind::Recursive);
@@ -231,10 +238,11 @@ impl Table {
                 watchers.set(id, left);
             }
         }
-        if found && node.data.get(id).is_empty() && node.child.get(id).is_empty() {
-            let empty = node.is_empty();
+
+        let was_last_on_path = found && node.data.get(id).is_empty() && node.child.get(id).is_empty();
+        if was_last_on_path {
             self.bytes -= self.paths[id as usize].remove(path);
-            if empty {
+            if node.is_empty() {
                 self.bytes -= path_bytes(path);
                 self.nodes.remove(path);
             }
@@ -246,17 +254,16 @@ impl Table {
     /// mode and ancestor: the caller sends each event only once. Removes one-shot watches.
     pub(super) fn trigger(&mut self, side: Side, path: &str, mut fired: impl FnMut(WatcherId)) {
         if let Some(node) = self.nodes.get_mut(path) {
-            let (one, other) = match side {
+            let (this_side, other_side) = match side {
                 Side::Data => (&mut node.data, &node.child),
                 Side::Child => (&mut node.child, &node.data),
             };
-            let (entries, paths, bytes) = (&mut self.entries, &mut self.paths, &mut self.bytes);
-            one.fire(|id, is_removed| {
+            this_side.fire(|id, is_removed| {
                 fired(id);
                 if is_removed {
-                    *entries -= 1;
-                    if other.get(id).is_empty() {
-                        *bytes -= paths[id as usize].remove(path);
+                    self.entries -= 1;
+                    if other_side.get(id).is_empty() {
+                        self.bytes -= self.paths[id as usize].remove(path);
                     }
                 }
             });
@@ -265,6 +272,7 @@ impl Table {
                 self.nodes.remove(path);
             }
         }
+
         if side == Side::Data && self.recursive > 0 {
             for ancestor in ancestors(path) {
                 if let Some(node) = self.nodes.get(ancestor) {
@@ -302,14 +310,21 @@ impl Table {
         self.entries
     }
 
-    /// Returns the estimated memory of all watches, and the [`unshared_bytes`] of this connection.
-    pub(super) fn estimated_bytes(&self, id: WatcherId) -> (u64, u64) {
-        (self.bytes, self.paths.get(id as usize).map_or(0, |paths| paths.bytes))
+    /// Returns the estimated memory of all watches.
+    pub(super) const fn estimated_bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns the [`unshared_bytes`] of the watches of a connection.
+    pub(super) fn bytes_of(&self, id: WatcherId) -> u64 {
+        self.paths.get(id as usize).map_or(0, |paths| paths.bytes)
     }
 
     #[cfg(test)]
     pub(super) fn assert_invariants(&self) {
-        let (mut entries, mut recursive, mut pairs) = (0, 0, 0);
+        let mut entries = 0;
+        let mut recursive = 0;
+        let mut pairs = 0;
         for (path, node) in self.nodes.iter() {
             assert!(!node.is_empty(), "{path} has no watcher");
             let mut ids = std::collections::HashSet::<WatcherId>::new();
@@ -327,6 +342,7 @@ impl Table {
             }
             pairs += ids.len();
         }
+
         assert_eq!(pairs, self.paths.iter().map(|paths| paths.all.len()).sum::<usize>());
         let of_all = |paths: &WatchedPaths| paths.all.keys().map(|path| unshared_bytes(path)).sum::<u64>();
         assert!(self.paths.iter().all(|paths| paths.bytes == of_all(paths)));

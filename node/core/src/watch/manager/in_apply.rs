@@ -35,6 +35,7 @@ impl WatcherInApply<'_> {
         if !self.manager.admit(&mut state, self.waiting.watcher, path, kind) {
             return false;
         }
+
         self.manager.metrics.watches.armed_of(kind).inc();
         if state.table.add(self.waiting.watcher, path, kind.into()) {
             self.mailbox.notify(WatchNotice::Set(path.clone(), kind, self.zxid));
@@ -45,10 +46,16 @@ impl WatcherInApply<'_> {
     /// Returns whether the connection has such a watch, and removes it if `remove` is set.
     pub(crate) fn find(&self, path: &Text, watcher_type: WatcherType, remove: bool) -> bool {
         let Some(mut state) = self.lock() else { return false };
-        let (id, kinds) = (self.waiting.watcher, kinds_of(watcher_type));
+        let id = self.waiting.watcher;
+        let kinds = kinds_of(watcher_type);
         let is_found = kinds.iter().any(|kind| state.table.has(id, path, (*kind).into()));
-        for &kind in kinds.iter().filter(|_| remove) {
+        if !remove {
+            return is_found;
+        }
+
+        for &kind in kinds {
             let is_removed = state.remove(id, path, kind);
+            // After a reconnect, the earlier member may still replicate a watch that is not here.
             if is_removed || self.waiting.has_reconnected {
                 self.mailbox.notify(WatchNotice::Removed(path.clone(), kind, self.zxid));
             }

@@ -28,11 +28,15 @@ impl WatchManager {
 
     /// Returns whether a connection may set a further watch.
     pub(super) fn has_room(&self, state: &State, id: WatcherId) -> bool {
-        let (_, own) = state.table.estimated_bytes(id);
-        let is_spared = || own < state.table.peak_bytes(id).max(self.equal_share(state));
-        own < CONNECTION_WATCH_BYTES_MIN
-            || self.is_within_limit(state, id, 1)
-            || is_spared() && self.is_within_limit(state, id, WATCH_OVERDRAFT_FACTOR)
+        let own = state.table.bytes_of(id);
+        if own < CONNECTION_WATCH_BYTES_MIN || self.is_within_limit(state, id, 1) {
+            return true;
+        }
+
+        // Beyond the limit, only these two kinds of connection may use the overdraft.
+        let replaces_watch = own < state.table.peak_bytes(id);
+        let is_within_share = own < self.equal_share(state);
+        (replaces_watch || is_within_share) && self.is_within_limit(state, id, WATCH_OVERDRAFT_FACTOR)
     }
 
     fn equal_share(&self, state: &State) -> u64 {
@@ -40,10 +44,12 @@ impl WatchManager {
         self.bytes_max.unwrap_or(0) / connections.max(CONNECTION_WATCHES_DIVISOR)
     }
 
+    /// Whether all watches, and those of this connection, are below `factor` times their limits.
     fn is_within_limit(&self, state: &State, id: WatcherId, factor: u64) -> bool {
         let Some(max) = self.bytes_max.map(|max| max * factor) else { return true };
-        let (all, own) = state.table.estimated_bytes(id);
-        all + state.sent_memory.bytes < max && own < max / CONNECTION_WATCHES_DIVISOR
+        let all = state.table.estimated_bytes() + state.sent_memory.bytes;
+        let own = state.table.bytes_of(id);
+        all < max && own < max / CONNECTION_WATCHES_DIVISOR
     }
 }
 
@@ -66,7 +72,7 @@ impl Watcher {
     /// Counts the `bytes` that a catch-up keeps, as far as they exceed those of the watches.
     pub(crate) fn set_list_bytes(&mut self, bytes: u64) {
         let mut state = self.manager.state.lock();
-        let (_, watch_bytes) = state.table.estimated_bytes(self.id);
+        let watch_bytes = state.table.bytes_of(self.id);
 
         state.list_bytes -= self.list_bytes;
         self.list_bytes = bytes.saturating_sub(watch_bytes);

@@ -55,6 +55,15 @@ struct State {
     recorder: Arc<Recorder>,
 }
 
+/// The number of events that one change has caused.
+#[derive(Clone, Copy)]
+struct EventCounts {
+    /// For the watchers of the znode itself.
+    own: u64,
+    /// For the watchers of its parent's children.
+    children: u64,
+}
+
 /// Cached permission checks of one transaction: for each watcher, or for all of them.
 type PermissionCache = AclCheckCache<Option<WatcherId>>;
 
@@ -121,6 +130,7 @@ impl WatchManager {
             sent: SentEvents::default(),
             replaying: Weak::new(),
         });
+
         let mut state = self.state.lock();
         let id = match state.free_ids.pop() {
             Some(id) => {
@@ -146,18 +156,21 @@ impl WatchManager {
         if state.table.len() == 0 {
             return;
         }
-        let (mut all, mut acl_checks) = (0, AclCheckCache::default());
+
+        let mut all = 0;
+        let mut acl_checks = AclCheckCache::default();
         for (ordinal, change) in (0..).zip(changes) {
-            let [own, children] = state.trigger_change(zxid, ordinal, change, &mut acl_checks);
-            all += own + children;
-            self.count_fired(change.kind, own, children);
+            let fired = state.trigger_change(zxid, ordinal, change, &mut acl_checks);
+            all += fired.own + fired.children;
+            self.count_fired(change.kind, fired);
         }
         self.metrics.watches.events_fired.inc_by(all);
     }
 
     /// Records the number of events of one change. As in ZooKeeper, a change without events is not
     /// recorded.
-    fn count_fired(&self, kind: ChangeKind, own: u64, children: u64) {
+    fn count_fired(&self, kind: ChangeKind, fired: EventCounts) {
+        let EventCounts { own, children } = fired;
         let summaries = &self.metrics.summaries;
         if own > 0 {
             match kind {
@@ -181,6 +194,8 @@ impl State {
     /// Removes a watch. Returns whether the connection had it.
     fn remove(&mut self, id: WatcherId, path: &str, kind: WatchKind) -> bool {
         let is_removed = self.table.remove(id, path, kind.into());
+
+        // The running replay may cover this watch, so no more live events are left to that replay.
         if is_removed
             && !kind.is_one_shot()
             && let Some(watcher) = &mut self.watchers[id as usize]
@@ -191,32 +206,36 @@ impl State {
     }
 
     /// Triggers the watches of one change, as `docs/protocol.md`, "Transactions and events" defines
-    /// it. Returns the number of events for the znode itself and for its parent's children.
+    /// it.
     fn trigger_change(
         &mut self,
         zxid: Zxid,
         ordinal: u32,
         change: &Change,
         acl_checks: &mut PermissionCache,
-    ) -> [u64; 2] {
+    ) -> EventCounts {
         let path = &change.path;
         let event = EventId { zxid, ordinal, kind: change.kind.event() };
         self.trigger_number += 1;
-        let mut sent = self.notify(event, Side::Data, path, &change.acl, acl_checks);
+        let mut own = self.notify(event, Side::Data, path, &change.acl, acl_checks);
         if change.kind == ChangeKind::Deleted {
             // The trigger number stays the same: a watcher receives the deletion only once. Its
             // one-shot child watch is removed all the same.
-            sent += self.notify(event, Side::Child, path, &change.acl, acl_checks);
+            own += self.notify(event, Side::Child, path, &change.acl, acl_checks);
         }
-        if change.kind == ChangeKind::DataChanged {
-            return [sent, 0];
+
+        let mut children = 0;
+        if change.kind != ChangeKind::DataChanged
+            && let Some(parent) = path.parent()
+        {
+            self.trigger_number += 1;
+            let event = EventId { kind: EventKind::ChildrenChanged, ..event };
+            children = self.notify(event, Side::Child, parent, &change.parent_acl, acl_checks);
         }
-        let Some(parent) = path.parent() else { return [sent, 0] };
-        self.trigger_number += 1;
-        let event = EventId { kind: EventKind::ChildrenChanged, ..event };
-        [sent, self.notify(event, Side::Child, parent, &change.parent_acl, acl_checks)]
+        EventCounts { own, children }
     }
 
+    /// Sends an event to the watchers of `path` that the ACL allows to read. Returns their number.
     fn notify(
         &mut self,
         event: EventId,
@@ -230,7 +249,8 @@ impl State {
         // Encoded when the first watcher is found, and shared by all.
         let mut frame = None;
         // Most znodes are readable by all clients, and then no identity is checked.
-        let open = acl_checks.get_or_check(acl, None, || is_readable(acl));
+        let is_public = acl_checks.get_or_check(acl, None, || is_readable(acl));
+
         let mut sent = 0;
         table.trigger(side, path, |id| {
             let Some(Some(watcher)) = watchers.get_mut(id as usize) else { return };
@@ -238,21 +258,26 @@ impl State {
                 return;
             }
             watcher.last_trigger = *trigger_number;
+
             let identities = Identities { address: &watcher.address, authenticated: &watcher.identities };
-            if open
-                || acl_checks
-                    .get_or_check(acl, Some(id), || machine::permits(acl, identities, Permissions::READ))
-            {
-                let replaying = watcher.replaying.upgrade().filter(|scope| scope.covers(event, path));
-                if !replaying.is_some_and(|scope| watcher.mailbox.defer_event(scope, event)) {
-                    let frame = frame.get_or_insert_with(|| blocks.store(encode_event(zxid, kind, path)));
-                    watcher.mailbox.push_event(frame);
-                }
-                watcher.sent.record(&[event], sent_memory);
-                sent += 1;
-            } else {
+            let check_acl = || machine::permits(acl, identities, Permissions::READ);
+            let may_read = is_public || acl_checks.get_or_check(acl, Some(id), check_acl);
+            if !may_read {
                 recorder.notice(watcher.session, NoticeKind::Withheld { zxid, path_hash: path_hash(path) });
+                return;
             }
+
+            // A watch that is still catching up may read this event from the history later.
+            let is_deferred = match watcher.replaying.upgrade() {
+                Some(scope) if scope.covers(event, path) => watcher.mailbox.defer_event(scope, event),
+                _ => false,
+            };
+            if !is_deferred {
+                let frame = frame.get_or_insert_with(|| blocks.store(encode_event(zxid, kind, path)));
+                watcher.mailbox.push_event(frame);
+            }
+            watcher.sent.record(&[event], sent_memory);
+            sent += 1;
         });
         sent
     }
@@ -280,6 +305,7 @@ impl Watcher {
                 self.manager.metrics.watches.armed_of(kind).inc_by(count as u64);
             }
         }
+
         let mut state = self.manager.state.lock();
         watches.retain(|(path, kind)| state.table.add(self.id, path, (*kind).into()));
         self.manager.has_room(&state, self.id)
@@ -320,7 +346,10 @@ impl Watcher {
 
     /// Updates the identities of the connection. Later events are checked against them.
     pub(crate) fn set_identities(&self, identities: Arc<[Id]>) {
-        self.with_state(|watcher, _| (watcher.identities, watcher.replaying) = (identities, Weak::new()));
+        self.with_state(|watcher, _| {
+            watcher.identities = identities;
+            watcher.replaying = Weak::new();
+        });
     }
 
     /// Begins to remember the events of this connection, or forgets them: see [`SentEvents`].
@@ -353,15 +382,17 @@ impl Drop for Watcher {
         state.list_bytes -= self.list_bytes;
         let mut paths = state.table.take_paths(self.id);
         drop(state);
+
         loop {
             let mut state = self.manager.state.lock();
-            let mut left = PATHS_REMOVED_PER_LOCK;
+            let mut removed = 0;
             for path in paths.by_ref().take(PATHS_REMOVED_PER_LOCK) {
                 state.table.remove_all(self.id, &path);
-                left -= 1;
+                removed += 1;
             }
+
             // The id is reused only after all of its entries are gone.
-            if left > 0 {
+            if removed < PATHS_REMOVED_PER_LOCK {
                 state.free_ids.push(self.id);
                 return;
             }

@@ -18,16 +18,24 @@ impl WatchManager {
         let State { table, watchers, .. } = &mut *self.state.lock();
         for (id, watcher) in (0..).zip(watchers) {
             let Some(watcher) = watcher else { continue };
+
+            // The connection is treated as a client that reconnects and lists its watches.
             let before = watches_of(table, id, old);
             let mut delivered = DeliveredEvents::default();
             let mut search = EventSearch::new(new, watcher.recipient(&self.imported), &mut delivered);
             let waiting = search.add_listed(&before, old.last_zxid());
+
             for (kind, paths) in WatchKind::lists(&before) {
-                paths.iter().for_each(|path| _ = table.remove(id, path, kind.into()));
+                for path in paths {
+                    table.remove(id, path, kind.into());
+                }
             }
             for (kind, paths) in WatchKind::lists(&waiting) {
-                paths.iter().for_each(|path| _ = table.add(id, path, kind.into()));
+                for path in paths {
+                    table.add(id, path, kind.into());
+                }
             }
+
             if let Some(delivery) = watcher.begin(search.finish(), CatchUpCause::Snapshot) {
                 watcher.mailbox.push(delivery);
             }
