@@ -51,6 +51,7 @@ pub mod idle_sessions;
 pub mod load;
 pub mod load_check;
 pub mod local_ensemble;
+pub mod manual;
 mod options;
 pub mod ports;
 mod preload;

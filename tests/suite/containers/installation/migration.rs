@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use harness::containers::{Container, Network, root};
+use harness::containers::{Container, Network};
 use harness::load_check::check_load;
-use harness::{Load, output_text, run_corral, wait};
+use harness::{Load, manual, output_text, run_corral, wait};
 
 use super::packages::boot_image;
 use super::zkcli;
@@ -33,9 +33,9 @@ fn switch(hosts: &[Container]) {
     fs::write(&ssh, format!("case $1 in {cases}esac; shift; exec docker exec -i $host \"$@\"")).unwrap();
     let on_host = |command: &str| format!("sh {} {{id}} {command}", ssh.display());
     // The commands of the manual, because systemd treats the package's init script unlike a unit.
-    let manual = fs::read_to_string(root().join("docs/migration.md")).unwrap();
+    let commands: String = manual::blocks("docs/migration.md").into_iter().map(|block| block.text).collect();
     let documented = |option: &str| {
-        let (_, rest) = manual.split_once(&format!("{option} 'ssh {{host}} ")).unwrap();
+        let (_, rest) = commands.split_once(&format!("{option} 'ssh {{host}} ")).unwrap();
         on_host(&format!("sh -c {}", rest.split('\'').next().unwrap().replace("sudo ", "")))
     };
     let (via, [stop, start]) = (on_host("corral migrate"), ["--stop", "--start"].map(documented));

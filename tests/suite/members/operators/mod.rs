@@ -6,6 +6,7 @@ mod maintenance;
 mod mapped_ports;
 mod other_users;
 mod probes;
+mod runbooks;
 mod server_lines;
 
 use harness::containers::run_successfully;
