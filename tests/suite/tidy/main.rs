@@ -1,10 +1,12 @@
 //! Checks rules of the whole repository: layers, names, file heads, comments, documents.
 #![allow(clippy::unwrap_used, reason = "a missing file or line is a failure of the test")]
 
+mod blocks;
 mod build;
 mod documents;
 mod gates;
 mod layers;
+mod limits;
 mod links;
 mod races;
 mod source;
