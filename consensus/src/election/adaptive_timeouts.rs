@@ -66,24 +66,24 @@ impl AdaptiveTimeouts {
     /// The timeouts for messages between this member and another one. A follower uses those for its
     /// leader, so a distant voter does not delay the replacement of a near leader.
     pub(crate) fn for_member(&self, member: MemberId) -> ElectionTimeouts {
-        self.fit(self.round_trips.get(member).unwrap_or_default(), Duration::ZERO).0
+        self.fit(self.round_trips.get(member).unwrap_or_default(), Duration::ZERO).election
     }
 
     /// The timeouts for everything that needs a quorum. The farthest voter counts, because a quorum
     /// needs it when others have failed.
     pub(crate) fn for_quorum(&self) -> ElectionTimeouts {
-        self.fit(self.round_trips.to_farthest_voter(), Duration::ZERO).0
+        self.fit(self.round_trips.to_farthest_voter(), Duration::ZERO).election
     }
 
     /// How long a member counts as alive after its last message.
     pub(crate) fn lease(&self, member: MemberId) -> Duration {
-        self.fit(self.round_trips.get(member).unwrap_or_default(), self.delays.of(member)).1
+        self.fit(self.round_trips.get(member).unwrap_or_default(), self.delays.of(member)).lease
     }
 
-    /// The same for a quorum.
+    /// How long a quorum counts as alive after its last messages.
     pub(crate) fn quorum_lease(&self) -> Duration {
         let delay = self.delays.longest(|member| self.round_trips.is_voter(member));
-        self.fit(self.round_trips.to_farthest_voter(), delay).1
+        self.fit(self.round_trips.to_farthest_voter(), delay).lease
     }
 
     /// How long a leader counts as alive after its connection has broken.
@@ -98,18 +98,24 @@ impl AdaptiveTimeouts {
         2 * self.quorum_lease()
     }
 
-    /// The same for a single member, such as the leader.
+    /// How long a single member, such as the leader, may be silent.
     pub(crate) fn silence_max(&self, member: MemberId) -> Duration {
         2 * self.lease(member)
     }
 
-    /// The election timeouts and the lease.
-    fn fit(&self, round_trip: Duration, delay: Duration) -> (ElectionTimeouts, Duration) {
+    fn fit(&self, round_trip: Duration, delay: Duration) -> FittedTimeouts {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::RoundTripsIgnored) {
-            return (self.near, self.near.election_max);
+            return FittedTimeouts { election: self.near, lease: self.near.election_max };
         }
-        let timeouts = self.near.fit(round_trip);
-        (timeouts, timeouts.election_max.max(2 * delay))
+
+        let election = self.near.fit(round_trip);
+        FittedTimeouts { election, lease: election.election_max.max(2 * delay) }
     }
+}
+
+/// The timeouts for a link with a given round trip and recurring delay.
+struct FittedTimeouts {
+    election: ElectionTimeouts,
+    lease: Duration,
 }

@@ -18,8 +18,15 @@ use tokio::time::{Instant, timeout_at};
 use crate::raft::quorum::VoterSets;
 use crate::runtime::watch_channel;
 
-/// For each voter, the term of its newest granted vote, and when that vote was requested.
-type Grants = BTreeMap<u64, (u64, Instant)>;
+/// The newest granted vote of each voter.
+type Grants = BTreeMap<u64, GrantedVote>;
+
+/// A vote for this member. A newer vote compares as greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct GrantedVote {
+    term: u64,
+    asked_at: Instant,
+}
 
 /// The votes that this member has received as a candidate. Clones share them.
 #[derive(Clone, Debug)]
@@ -36,11 +43,14 @@ impl Ballot {
     /// Records a granted vote. Returns `true` as soon as it is part of a quorum of recent votes,
     /// and `false` when it has become too old for that.
     pub(super) async fn count(&self, voters: &VoterSets, voter: u64, term: u64, asked_at: Instant) -> bool {
+        let grant = GrantedVote { term, asked_at };
         self.grants.send_modify(|grants| {
-            let newest = grants.entry(voter).or_insert((term, asked_at));
-            *newest = (term, asked_at).max(*newest);
+            let newest = grants.entry(voter).or_insert(grant);
+            *newest = grant.max(*newest);
         });
-        let is_recent = |grant: &(u64, Instant)| grant.0 == term && grant.1.elapsed() < VOTE_TIMEOUT_MAX;
+
+        let is_recent =
+            |grant: &GrantedVote| grant.term == term && grant.asked_at.elapsed() < VOTE_TIMEOUT_MAX;
         let has_quorum = |grants: &Grants| {
             voters.is_quorum(|voter| voter == self.candidate || grants.get(&voter).is_some_and(is_recent))
         };

@@ -65,6 +65,7 @@ impl HeartbeatAcks {
     pub(crate) fn record(&self, member: u64, term: u64, sent: SentHeartbeat, health: MemberHealth) {
         let answer = Answer::new(sent.at, health);
         let ack = Ack { term, number: sent.number, answer };
+
         self.acks.send_modify(|acks| {
             let newest = acks.entry(member).or_insert(ack);
             if (ack.term, ack.number) > (newest.term, newest.number) {

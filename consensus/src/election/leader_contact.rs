@@ -65,7 +65,12 @@ impl LeaderContact {
     /// `silence_max`, because the followers of a new leader need time to answer.
     pub(crate) fn set_no_quorum(&self, no_quorum: bool, silence_max: Duration) {
         let mut since = self.0.quorum_lost_since.lock();
-        *since = no_quorum.then(|| since.unwrap_or_else(Instant::now));
+        if no_quorum {
+            since.get_or_insert_with(Instant::now);
+        } else {
+            *since = None;
+        }
+
         let lasts = since.is_some_and(|since| since.elapsed() >= silence_max);
         self.0.reports_no_quorum.store(lasts, Ordering::Relaxed);
     }
@@ -90,6 +95,7 @@ impl LeaderContact {
         if previous.is_some_and(|previous| heartbeat.at - previous.at > silence_max) {
             self.0.unanswered.lock().while_heard = Duration::ZERO;
         }
+
         if heartbeats.len() > TERMS_REMEMBERED {
             heartbeats.pop_first();
         }
@@ -141,14 +147,18 @@ impl LeaderContact {
     /// caller counts in steps, so that a pause of this process is not held against the leader.
     pub(crate) fn record_wait(&self, term: u64, time: Duration) {
         let mut unanswered = self.0.unanswered.lock();
-        let before = if unanswered.term == term { *unanswered } else { Unanswered::default() };
-        *unanswered =
-            Unanswered { term, total: before.total + time, while_heard: before.while_heard + time, ..before };
+        if unanswered.term != term {
+            *unanswered = Unanswered { term, ..Unanswered::default() };
+        }
+
+        unanswered.total += time;
+        unanswered.while_heard += time;
     }
 
     /// For how long the leader of this term has not answered this member's calls.
     pub(super) fn unanswered_for(&self, term: u64) -> Unanswered {
-        Some(*self.0.unanswered.lock()).filter(|it| it.term == term).unwrap_or_default()
+        let unanswered = *self.0.unanswered.lock();
+        if unanswered.term == term { unanswered } else { Unanswered::default() }
     }
 }
 

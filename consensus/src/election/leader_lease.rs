@@ -57,7 +57,8 @@ impl LeaderLease {
 /// Whether a leader pauses its heartbeats when its quorum has been silent for this long. The first
 /// pause begins after `silence_max`. Each pause lasts as long, and so does the time between two.
 fn is_pause(silence: Duration, silence_max: Duration) -> bool {
-    !(silence.as_nanos() / silence_max.as_nanos().max(1)).is_multiple_of(2)
+    let full_periods = silence.as_nanos() / silence_max.as_nanos().max(1);
+    full_periods % 2 == 1
 }
 
 #[cfg(test)]

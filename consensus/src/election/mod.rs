@@ -179,6 +179,7 @@ impl Election {
             election.timeouts.round_trips().set_voters(voters.ids().map(MemberId::new).collect());
             *election.voters.lock() = voters;
         });
+
         let timer = ElectionTimer { election: self.clone(), raft: raft.clone() };
         tasks.spawn("time elections", timer.run(leadership.clone()));
         tasks.spawn("probe Raft", self.stall_detector.clone().run(raft.clone(), self.metronome));
@@ -205,13 +206,15 @@ impl Election {
     pub(crate) fn quorum(&self, term: u64) -> QuorumView {
         let voters = self.voters();
         let mut answers = self.heartbeat_acks.answers(term);
-        if self.log.vote().leader_id.term == term
-            && (self.is_only_voter() || !self.stall_detector.log_hangs())
-        {
+
+        // The leader counts for its own quorum, unless it has left the term or its log hangs.
+        let is_in_term = self.log.vote().leader_id.term == term;
+        if is_in_term && (self.is_only_voter() || !self.stall_detector.log_hangs()) {
             let health =
                 MemberHealth { disk_wait: self.stall_detector.disk_wait(), ..MemberHealth::default() };
             answers.insert(self.own, Answer::new(Instant::now(), health));
         }
+
         QuorumView { leader: self.own, voters, answers, silence_max: self.timeouts.quorum_silence_max() }
     }
 
@@ -221,6 +224,7 @@ impl Election {
         if self.is_only_voter() {
             return None;
         }
+
         let is_spare = match self.led_term() {
             Some(term) => self.quorum(term).is_spare(self.own),
             None => self.active_leader().is_some_and(|heartbeat| heartbeat.is_spare),
@@ -232,10 +236,14 @@ impl Election {
     pub(crate) fn heartbeat_accepted(&self, heartbeat: ReceivedHeartbeat) -> MemberHealth {
         let silence_max = self.timeouts.silence_max(heartbeat.leader);
         let previous = self.leader_contact.record_heartbeat(heartbeat, silence_max);
+
         // A leader without a quorum pauses on purpose, to be replaced.
-        if let Some(previous) = previous.filter(|_| !heartbeat.has_no_quorum) {
+        if let Some(previous) = previous
+            && !heartbeat.has_no_quorum
+        {
             self.timeouts.record_heartbeat_gap(heartbeat.leader, heartbeat.at - previous.at);
         }
+
         let cannot_call = self.has_one_way_link(heartbeat.leader, heartbeat.term);
         MemberHealth { disk_wait: self.stall_detector.disk_wait(), cannot_call, abstains: false }
     }
@@ -246,8 +254,8 @@ impl Election {
         self.leader_contact.unanswered_for(term).total >= STALL_TIMEOUT.max(self.timeouts.silence_max(leader))
     }
 
-    /// Whether that has lasted as long while the leader's heartbeats arrived. Only this is reported
-    /// to the leader, which hands over if no quorum can call it.
+    /// Whether this member's calls stay unanswered although the leader's heartbeats arrive. Only
+    /// this is reported to the leader, which hands over if no quorum can call it.
     fn has_one_way_link(&self, leader: MemberId, term: u64) -> bool {
         let unanswered = self.leader_contact.unanswered_for(term).while_heard;
         unanswered >= STALL_TIMEOUT.max(self.timeouts.silence_max(leader))
@@ -302,8 +310,12 @@ impl Election {
         if is_injected(Bug::OpenraftAnswersPreVotes) {
             return Ok(raft.pre_vote(request).await?);
         }
+
+        // The answer does not pass through Raft, so nothing else would notice that it has stopped.
         raft.metrics().borrow_watched().running_state.clone().map_err(RaftError::Fatal)?;
-        let (vote, last_log_id) = (self.log.vote(), self.log.last());
+
+        let vote = self.log.vote();
+        let last_log_id = self.log.last();
         match vote_rules::judge_pre_vote(self.voter(&request), vote, last_log_id, &request) {
             Verdict::Abstain => Err(NoVote::Recovering),
             verdict => Ok(VoteResponse::new(vote, last_log_id, verdict == Verdict::Support)),
@@ -326,17 +338,11 @@ impl Election {
         }
     }
 
+    /// Collects the facts by which [`vote_rules`] judges a request.
     fn voter(&self, request: &VoteRequest<TypeConfig>) -> Voter {
         let candidate = MemberId::new(request.vote.leader_id.voted_for);
-        let has_active_leader = match self.led_term() {
-            Some(term) => {
-                !self.leader_contact.is_transferred(term) && self.leader_lease.is_valid(&self.quorum(term))
-            }
-            // A leader that stands for a later term has ended its lease itself.
-            None => self
-                .active_leader()
-                .is_some_and(|it| it.leader != candidate || it.term >= request.vote.leader_id.term),
-        };
+        let has_active_leader = self.lease_holds_back(candidate, request.vote.leader_id.term);
+
         Voter {
             may_vote: self.voter_recovery.may_vote_for(request.last_log_id),
             keeps_commits: self.keeps_commits(candidate.get(), request.last_log_id),
@@ -350,12 +356,26 @@ impl Election {
         }
     }
 
+    /// Whether the lease of a leader, which may be this member, holds this candidate back.
+    fn lease_holds_back(&self, candidate: MemberId, candidate_term: u64) -> bool {
+        if let Some(term) = self.led_term() {
+            return !self.leader_contact.is_transferred(term)
+                && self.leader_lease.is_valid(&self.quorum(term));
+        }
+        let Some(heartbeat) = self.active_leader() else { return false };
+
+        // A leader that stands for a later term has ended its lease itself.
+        let leader_stands_again = heartbeat.leader == candidate && candidate_term > heartbeat.term;
+        !leader_stands_again
+    }
+
     /// Whether this member's last vote is being saved, or is still on its way to the candidate.
     fn is_voting(&self) -> bool {
         #[cfg(any(test, feature = "simulation"))]
         if is_injected(Bug::VotesInterrupted) {
             return false;
         }
+
         let is_recent = |at: Instant| at.elapsed() < self.timeouts.for_quorum().election_min;
         self.vote_requests.is_running()
             || (!self.log.vote().committed && self.log.voted_at().is_some_and(is_recent))
@@ -375,7 +395,7 @@ impl Election {
         (!has_ended).then_some(last)
     }
 
-    /// The same while the lease of that heartbeat lasts.
+    /// The last heartbeat of the followed leader, while the lease of that heartbeat lasts.
     pub(crate) fn active_leader(&self) -> Option<ReceivedHeartbeat> {
         let last = self.followed_leader()?;
         let is_silent = last.at.elapsed() >= self.timeouts.lease(last.leader);
@@ -391,13 +411,16 @@ impl Election {
         if is_injected(Bug::AcknowledgementsMisdated) {
             return read_index_after_any_reply(raft).await.ok_or(Unconfirmed("no reply".to_owned()));
         }
+
         let asked_after = self.heartbeat_acks.last_sent();
         // This sends the heartbeats. openraft dates their replies by a clock, so the proof follows.
         let linearizer = raft.get_read_linearizer(self.leader_lease.read_index()).await;
         let read_log_id = *linearizer.map_err(|error| Unconfirmed(error.to_string()))?.read_log_id().log_id();
+
         // The read index is never before the leader's blank entry, so its term is the leader's.
         let term = term_of(Some(read_log_id));
         let members = raft.metrics().borrow_watched().membership_config.clone();
+
         let voters = VoterSets::of(members.membership());
         let proof = self.heartbeat_acks.wait_for_quorum(self.own, &voters, term, asked_after);
         match timeout(LEADERSHIP_PROOF_TIMEOUT, proof).await {

@@ -43,6 +43,7 @@ impl PreVoteTiebreak {
         if is_injected(Bug::NoPreVoteTiebreak) {
             return false;
         }
+
         own > other && self.0.lock().in_flight.values().any(|request| *request == (other, last))
     }
 }

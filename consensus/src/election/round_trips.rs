@@ -39,6 +39,7 @@ impl RoundTrips {
         let first = Shortest { period_began: now, last_sample: now, current: time, previous: None };
         let mut measurements = self.0.lock();
         let shortest = measurements.shortest.entry(member).or_insert(first);
+
         shortest.last_sample = now;
         if now.duration_since(shortest.period_began) >= PERIOD {
             *shortest = Shortest { previous: Some(shortest.current), ..first };
@@ -76,7 +77,8 @@ impl RoundTrips {
 
     /// Whether a member has answered so recently that no measurement is needed.
     pub(crate) fn is_recent(&self, member: MemberId) -> bool {
-        self.0.lock().shortest.get(&member).is_some_and(|it| it.last_sample.elapsed() < PERIOD / 2)
+        let measurements = self.0.lock();
+        measurements.shortest.get(&member).is_some_and(|shortest| shortest.last_sample.elapsed() < PERIOD / 2)
     }
 }
 

@@ -100,6 +100,9 @@ impl StallDetector {
                 let _running = self.raft_probes.begin();
                 raft.with_raft_state(|_| ()).await
             };
+
+            // The timer keeps running during the probe, because a Raft that waits for the disk must
+            // not look like a blocked thread.
             tokio::select! {
                 biased;
                 answer = probe => if answer.is_err() { return },
@@ -139,6 +142,7 @@ impl StallDetector {
     pub(super) fn stall(&self, is_spare: bool) -> Option<Work> {
         let blocked_max = if is_spare { STALL_TIMEOUT } else { self.sync_limit };
         let is_raft_blocked = self.raft_probes.age() > blocked_max;
+
         if self.log_hangs() || (is_raft_blocked && self.log.syncs().is_running()) {
             return Some(Work::LogSync);
         }

@@ -48,40 +48,78 @@ pub(crate) fn assess(
     configs: &[BTreeSet<u64>],
     answers: &BTreeMap<u64, PeerLogState>,
 ) -> RecoveryAssessment {
-    let voters: BTreeSet<u64> = configs.iter().flatten().copied().filter(|id| *id != own).collect();
-    let from_voters: Vec<&PeerLogState> =
-        answers.iter().filter(|(id, _)| voters.contains(id)).map(|(_, peer)| peer).collect();
+    let logs = KnownLogs { own, own_log, answers };
+    let other_voters: BTreeSet<u64> = configs.iter().flatten().copied().filter(|id| *id != own).collect();
+    let from_voters: Vec<&PeerLogState> = other_voters.iter().filter_map(|id| answers.get(id)).collect();
+    let voters_known = !configs.is_empty();
+    let all_answered = voters_known && from_voters.len() == other_voters.len();
+    let is_voter = configs.iter().any(|config| config.contains(&own));
+
     // A peer that has lost only its log knows a term from its state alone.
     let term = from_voters.iter().map(|peer| peer.term.max(term_of(peer.last_log_id))).max().unwrap_or(0);
-    let voters_known = !configs.is_empty();
-    let all_answered = voters_known && voters.iter().all(|id| answers.contains_key(id));
-    // The number of voters with such a log, including this member.
-    let count = |config: &BTreeSet<u64>, kind: Option<NewLog>| {
-        let logs = config.iter().filter_map(|id| if *id == own { Some(&own_log) } else { answers.get(id) });
-        logs.filter(|log| log.new_log == kind).count()
-    };
-    let quorum = |config: &BTreeSet<u64>| config.len() / 2 + 1;
-    // A peer whose own log is new may have lost the same terms.
-    let enough = |config: &BTreeSet<u64>| count(config, None) > config.len() - quorum(config);
-    // A complete state has the writes that its member has answered, but not all that it has stored.
-    let has_lost_quorum = |config: &BTreeSet<u64>| {
-        let lost = count(config, Some(NewLog::Lost));
-        lost > 0 && lost + count(config, Some(NewLog::BesideState)) >= quorum(config)
-    };
-    // Beside an origin, a member that knows its ensemble but has no entries has only joined it.
-    let logs = || answers.values().chain([&own_log]);
-    let has_begun = logs().any(|log| !log.is_origin && !is_bootstrap_log(log.last_log_id))
-        || (logs().any(|log| log.lost_entries) && !logs().any(|log| log.is_origin));
-    let is_majority_lost = has_begun && configs.iter().any(has_lost_quorum);
+    let most_complete = from_voters.iter().map(|peer| peer.last_log_id).max().flatten();
+
+    let has_begun = logs.has_ensemble_begun();
+    let is_majority_lost = has_begun && configs.iter().any(|config| logs.has_lost_quorum(config));
     #[cfg(any(test, feature = "simulation"))]
     let is_majority_lost = is_majority_lost && !is_injected(Bug::LostMajorityIgnored);
-    let most_complete = from_voters.iter().map(|peer| peer.last_log_id).max().flatten();
+
     // If no log has any entries, a member that has voted before must not help to bootstrap a new
     // ensemble.
-    let required_log =
-        (all_answered && !is_majority_lost && !(own_log.lost_entries && is_bootstrap_log(most_complete)))
-            .then_some(most_complete);
-    let covers_terms = required_log.is_some() || (voters_known && configs.iter().all(enough));
-    let lacks_nothing = (required_log.is_some() && !has_begun) || !configs.iter().any(|it| it.contains(&own));
-    RecoveryAssessment { term, covers_terms, is_majority_lost, lacks_nothing, required_log }
+    let would_bootstrap_again = own_log.lost_entries && is_bootstrap_log(most_complete);
+    let may_vote = all_answered && !is_majority_lost && !would_bootstrap_again;
+    let meets_each_quorum =
+        voters_known && configs.iter().all(|config| logs.has_intact_log_in_each_quorum(config));
+
+    RecoveryAssessment {
+        term,
+        covers_terms: may_vote || meets_each_quorum,
+        is_majority_lost,
+        lacks_nothing: (may_vote && !has_begun) || !is_voter,
+        required_log: may_vote.then_some(most_complete),
+    }
+}
+
+/// The logs of this member and of the peers that have answered.
+struct KnownLogs<'a> {
+    own: u64,
+    own_log: PeerLogState,
+    answers: &'a BTreeMap<u64, PeerLogState>,
+}
+
+impl KnownLogs<'_> {
+    /// Whether any log shows that the ensemble has had a leader.
+    fn has_ensemble_begun(&self) -> bool {
+        let logs = || self.answers.values().chain([&self.own_log]);
+        let has_entries = logs().any(|log| !log.is_origin && !is_bootstrap_log(log.last_log_id));
+        let has_lost_entries = logs().any(|log| log.lost_entries);
+        let has_origin = logs().any(|log| log.is_origin);
+
+        // Beside an origin, a member that knows its ensemble but has no entries has only joined it.
+        has_entries || (has_lost_entries && !has_origin)
+    }
+
+    /// Only intact logs count, because a peer whose own log is new may have lost the same terms.
+    fn has_intact_log_in_each_quorum(&self, config: &BTreeSet<u64>) -> bool {
+        let intact = self.count(config, None);
+        intact > config.len() - quorum_size(config)
+    }
+
+    /// A new log beside a complete state adds to the lost logs, because that state has the writes
+    /// that its member has answered, but not all that it has stored.
+    fn has_lost_quorum(&self, config: &BTreeSet<u64>) -> bool {
+        let lost = self.count(config, Some(NewLog::Lost));
+        let beside_state = self.count(config, Some(NewLog::BesideState));
+        lost > 0 && lost + beside_state >= quorum_size(config)
+    }
+
+    /// The number of voters with this kind of log, including this member.
+    fn count(&self, config: &BTreeSet<u64>, kind: Option<NewLog>) -> usize {
+        let log_of = |id: &u64| if *id == self.own { Some(&self.own_log) } else { self.answers.get(id) };
+        config.iter().filter_map(log_of).filter(|log| log.new_log == kind).count()
+    }
+}
+
+fn quorum_size(config: &BTreeSet<u64>) -> usize {
+    config.len() / 2 + 1
 }

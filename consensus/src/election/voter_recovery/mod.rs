@@ -106,6 +106,7 @@ impl VoterRecovery {
         if log.is_cleared() {
             return NewLog::Cleared;
         }
+
         // Before it may follow or learn, a log has a position only from the state.
         let is_beside_state = !self.may_have_lost_votes
             && !log.began_empty()
@@ -118,11 +119,14 @@ impl VoterRecovery {
     /// conditions come on top.
     pub(crate) fn may_vote_for(&self, candidate: Option<LogId>) -> bool {
         let restrictions = *self.restrictions.lock();
-        !restrictions.is_recovering
-            || match restrictions.vote_policy {
-                VotePolicy::Nobody => false,
-                VotePolicy::AtLeast(required_log) => candidate >= required_log,
-            }
+        if !restrictions.is_recovering {
+            return true;
+        }
+
+        match restrictions.vote_policy {
+            VotePolicy::Nobody => false,
+            VotePolicy::AtLeast(required_log) => candidate >= required_log,
+        }
     }
 
     /// Whether enough peers have answered for this member to acknowledge entries.
@@ -164,23 +168,32 @@ impl VoterRecovery {
     /// Raft or the log has stopped.
     pub(crate) async fn join(&self, raft: &Raft, log: &LogStore, found: RecoveryAssessment) -> Option<()> {
         let Restrictions { may_follow, vote_policy, .. } = *self.restrictions.lock();
+
         // Any required log is sufficient, so the lowest one counts.
-        let is_known = matches!(vote_policy, VotePolicy::AtLeast(known) if Some(known) <= found.required_log);
-        if is_known || !log.incarnations().is_durable() {
+        let brings_nothing_new =
+            matches!(vote_policy, VotePolicy::AtLeast(known) if Some(known) <= found.required_log);
+        if brings_nothing_new || !log.incarnations().is_durable() {
             return Some(());
         }
-        // The state may have outlived the log, and with it the vote.
+
+        // Leave each term in which this member may have voted. Its own last entry counts too,
+        // because the state may have outlived the log that held the vote.
         let term = found.term.max(term_of(log.last()));
-        if log.view().vote().leader_id.term < term && close_terms(raft, term).await.ok()? < term {
-            return Some(());
+        if log.view().vote().leader_id.term < term {
+            let reached_term = close_terms(raft, term).await.ok()?;
+            if reached_term < term {
+                return Some(());
+            }
         }
+
         if !may_follow {
-            log.save_may_promise(found.lacks_nothing || self.new_log(log) == NewLog::BesideState)
-                .await
-                .ok()?;
+            let is_cleared = found.lacks_nothing || self.new_log(log) == NewLog::BesideState;
+            log.save_may_promise(is_cleared).await.ok()?;
         }
         self.restrictions.lock().may_follow = true;
         self.restrictions.lock().vote_policy = found.required_log.map_or(vote_policy, VotePolicy::AtLeast);
+
+        // A member that may vote for its own log has nothing to catch up on.
         if self.may_vote_for(log.last()) {
             self.finish(log).await.ok()?;
         }
@@ -218,11 +231,14 @@ impl VoterRecovery {
         let mut metrics = raft.metrics();
         while self.is_recovering() {
             let caught_up = has_caught_up(&metrics.borrow_watched()) && self.may_finish_by_catching_up();
-            if self.may_vote_for(log.last()) || (caught_up && confirm_caught_up().await) {
+            let is_complete = self.may_vote_for(log.last()) || (caught_up && confirm_caught_up().await);
+
+            if is_complete {
                 if let Err(error) = self.finish(&log).await {
-                    return warn!(%error, "vote not recovered, because the log cannot be written");
+                    warn!(%error, "vote not recovered, because the log cannot be written");
+                    return;
                 }
-            } else if let Ok(Err(_)) = timeout(CHECK_INTERVAL, metrics.changed()).await {
+            } else if let Ok(Err(_raft_stopped)) = timeout(CHECK_INTERVAL, metrics.changed()).await {
                 return;
             }
         }
