@@ -108,7 +108,9 @@ impl Peers {
     ) -> Self {
         let cluster_id = log.known_cluster_id().clone();
         let incarnations = log.incarnations().clone();
-        let (member, processes) = (config.member, Processes::new(config.boot));
+        let member = config.member;
+        let processes = Processes::new(config.boot);
+
         let shared = PeersInner {
             network,
             identity: Arc::new(MemberIdentity {
@@ -328,12 +330,14 @@ impl Peers {
     ) -> Option<T> {
         let address = self.shared.addresses.address(peer)?;
         let destination = Destination { address, incarnation: self.identity().incarnations.of(peer) };
+
         let mut connections = connections.lock();
         if let Some((connected_to, connection)) = connections.get(&peer)
             && *connected_to == destination
         {
             return Some(connection.clone());
         }
+
         let connection = make(&destination.address)?;
         // This also drops the connections to an old machine.
         connections.insert(peer, (destination, connection.clone()));

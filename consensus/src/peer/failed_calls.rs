@@ -61,9 +61,12 @@ impl FailedCalls {
     pub(super) fn record_call_from(&self, member: MemberId) {
         if let Some(Failure { silence: Some(silence), .. }) = self.0.lock().get_mut(&member) {
             let now = Instant::now();
-            // A member that was silent in between may have been restarted.
-            let running = silence.incoming.filter(|(_, last)| now - *last < CALL_INTERVAL_MAX);
-            silence.incoming = Some((running.map_or(now, |(first, _)| first), now));
+            let first_call = match silence.incoming {
+                Some((first_call, last_call)) if now - last_call < CALL_INTERVAL_MAX => first_call,
+                // A member that was silent in between may have been restarted.
+                _ => now,
+            };
+            silence.incoming = Some((first_call, now));
         }
     }
 
@@ -75,8 +78,12 @@ impl FailedCalls {
             let lasts = last_call.min(silence.last_failure) >= first_call + OVERDUE_AFTER;
             (lasts && last_call.elapsed() < CALL_INTERVAL_MAX).then(|| silence.first_failure.elapsed())
         };
+
         let failures = self.0.lock();
-        failures.iter().filter_map(|(member, it)| Some((*member, one_way_for(it.silence?)?))).collect()
+        failures
+            .iter()
+            .filter_map(|(member, failure)| Some((*member, one_way_for(failure.silence?)?)))
+            .collect()
     }
 }
 

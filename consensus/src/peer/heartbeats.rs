@@ -104,6 +104,7 @@ async fn send_in_term(raft: &Raft, peers: &Peers, term: u64) {
         // The call only queues a command. If the queue is full, bare heartbeats follow.
         let _ = unconstrained(raft.trigger().heartbeat()).now_or_never();
 
+        // A member gets a bare heartbeat if openraft's is half a period late, or a stream broke.
         let members = raft.metrics().borrow_watched().membership_config.clone();
         let others = members.membership().nodes().map(|(id, _)| *id).filter(|id| id != raft.node_id());
         for member in others.map(MemberId::new) {

@@ -27,8 +27,12 @@ pub(crate) struct HistoryCheck {
 /// The side of a leader or a candidate.
 impl HistoryCheck {
     pub(super) fn new(log: &LogStore) -> Self {
-        let (differences, announced) = Default::default();
-        Self { lineage: log.lineage().clone(), differences, announced, log: log.view() }
+        Self {
+            differences: Differences::default(),
+            announced: AnnouncedCommit::default(),
+            lineage: log.lineage().clone(),
+            log: log.view(),
+        }
     }
 
     /// Adds this member's landmarks to its request.
@@ -79,9 +83,11 @@ impl HistoryCheck {
         committed: Option<peer::Landmark>,
         must_have: impl FnOnce(LogId) -> bool,
     ) -> Result<(), Status> {
-        let Some(landmark) = committed.and_then(Landmark::decode).filter(|_| is_checked()) else {
+        let Some(landmark) = committed.and_then(Landmark::decode) else { return Ok(()) };
+        if !is_checked() {
             return Ok(());
-        };
+        }
+
         let differs = if must_have(landmark.at) {
             self.lineage.lacks(landmark)
         } else {
@@ -107,18 +113,24 @@ impl HistoryCheck {
         &self,
         request: peer::AppendRequest,
     ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
-        let [previous, committed] =
-            [request.previous_landmark, request.committed_landmark].map(|it| it.and_then(Landmark::decode));
+        let previous = request.previous_landmark.and_then(Landmark::decode);
+        let committed = request.committed_landmark.and_then(Landmark::decode);
         let request = message::decode_append(request)?;
+
+        // Without landmarks, as from an older build, only terms and indexes can be compared.
         let previous = previous.or(request.prev_log_id.map(Landmark::bare));
         let committed = committed.or(request.leader_commit.map(Landmark::bare));
+
         let term = request.vote.leader_id.term;
         let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         let commits_otherwise = committed.is_some_and(|committed| self.lineage.excludes(committed))
             || self.announced.excludes_any(term, entries);
         self.admit(request.vote, commits_otherwise, previous, &request.entries)?;
+
         // Raft ignores a deposed leader.
-        if let Some(committed) = request.leader_commit.filter(|_| term >= self.log.vote().leader_id.term) {
+        if let Some(committed) = request.leader_commit
+            && term >= self.log.vote().leader_id.term
+        {
             self.announced.record(term, committed);
         }
         Ok(request)
@@ -127,10 +139,13 @@ impl HistoryCheck {
     /// Checks a received snapshot, before it replaces the state.
     pub(super) fn admit_snapshot(&self, vote: Vote, snapshot: &AppliedPosition) -> Result<(), Status> {
         let received = Lineage::of_state(snapshot.applied, &snapshot.lineage);
-        let differs = |one: &Lineage, other: &Lineage| one.committed().is_some_and(|it| other.excludes(it));
-        self.admit(vote, differs(&received, &self.lineage) || differs(&self.lineage, &received), None, &[])
+        let differs =
+            |one: &Lineage, other: &Lineage| one.committed().is_some_and(|commit| other.excludes(commit));
+        let commits_otherwise = differs(&received, &self.lineage) || differs(&self.lineage, &received);
+        self.admit(vote, commits_otherwise, None, &[])
     }
 
+    /// Rejects the leader with this vote for its whole term, if its history differs.
     fn admit(
         &self,
         vote: Vote,
@@ -138,14 +153,17 @@ impl HistoryCheck {
         previous: Option<Landmark>,
         entries: &[Entry],
     ) -> Result<(), Status> {
-        let (leader, term) = (MemberId::new(vote.leader_id.voted_for), vote.leader_id.term);
+        let leader = MemberId::new(vote.leader_id.voted_for);
+        let term = vote.leader_id.term;
         let contradicts_log = self.lineage.excludes_any(previous, entries);
-        // After the log, so that the vote is at least that of the leader who committed it.
+
+        // The vote is read after the log, so it is at least that of the leader that committed it.
         let own = self.log.vote();
         let is_second_leader = own.committed && own.leader_id.term == term && own.leader_id != vote.leader_id;
         // A deposed leader may have entries that were replaced since.
         let differs =
             commits_otherwise || is_second_leader || (contradicts_log && term >= own.leader_id.term);
+
         if is_checked() && (differs || self.differences.rejects_leader(leader, term)) {
             self.differences.reject_leader(leader, term);
             return Err(Status::data_loss("this member has another history than the leader"));
@@ -159,6 +177,7 @@ impl HistoryCheck {
         let lacking = request.lacking.and_then(Landmark::decode);
         let still_differs = self.differences.rejects_leader(leader, request.term)
             || lacking.is_some_and(|lacking| self.lineage.committed() == Some(lacking));
+
         if still_differs && !self.differences.is_outvoted() {
             error!(
                 %leader, committed = self.lineage.committed().map(|own| own.at.index()),

@@ -21,8 +21,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) async fn survey(peers: Peers, mut status: watch_channel::Receiver<Status>) {
     let keep_asking = async |peer| {
         loop {
-            // An answer counts for `syncLimit`.
-            let pause = ask(&peers, peer).await.map_or(PAUSE, |()| peers.timeouts().patience() / 2);
+            // An answer counts for `syncLimit`, so it is renewed after half of that time.
+            let has_answered = ask(&peers, peer).await.is_some();
+            let pause = if has_answered { peers.timeouts().patience() / 2 } else { PAUSE };
             sleep(pause).await;
         }
     };
@@ -59,10 +60,15 @@ pub(crate) async fn ask(peers: &Peers, peer: MemberId) -> Option<()> {
 /// them, and the majority decides.
 pub(super) fn answer(peers: &Peers, request: LastCommitRequest) -> LastCommitReply {
     let lineage = &peers.history().lineage;
-    let continues_history = request.committed.and_then(Landmark::decode).is_none_or(|it| !lineage.lacks(it));
+    let callers_commit = request.committed.and_then(Landmark::decode);
+    let continues_history = callers_commit.is_none_or(|commit| !lineage.lacks(commit));
     // The caller would wait for ever for a member that cannot be elected.
     let is_voter = peers.election().voters().ids().any(|voter| voter == peers.identity().member.get());
 
-    let committed = lineage.committed().filter(|_| continues_history && is_voter);
-    LastCommitReply { committed: committed.map(|it| convert::encode_log_id(&it.at)) }
+    match lineage.committed() {
+        Some(commit) if continues_history && is_voter => {
+            LastCommitReply { committed: Some(convert::encode_log_id(&commit.at)) }
+        }
+        _ => LastCommitReply { committed: None },
+    }
 }

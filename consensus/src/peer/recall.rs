@@ -28,18 +28,21 @@ pub(crate) async fn describe(
 ) -> Option<RecallReply> {
     let MemberIdentity { member, cluster_id, feature_levels, incarnations, .. } = &**peers.identity();
     let recovery = &peers.election().voter_recovery;
-    // Before term and log, which then include everything that an old machine has taken part in. The
-    // caller asks again until its claim is durable here.
+
+    // The incarnations are read first, so that term and log include everything that an old machine
+    // has taken part in. The caller asks again until its claim is durable here.
     let durable = incarnations.durable();
     let state = raft.with_raft_state(|state| {
         (*state.vote_ref(), state.cluster_committed().copied(), state.membership_state.effective().clone())
     });
     let (vote, committed, membership) = state.await.ok()?;
+
     // Offline commands leave a log without entries, at a membership, with a vote for itself.
     let is_origin = log.last().is_some_and(|last| *membership.log_id() == Some(last))
         && log.has_no_entries()
         && !vote.committed
         && vote.leader_id.voted_for == member.get();
+
     Some(RecallReply {
         term: vote.leader_id.term,
         is_origin,
@@ -85,8 +88,11 @@ pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
         new_log: reply.new.then(|| reply.new_log()),
         is_origin: reply.is_origin,
     };
-    let stored =
-        reply.membership.and_then(|it| convert::decode_stored_membership(it).ok()).unwrap_or_default();
+
+    let stored = reply
+        .membership
+        .and_then(|encoded| convert::decode_stored_membership(encoded).ok())
+        .unwrap_or_default();
     let voters = match stored.log_id() {
         Some(_) => stored.membership().get_joint_config().clone(),
         None if reply.file_voters.is_empty() => Vec::new(),
@@ -101,7 +107,7 @@ pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
         incarnations: reply
             .incarnations
             .iter()
-            .map(|(id, it)| (MemberId::new(*id), Incarnation(*it)))
+            .map(|(id, number)| (MemberId::new(*id), Incarnation(*number)))
             .collect(),
         requires_incarnation: reply.requires_incarnation,
     };

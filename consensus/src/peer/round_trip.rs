@@ -46,13 +46,16 @@ impl PeerConnection for MeasuredConnection {
         if !is_prompt {
             return sending;
         }
-        let (member, timeouts) = (self.member, self.timeouts.clone());
+
+        let member = self.member;
+        let timeouts = self.timeouts.clone();
         let mut call = UnansweredCall {
             member,
             failed_calls: self.failed_calls.clone(),
             started_at: Instant::now(),
             has_ended: false,
         };
+
         Box::pin(async move {
             let answer = sending.await;
             call.has_ended = true;
@@ -61,7 +64,8 @@ impl PeerConnection for MeasuredConnection {
                     timeouts.record_reply(member, call.started_at.elapsed());
                     let status = Status::from_header_map(response.headers());
                     let rejection = status.filter(|status| status.code() != Code::Ok);
-                    call.failed_calls.record_answer(member, rejection.map(|it| it.message().to_owned()));
+                    let reason = rejection.map(|status| status.message().to_owned());
+                    call.failed_calls.record_answer(member, reason);
                 }
                 Err(error) => call.failed_calls.record_silence(member, with_causes(&**error)),
             }
@@ -90,7 +94,8 @@ impl Drop for UnansweredCall {
 }
 
 fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let (mut text, mut cause) = (error.to_string(), error.source());
+    let mut text = error.to_string();
+    let mut cause = error.source();
     while let Some(error) = cause {
         // Some errors repeat their cause in their own text.
         let cause_text = error.to_string();
@@ -107,8 +112,10 @@ fn with_causes(error: &(dyn Error + 'static)) -> String {
 pub(crate) async fn measure(own: MemberId, addresses: PeerAddresses, peers: Peers) {
     let processes = &peers.identity().processes;
     let mut ticks = peers.election().metronome.ticks(MEASURE_INTERVAL);
+
     // Each member has at most one call, and a silent one delays no other.
-    let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut calls = FuturesUnordered::new();
+    let mut called = BTreeSet::new();
     loop {
         let is_due = tokio::select! {
             biased;
@@ -119,6 +126,7 @@ pub(crate) async fn measure(own: MemberId, addresses: PeerAddresses, peers: Peer
             () = processes.wait_for_new_caller() => false,
             _ = ticks.tick() => true,
         };
+
         for member in addresses.other_members(own) {
             let is_unmeasured = is_due && !peers.timeouts().round_trips().is_recent(member);
             if !called.contains(&member) && (processes.take_doubt(member) || is_unmeasured) {
@@ -131,7 +139,8 @@ pub(crate) async fn measure(own: MemberId, addresses: PeerAddresses, peers: Peer
 
 /// The connection measures the time of the call.
 async fn ask_for_process(peers: &Peers, member: MemberId) -> Option<()> {
-    let (mut peer, asked_at) = (peers.ensemble_client(member)?, Instant::now());
+    let mut peer = peers.ensemble_client(member)?;
+    let asked_at = Instant::now();
     let reply = timeout(PEER_REPLY_TIMEOUT, peer.standing(StandingRequest {})).await.ok()?.ok()?;
     peers.identity().processes.record_answer(member, ProcessId::new(reply.get_ref().process), asked_at);
     Some(())

@@ -17,6 +17,7 @@ pub(super) async fn send_parts(
     if parts.send(part(snapshot_part::Part::Head(head))).await.is_err() {
         return Ok(());
     }
+
     let mut chunks = snapshot.chunks().await?;
     let mut checksum = Checksum::default();
     let mut log = TransferLog::begin("sending", receiver);
@@ -28,6 +29,7 @@ pub(super) async fn send_parts(
             return Ok(());
         }
     }
+
     log.finish();
     let (bytes, crc) = checksum.get();
     let _ = parts.send(part(snapshot_part::Part::Tail(SnapshotTail { bytes, crc }))).await;

@@ -47,8 +47,11 @@ pub(crate) async fn accept_all(
     handshake: Option<Arc<dyn PeerHandshake>>,
     accepted: mpsc::Sender<io::Result<IncomingPeer>>,
 ) {
-    let (mut pending, mut by_age) = (JoinSet::new(), VecDeque::new());
-    let (accept_log, rejection_log) = (LogLimiter::default(), LogLimiter::default());
+    let mut pending = JoinSet::new();
+    let mut by_age = VecDeque::new();
+    let accept_log = LogLimiter::default();
+    let rejection_log = LogLimiter::default();
+
     loop {
         let connection = tokio::select! {
             connection = listener.accept() => connection,
@@ -67,15 +70,19 @@ pub(crate) async fn accept_all(
                 continue;
             }
         };
+
         // It fails only for a connection that is closed already.
         let _ = stream.set_nodelay(true);
-        let (handshake, accepted, rejection_log) =
-            (handshake.clone(), accepted.clone(), rejection_log.clone());
+
+        let handshake = handshake.clone();
+        let accepted = accepted.clone();
+        let rejection_log = rejection_log.clone();
         by_age.push_back(pending.spawn(async move {
             let peer = match handshake {
                 Some(handshake) => within_time_limit(handshake.accept(stream)).await,
                 None => Ok(AcceptedPeer { stream: Box::new(stream), names: None }),
             };
+
             // A member that stops, or a probe, closes its connection without any fault.
             let has_left =
                 |error: &io::Error| matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe);
@@ -90,6 +97,7 @@ pub(crate) async fn accept_all(
                 Err(_) => {}
             }
         }));
+
         by_age.retain(|task| !task.is_finished());
         if by_age.len() > PEER_PENDING_CONNECTIONS_MAX
             && let Some(oldest) = by_age.pop_front()
@@ -107,6 +115,7 @@ async fn serve_until_admitted(peer: AcceptedPeer, accepted: &mpsc::Sender<io::Re
     let admitted = Arc::new(Notify::new());
     let caller = Caller { names: peer.names, admitted: admitted.clone() };
     drop(accepted.send(Ok(IncomingPeer { stream: peer.stream, caller, pending: Some(pending) })).await);
+
     let is_admitted = tokio::select! {
         called = timeout(PEER_FIRST_CALL_TIMEOUT, admitted.notified()) => called.is_ok(),
         () = admit.closed() => false,

@@ -61,6 +61,7 @@ impl Interceptor for CallIdentity {
         let claimed = self.own.cluster_id.claimed();
         let ReportedLevels { applied, supported, allowed, release } = self.own.feature_levels.own();
         let metadata = request.metadata_mut();
+
         metadata.insert(VERSION_KEY, if applied == 0 { FIRST_VERSION } else { LEVELS_VERSION }.into());
         if supported > 0 {
             let levels = format!("{applied},{supported},{allowed}");
@@ -69,6 +70,7 @@ impl Interceptor for CallIdentity {
             metadata.insert(LEVELS_KEY, value(&levels)?);
             metadata.insert(RELEASE_KEY, value(&release)?);
         }
+
         metadata.insert(FROM_KEY, self.own.member.get().into());
         metadata.insert(TO_KEY, self.to.get().into());
         for (key, member) in [(FROM_INCARNATION_KEY, self.own.member), (TO_INCARNATION_KEY, self.to)] {
@@ -77,6 +79,7 @@ impl Interceptor for CallIdentity {
                 metadata.insert(key, incarnation.0.into());
             }
         }
+
         if let Some(process) = self.own.processes.own() {
             metadata.insert(PROCESS_KEY, process.get().into());
         }
@@ -128,16 +131,25 @@ impl IdentityCheck {
     /// Rejects callers from other ensembles, if this member knows its cluster id. Callers that know
     /// no cluster id are rejected too: they may have bootstrapped an ensemble of their own.
     pub(super) fn check_cluster_id(&self, from: u64, caller: Option<ClusterId>) -> Result<(), Status> {
-        let Some(own) = self.own.cluster_id.get().filter(|own| caller != Some(*own)) else { return Ok(()) };
-        let caller_ensemble =
-            caller.map_or_else(|| "no ensemble yet".to_owned(), |caller| format!("ensemble {caller}"));
-        caller.inspect(|_| self.own.processes.record_stranger(MemberId::new(from)));
-        if caller.is_some() && self.log_limiter.allows(&MemberId::new(from)) {
-            warn!(
-                peer = from, ensemble = %own, caller_ensemble,
-                "rejected a call from a member of another ensemble; check the peer addresses of both"
-            );
+        let Some(own) = self.own.cluster_id.get() else { return Ok(()) };
+        if caller == Some(own) {
+            return Ok(());
         }
+
+        let caller_ensemble = match caller {
+            Some(caller) => format!("ensemble {caller}"),
+            None => "no ensemble yet".to_owned(),
+        };
+        if caller.is_some() {
+            self.own.processes.record_stranger(MemberId::new(from));
+            if self.log_limiter.allows(&MemberId::new(from)) {
+                warn!(
+                    peer = from, ensemble = %own, caller_ensemble,
+                    "rejected a call from a member of another ensemble; check the peer addresses of both"
+                );
+            }
+        }
+
         let mut refusal = Status::permission_denied(format!(
             "member {} belongs to ensemble {own}, and the caller, member {from}, to {caller_ensemble}",
             self.own.member
@@ -149,13 +161,15 @@ impl IdentityCheck {
 
     /// Also admits callers that know no cluster id, or have claimed no incarnation yet.
     pub(super) fn admit_ensemble<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        let (from, cluster) = (caller_id(request)?, cluster_id_of(request.metadata())?);
+        let from = caller_id(request)?;
+        let cluster = cluster_id_of(request.metadata())?;
         if cluster.is_some() {
             self.check_cluster_id(from, cluster)?;
         }
         self.own.processes.record_caller(from, cluster);
         self.check_feature_levels(from, request.metadata())?;
         self.own.processes.set_reachable();
+
         // A new process is called back at once, by which it learns that its address leads to it.
         if let Some(process) = read_number(request.metadata(), PROCESS_KEY).ok().and_then(ProcessId::new) {
             self.own.processes.admits(MemberId::new(from), process);
@@ -177,8 +191,11 @@ impl IdentityCheck {
                 "peer protocol version {version} is not supported; this member has version {newest}"
             )));
         }
-        let (from, to) = (read_number(metadata, FROM_KEY)?, read_number(metadata, TO_KEY)?);
+
+        let from = read_number(metadata, FROM_KEY)?;
+        let to = read_number(metadata, TO_KEY)?;
         let member = self.own.member.get();
+
         // Not "failed precondition": `touch` takes that status for an answer of a member that has
         // just started or stopped leading, and counts the leader as reachable.
         if to != member {
@@ -210,7 +227,9 @@ impl IdentityCheck {
     /// Rejects the call if either side knows a higher incarnation of the other.
     fn check_incarnations(&self, from: u64, metadata: &MetadataMap) -> Result<(), Status> {
         let MemberIdentity { member, incarnations, .. } = &*self.own;
-        let (caller, incarnation) = (MemberId::new(from), read_incarnation(metadata, FROM_INCARNATION_KEY)?);
+        let caller = MemberId::new(from);
+        let incarnation = read_incarnation(metadata, FROM_INCARNATION_KEY)?;
+
         // This member may have missed the claim, as an observer that was down.
         incarnations.raise(caller, incarnation);
         if incarnation < incarnations.of(caller) {
@@ -218,6 +237,7 @@ impl IdentityCheck {
                 "another log has replaced that of member {caller}"
             )));
         }
+
         if incarnations.of(*member) < read_incarnation(metadata, TO_INCARNATION_KEY)? {
             return Err(Status::not_found(format!(
                 "member {member} does not have its newest log, so its disk is new or an old copy"
@@ -233,6 +253,7 @@ impl IdentityCheck {
         if process.is_none_or(|process| self.own.processes.admits(caller, process)) {
             return Ok(());
         }
+
         if self.log_limiter.allows(&caller) {
             warn!(
                 peer = from,
@@ -270,10 +291,10 @@ pub(super) fn caller_id<T>(request: &Request<T>) -> Result<u64, Status> {
 
 /// The cluster id of a caller, or that of a member that has refused a call.
 pub(super) fn cluster_id_of(metadata: &MetadataMap) -> Result<Option<ClusterId>, Status> {
-    match metadata.contains_key(CLUSTER_KEY) {
-        true => read_number(metadata, CLUSTER_KEY).map(ClusterId::new),
-        false => Ok(None),
+    if !metadata.contains_key(CLUSTER_KEY) {
+        return Ok(None);
     }
+    read_number(metadata, CLUSTER_KEY).map(ClusterId::new)
 }
 
 fn read_incarnation(metadata: &MetadataMap, key: &'static str) -> Result<Incarnation, Status> {
@@ -291,7 +312,10 @@ fn levels_of(metadata: &MetadataMap) -> Result<ReportedLevels, Status> {
     // Later builds may add numbers.
     let mut numbers = levels.split(',').map(str::parse::<u32>);
     let mut next = || numbers.next().and_then(Result::ok).ok_or_else(invalid);
-    let (applied, supported, allowed) = (next()?, next()?, next()?);
+    let applied = next()?;
+    let supported = next()?;
+    let allowed = next()?;
+
     let release = metadata.get(RELEASE_KEY).and_then(|release| release.to_str().ok()).unwrap_or_default();
     Ok(ReportedLevels { applied, supported, allowed, release: release.to_owned() })
 }

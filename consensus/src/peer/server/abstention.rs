@@ -35,19 +35,27 @@ impl PeerService {
     /// Returns the reply to the leader of `term` as soon as that is harmless.
     pub(super) async fn hold_back(self, reply: AppendReply, term: u64) -> Result<AppendReply, Status> {
         let Some(Reply::Matched(Matched { upto: Some(upto) })) = reply.result else { return Ok(reply) };
-        let (election, mut metrics) = (&self.parts.election, self.parts.raft.metrics());
+        let election = &self.parts.election;
+        let mut metrics = self.parts.raft.metrics();
+
         loop {
-            let committed = metrics.borrow_watched().cluster_committed.map(|it| it.index());
+            let committed = metrics.borrow_watched().cluster_committed.map(|log_id| log_id.index());
             let is_harmless = committed >= Some(upto.index) || !election.voter_recovery.abstains();
             #[cfg(any(test, feature = "simulation"))]
             let is_harmless = is_harmless || is_injected(Bug::LearnerCompletesQuorum);
-            // Afterwards, because a member leaves the old terms before it ends its abstention.
+
+            // The term is read last, because a member leaves the old terms before it ends its
+            // abstention.
             if election.log.vote().leader_id.term > term {
                 return Err(Status::aborted("the term has ended"));
-            } else if is_harmless {
+            }
+            if is_harmless {
                 return Ok(reply);
             }
-            timeout(CHECK_INTERVAL, metrics.changed()).await.unwrap_or(Ok(())).map_err(raft_stopped)?;
+
+            if let Ok(changed) = timeout(CHECK_INTERVAL, metrics.changed()).await {
+                changed.map_err(raft_stopped)?;
+            }
         }
     }
 }

@@ -29,6 +29,7 @@ impl Ensemble for PeerService {
         let Ok(Ok(sender)) = timeout(wait, self.parts.sequencer.sender()).await else {
             return Err(Status::failed_precondition("not the leader"));
         };
+
         let mut proposals = request.into_inner();
         let receive = async {
             while let Some(proposals) = proposals.message().await? {
@@ -38,6 +39,7 @@ impl Ensemble for PeerService {
             }
             Ok(Response::new(peer::ForwardEnded {}))
         };
+
         tokio::select! {
             biased;
             () = self.stopping.cancelled() => Err(Status::unavailable("stopping")),
@@ -53,8 +55,9 @@ impl Ensemble for PeerService {
         self.parts.disk_limit.record(from, report.low_disk);
         let answer = self.parts.expiry.report(from, &report);
         let answer = answer.ok_or_else(|| Status::failed_precondition("not the leader"))?;
+
         let committed =
-            self.parts.raft.metrics().borrow_watched().cluster_committed.map_or(0, |it| it.index());
+            self.parts.raft.metrics().borrow_watched().cluster_committed.map_or(0, |log_id| log_id.index());
         Ok(Response::new(peer::TouchesNoted { committed, ..answer }))
     }
 
@@ -76,11 +79,13 @@ impl Ensemble for PeerService {
         if self.parts.disk_limit.is_own_disk_full() {
             return Err(Status::resource_exhausted("this member waits for disk space"));
         }
+
         // From the metrics: Raft may wait for the disk, and a silent member counts as stopped.
         let metrics = self.parts.raft.metrics().borrow_watched().clone();
         metrics.running_state.map_err(raft_stopped)?;
         let decided = metrics.committed_membership_config;
         let latest = metrics.membership_config;
+
         let unfinished = UnfinishedWork {
             log_sync: self.parts.election.stall_detector.log_sync_age(),
             state_write: self.parts.store.unfinished_for(),

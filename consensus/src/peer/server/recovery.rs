@@ -19,24 +19,21 @@ impl Recollection for PeerService {
         &self,
         request: Request<peer::RecallRequest>,
     ) -> Result<Response<peer::RecallReply>, Status> {
-        let (from, admitted) = (caller_id(&request)?, self.identity_check.admit_ensemble(&request));
-        let PeerServiceParts { raft, log, peers, election, announcements, identity, .. } = &*self.parts;
+        let PeerServiceParts { raft, log, peers, announcements, .. } = &*self.parts;
+        let from = caller_id(&request)?;
+        let admitted = self.identity_check.admit_ensemble(&request);
         let claim = request.into_inner();
-        if admitted.is_ok() && claim.is_intact {
-            peers.record_call_from(MemberId::new(from));
-        } else if admitted.is_ok() {
-            election.recovering_peers.record_request(from);
-            let is_for_this_ensemble = identity.cluster_id.get().is_none_or(|own| own.get() == claim.cluster);
-            if is_for_this_ensemble
-                && identity.incarnations.raise(MemberId::new(from), Incarnation(claim.incarnation))
-            {
-                info!(peer = from, "a member has started with a new log: its earlier logs are rejected");
-            }
+        if admitted.is_ok() {
+            self.record_claim(from, &claim);
         }
+
         let reply = recall::describe(raft, log, peers, &announcements.own().voters()).await;
         let reply = reply.ok_or_else(|| raft_stopped("Raft has stopped"))?;
         let Err(rejection) = admitted else { return Ok(Response::new(reply)) };
-        let (details, metadata) = (reply.encode_to_vec().into(), rejection.metadata().clone());
+
+        // A rejected caller receives the reply too, in the details of the rejection.
+        let details = reply.encode_to_vec().into();
+        let metadata = rejection.metadata().clone();
         Err(Status::with_details_and_metadata(rejection.code(), rejection.message(), details, metadata))
     }
 
@@ -56,9 +53,29 @@ impl Recollection for PeerService {
         request: Request<peer::Announcement>,
     ) -> Result<Response<peer::AnnouncementNoted>, Status> {
         self.identity_check.admit_ensemble(&request)?;
-        let (from, peer::Announcement { lines, term, edited }) = (caller_id(&request)?, request.into_inner());
+        let from = caller_id(&request)?;
+        let peer::Announcement { lines, term, edited } = request.into_inner();
+
         let file = AnnouncedFile { lines: ServerList::parse(&lines), edited: edited.into_iter().collect() };
         self.parts.announcements.record(from, term, file);
         Ok(Response::new(peer::AnnouncementNoted {}))
+    }
+}
+
+impl PeerService {
+    /// Records what an admitted caller says about its own log.
+    fn record_claim(&self, from: u64, claim: &peer::RecallRequest) {
+        let PeerServiceParts { peers, election, identity, .. } = &*self.parts;
+        let caller = MemberId::new(from);
+        if claim.is_intact {
+            peers.record_call_from(caller);
+            return;
+        }
+
+        election.recovering_peers.record_request(from);
+        let is_for_this_ensemble = identity.cluster_id.get().is_none_or(|own| own.get() == claim.cluster);
+        if is_for_this_ensemble && identity.incarnations.raise(caller, Incarnation(claim.incarnation)) {
+            info!(peer = from, "a member has started with a new log: its earlier logs are rejected");
+        }
     }
 }

@@ -1,0 +1,128 @@
+//! Receives a leader's stream of log entries, and acknowledges them.
+
+use std::future::ready;
+use std::sync::{Arc, OnceLock};
+
+use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
+use parking_lot::Mutex;
+use proto::ClusterId;
+use proto::peer::{AppendReply, AppendRequest};
+use tonic::{Request, Status, Streaming};
+
+use super::{PeerService, raft_stopped};
+use crate::peer::append_pipeline::append_all;
+use crate::peer::coalesce::{coalesce, skip_repeated};
+use crate::peer::history_check::HistoryCheck;
+use crate::peer::identity::caller_id;
+use crate::peer::message;
+use crate::raft::types::TypeConfig;
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+
+/// What the requests and the replies of one stream share.
+struct AppendCall {
+    leader: u64,
+    /// Whether this member abstained when the stream began.
+    abstains: bool,
+    /// The term of the first request. It is recorded only if this member abstains.
+    term: OnceLock<u64>,
+    /// The error that has ended the requests.
+    error: Mutex<Option<Status>>,
+}
+
+impl PeerService {
+    /// Passes the requests to Raft, and returns the replies.
+    pub(super) fn answer_appends(
+        &self,
+        request: Request<Streaming<AppendRequest>>,
+    ) -> Result<BoxStream<'static, Result<AppendReply, Status>>, Status> {
+        // Only the requests show whether the leader knows abstention, so they are checked again.
+        self.check_may_follow(true)?;
+        let abstains = self.parts.election.voter_recovery.abstains();
+        let leader = caller_id(&request)?;
+        let fence = self.identity_check.fence(&request)?;
+        let call = Arc::new(AppendCall { leader, abstains, term: OnceLock::new(), error: Mutex::new(None) });
+
+        // Both directions must end at shutdown: openraft waits for more requests otherwise, and a
+        // call lasts until both are closed.
+        let requests = self.clone().admit_until_error(call.clone(), request.into_inner());
+        let requests = requests.take_until(self.stopping.clone().cancelled_owned());
+
+        let history = self.parts.peers.history().clone();
+        let results = append_all(self.parts.raft.clone(), coalesce(requests)).map_err(raft_stopped);
+        let replies = results.map_ok(move |result| encode_reply(&history, &result));
+        let replies = if abstains {
+            self.clone().hold_all_back(call.clone(), replies).left_stream()
+        } else {
+            replies.right_stream()
+        };
+        let replies = replies.map(move |reply| fence.check().and(reply));
+
+        // The error of a request follows the replies to all requests before it.
+        let final_error = stream::once(async move { call.error.lock().take().map(Err) }).filter_map(ready);
+        let stopping = self.stopping.clone().cancelled_owned();
+        Ok(Box::pin(skip_repeated(replies).chain(final_error).take_until(stopping)))
+    }
+
+    /// Decodes the requests. The first error ends them, because skipping a request would leave a
+    /// gap in the log.
+    fn admit_until_error(
+        self,
+        call: Arc<AppendCall>,
+        requests: Streaming<AppendRequest>,
+    ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send {
+        requests.scan((), move |(), request| {
+            match request.and_then(|request| self.admit_streamed(&call, request)) {
+                Ok(request) => ready(Some(request)),
+                Err(status) => {
+                    *call.error.lock() = Some(status);
+                    ready(None)
+                }
+            }
+        })
+    }
+
+    fn admit_streamed(
+        &self,
+        call: &AppendCall,
+        request: AppendRequest,
+    ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+        if call.abstains {
+            self.check_may_follow(request.knows_abstention)?;
+            call.term.get_or_init(|| request.vote.map_or(0, |vote| vote.term));
+        }
+
+        // This is checked for each request, because the call may have begun before either side knew
+        // its cluster id.
+        self.identity_check.check_cluster_id(call.leader, ClusterId::new(request.cluster))?;
+        self.admit_append(request)
+    }
+
+    /// Delays each reply of an abstaining member until it cannot complete a quorum.
+    fn hold_all_back(
+        self,
+        call: Arc<AppendCall>,
+        replies: impl Stream<Item = Result<AppendReply, Status>> + Send + 'static,
+    ) -> BoxStream<'static, Result<AppendReply, Status>> {
+        let hold_back = move |reply| {
+            let term = call.term.get().copied().unwrap_or(0);
+            self.clone().hold_back(reply, term)
+        };
+        replies.and_then(hold_back).boxed()
+    }
+}
+
+fn encode_reply(history: &HistoryCheck, result: &AppendResult<TypeConfig>) -> AppendReply {
+    match result {
+        #[cfg(any(test, feature = "simulation"))]
+        Err(AppendError::Conflict { log_id: gap, .. }) if is_injected(Bug::GapAcknowledged) => {
+            message::encode_append_reply(&Ok(Some(*gap)))
+        }
+        // The leader must not step down for a member with another history, which the commit shows.
+        Err(AppendError::HigherVote(_)) => {
+            AppendReply { committed: history.committed(), ..message::encode_append_reply(result) }
+        }
+        _ => message::encode_append_reply(result),
+    }
+}
