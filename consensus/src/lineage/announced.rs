@@ -23,7 +23,11 @@ impl AnnouncedCommit {
     /// Whether the leader of `term` must have the announced entry, and these entries of its log
     /// leave no place for it. Terms never decrease along a log.
     pub(crate) fn excludes_any(&self, term: u64, mut entries: impl Iterator<Item = LogId>) -> bool {
-        let Some((_, committed)) = self.0.lock().filter(|(since, _)| term >= *since) else { return false };
+        let Some((announced_in, committed)) = *self.0.lock() else { return false };
+        if term < announced_in {
+            return false;
+        }
+
         let committed_term = term_of(Some(committed));
         entries.any(|entry| {
             (entry.index() <= committed.index() && term_of(Some(entry)) > committed_term)

@@ -73,7 +73,10 @@ impl Landmark {
 
     /// Decodes the landmark of a peer. `None` if it names no entry.
     pub(crate) fn decode(peer::Landmark { at, fingerprint, leadership }: peer::Landmark) -> Option<Self> {
-        let (fingerprint, leadership) = (Fingerprint(fingerprint), Fingerprint(leadership));
-        Some(Self { at: convert::decode_log_id(at?), fingerprint, leadership })
+        Some(Self {
+            at: convert::decode_log_id(at?),
+            fingerprint: Fingerprint(fingerprint),
+            leadership: Fingerprint(leadership),
+        })
     }
 }

@@ -68,7 +68,9 @@ impl Lineage {
         if !history.log.contains(at) && at.index() >= history.log.start() {
             history.log = EntryFingerprints::only(at, state.fingerprint);
         }
-        (history.applied, history.state) = (applied, state.clone());
+
+        history.applied = applied;
+        history.state = state.clone();
         history.committed = history.committed.max(applied);
     }
 
@@ -86,11 +88,14 @@ impl Lineage {
     /// Whether this entry is not in this member's history, or not yet.
     pub(crate) fn lacks(&self, landmark: Landmark) -> bool {
         let history = self.0.lock();
-        history.excludes(landmark)
-            || match history.find(landmark.at.index()) {
-                Some(own) => own.at != landmark.at,
-                None => landmark.at.index() >= history.log.end(),
-            }
+        if history.excludes(landmark) {
+            return true;
+        }
+
+        match history.find(landmark.at.index()) {
+            Some(own) => own.at != landmark.at,
+            None => landmark.at.index() >= history.log.end(),
+        }
     }
 
     /// Whether no log that has this member's committed entries can have this entry.
@@ -98,27 +103,39 @@ impl Lineage {
         self.0.lock().excludes(landmark)
     }
 
-    /// The same for the entries of an append request, and for the one before them.
+    /// Whether [`Self::excludes`] holds for `previous` or for any of these entries.
     pub(crate) fn excludes_any(&self, previous: Option<Landmark>, entries: &[Entry]) -> bool {
         let history = self.0.lock();
+        if previous.is_some_and(|previous| history.excludes(previous)) {
+            return true;
+        }
+
         // New entries are hashed when they are appended. Most requests have no others.
         let known = entries.iter().take_while(|entry| entry.log_id.index() < history.log.end());
-        let before = previous.map_or(Fingerprint::UNKNOWN, |previous| previous.fingerprint);
-        let landmarks = known.scan(before, |fingerprint, entry| {
-            *fingerprint = fingerprint.next(entry);
-            Some(Landmark { fingerprint: *fingerprint, ..Landmark::bare(entry.log_id) })
-        });
-        previous.into_iter().chain(landmarks).any(|landmark| history.excludes(landmark))
+        let mut fingerprint = previous.map_or(Fingerprint::UNKNOWN, |previous| previous.fingerprint);
+        for entry in known {
+            fingerprint = fingerprint.next(entry);
+            if history.excludes(Landmark { fingerprint, ..Landmark::bare(entry.log_id) }) {
+                return true;
+            }
+        }
+        false
     }
 }
 
 impl History {
     /// All that is known about the entry at `index`.
     fn find(&self, index: u64) -> Option<Landmark> {
-        let applied = self.applied.filter(|applied| index <= applied.index());
-        let recalled = applied.and_then(|_| self.state.recall(index));
-        let last_applied = applied.filter(|at| at.index() == index).map(|at| (at, Fingerprint::UNKNOWN));
-        let Some((at, fingerprint)) = self.log.get(index).or(last_applied) else { return recalled };
+        let is_applied = self.applied.is_some_and(|applied| index <= applied.index());
+        let recalled = if is_applied { self.state.recall(index) } else { None };
+
+        // The state has the fingerprint of its last entry only, and the log has the others.
+        let (at, fingerprint) = match (self.log.get(index), self.applied) {
+            (Some(in_log), _) => in_log,
+            (None, Some(applied)) if applied.index() == index => (applied, Fingerprint::UNKNOWN),
+            (None, _) => return recalled,
+        };
+
         let is_only_in_state = fingerprint == Fingerprint::UNKNOWN && Some(at) == self.applied;
         Some(Landmark {
             at,
@@ -132,17 +149,24 @@ impl History {
     }
 
     fn excludes(&self, landmark: Landmark) -> bool {
-        let (term, index) = (term_of(Some(landmark.at)), landmark.at.index());
+        let term = term_of(Some(landmark.at));
+        let index = landmark.at.index();
         let is_committed = self.committed.is_some_and(|committed| index <= committed.index());
-        match self.find(index) {
-            Some(own) if own.at == landmark.at => {
-                own.fingerprint.differs_from(landmark.fingerprint)
-                    || own.leadership.differs_from(landmark.leadership)
+
+        if let Some(own) = self.find(index) {
+            // Entries with the same term and index must have the same history.
+            if own.at == landmark.at {
+                return own.fingerprint.differs_from(landmark.fingerprint)
+                    || own.leadership.differs_from(landmark.leadership);
             }
-            Some(_) if is_committed => true,
-            // Terms never decrease along a log.
-            _ if is_committed => term > term_of(self.committed),
-            _ => term < term_of(self.committed),
+            // No entry of another term can replace a committed entry.
+            if is_committed {
+                return true;
+            }
         }
+
+        // Terms never decrease along a log.
+        let committed_term = term_of(self.committed);
+        if is_committed { term > committed_term } else { term < committed_term }
     }
 }

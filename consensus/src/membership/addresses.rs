@@ -59,8 +59,10 @@ impl KnownAddresses {
     }
 
     fn reported_address(&self, member: MemberId) -> Option<String> {
-        let is_newer = self.reported.log_id() > self.newest().log_id();
-        is_newer.then(|| logged_address(&nodes_of(&self.reported), member.get())).flatten()
+        if self.reported.log_id() <= self.newest().log_id() {
+            return None;
+        }
+        logged_address(&nodes_of(&self.reported), member.get())
     }
 }
 
@@ -101,6 +103,7 @@ impl PeerAddresses {
         if known.ahead.log_id().is_none() && known.edits.is_settled() {
             return;
         }
+
         drop(known);
         self.update(|known| known.ahead = StoredMembership::default());
         self.update(|known| known.edits.settle(&known.logged));
@@ -109,12 +112,15 @@ impl PeerAddresses {
     fn update(&self, change: impl FnOnce(&mut KnownAddresses)) {
         let mut guard = self.shared.known.lock();
         let known = &mut *guard;
-        let before = (known.logged.clone(), known.edits.clone());
+        let logged_before = known.logged.clone();
+        let edits_before = known.edits.clone();
+
         change(known);
         known.logged = nodes_of(known.newest());
         known.edits.follow(&known.logged);
-        let has_changed = (&known.logged, &known.edits) != (&before.0, &before.1);
+        let has_changed = known.logged != logged_before || known.edits != edits_before;
         drop(guard);
+
         if has_changed {
             self.shared.changes.send_modify(|changes| *changes += 1);
         }
@@ -122,11 +128,13 @@ impl PeerAddresses {
 
     /// The `host:port` of a member. `None` if it is unknown or only known as a wildcard.
     pub(crate) fn address(&self, member: MemberId) -> Option<String> {
-        let configured = || self.shared.configured.get(&member).filter(|it| !it.is_empty()).cloned();
+        let configured =
+            || self.shared.configured.get(&member).filter(|address| !address.is_empty()).cloned();
         let known = self.shared.known.lock();
         if known.edits.overrules(member.get()) {
             return configured();
         }
+
         let logged = logged_address(&known.logged, member.get());
         let has_line = known.logged.get(&member.get()).is_some_and(|text| parse_node(text).is_some());
         if has_line { logged.or_else(configured) } else { configured().or(logged) }
@@ -137,7 +145,8 @@ impl PeerAddresses {
     pub(crate) fn is_managed_by_reconfig(&self, member: MemberId) -> bool {
         let known = self.shared.known.lock();
         let own = known.own.membership();
-        has_server_lines(own) && own.get_node(&member.get()).is_none_or(|it| parse_node(&it.addr).is_some())
+        has_server_lines(own)
+            && own.get_node(&member.get()).is_none_or(|node| parse_node(&node.addr).is_some())
     }
 
     /// The members for which the file counts instead of the log.
@@ -169,6 +178,7 @@ impl PeerAddresses {
     /// new address at once, so the entry that moves it may be missing in that member's own log.
     pub(crate) fn called_at(&self, member: MemberId) -> Option<String> {
         let known = self.shared.known.lock();
+
         // Any other address in a peer's log may be that of the host from which this one was copied.
         let is_moved_by_reconfig = |address: &String| {
             nodes_of(&known.reported).get(&member.get()).is_some_and(|text| parse_node(text).is_some())

@@ -58,7 +58,9 @@ impl Announcements {
     pub(crate) fn record(&self, peer: u64, term: Option<u64>, file: AnnouncedFile) {
         if let Some(term) = term {
             self.followers.lock().insert(peer, (term, file));
-        } else if let Some(address) = file.lines.address(peer).filter(|_| file.lines.is_observer(peer)) {
+        } else if let Some(address) = file.lines.address(peer)
+            && file.lines.is_observer(peer)
+        {
             let mut requests = self.requests.lock();
             requests.retain(|_, (at, _)| at.elapsed() < REQUEST_LIFETIME);
             requests.insert(peer, (Instant::now(), address));

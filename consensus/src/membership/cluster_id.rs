@@ -63,6 +63,7 @@ impl KnownClusterId {
         if self.get().is_some() {
             return;
         }
+
         let mut in_log = self.in_log.lock();
         for entry in entries {
             // An entry written at or before that index has replaced the one with the id; or it is

@@ -84,7 +84,8 @@ impl FeatureLevels {
     /// Records the report of a peer that has just called. Returns why the two members cannot work
     /// together, if they cannot.
     pub(crate) fn record(&self, peer: MemberId, levels: ReportedLevels) -> Result<(), String> {
-        let (applied, newest) = (self.applied(), self.newest().number());
+        let applied = self.applied();
+        let newest = self.newest().number();
         let refusal = if levels.supported < applied {
             Err(format!(
                 "this ensemble requires feature level {applied}, but member {peer} supports level {}: \
@@ -100,6 +101,7 @@ impl FeatureLevels {
         } else {
             Ok(())
         };
+
         self.0.peers.lock().insert(peer, PeerReport { levels, at: Instant::now() });
         refusal
     }

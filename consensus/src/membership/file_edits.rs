@@ -45,12 +45,14 @@ impl FileEdits {
         };
         let addresses = || file.0.keys().filter_map(|id| Some((*id, file.address(*id)?)));
         let has_old_peer = addresses().any(|(id, address)| id != own && is_known_at(id, &address));
+
         let is_edited = |id: &u64| match &last {
             Some(last) => !last.lines.0.get(id).is_some_and(|line| has_same_addresses(line, &file.0[id])),
             // An older build has left no record. A file that is only out of date has an old peer.
             None => !has_old_peer && log.contains_key(id),
         };
         let edited: Vec<u64> = addresses().map(|(id, _)| id).filter(is_edited).collect();
+
         let has_new_address =
             addresses().any(|(id, address)| edited.contains(&id) && !is_known_at(id, &address));
         let has_moved = has_new_address && !has_old_peer;
@@ -70,13 +72,16 @@ impl FileEdits {
             let left_behind = log.keys().filter(|id| !self.lines.contains(**id));
             self.edits.extend(left_behind.map(|id| (*id, None)));
         }
+
         self.edits.retain(|id, overruled| {
             let logged = logged_address(log, *id);
             let agrees = match (self.lines.0.get(id), log.get(id).and_then(|text| parse_node(text))) {
                 (Some(line), Some(logged)) => has_same_addresses(line, &logged),
                 _ => self.lines.address(*id) == logged,
             };
-            !agrees && overruled.as_ref().is_none_or(|overruled| *overruled == logged.unwrap_or_default())
+            let is_overtaken =
+                overruled.as_ref().is_some_and(|overruled| *overruled != logged.unwrap_or_default());
+            !agrees && !is_overtaken
         });
     }
 

@@ -60,14 +60,13 @@ struct PeerProcesses {
 impl Processes {
     /// Creates the state of the process with this random number.
     pub(crate) fn new(boot: u64) -> Self {
-        let (is_reachable, peers, new_caller, callers, stranger) = Default::default();
         Self(Arc::new(Shared {
             own: ProcessId::new(boot),
-            is_reachable,
-            peers,
-            new_caller,
-            callers,
-            stranger,
+            is_reachable: AtomicBool::new(false),
+            peers: Mutex::default(),
+            new_caller: Notify::new(),
+            callers: Mutex::default(),
+            stranger: Mutex::default(),
         }))
     }
 
@@ -119,16 +118,21 @@ impl Processes {
         if is_injected(Bug::CloneAdmitted) {
             return true;
         }
+
         let mut peers = self.0.peers.lock();
         let peer = peers.entry(member).or_default();
         if peer.answering.is_some_and(|(process, _)| process == caller) {
             return true;
         }
+
         peer.is_in_doubt = true;
         if let Some((_, first_call)) = peer.unconfirmed.iter().find(|(process, _)| *process == caller) {
             return peer.answering.is_none_or(|(_, asked_at)| asked_at < *first_call);
         }
-        peer.unconfirmed.drain(..peer.unconfirmed.len().saturating_sub(UNCONFIRMED_MAX - 1));
+
+        // A new process is admitted until an answer from the member's address contradicts it.
+        let excess = peer.unconfirmed.len().saturating_sub(UNCONFIRMED_MAX - 1);
+        peer.unconfirmed.drain(..excess);
         peer.unconfirmed.push((caller, Instant::now()));
         self.0.new_caller.notify_one();
         true

@@ -43,13 +43,20 @@ impl CommitLag {
         let is_late = now.duration_since(since) > sync_limit;
         #[cfg(any(test, feature = "simulation"))]
         let is_late = is_late && !is_injected(Bug::LagIgnored);
-        // A target that was set before this process was suspended says nothing about the present.
-        self.pace = match (position >= Some(committed), position >= Some(target), is_late) {
-            (true, _, _) => Pace::InSync,
-            (false, _, true) => Pace::Lagging,
-            (false, true, false) => Pace::InSync,
-            (false, false, false) => return,
+
+        self.pace = if position >= Some(committed) {
+            Pace::InSync
+        } else if is_late {
+            // Reaching the target does not help now: if it was set before this process was
+            // suspended, it says nothing about the present.
+            Pace::Lagging
+        } else if position >= Some(target) {
+            Pace::InSync
+        } else {
+            // There is still time to reach the target.
+            return;
         };
+
         // Without a backlog there is no target, so that idle time does not count.
         self.target = (position < Some(committed)).then_some((committed, now));
     }

@@ -44,9 +44,12 @@ impl FollowerProgress {
             (true, true) => Health::Lagging,
             (true, false) => Health::InSync,
         };
-        if self.health.replace(health).unwrap_or(Health::InSync) == health {
+
+        let previous = self.health.replace(health).unwrap_or(Health::InSync);
+        if previous == health {
             return;
         }
+
         match health {
             Health::InSync => info!(follower, "follower answers and keeps up again"),
             Health::Silent => warn!(follower, "follower does not answer; it is not in sync"),

@@ -51,14 +51,20 @@ impl LeaderLog {
 
     /// Logs what has changed. `quorum_acked_at` is when a quorum last answered this member.
     pub(super) fn update(&mut self, view: Result<KnownLeader, NoLeader>, quorum_acked_at: Option<Instant>) {
-        if let Some(last) = self.last.filter(|_| !self.is_lost) {
-            let contact = match view {
-                _ if last.role != Role::Leader => self.contact.last_heartbeat(last.term).map(|it| it.at),
-                Ok(now) if now != last => None,
-                _ => quorum_acked_at,
+        if let Some(last) = self.last
+            && !self.is_lost
+        {
+            let contact = if last.role != Role::Leader {
+                self.contact.last_heartbeat(last.term).map(|heartbeat| heartbeat.at)
+            } else if view.is_ok_and(|now| now != last) {
+                // The answers of a quorum belong to the new term already.
+                None
+            } else {
+                quorum_acked_at
             };
             self.last_contact = contact.map_or(self.last_contact, |at| at.max(self.last_contact));
         }
+
         match (view, self.last) {
             (Ok(now), last) if self.is_lost || last != Some(now) => {
                 self.log_leader(now);
@@ -94,19 +100,20 @@ impl LeaderLog {
         let Some(last) = self.last else { return "this member has started".to_owned() };
         let leader = last.leader;
         let heartbeat = self.contact.last_heartbeat(last.term);
-        let has_broken_stream = heartbeat.is_some_and(|it| it.stream_broke_at.is_some());
+        let has_broken_stream = heartbeat.is_some_and(|heartbeat| heartbeat.stream_broke_at.is_some());
 
-        match (last.term == term, self.is_lost) {
-            (true, true) => "contact is restored".to_owned(),
-            (true, false) => "the log gives this member another role".to_owned(),
-            _ if self.contact.is_transferred(last.term) => {
-                format!("leader {leader} transferred its leadership, or tried to")
-            }
-            _ if last.role == Role::Leader => "this member lost contact with its quorum".to_owned(),
-            _ if has_broken_stream => {
-                format!("heartbeats of leader {leader} stopped, with a closed connection")
-            }
-            _ => format!("heartbeats of leader {leader} stopped"),
+        if last.term == term && self.is_lost {
+            "contact is restored".to_owned()
+        } else if last.term == term {
+            "the log gives this member another role".to_owned()
+        } else if self.contact.is_transferred(last.term) {
+            format!("leader {leader} transferred its leadership, or tried to")
+        } else if last.role == Role::Leader {
+            "this member lost contact with its quorum".to_owned()
+        } else if has_broken_stream {
+            format!("heartbeats of leader {leader} stopped, with a closed connection")
+        } else {
+            format!("heartbeats of leader {leader} stopped")
         }
     }
 

@@ -79,6 +79,7 @@ impl StatusReporter {
             leader_log: LeaderLog::new(self.election.leader_contact.clone()),
             membership: None,
         };
+
         let failure = match self.report_until_stopped(observations).await {
             Fatal::Stopped => None,
             fatal => Some(self.apply_failure.get().cloned().unwrap_or_else(|| plain_cause(&fatal))),
@@ -86,6 +87,7 @@ impl StatusReporter {
         if let Some(cause) = &failure {
             error!(cause, "Raft has failed; this member stops");
         }
+
         self.status.send_modify(|status| {
             status.stop();
             status.failure = failure;
@@ -94,8 +96,10 @@ impl StatusReporter {
 
     async fn report_until_stopped(&self, mut observations: Observations) -> Fatal<TypeConfig> {
         let mut metrics = self.raft.metrics();
-        let (mut role_changes, mut standing) = (self.role_changes.clone(), self.standing.clone());
+        let mut role_changes = self.role_changes.clone();
+        let mut standing = self.standing.clone();
         let mut ticks = self.election.metronome.ticks(self.period);
+
         loop {
             // The log position changes several times with each write. It is published at once only
             // while this member is recovering or does not know its cluster id; otherwise the next
@@ -111,10 +115,13 @@ impl StatusReporter {
                 () = self.differences.changed() => true,
                 changed = metrics.changed(), if !is_settled => changed.is_ok(),
             };
-            // Otherwise Raft is never asked, because it may wait for the disk.
+
+            // A closed channel means that Raft has stopped, and a call returns the cause. A running
+            // Raft is never called, because it may wait for the disk.
             if !is_open && let Err(fatal) = self.raft.with_raft_state(|_| ()).await {
                 return fatal;
             }
+
             // Copied at once: holding this reference would block Raft.
             let current = metrics.borrow_watched().clone();
             if let Err(fatal) = current.running_state {
@@ -136,16 +143,18 @@ impl StatusReporter {
         let quorum =
             (metrics.state == ServerState::Leader).then(|| self.election.quorum(metrics.current_term));
         let view = self.find_leader(metrics, quorum.as_ref());
-        self.election
-            .leader_contact
-            .set_no_quorum(view == Err(NoLeader::NoQuorum), self.silence_max(metrics));
-        // Reports are several times as frequent, unless this member itself has stood still.
+        let has_no_quorum = view == Err(NoLeader::NoQuorum);
+        self.election.leader_contact.set_no_quorum(has_no_quorum, self.silence_max(metrics));
+
+        // Reports come several times within `silence_max`, unless this member itself was paused.
         let was_paused = observations.reported_at.elapsed() > self.silence_max(metrics);
         observations.reported_at = Instant::now();
         let explained = view.map_err(|cause| if was_paused { NoLeader::Paused } else { cause });
         observations.leader_log.update(explained, quorum.and_then(|quorum| quorum.heard_at()));
-        // Also without a gap between two leaders, because the new one may have another history.
-        if std::mem::replace(&mut observations.term, metrics.current_term) != metrics.current_term {
+
+        // This member must catch up in each term, because a new leader may have another history.
+        if observations.term != metrics.current_term {
+            observations.term = metrics.current_term;
             observations.own_lag = CommitLag::default();
         }
         match view {
@@ -153,44 +162,67 @@ impl StatusReporter {
             // The ensemble may continue without this member, so it must catch up again.
             Err(_) => observations.own_lag = CommitLag::default(),
         }
-        let published = self.status.borrow().leaderless_since;
-        let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(&id.get()).is_some();
+
+        let mut status = self.own_status(view.ok(), observations.own_lag.pace(), metrics);
+        self.count_followers(&mut status, &mut observations.followers, metrics);
+        self.publish(status, observations, &metrics.membership_config);
+    }
+
+    /// The status without the followers and the list of members.
+    fn own_status(&self, leader: Option<KnownLeader>, pace: Pace, metrics: &Metrics) -> Status {
+        let published_since = self.status.borrow().leaderless_since;
         let Standing { excluded, hindrance, restart } = self.standing.borrow().clone();
-        let mut status = Status {
-            role: view.map_or(Role::Looking, |known| known.role),
-            leader: view.ok().map(|known| known.leader),
-            leaderless_since: view.is_err().then(|| published.unwrap_or_else(|| Instant::now().into_std())),
+        let leaderless_since = match leader {
+            Some(_) => None,
+            None => Some(published_since.unwrap_or_else(|| Instant::now().into_std())),
+        };
+        let is_member = |id: &MemberId| metrics.membership_config.membership().get_node(&id.get()).is_some();
+
+        Status {
+            role: leader.map_or(Role::Looking, |known| known.role),
+            leader: leader.map(|known| known.leader),
+            leaderless_since,
             term: metrics.current_term,
             purged: metrics.purged.as_ref().map_or(0, LogId::index),
             cluster_id: self.log.known_cluster_id().get(),
-            recovered: observations.own_lag.pace() == Pace::InSync,
-            lagging: observations.own_lag.pace() == Pace::Lagging,
+            recovered: pace == Pace::InSync,
+            lagging: pace == Pace::Lagging,
             stall: self.election.stall(),
             vote_recovered: !self.log.is_recovering(),
             excluded,
             hindrance,
             other_history: self.differences.peers().into_keys().filter(is_member).collect(),
             other_data: self.differences.digests().into_iter().filter(is_member).collect(),
-            restart: self.differences.is_outvoted().then_some(Restart::Outvoted).or(restart),
+            restart: if self.differences.is_outvoted() { Some(Restart::Outvoted) } else { restart },
             ..Status::default()
-        };
-        self.count_followers(&mut status, &mut observations.followers, metrics);
+        }
+    }
+
+    /// Adds the members to the status, and wakes its readers if anything has changed.
+    fn publish(
+        &self,
+        mut status: Status,
+        observations: &mut Observations,
+        membership: &Arc<StoredMembership>,
+    ) {
         // This runs at every change of Raft's metrics, and copying many addresses is expensive.
-        let membership = &metrics.membership_config;
-        let has_new_members = observations
-            .membership
-            .replace(membership.clone())
-            .is_none_or(|last| !Arc::ptr_eq(&last, membership));
+        let previous = observations.membership.replace(membership.clone());
+        let has_new_members = previous.is_none_or(|previous| !Arc::ptr_eq(&previous, membership));
         if has_new_members {
             self.list_members(&mut status, membership);
         }
         if status.recovered {
             self.addresses.settle();
         }
+
         self.status.send_if_modified(|published| {
             if has_new_members {
-                return std::mem::replace(published, status.clone()) != status;
+                let is_changed = *published != status;
+                *published = status;
+                return is_changed;
             }
+
+            // The published lists still hold, so they stay out of the comparison and are put back.
             let members = std::mem::take(&mut published.members);
             let server_lines = std::mem::take(&mut published.server_lines);
             let is_changed = *published != status;
@@ -207,19 +239,29 @@ impl StatusReporter {
         // At its start, Raft names the leader that it has followed before. Only heartbeats count.
         let heartbeat = self.election.leader_contact.last_heartbeat(term);
         let heartbeat = heartbeat.filter(|last| last.at.elapsed() <= self.silence_max(metrics));
+
+        if metrics.state == ServerState::Leader {
+            if !quorum.is_some_and(QuorumView::has_quorum) {
+                return Err(NoLeader::NoQuorum);
+            }
+            return Ok(KnownLeader { leader, term, role: Role::Leader });
+        }
+
+        let Some(heartbeat) = heartbeat else { return Err(NoLeader::Silent) };
+        if self.differences.rejects_leader(leader, term) {
+            return Err(NoLeader::Silent);
+        }
+        if heartbeat.has_no_quorum {
+            return Err(NoLeader::LeaderWithoutQuorum);
+        }
+        if self.election.cannot_call(leader, term) {
+            return Err(NoLeader::Unreachable);
+        }
+
         let role = match metrics.state {
-            ServerState::Leader if quorum.is_some_and(QuorumView::has_quorum) => Role::Leader,
-            ServerState::Leader => return Err(NoLeader::NoQuorum),
-            _ if heartbeat.is_none() || self.differences.rejects_leader(leader, term) => {
-                return Err(NoLeader::Silent);
-            }
-            _ if heartbeat.is_some_and(|last| last.has_no_quorum) => {
-                return Err(NoLeader::LeaderWithoutQuorum);
-            }
-            _ if self.election.cannot_call(leader, term) => return Err(NoLeader::Unreachable),
             ServerState::Follower => Role::Follower,
             ServerState::Learner => Role::Observer,
-            ServerState::Candidate | ServerState::Shutdown => return Err(NoLeader::Election),
+            _ => return Err(NoLeader::Election),
         };
         Ok(KnownLeader { leader, term, role })
     }
@@ -227,6 +269,7 @@ impl StatusReporter {
     fn update_own_lag(&self, observations: &mut Observations, metrics: &Metrics) {
         // A new leader may have truncated the log. The removed part was never acknowledged.
         observations.last_index_at_open = observations.last_index_at_open.min(metrics.last_log_index);
+
         // A leader does not know its commit index before it has committed an entry of its own term.
         // Until then it announces an index that may lack writes which its predecessor acknowledged.
         let is_current = |last: &LogId| **last.committed_leader_id() == metrics.current_term;
@@ -235,6 +278,7 @@ impl StatusReporter {
         let Some(committed) = metrics.cluster_committed.filter(is_current).map(|last| last.index()) else {
             return observations.own_lag.update_without_commit_index(self.sync_limit);
         };
+
         // After a partition, Raft still has the old index until a heartbeat brings a new one.
         let committed =
             committed.max(self.election.leader_contact.answered_commit_index(metrics.current_term));
@@ -253,23 +297,35 @@ impl StatusReporter {
         // Followers do not answer a leader that has handed over.
         let leads = metrics.state == ServerState::Leader
             && !self.election.leader_contact.is_transferred(metrics.current_term);
-        let Some(matched) = metrics.replication.as_ref().filter(|_| leads) else {
-            return followers.clear();
+        let matched = match &metrics.replication {
+            Some(matched) if leads => matched,
+            _ => {
+                followers.clear();
+                return;
+            }
         };
         followers.retain(|member, _| matched.contains_key(member));
+
         let committed = metrics.cluster_committed.as_ref().map_or(0, LogId::index);
         for (&member, matched) in matched.iter().filter(|(member, _)| **member != metrics.id) {
             let silence_max = self.election.timeouts.silence_max(MemberId::new(member));
             let responds = is_responding(metrics, member, silence_max);
             let follower = followers.entry(member).or_default();
             follower.update(member, responds, matched.as_ref().map(LogId::index), committed, self.sync_limit);
+
             status.responding += usize::from(responds);
-            status.silent.extend((!responds).then(|| MemberId::new(member)));
+            if !responds {
+                status.silent.insert(MemberId::new(member));
+            }
+
             let counts = !follower.is_lagging() && !self.election.heartbeat_acks.abstains(member);
             if counts && is_in_sync(metrics, member, silence_max) {
-                match metrics.membership_config.membership().voter_ids().any(|voter| voter == member) {
-                    true => status.followers_in_sync += 1,
-                    false => status.observers_in_sync += 1,
+                let is_voter =
+                    metrics.membership_config.membership().voter_ids().any(|voter| voter == member);
+                if is_voter {
+                    status.followers_in_sync += 1;
+                } else {
+                    status.observers_in_sync += 1;
                 }
             }
         }
