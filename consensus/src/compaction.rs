@@ -91,6 +91,7 @@ impl LogCompaction {
             let current = metrics.borrow_watched();
             (self.durable.purgeable(&current), current.purged)
         };
+
         // A member that receives the state up to `held` needs the entry after it next, and the id
         // of the entry at `held` to check that they follow.
         let held = self.peers.holds().lowest_index().unwrap_or(u64::MAX);
@@ -98,6 +99,7 @@ impl LogCompaction {
         if end < next_index(purged).max(requested) + self.batch_min() {
             return Ok(requested);
         }
+
         // Raft purges at once, or when it no longer needs these entries for replication.
         self.raft.trigger().purge_log(end - 1).await?;
         Ok(end)
@@ -128,12 +130,14 @@ impl LogCompaction {
                  it will receive another snapshot. If this repeats, raise corral.logMaxMiB"
             );
         }
+
         if self.purgeable() < Some(upto) {
             self.raft.trigger().snapshot().await?;
             if !self.wait_for(|current| self.durable.purgeable(current) >= Some(upto)).await? {
                 return Ok(false);
             }
         }
+
         self.raft.trigger().purge_log(upto.index()).await?;
         let mut floor = upto.index() + 1;
         if is_blocked {
@@ -142,6 +146,7 @@ impl LogCompaction {
             let kept_from = self.purgeable().map_or(0, |durable| durable.index());
             floor = floor.max(kept_from.saturating_sub(self.retention.keep));
         }
+
         self.peers.stop_replication_below(floor);
         let purged = self.wait_for(|current| current.purged >= Some(upto)).await;
         self.peers.stop_replication_below(0);

@@ -105,7 +105,8 @@ pub(crate) fn encode(proposal: Proposal) -> Bytes {
 
 /// Encodes the expiry of a session.
 pub(crate) fn encode_expiry(session: SessionId, attachment: Attachment) -> Bytes {
-    let (session, attachment) = (session.to_wire(), attachment.get());
+    let session = session.to_wire();
+    let attachment = attachment.get();
     encode_transaction(transaction::Act::Expire(log::Expire { session, attachment }))
 }
 

@@ -169,8 +169,8 @@ impl Consensus {
     /// # Errors
     /// The reason why a rolling restart must wait.
     pub async fn check_in_sync(&self, scope: SyncScope) -> Result<(), NotInSync> {
-        if let Some((work, age)) =
-            self.unfinished_work().overdue().filter(|_| scope != SyncScope::Differences)
+        if let Some((work, age)) = self.unfinished_work().overdue()
+            && scope != SyncScope::Differences
         {
             return Err(NotInSync::Overdue(work, age));
         }
@@ -184,12 +184,13 @@ impl Consensus {
 
     /// Whether a quorum can rely on this member.
     pub fn is_fit(&self) -> bool {
-        let (is_disk_full, overdue) = (self.disk_status().is_full, self.unfinished_work().overdue());
+        let is_disk_full = self.disk_status().is_full;
+        let overdue = self.unfinished_work().overdue();
         let is_recovering = self.member.status.borrow().is_recovering();
         Fitness { is_disk_full, overdue, is_recovering }.check(self.member.sync_check.own).is_ok()
     }
 
-    /// The same for any member, which is asked.
+    /// Whether a quorum can rely on `member`. Another member is asked, and must answer.
     pub async fn is_member_fit(&self, member: MemberId) -> bool {
         let check = &self.member.sync_check;
         if member == check.own { self.is_fit() } else { check.check_peer(member, true).await.is_ok() }
@@ -208,6 +209,7 @@ impl Consensus {
         if !is_current(&self.member.status.borrow()) {
             return None;
         }
+
         let published = ServerList::parse(&self.read(Machine::member_list));
         let lines = published.with_edits(&self.member.announcements.own(), &self.member.addresses.edited());
         Some(lines.0.into_iter().map(|(id, line)| (MemberId::new(id), line)).collect())
@@ -297,6 +299,7 @@ impl Consensus {
         if stale && leaderless == StaleBackup::Refused {
             return Err(BackupError::NoLeader);
         }
+
         let view = self.member.store.view_after_queued().await?.await;
         let view = view.map_err(|_| Fault::Other("the state store was closed".to_owned()))??;
         let member = self.member.digest_comparison.own;
@@ -353,10 +356,10 @@ impl Consensus {
     /// member does not lead. A session that reconnects meanwhile lives on.
     pub async fn expire_session(&self, id: SessionId) -> bool {
         let attachment = self.read(|machine| machine.session(id).map(|session| session.attachment));
-        match attachment.zip(self.member.sequencer.try_sender()) {
-            Some((attachment, sender)) => sender.push(entry::encode_expiry(id, attachment)).await.is_ok(),
-            None => false,
-        }
+        let Some(sender) = self.member.sequencer.try_sender() else { return false };
+        let Some(attachment) = attachment else { return false };
+
+        sender.push(entry::encode_expiry(id, attachment)).await.is_ok()
     }
 
     /// The newest feature level that all members support; `None` if this member does not lead.

@@ -168,27 +168,34 @@ impl Replica {
             let altered = crate::runtime::injected_bugs::altered_command(&machine, command);
             #[cfg(any(test, feature = "simulation"))]
             let command = altered.as_ref().unwrap_or(command);
+
             let applied = machine.apply(command);
             for hook in &self.hooks {
                 hook.applied(&machine, command, &applied);
             }
             self.listener.applied(&machine, command, &applied);
+
             if started.elapsed() >= APPLY_LOCK_HOLD_MAX {
                 break;
             }
         }
+
+        // Taking the vector over saves a copy.
         if changes.is_empty() {
             *changes = machine.take_changes();
         } else {
             changes.append(&mut machine.take_changes());
         }
-        let (took, zxid) = (started.elapsed(), machine.last_zxid());
+
+        let took = started.elapsed();
+        let zxid = machine.last_zxid();
         if commands.len() == 0 {
             drop(machine);
         } else {
             // Otherwise this thread would have the lock again before a reader has woken up.
             RwLockWriteGuard::unlock_fair(machine);
         }
+
         self.measured(Measurement::Applied { took, zxid });
         commands.as_slice()
     }

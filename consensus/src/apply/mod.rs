@@ -63,7 +63,6 @@ impl Applier {
         newest_level: FeatureLevel,
     ) -> Self {
         let durable = DurablePosition::new(progress.applied);
-        let (failure, store_waits, lineage, differences) = Default::default();
         Self {
             log,
             replica,
@@ -72,15 +71,15 @@ impl Applier {
             durable,
             digests,
             newest_level,
-            failure,
-            store_waits,
-            lineage,
-            differences,
+            failure: ApplyFailure::default(),
+            store_waits: WorkClock::default(),
+            lineage: Lineage::default(),
+            differences: Differences::default(),
             checks_order: true,
         }
     }
 
-    /// Keeps these two up to date with the state, from now on.
+    /// Keeps `lineage` and `differences` up to date with the state, from now on.
     pub(crate) fn reporting_to(self, lineage: Lineage, differences: Differences) -> Self {
         lineage.set_applied(self.progress.applied, &self.progress.lineage);
         differences.set_digests(&self.progress.differing);
@@ -133,13 +132,12 @@ impl Applier {
             {
                 return Err(entry::too_new(to.number()).into());
             }
-            if decoded.digest_marker.is_some()
-                || decoded.commands.len() >= limits::APPLY_TRANSACTIONS_PER_LOCK_MAX
-                || decoded.bytes >= limits::BATCH_BYTES_MAX
-            {
+
+            if decoded.must_be_applied() {
                 self.apply_decoded(&mut decoded).await?;
             }
         }
+
         // The leader lets its streams send the commit index before it answers a lone write.
         // Otherwise the client's next read at another member would often miss that write.
         if decoded.responders.len() == 1 && decoded.commands.len() == 1 {
@@ -163,10 +161,12 @@ impl Applier {
             received.install()
         })
         .await?;
+
         self.store.wait_until_written(progress.applied).await?;
         self.durable.advance(progress.applied);
         self.advance(progress);
         tracing::info!(last_zxid = %machine.last_zxid(), "the state was replaced by a snapshot");
+
         // Listeners and the drop of the old state may take long.
         let replica = self.replica.clone();
         blocking(move || {
@@ -174,15 +174,16 @@ impl Applier {
             Ok(())
         })
         .await?;
+
         self.replica.measured(Measurement::SnapshotInstalled(started.elapsed()));
         Ok(())
     }
 
     /// Applies the decoded entries, answers openraft and queues the changes for the store.
     async fn apply_decoded(&mut self, decoded: &mut DecodedEntries) -> Result<(), Fault> {
-        let DecodedEntries { commands, responders, progress, digest_marker: marker, .. } =
-            std::mem::take(decoded);
+        let DecodedEntries { commands, responders, progress, digest_marker, .. } = std::mem::take(decoded);
         let Some(progress) = progress else { return Ok(()) };
+
         let mut changes = Vec::new();
         // The store receives only whole entries, so it gets the changes of all chunks together.
         for chunk in commands.chunks(limits::APPLY_TRANSACTIONS_PER_LOCK_MAX) {
@@ -192,18 +193,20 @@ impl Applier {
             let delay = u64::try_from(clock::wall() - last.time).unwrap_or(0);
             self.replica.measured(Measurement::Propagated(Duration::from_millis(delay)));
         }
+
         self.advance(progress);
         for responder in responders {
             responder.send(());
         }
+
         let _waiting = self.store_waits.begin();
         self.store.write(changes, self.progress.clone()).await?;
-        match marker.zip(self.progress.applied) {
-            Some((marker, applied)) => {
-                self.digests.marker_applied(marker, applied.index(), &self.store).await
-            }
-            None => Ok(()),
+        if let Some(marker) = digest_marker
+            && let Some(applied) = self.progress.applied
+        {
+            self.digests.marker_applied(marker, applied.index(), &self.store).await?;
         }
+        Ok(())
     }
 }
 
@@ -222,6 +225,14 @@ struct DecodedEntries {
 }
 
 impl DecodedEntries {
+    /// Whether no further entry may join these.
+    fn must_be_applied(&self) -> bool {
+        self.digest_marker.is_some()
+            || self.commands.len() >= limits::APPLY_TRANSACTIONS_PER_LOCK_MAX
+            || self.bytes >= limits::BATCH_BYTES_MAX
+    }
+
+    /// Decodes the next entry. `before` is the position of the state, without any of these entries.
     fn add(
         &mut self,
         before: &AppliedPosition,
@@ -230,7 +241,9 @@ impl DecodedEntries {
     ) -> Result<(), Fault> {
         let progress = self.progress.get_or_insert_with(|| before.clone());
         let log_id = entry.log_id();
-        progress.lineage.advance(progress.applied.replace(log_id), &entry);
+        let previous = progress.applied.replace(log_id);
+        progress.lineage.advance(previous, &entry);
+
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(Batch(bytes)) => {
@@ -250,6 +263,7 @@ impl DecodedEntries {
                 progress.membership = StoredMembership::new(Some(log_id), membership);
             }
         }
+
         self.responders.extend(responder);
         Ok(())
     }
@@ -271,13 +285,12 @@ impl RaftStateMachine<TypeConfig> for Applier {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        let (store, replica) = (self.store.clone(), self.replica.clone());
         SnapshotBuilder {
-            store,
+            store: self.store.clone(),
             durable: self.durable.clone(),
             applied: self.progress.applied,
-            zxid: replica.read(machine::Machine::last_zxid),
-            replica,
+            zxid: self.replica.read(machine::Machine::last_zxid),
+            replica: self.replica.clone(),
         }
     }
 
@@ -316,11 +329,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let started = Instant::now();
         self.store.wait_until_written(self.applied).await?;
+
         // First the read view, then the flush: everything in the view is then durable, and the log
         // before it can go.
         let handle = SnapshotHandle::open(&self.store).await?;
         handle.flush().await?;
         self.durable.advance(handle.meta().last_log_id);
+
         self.replica.measured(Measurement::StateFlushed { took: started.elapsed(), zxid: self.zxid });
         Ok(Snapshot { meta: handle.meta().clone(), snapshot: handle })
     }
@@ -332,7 +347,9 @@ async fn copy_own_snapshot(
     data: &SnapshotHandle,
 ) -> Result<Box<dyn ReceivedSnapshot>, Fault> {
     let mut chunks = data.chunks().await?;
-    let (store, meta) = (store.clone(), data.meta().clone());
+    let store = store.clone();
+    let meta = data.meta().clone();
+
     let handle = run_low_priority(move || {
         let mut checksum = crate::snapshot::Checksum::default();
         let mut receiver = SnapshotReceiver::new(&store, meta)?;

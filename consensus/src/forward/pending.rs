@@ -56,10 +56,12 @@ impl PendingProposals {
     pub(crate) fn propose(&self, proposal: Proposal) {
         let key = Key::of_proposal(&proposal);
         let transaction = entry::encode(proposal);
+
         let mut queue = self.queue.lock();
         let is_new = queue.push(key, transaction);
         self.len.store(queue.len(), Ordering::Release);
         drop(queue);
+
         if !is_new {
             // A bug of the caller. The state machine would ignore the second proposal too.
             if cfg!(any(test, feature = "simulation")) {
@@ -93,6 +95,7 @@ impl PendingProposals {
             // Registers for notifications before the queue is read, so that a proposal between the
             // two is not missed.
             proposed.as_mut().enable();
+
             let (transactions, next) = self.queue.lock().read(position, limit);
             if !transactions.is_empty() {
                 return (transactions, next);
@@ -159,6 +162,7 @@ impl ApplyHook for PendingProposals {
         queue.resync(machine);
         self.update_len(&queue);
         drop(queue);
+
         // The snapshot may contain some of the remaining proposals, which are then never seen
         // applied. Sent again, they are recognised as duplicates or as fenced.
         self.resend.notify_one();
@@ -233,10 +237,17 @@ struct Queue {
 
 impl Queue {
     fn oldest_age(&mut self) -> Duration {
-        let unchanged = self.oldest_seen.filter(|(position, _)| *position == self.first);
-        self.oldest_seen =
-            (!self.items.is_empty()).then(|| unchanged.unwrap_or((self.first, Instant::now())));
-        self.oldest_seen.map_or(Duration::ZERO, |(_, since)| since.elapsed())
+        if self.items.is_empty() {
+            self.oldest_seen = None;
+            return Duration::ZERO;
+        }
+
+        let since = match self.oldest_seen {
+            Some((position, since)) if position == self.first => since,
+            _ => Instant::now(),
+        };
+        self.oldest_seen = Some((self.first, since));
+        since.elapsed()
     }
 
     fn len(&self) -> usize {
@@ -258,6 +269,8 @@ impl Queue {
         if let Some(item) = self.offset(position).and_then(|offset| self.items.get_mut(offset)) {
             *item = None;
         }
+
+        // A hole in the middle stays, so that the positions of the readers remain valid.
         while let Some(None) = self.items.front() {
             self.items.pop_front();
             self.first += 1;
@@ -270,6 +283,7 @@ impl Queue {
         let mut bytes = 0;
         let mut next = position.0.max(self.first);
         let offset = self.offset(next).unwrap_or(self.items.len());
+
         for item in self.items.range(offset.min(self.items.len())..) {
             if let Some((_, transaction)) = item {
                 let is_full = bytes + transaction.len() > limit.bytes || taken.len() == limit.transactions;
@@ -292,20 +306,19 @@ impl Queue {
         } else {
             HashSet::new()
         };
-        let done: Vec<Key> = self
-            .positions
-            .keys()
-            .filter(|key| match key {
-                Key::Connect(connection) => connections.contains(connection),
-                Key::Write(session, attachment, seq) => machine
-                    .session(*session)
-                    .is_none_or(|session| (session.attachment, session.next_seq) > (*attachment, *seq)),
-                // The state does not show this. Sending a watch update twice does no harm.
-                Key::UpdateWatches(session, ..) => machine.session(*session).is_none(),
-                Key::ConfirmEvents(_) => false,
-            })
-            .copied()
-            .collect();
+
+        let is_done = |key: &Key| match *key {
+            Key::Connect(connection) => connections.contains(&connection),
+            // The session has ended, has a newer attachment, or has passed this write.
+            Key::Write(id, attachment, seq) => machine
+                .session(id)
+                .is_none_or(|session| (session.attachment, session.next_seq) > (attachment, seq)),
+            // The state does not show this. Sending a watch update twice does no harm.
+            Key::UpdateWatches(id, ..) => machine.session(id).is_none(),
+            Key::ConfirmEvents(_) => false,
+        };
+
+        let done: Vec<Key> = self.positions.keys().copied().filter(is_done).collect();
         for key in done {
             self.remove(&key);
         }

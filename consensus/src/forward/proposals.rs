@@ -12,7 +12,7 @@ use tracing::debug;
 
 use crate::election::leadership::Leadership;
 use crate::forward::pending::{PendingProposals, Position, ReadLimit};
-use crate::leader::Sequencer;
+use crate::leader::{GenerationEnded, ProposalSender, Sequencer};
 use crate::peer::Peers;
 use crate::runtime::watch_channel;
 
@@ -22,6 +22,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(3);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// After a stream has lasted this long, the pause starts again at its minimum.
 const STABLE_STREAM: Duration = Duration::from_secs(1);
+
+/// The most that one message to the leader carries.
+const BATCH_LIMIT: ReadLimit = ReadLimit { transactions: FORWARD_TRANSACTIONS_MAX, bytes: FORWARD_BYTES_MAX };
 
 /// The task that forwards pending proposals.
 pub(super) struct Forwarder {
@@ -41,6 +44,7 @@ impl Forwarder {
             };
             let Some(leader) = leadership.leader else { continue };
             let started_at = Instant::now();
+
             // Each stream starts at the oldest pending proposal. Whether the previous stream
             // delivered it is unknown, and the state machine ignores duplicates.
             let mut leadership_change = self.leadership.clone();
@@ -54,6 +58,8 @@ impl Forwarder {
                 %leader, term = leadership.term, reason, pending = self.pending.len(),
                 "proposal stream to the leader ended"
             );
+
+            // Backs off from the same leader, but tries a new leader at once.
             pause = if started_at.elapsed() > STABLE_STREAM { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
             tokio::select! {
                 biased;
@@ -68,6 +74,7 @@ impl Forwarder {
         if is_self {
             return self.propose_locally().await;
         }
+
         let Some(mut peer) = self.peers.proposal_client(leader) else {
             return format!("member {leader} has no usable address");
         };
@@ -80,28 +87,27 @@ impl Forwarder {
     /// Proposes directly, because this member is the leader.
     async fn propose_locally(&self) -> String {
         let Ok(sender) = self.sequencer.sender().await else { return "stopping".to_owned() };
-        let send_all = async {
-            let mut position = Position::default();
-            loop {
-                let (transactions, next) = self.pending.next(position, BATCH_LIMIT).await;
-                for transaction in transactions {
-                    sender.push(transaction).await?;
-                }
-                position = next;
-            }
-        };
         tokio::select! {
             biased;
             () = sender.ended() => "generation ended".to_owned(),
-            ended = send_all => {
-                let Err(ended): Result<std::convert::Infallible, crate::leader::GenerationEnded> = ended;
-                ended.to_string()
+            ended = self.push_pending(&sender) => ended.to_string(),
+        }
+    }
+
+    /// Queues all pending proposals and then each new one, until the sequencer refuses one.
+    async fn push_pending(&self, sender: &ProposalSender) -> GenerationEnded {
+        let mut position = Position::default();
+        loop {
+            let (transactions, next) = self.pending.next(position, BATCH_LIMIT).await;
+            for transaction in transactions {
+                if let Err(ended) = sender.push(transaction).await {
+                    return ended;
+                }
             }
+            position = next;
         }
     }
 }
-
-const BATCH_LIMIT: ReadLimit = ReadLimit { transactions: FORWARD_TRANSACTIONS_MAX, bytes: FORWARD_BYTES_MAX };
 
 impl PendingProposals {
     /// Yields all pending proposals from the oldest on, and then new ones as they arrive.

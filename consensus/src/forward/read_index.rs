@@ -70,6 +70,16 @@ struct ReadIndexTask {
     peers: Peers,
 }
 
+/// How one question to the leader has ended.
+enum Attempt {
+    /// This member has applied the log up to the read index.
+    CaughtUp,
+    /// The leader has changed, or has given no read index.
+    Retry,
+    /// Raft has stopped.
+    Stopped,
+}
+
 impl ReadIndexTask {
     async fn run(mut self, mut requests: mpsc::Receiver<Waiter>) {
         let mut waiters: Vec<Waiter> = Vec::new();
@@ -77,40 +87,54 @@ impl ReadIndexTask {
             if waiters.is_empty() && requests.recv_many(&mut waiters, READ_INDEX_QUEUE_MAX).await == 0 {
                 return;
             }
+
             // Requests that have arrived during a failed attempt share the next question.
             while waiters.len() < READ_INDEX_QUEUE_MAX
                 && let Ok(waiter) = requests.try_recv()
             {
                 waiters.push(waiter);
             }
+
             // The latest deadline counts. Requests with an earlier one time out by themselves.
             let Some(deadline) = waiters.iter().map(|waiter| waiter.deadline).max() else { continue };
-            match timeout_at(deadline, self.attempt()).await.unwrap_or(Some(Err(Unavailable))) {
-                Some(answer) => waiters.drain(..).for_each(|waiter| _ = waiter.reply.send(answer)),
-                None => waiters.retain(|waiter| !waiter.reply.is_closed()),
+            let answer = match timeout_at(deadline, self.attempt()).await {
+                Ok(Attempt::CaughtUp) => Ok(()),
+                Ok(Attempt::Stopped) | Err(_) => Err(Unavailable),
+                Ok(Attempt::Retry) => {
+                    waiters.retain(|waiter| !waiter.reply.is_closed());
+                    continue;
+                }
+            };
+
+            for waiter in waiters.drain(..) {
+                // The caller may have given up.
+                let _ = waiter.reply.send(answer);
             }
         }
     }
 
-    /// Asks the leader once, and waits until its read index is applied here. Fails if Raft has
-    /// stopped. Returns `None` when it is time to ask again.
-    async fn attempt(&mut self) -> Option<Result<(), Unavailable>> {
+    /// Asks the leader once, and waits until its read index is applied here.
+    async fn attempt(&mut self) -> Attempt {
         let known = *self.leadership.borrow_and_update();
         let mut leadership = self.leadership.clone();
-        let caught_up = async {
-            let result = self.catch_up_with(known).await;
-            if let Err(reason) = &result {
+        let catch_up = async {
+            if let Err(reason) = self.catch_up_with(known).await {
                 debug!(reason, "no read index from the leader");
                 tokio::time::sleep(RETRY_PAUSE).await;
+                return Attempt::Retry;
             }
-            result.ok()
+            Attempt::CaughtUp
         };
+
         tokio::select! {
             biased;
-            caught_up = caught_up => caught_up.map(Ok),
+            attempt = catch_up => attempt,
             // The leader may have failed before it could commit the entry at its read index, and
             // the next leader may not reach that index for a long time.
-            changed = leadership.wait_for(|now| *now != known) => changed.is_err().then_some(Err(Unavailable)),
+            changed = leadership.wait_for(|now| *now != known) => match changed {
+                Ok(_) => Attempt::Retry,
+                Err(_) => Attempt::Stopped,
+            },
         }
     }
 
@@ -120,6 +144,7 @@ impl ReadIndexTask {
         if is_injected(Bug::ReadIndexNotAwaited) {
             return Ok(());
         }
+
         let applied = self.raft.wait(None).applied_index_at_least(Some(index), "read index").await;
         applied.map(drop).map_err(|error| error.to_string())
     }
@@ -131,6 +156,7 @@ impl ReadIndexTask {
             let confirmed = self.peers.election().confirm_leadership(&self.raft).await;
             return confirmed.map_err(|unconfirmed| unconfirmed.to_string());
         }
+
         let mut peer = self.peers.ensemble_client(leader).ok_or("the leader has no usable address")?;
         let reply = peer.read_index(ReadIndexRequest {}).await;
         reply.map(|reply| reply.into_inner().index).map_err(|status| status.to_string())

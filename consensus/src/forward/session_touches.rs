@@ -18,7 +18,7 @@ use tracing::debug;
 use super::renewals::RenewalQueue;
 use crate::disk_space::DiskSpace;
 use crate::election::leadership::Leadership;
-use crate::leader::{SessionTracker, changed_session};
+use crate::leader::{LastAnswer, SessionTracker, changed_session};
 use crate::peer::Peers;
 use crate::raft::convert::encode_millis;
 use crate::replica::ApplyHook;
@@ -33,7 +33,9 @@ const SHARDS: usize = 64;
 /// The last sign of life of each session that is attached to this process, or is about to be.
 #[derive(Debug)]
 pub(crate) struct SessionTouches {
-    process: (MemberId, u64),
+    member: MemberId,
+    /// Tells this process from other runs of the member.
+    boot: u64,
     shards: [Mutex<HashMap<SessionId, Touch>>; SHARDS],
     created_at: Instant,
     /// Microseconds from `created_at` to [`Self::confirmed_at`]. Each request reads it.
@@ -46,14 +48,37 @@ struct Touch {
     at: Instant,
     /// The term in which it was last reported.
     reported_in: Option<u64>,
-    /// The session's attachment and timeout, if it is attached here.
-    attached: Option<(Attachment, Duration)>,
+    /// `None` if the session is not attached here.
+    attached: Option<LocalAttachment>,
     is_disconnected: bool,
 }
 
+/// What the log says about a session that is attached to this process.
+#[derive(Clone, Copy, Debug)]
+struct LocalAttachment {
+    attachment: Attachment,
+    timeout: Duration,
+}
+
 impl Touch {
-    const fn new(at: Instant, attached: Option<(Attachment, Duration)>) -> Self {
+    const fn new(at: Instant, attached: Option<LocalAttachment>) -> Self {
         Self { at, reported_in: None, attached, is_disconnected: false }
+    }
+
+    fn attachment(&self) -> Option<Attachment> {
+        self.attached.map(|attached| attached.attachment)
+    }
+
+    /// Whether the leader of `term` must learn of this touch.
+    fn needs_report(&self, term: u64, now: Instant) -> bool {
+        let Some(reported_in) = self.reported_in else { return true };
+        if reported_in == term {
+            return false;
+        }
+
+        // A new leader needs an old touch only when the client has missed a ping. That keeps the
+        // first report of a term small.
+        self.attached.is_some_and(|attached| now - self.at >= lease::PING_MISSED.of(attached.timeout))
     }
 }
 
@@ -61,7 +86,8 @@ impl SessionTouches {
     pub(crate) fn new(member: MemberId, boot: u64) -> Self {
         let shards = std::array::from_fn(|_| Mutex::default());
         Self {
-            process: (member, boot),
+            member,
+            boot,
             shards,
             created_at: Instant::now(),
             confirmed_after: 0.into(),
@@ -86,30 +112,26 @@ impl SessionTouches {
     pub(crate) fn touch(&self, session: SessionId, at: Instant) {
         let mut shard = self.shard(session).lock();
         let touch = shard.entry(session).or_insert(Touch::new(at, None));
-        (touch.at, touch.reported_in) = (touch.at.max(at), None);
+        touch.at = touch.at.max(at);
+        touch.reported_in = None;
     }
 
     /// Records that the client can no longer be heard over this attachment.
     pub(crate) fn disconnected(&self, session: SessionId, attachment: Attachment) {
         if let Some(touch) = self.shard(session).lock().get_mut(&session)
-            && touch.attached.is_some_and(|(current, _)| current == attachment)
+            && touch.attachment() == Some(attachment)
         {
-            (touch.is_disconnected, touch.reported_in) = (true, None);
+            touch.is_disconnected = true;
+            touch.reported_in = None;
         }
     }
 
-    /// Returns what the leader of `term` must learn. It needs an old touch only when the client has
-    /// missed a ping, which keeps the first report of a term small.
+    /// Returns what the leader of `term` must learn, and forgets sessions that are not attached.
     fn take(&self, term: u64, now: Instant) -> Vec<(SessionId, Touch)> {
         let mut taken = Vec::new();
         for shard in &self.shards {
             shard.lock().retain(|session, touch| {
-                let is_silent = || {
-                    touch
-                        .attached
-                        .is_some_and(|(_, timeout)| now - touch.at >= lease::PING_MISSED.of(timeout))
-                };
-                if touch.reported_in.is_none_or(|reported_in| reported_in != term && is_silent()) {
+                if touch.needs_report(term, now) {
                     touch.reported_in = Some(term);
                     taken.push((*session, *touch));
                 }
@@ -121,10 +143,15 @@ impl SessionTouches {
 
     /// Begins to follow a session, if it is attached here.
     fn adopt(&self, session: &Session) {
-        if (session.connection.member, session.connection.boot) == self.process {
-            let attached = Some((session.attachment, Duration::from_millis(session.timeout_ms.into())));
-            self.shard(session.id).lock().entry(session.id).or_insert(Touch::new(Instant::now(), attached));
+        let is_attached_here =
+            session.connection.member == self.member && session.connection.boot == self.boot;
+        if !is_attached_here {
+            return;
         }
+
+        let timeout = Duration::from_millis(session.timeout_ms.into());
+        let attached = Some(LocalAttachment { attachment: session.attachment, timeout });
+        self.shard(session.id).lock().entry(session.id).or_insert(Touch::new(Instant::now(), attached));
     }
 
     /// The low bits of a session id grow with the zxid, so they spread well.
@@ -137,15 +164,20 @@ impl ApplyHook for SessionTouches {
     fn applied(&self, machine: &Machine, _command: &Command, applied: &Applied) {
         let Some(id) = changed_session(applied) else { return };
         self.shard(id).lock().remove(&id);
-        machine.session(id).inspect(|session| self.adopt(session));
+        if let Some(session) = machine.session(id) {
+            self.adopt(session);
+        }
     }
 
     fn replaced(&self, machine: &Machine) {
         for shard in &self.shards {
             let attachment = |id| machine.session(id).map(|session| session.attachment);
-            shard.lock().retain(|id, touch| touch.attached.map(|(it, _)| it) == attachment(*id));
+            shard.lock().retain(|id, touch| touch.attachment() == attachment(*id));
         }
-        machine.sessions().for_each(|session| self.adopt(session));
+
+        for session in machine.sessions() {
+            self.adopt(session);
+        }
     }
 }
 
@@ -190,35 +222,47 @@ impl TouchSender {
         let report = Touches {
             sessions: touches.iter().map(|(session, _)| session.to_wire()).collect(),
             ago_ms: touches.iter().map(|(_, touch)| encode_millis(taken_at - touch.at)).collect(),
-            attachments: touches.iter().map(|(_, it)| it.attached.map_or(0, |(it, _)| it.get())).collect(),
+            attachments: touches
+                .iter()
+                .map(|(_, touch)| touch.attachment().map_or(0, Attachment::get))
+                .collect(),
             disconnected: touches.iter().map(|(_, touch)| touch.is_disconnected).collect(),
             low_disk: self.disk_space.is_low(),
             interval_ms: encode_millis(self.tracker.touch_interval()),
             term: Some(leadership.term),
-            boot: Some(self.touches.process.1),
+            boot: Some(self.touches.boot),
             absences: self.tracker.known_absences(),
             clock_ms: self.tracker.leader_clock_ms(leadership.term, taken_at),
             reconnecting: renewals.sessions(),
         };
 
-        let answer = match leadership.is_self {
-            true => self.tracker.report(leader.get(), &report),
-            false => self.send(leadership, leader, report).await,
+        let answer = if leadership.is_self {
+            self.tracker.report(leader.get(), &report)
+        } else {
+            self.send(leadership, leader, report).await
         };
         let Some(answer) = answer else {
-            return touches.into_iter().for_each(|(session, touch)| self.touches.touch(session, touch.at));
+            for (session, touch) in touches {
+                self.touches.touch(session, touch.at);
+            }
+            return;
         };
 
         // The clients of a member that does not serve must move, each by its own timeout.
         if self.status.borrow().obstacle().is_none() {
             let age = Duration::from_millis(answer.confirmed_ago_ms.into());
-            taken_at.checked_sub(age).inspect(|at| self.touches.confirm(*at));
+            if let Some(confirmed_at) = taken_at.checked_sub(age) {
+                self.touches.confirm(confirmed_at);
+            }
             renewals.grant(&answer.renewals, taken_at);
         }
     }
 
+    /// Sends a report to another member, and records whether that leader can be reached.
     async fn send(&self, leadership: Leadership, leader: MemberId, report: Touches) -> Option<TouchesNoted> {
-        let (contact, period) = (&self.peers.election().leader_contact, self.tracker.touch_interval());
+        let contact = &self.peers.election().leader_contact;
+        let period = self.tracker.touch_interval();
+
         let call = async {
             let peer = self.peers.ensemble_client(leader);
             let mut peer = peer.ok_or_else(|| Status::unavailable("the leader has no usable address"))?;
@@ -231,13 +275,16 @@ impl TouchSender {
                 contact.record_wait(leadership.term, period);
             }
         };
-        let (mut leadership_change, sent_at) = (self.leadership.clone(), Instant::now());
+
+        let mut leadership_change = self.leadership.clone();
+        let sent_at = Instant::now();
         let answer = tokio::select! {
             biased;
             _ = leadership_change.wait_for(|now| *now != leadership) => return None,
             answer = call => answer,
             never = count_wait => never,
         };
+
         // A rejection is an answer if the leader is just changing, or if this member still waits
         // for its cluster id. Any other may come from a wrong party.
         let is_new = self.status.borrow().cluster_id.is_none();
@@ -247,16 +294,32 @@ impl TouchSender {
             Err(Code::PermissionDenied) if is_new => contact.record_answer(leadership.term, 0),
             Err(_) => contact.record_wait(leadership.term, period),
         }
-        let answer = answer.inspect_err(|status| debug!(%status, "sessions not reported; trying again"));
-        let (mut answer, mut delay) = (answer.ok()?.into_inner(), sent_at.elapsed());
-        let mut last = self.tracker.last_answer.lock();
-        // A late answer can be of any moment of the call, so the last one dates the gaps better.
-        if delay > self.tracker.delay_max() {
-            (answer.gaps_ago_ms, delay) = (std::mem::take(&mut last.1.gaps_ago_ms), last.0.elapsed());
+
+        match answer {
+            Ok(answer) => Some(self.keep_answer(answer.into_inner(), sent_at.elapsed())),
+            Err(status) => {
+                debug!(%status, "sessions not reported; trying again");
+                None
+            }
         }
-        answer.gaps_ago_ms.iter_mut().for_each(|age| *age = age.saturating_add(encode_millis(delay)));
-        *last = (Instant::now(), answer.clone());
-        Some(answer)
+    }
+
+    /// Updates the ages of the answer's gaps, and keeps the answer in case this member is elected.
+    fn keep_answer(&self, mut answer: TouchesNoted, round_trip: Duration) -> TouchesNoted {
+        let mut last = self.tracker.last_answer.lock();
+
+        // A late answer can be of any moment of the call, so the last one dates the gaps better.
+        let mut delay = round_trip;
+        if round_trip > self.tracker.delay_max() {
+            answer.gaps_ago_ms = std::mem::take(&mut last.answer.gaps_ago_ms);
+            delay = last.received_at.elapsed();
+        }
+        for age in &mut answer.gaps_ago_ms {
+            *age = age.saturating_add(encode_millis(delay));
+        }
+
+        *last = LastAnswer { received_at: Instant::now(), answer: answer.clone() };
+        answer
     }
 }
 
@@ -279,7 +342,7 @@ mod tests {
     #[test]
     fn each_leader_learns_of_a_client_that_has_missed_a_ping() {
         let (touches, at) = (SessionTouches::new(MemberId::new(1), 1), Instant::now());
-        let attached = Some((Attachment::new(1), 10 * SECOND));
+        let attached = Some(LocalAttachment { attachment: Attachment::new(1), timeout: 10 * SECOND });
         touches.shard(SESSION).lock().insert(SESSION, Touch::new(at, attached));
         for (term, second, reported) in [(1, 0, 1), (1, 1, 0), (2, 4, 0), (2, 5, 1), (2, 6, 0), (3, 7, 1)] {
             assert_eq!(touches.take(term, at + second * SECOND).len(), reported, "at {second} s");

@@ -6,6 +6,7 @@
 //! than all members of one quorum claim. The sessions of a process are confirmed up to that time.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::RangeInclusive;
 
 use proto::peer::Absence;
@@ -54,26 +55,49 @@ impl Absences {
         taken_after: Instant,
         now: Instant,
     ) {
-        let claims = || claims.iter().map(|it| ((it.member, it.boot), it));
-        let earliest = claims().map(|(process, it)| (process, decode_age(taken_after, it.ago_ms)));
-        self.claims.insert(member, earliest.collect());
+        let mut earliest = BTreeMap::new();
+        for claim in claims {
+            earliest.insert((claim.member, claim.boot), decode_age(taken_after, claim.ago_ms));
+        }
+        self.claims.insert(member, earliest);
 
-        let latest = |it: &Absence| Seen { at: decode_age(now, it.ago_ms), connection: it.connection };
-        let latest = claims().map(|(process, it)| (process, latest(it)));
-        self.inherited.entry(member).or_insert_with(|| latest.collect());
+        // Only a member's first report repeats what earlier leaders have said.
+        if let Entry::Vacant(vacant) = self.inherited.entry(member) {
+            let inherited = vacant.insert(BTreeMap::new());
+            for claim in claims {
+                let latest = Seen { at: decode_age(now, claim.ago_ms), connection: claim.connection };
+                inherited.insert((claim.member, claim.boot), latest);
+            }
+        }
 
-        for (process, seen) in self.last_seen.iter_mut().filter(|(_, seen)| seen.at <= self.elected_at) {
-            // A newer connection in the log refutes a claim.
-            let claim =
-                |id| self.inherited.get(&id)?.get(process).filter(|it| it.connection >= seen.connection);
-            let age = self.voters.reached_by_quorum(|voter| Some(now - claim(voter)?.at));
-            seen.at = seen.at.min(now - age.unwrap_or_default());
+        self.believe_quorum(now);
+    }
+
+    /// Dates back each process that this leader has not seen, as far as a quorum claims.
+    fn believe_quorum(&mut self, now: Instant) {
+        for (process, seen) in &mut self.last_seen {
+            if seen.at > self.elected_at {
+                continue;
+            }
+
+            let claimed_age = |voter| {
+                let claim = self.inherited.get(&voter)?.get(process)?;
+                // A newer connection in the log refutes a claim.
+                if claim.connection < seen.connection {
+                    return None;
+                }
+                Some(now - claim.at)
+            };
+            let age = self.voters.reached_by_quorum(claimed_age).unwrap_or_default();
+            seen.at = seen.at.min(now - age);
         }
     }
 
     /// Records a report from one of these processes.
     pub(super) fn record_report(&mut self, sender: RangeInclusive<Process>, now: Instant) {
-        self.last_seen.range_mut(sender).for_each(|(_, seen)| seen.at = now);
+        for (_, seen) in self.last_seen.range_mut(sender) {
+            seen.at = now;
+        }
     }
 
     /// The earliest time from which a later leader can take one of these processes for absent.
@@ -93,18 +117,18 @@ impl Absences {
 
     /// Names the processes that were last seen before `overdue`, for the answer to `member`.
     pub(super) fn announce(&mut self, member: u64, overdue: Instant, now: Instant) -> Vec<Absence> {
-        let absent = self.last_seen.iter().filter(|(_, seen)| seen.at < overdue);
-
-        // The answer may be lost, so the member's earlier claims still count.
         let claims = self.claims.entry(member).or_default();
-        for (process, seen) in absent.clone() {
-            let claim = claims.entry(*process).or_insert(seen.at);
+        let mut absences = Vec::new();
+        for (&process, seen) in self.last_seen.iter().filter(|(_, seen)| seen.at < overdue) {
+            // The answer may be lost, so the member's earlier claims still count.
+            let claim = claims.entry(process).or_insert(seen.at);
             *claim = seen.at.min(*claim);
-        }
 
-        let ages = absent.map(|(process, seen)| (*process, seen.connection, encode_millis(now - seen.at)));
-        ages.map(|((member, boot), connection, ago_ms)| Absence { member, boot, connection, ago_ms })
-            .collect()
+            let (absent_member, boot) = process;
+            let ago_ms = encode_millis(now - seen.at);
+            absences.push(Absence { member: absent_member, boot, connection: seen.connection, ago_ms });
+        }
+        absences
     }
 
     /// The latest time at which this process can have reported a client to any leader.

@@ -79,7 +79,12 @@ impl DiskLimit {
     pub(crate) fn record(&self, member: u64, is_low: bool) {
         let previous =
             self.reports.lock().by_member.insert(member, DiskReport { is_low, at: Instant::now() });
-        if previous.map_or(is_low || self.own.is_low(), |previous| previous.is_low != is_low) {
+
+        let may_change_verdict = match previous {
+            Some(previous) => previous.is_low != is_low,
+            None => is_low || self.own.is_low(),
+        };
+        if may_change_verdict {
             self.reported.notify_one();
         }
     }
@@ -124,6 +129,7 @@ impl DiskLimit {
         let is_any_low = is_low || reports.by_member.values().any(|report| report.is_low);
         let has_majority =
             |voters: &BTreeSet<u64>| 2 * voters.iter().filter(|id| has_space(**id)).count() > voters.len();
+
         // Without a low disk, silent voters are no reason to reject anything.
         if is_any_low && !configs.iter().all(has_majority) {
             return Verdict::Full(configs.iter().flatten().copied().filter(|id| !has_space(*id)).collect());
@@ -164,6 +170,7 @@ impl DiskLimitTask {
                 _ = own_disk.changed() => {}
                 () = self.limit.reported.notified() => {}
             }
+
             let (own, configs) = {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();
@@ -171,18 +178,23 @@ impl DiskLimitTask {
             };
             let verdict = self.limit.judge(own, &configs);
             *self.limit.is_full.lock() = Some(matches!(verdict, Verdict::Full(_)));
+
             if verdict != last {
                 log(&verdict);
             }
+            let is_leader_low = verdict == Verdict::LeaderLow;
+            last = verdict;
+            if !is_leader_low {
+                low_since = None;
+                continue;
+            }
+
             // A member cuts its log when its disk becomes low, which usually cures that.
-            low_since = (verdict == Verdict::LeaderLow).then(|| low_since.unwrap_or_else(Instant::now));
-            if low_since
-                .is_some_and(|it| it.elapsed() >= LOW_DISK_LEADER_TIMEOUT || self.limit.own.is_running_out())
-            {
+            let low_for = low_since.get_or_insert_with(Instant::now).elapsed();
+            if low_for >= LOW_DISK_LEADER_TIMEOUT || self.limit.own.is_running_out() {
                 let has_space = |id| self.limit.has_reported_space(id);
                 transfer_leadership_to(&self.raft, &self.election, has_space).await;
             }
-            last = verdict;
         }
     }
 }

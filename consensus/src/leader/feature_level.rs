@@ -65,9 +65,11 @@ impl FeatureLevelRaise {
     /// leader comes between them. It has no data that an older build could use. So a member that
     /// has not called yet is taken to run this build, and is refused if it does not.
     pub(super) async fn found(&self, term: u64, cluster: ClusterId) -> Result<(), AppendError> {
-        let (current, is_new) = self.replica.read(|it| (it.feature_level(), it.is_unwritten()));
+        let (current, is_new) =
+            self.replica.read(|machine| (machine.feature_level(), machine.is_unwritten()));
         let levels = std::iter::successors(current.next(), |level| level.next());
         let raises = levels.take_while(|level| is_new && level.number() <= self.levels.allowed_by_callers());
+
         let mut transactions = vec![entry::encode_cluster_id(cluster)];
         transactions.extend(raises.map(entry::encode_feature_level));
         let batch = entry::encode_batch(clock::wall(), EntryFlags::default(), transactions);
@@ -85,12 +87,14 @@ impl FeatureLevelRaise {
                 supported_since = None;
                 continue;
             }
-            let since = *supported_since.get_or_insert_with(|| {
-                if !is_requested {
-                    info!(level = %next, after = ?self.raise_after, "all members support the next feature level: it is raised later, or by `corral level raise`");
-                }
-                Instant::now()
-            });
+
+            if supported_since.is_none() && !is_requested {
+                info!(
+                    level = %next, after = ?self.raise_after,
+                    "all members support the next feature level: it is raised later, or by `corral level raise`"
+                );
+            }
+            let since = *supported_since.get_or_insert_with(Instant::now);
             if is_requested || since.elapsed() >= self.raise_after {
                 return next;
             }
@@ -112,6 +116,7 @@ impl FeatureLevelRaise {
         if !obstacles.is_empty() {
             return FeatureLevelsReply { obstacles, ..self.report() };
         }
+
         // A request that has failed must not raise the level later.
         let _waiting = WaitingRequest::new(&self.requests);
         let raised = self.replica.wait_for(|machine| machine.feature_level() >= next);
@@ -128,16 +133,13 @@ impl FeatureLevelRaise {
         let members = self.membership().nodes().map(|(id, _)| MemberId::new(*id)).collect::<BTreeSet<_>>();
         let members = members.into_iter().map(|member| {
             let (levels, silent_ms) = if member == self.own_id {
-                (Some(own.clone()), Some(0))
+                (own.clone(), Some(0))
+            } else if let Some(report) = self.levels.last_report(member) {
+                let silent_ms = u64::try_from(report.at.elapsed().as_millis()).unwrap_or(u64::MAX);
+                (report.levels, Some(silent_ms))
             } else {
-                let last_report = self.levels.last_report(member);
-                let silent = last_report.as_ref().map(|peer| peer.at.elapsed().as_millis());
-                (
-                    last_report.map(|peer| peer.levels),
-                    silent.map(|silent| u64::try_from(silent).unwrap_or(u64::MAX)),
-                )
+                (Default::default(), None)
             };
-            let levels = levels.unwrap_or_default();
             MemberFeatureLevel {
                 member: member.get(),
                 supported: levels.supported,
@@ -146,6 +148,7 @@ impl FeatureLevelRaise {
                 silent_ms,
             }
         });
+
         FeatureLevelsReply {
             current: self.levels.applied(),
             members: members.collect(),
@@ -170,6 +173,7 @@ impl FeatureLevelRaise {
         if is_automatic && self.levels.own().allowed < to.number() {
             obstacles.push(format!("member {} does not allow it", self.own_id));
         }
+
         let others = membership.nodes().map(|(id, _)| MemberId::new(*id)).filter(|id| *id != self.own_id);
         for member in others {
             #[cfg(any(test, feature = "simulation"))]
@@ -178,6 +182,7 @@ impl FeatureLevelRaise {
             {
                 continue;
             }
+
             let obstacle = match self.levels.last_report(member) {
                 None => format!("member {member} has not called this leader"),
                 Some(peer) if peer.at.elapsed() > self.silence_max => {

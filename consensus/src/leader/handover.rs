@@ -25,17 +25,24 @@ const BACKOFF_MAX: Duration = Duration::from_secs(64);
 /// Spaces the hand-overs that blame the network. If each leader fares alike, they cure nothing, and
 /// each of them aborts the snapshots in flight.
 #[derive(Debug, Default)]
-struct Backoff(Option<(Instant, Duration)>);
+struct Backoff {
+    /// When the last hand-over began.
+    begun_at: Option<Instant>,
+    /// The time that must pass after it.
+    pause: Duration,
+}
 
 impl Backoff {
     /// Whether a hand-over may begin. If so, it counts as begun.
     fn allows(&mut self, now: Instant) -> bool {
-        let pause = match self.0.map(|(at, pause)| (now - at, pause)) {
-            Some((age, pause)) if age < pause => return false,
-            Some((age, pause)) if age < 2 * BACKOFF_MAX => BACKOFF_MAX.min(2 * pause),
-            _ => HANDOVER_PAUSE,
-        };
-        self.0 = Some((now, pause));
+        let age = self.begun_at.map(|begun_at| now - begun_at);
+        if age.is_some_and(|age| age < self.pause) {
+            return false;
+        }
+
+        let is_repeated = age.is_some_and(|age| age < 2 * BACKOFF_MAX);
+        self.pause = if is_repeated { BACKOFF_MAX.min(2 * self.pause) } else { HANDOVER_PAUSE };
+        self.begun_at = Some(now);
         true
     }
 }
@@ -78,20 +85,26 @@ impl<L: Fn() -> bool> Handover<L> {
         if !quorum.has_quorum() || self.election.is_only_voter() {
             return None;
         }
+
         if let Some(work) = self.election.stall() {
             return Some(format!("{work} does not end"));
         }
         if (self.is_lagging)() {
             return Some("it has not applied committed entries within syncLimit".to_owned());
         }
+
+        // The remaining causes lie in the network. They count only if the others have a quorum.
         if !quorum.has_quorum_without_leader() {
             return None;
         }
         let is_stuck =
             stuck_since.is_some_and(|since| since.elapsed() >= STALL_TIMEOUT && !quorum.gets_entries(since));
-        let cause = match is_stuck {
-            true => "its heartbeats reach a majority, but its entries do not",
-            false => quorum.is_out_of_reach().then_some("no majority can call it")?,
+        let cause = if is_stuck {
+            "its heartbeats reach a majority, but its entries do not"
+        } else if quorum.is_out_of_reach() {
+            "no majority can call it"
+        } else {
+            return None;
         };
         backoff.allows(Instant::now()).then(|| cause.to_owned())
     }
@@ -103,10 +116,12 @@ impl<L: Fn() -> bool> Handover<L> {
         election.leader_contact.record_transfer(term);
         election.eligibility.set_handed_over(true);
         transfer_leadership(raft, election).await;
+
         // No transfer may have begun, and this member sends no heartbeats in its term any more.
         if raft.metrics().borrow_watched().current_term == term {
             let _ = openraft_overrides::close_terms(raft, term + 1).await;
         }
+
         sleep(HANDOVER_PAUSE).await;
         election.eligibility.set_handed_over(false);
     }

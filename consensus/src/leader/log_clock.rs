@@ -42,11 +42,13 @@ impl LogClock {
         if Duration::from_millis(ahead_ms) <= CLOCK_AHEAD_MAX {
             return None;
         }
+
         let mut corrected_at = self.corrected_at.lock();
         if corrected_at.is_some_and(|at| at.elapsed() < REPEAT_AFTER) {
             return None;
         }
         *corrected_at = Some(Instant::now());
+
         warn!(ahead_ms, "the times in the log are ahead of this leader's clock; znode times go back");
         Some(entry::encode_clock_reset(wall))
     }

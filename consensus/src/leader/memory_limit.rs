@@ -87,23 +87,34 @@ impl MemoryLimit {
         machine: &Machine,
         next: impl Iterator<Item = &'a Bytes>,
     ) -> (usize, Option<Admitted<'_>>) {
-        let (mut reserve, mut charges, mut count, mut has_refused) =
-            (self.reserve.lock(), Vec::new(), 0, false);
+        let mut reserve = self.reserve.lock();
+        let mut charges = Vec::new();
+        let mut has_refused = false;
+        let mut count = 0;
+
+        // Admitted and refused writes need different flags, so the entry ends where they would mix.
+        // A transaction that adds no data fits into either kind of entry.
         for transaction in next {
-            let action = decode_action(transaction.clone()).ok().filter(may_add_data);
-            match action.map(|action| reserve.claim(machine, &action)) {
-                Some(Some(charge)) if has_refused => {
-                    reserve.release(charge);
-                    break;
+            if let Ok(action) = decode_action(transaction.clone())
+                && may_add_data(&action)
+            {
+                match reserve.claim(machine, &action) {
+                    Some(charge) if has_refused => {
+                        reserve.release(charge);
+                        break;
+                    }
+                    Some(charge) => charges.push(charge),
+                    None if !charges.is_empty() => break,
+                    None => has_refused = true,
                 }
-                Some(Some(charge)) => charges.push(charge),
-                Some(None) if !charges.is_empty() => break,
-                Some(None) => has_refused = true,
-                None => {}
             }
             count += 1;
         }
-        (count, (!charges.is_empty()).then(|| Admitted { limit: self, charges }))
+
+        if charges.is_empty() {
+            return (count, None);
+        }
+        (count, Some(Admitted { limit: self, charges }))
     }
 
     /// How many entries may be in flight.
@@ -120,9 +131,11 @@ impl MemoryLimit {
     pub(crate) fn set_used(&self, bytes: u64) {
         self.used.store(bytes, Ordering::Release);
         let Some(max) = self.max else { return };
+
         let mut level = self.logged_level.lock();
         let before = *level;
         *level = before.next(bytes, max);
+
         match (before, *level) {
             (LoggedLevel::Normal, LoggedLevel::Near) => {
                 warn!(bytes, max, "memory usage above 90 % of the limit");

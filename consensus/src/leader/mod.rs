@@ -8,7 +8,7 @@
 //!
 //! | duty | files |
 //! |---|---|
-//! | pack proposals into entries, with timestamp and flags | [`sequencer`], [`window`], [`log_clock`] |
+//! | pack proposals into entries, with time and flags | [`sequencer`], [`window`], [`log_clock`] |
 //! | reject writes that add data | [`memory_limit`], [`reserve`], [`disk_limit`] |
 //! | end sessions | [`session_tracker`], [`absences`], [`session_clock`], [`session_expiry`] |
 //! | delete empty containers and expired TTL znodes | [`reaper`] |
@@ -64,7 +64,7 @@ pub use named_successor::TransferRefusal;
 pub(crate) use reaper::Reaper;
 pub(crate) use reconfig_requested::ReconfigRequested;
 pub(crate) use reconfigure::Reconfigurer;
-pub(crate) use sequencer::{GenerationEnded, MeteredRaft, Sequencer};
+pub(crate) use sequencer::{GenerationEnded, MeteredRaft, ProposalSender, Sequencer};
 pub(crate) use session_expiry::SessionExpiry;
-pub(crate) use session_tracker::{SessionTracker, changed_session};
+pub(crate) use session_tracker::{LastAnswer, SessionTracker, changed_session};
 pub(crate) use transfer::transfer_leadership;

@@ -72,7 +72,10 @@ impl NamedSuccessor<'_> {
     /// but not who leads next. The future must not be cancelled.
     pub(crate) async fn transfer(self) -> Result<(), TransferRefusal> {
         self.check()?;
-        let (mut refusal, tested_at) = (TransferRefusal::NoCommit, Instant::now());
+
+        // A timeout is blamed on the step that the test has reached.
+        let mut refusal = TransferRefusal::NoCommit;
+        let tested_at = Instant::now();
         let test = async {
             let index = self.commit_test_entry().await?;
             refusal = TransferRefusal::Lagging;
@@ -80,6 +83,7 @@ impl NamedSuccessor<'_> {
         };
         let tested = timeout(TEST_ENTRY_TIMEOUT, test).await;
         tested.unwrap_or(Err(refusal))?;
+
         // Another transfer may have begun meanwhile.
         let term = self.check()?;
         self.election.eligibility.give_head_start(STEPS_OF_SUCCESSOR * tested_at.elapsed());
@@ -92,21 +96,26 @@ impl NamedSuccessor<'_> {
         let Self { raft, election, disk_limit, successor } = *self;
         // Copied at once, because Raft blocks while a reference to its metrics is held.
         let metrics = raft.metrics().borrow_watched().clone();
-        let (term, membership) = (metrics.current_term, metrics.membership_config.membership());
+        let term = metrics.current_term;
+        let membership = metrics.membership_config.membership();
         let silence_max = election.timeouts.silence_max(MemberId::new(successor));
-        Err(if metrics.state != ServerState::Leader || election.leader_contact.is_transferred(term) {
-            TransferRefusal::NotLeader
-        } else if membership.get_joint_config().len() > 1 {
-            TransferRefusal::MembershipChanges
-        } else if !membership.voter_ids().any(|voter| voter == successor) {
-            TransferRefusal::NoVoter
-        } else if !is_responding(&metrics, successor, silence_max) {
-            TransferRefusal::Silent
-        } else if disk_limit.has_reported_low(successor) {
-            TransferRefusal::DiskLow
-        } else {
-            return Ok(term);
-        })
+
+        if metrics.state != ServerState::Leader || election.leader_contact.is_transferred(term) {
+            return Err(TransferRefusal::NotLeader);
+        }
+        if membership.get_joint_config().len() > 1 {
+            return Err(TransferRefusal::MembershipChanges);
+        }
+        if !membership.voter_ids().any(|voter| voter == successor) {
+            return Err(TransferRefusal::NoVoter);
+        }
+        if !is_responding(&metrics, successor, silence_max) {
+            return Err(TransferRefusal::Silent);
+        }
+        if disk_limit.has_reported_low(successor) {
+            return Err(TransferRefusal::DiskLow);
+        }
+        Ok(term)
     }
 
     /// Returns the index of the entry.

@@ -1,4 +1,5 @@
 //! Decides when the waiting transactions become an entry, and how many of them.
+
 use std::collections::VecDeque;
 use std::time::Instant;
 
@@ -47,7 +48,7 @@ impl PendingTransactions {
         self.transactions.iter().take(fits.count().max(1))
     }
 
-    /// Takes the first ones.
+    /// Takes the `count` oldest transactions.
     pub(super) fn take(&mut self, count: usize) -> Vec<Bytes> {
         let packed: Vec<Bytes> = self.transactions.drain(..count).collect();
         self.bytes -= packed.iter().map(Bytes::len).sum::<usize>();

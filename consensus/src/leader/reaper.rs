@@ -60,13 +60,15 @@ impl Reaper {
     /// Checks all candidates once and proposes deletions at the configured rate. Returns their
     /// number.
     async fn propose_deletions(&self) -> usize {
-        let (mut after, mut proposed) = (None, 0);
+        let mut after = None;
+        let mut proposed = 0;
         let mut next_at = Instant::now();
         loop {
             let now = clock::wall();
             let never_used_ms = self.config.never_used_ms;
             let (expired, last) =
                 self.replica.read(|machine| next_expired(machine, after.as_ref(), now, never_used_ms));
+
             for path in expired {
                 // A deletion that is not proposed now is found again at the next check.
                 let Some(sender) = self.sequencer.try_sender() else { return proposed };
@@ -75,13 +77,15 @@ impl Reaper {
                     return proposed;
                 }
                 proposed += 1;
+
                 // A timer is late by a millisecond or more, which must not lower the rate.
-                next_at +=
-                    next_at.elapsed().saturating_sub(LATENESS_MADE_UP) + self.config.deletion_interval();
+                let lost_time = next_at.elapsed().saturating_sub(LATENESS_MADE_UP);
+                next_at += lost_time + self.config.deletion_interval();
                 if next_at > Instant::now() {
                     sleep_until(next_at).await;
                 }
             }
+
             if last.is_none() {
                 return proposed;
             }
@@ -106,7 +110,8 @@ fn next_expired(
 ) -> (Vec<ZnodePath>, Option<ZnodePath>) {
     let portion: Vec<_> = machine.expirable_znodes(after).take(REAPER_ZNODES_PER_LOCK_MAX).collect();
     let is_full = portion.len() == REAPER_ZNODES_PER_LOCK_MAX;
-    let last = portion.last().filter(|_| is_full).map(|path| (*path).clone());
+    let last = if is_full { portion.last().copied().cloned() } else { None };
+
     let expired =
         portion.into_iter().filter(|path| machine.may_expire(path, now, never_used_ms)).cloned().collect();
     (expired, last)

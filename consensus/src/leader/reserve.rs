@@ -58,50 +58,77 @@ impl Reserve {
     /// Counts a command. The state had `before` bytes.
     pub(super) fn applied(&mut self, machine: &Machine, before: u64, action: &Action, applied: &Applied) {
         let after = machine.state_bytes();
-        if after + self.span() < self.max {
+        let is_far_below_limit = after + self.span() < self.max;
+        if is_far_below_limit {
             if !self.added.is_empty() || !self.creators.is_empty() {
-                (self.added, self.creators) = Default::default();
+                self.added = HashMap::new();
+                self.creators = HashMap::new();
             }
             return;
         }
-        let changed = |kind| applied.changes.iter().filter(move |it| it.kind == kind).map(|it| &it.path);
-        let mut bytes = after.cast_signed() - before.cast_signed();
-        for path in changed(ChangeKind::Deleted) {
-            let Some(charge) = self.creators.remove(path) else { continue };
-            self.count(Charge { bytes: -charge.bytes, ..charge });
-            bytes += charge.bytes;
-        }
+
+        // What the deletions have freed goes to the creators, and the rest counts for the writer.
+        let refunded = self.refund_deleted(applied);
+        let bytes = after.cast_signed() - before.cast_signed() + refunded;
         let Some(accounts) = accounts(machine, action) else { return };
+
         // A creator was also charged for what its znode shares with others, such as an ACL. That
         // may stay when the znode goes, but it is not the fault of the client that deletes.
         let bytes = if may_add_data(action) { bytes } else { bytes.min(0) };
         let charge = Charge { accounts, is_from_reserve: before > self.max, bytes };
+
         if let [change] = &applied.changes[..]
             && change.kind == ChangeKind::DataChanged
         {
-            return self.value_changed(&change.path, charge);
+            self.value_changed(&change.path, charge);
+        } else {
+            self.count(charge);
+            self.record_creator(machine, applied, charge);
         }
-        self.count(charge);
-        let created =
-            Vec::from_iter(changed(ChangeKind::Created).filter(|it| bytes > 0 && machine.contains(it)));
+    }
+
+    /// Credits the bytes of deleted znodes to the accounts of their creators. Returns their sum.
+    fn refund_deleted(&mut self, applied: &Applied) -> i64 {
+        let mut refunded = 0;
+        for path in changed_paths(applied, ChangeKind::Deleted) {
+            let Some(charge) = self.creators.remove(path) else { continue };
+            self.count(Charge { bytes: -charge.bytes, ..charge });
+            refunded += charge.bytes;
+        }
+        refunded
+    }
+
+    /// Divides the charge of a write evenly among the znodes that it has created.
+    fn record_creator(&mut self, machine: &Machine, applied: &Applied, charge: Charge) {
+        if charge.bytes <= 0 {
+            return;
+        }
+
+        // A multi can delete a znode that it has created.
+        let created: Vec<_> =
+            changed_paths(applied, ChangeKind::Created).filter(|path| machine.contains(path)).collect();
         for path in created.iter().take(RESERVE_ZNODES_MAX - self.creators.len()) {
-            let bytes = bytes.unsigned_abs().div_ceil(created.len() as u64).cast_signed();
+            let bytes = charge.bytes.unsigned_abs().div_ceil(created.len() as u64).cast_signed();
             self.creators.insert((*path).clone(), Charge { bytes, ..charge });
         }
     }
 
     /// Admits a write to the reserve if it fits. The caller releases the result after its apply.
     pub(super) fn claim(&mut self, machine: &Machine, action: &Action) -> Option<Charge> {
-        let (accounts, bytes) = (accounts(machine, action)?, growth_max(machine, action)?);
+        let accounts = accounts(machine, action)?;
+        let bytes = growth_max(machine, action)?;
+
         let fits =
             |(account, divisor)| self.added.get(&account).unwrap_or(&0) + bytes <= self.span() / divisor;
         let has_room = machine.state_bytes() + self.in_flight + bytes <= self.max + MEMORY_RESERVE_BYTES;
-        (has_room && accounts.into_iter().zip(SHARE_DIVISORS).all(fits)).then(|| {
-            let charge = Charge { accounts, is_from_reserve: true, bytes: bytes.cast_signed() };
-            self.in_flight += bytes;
-            self.count(charge);
-            charge
-        })
+        if !has_room || !accounts.into_iter().zip(SHARE_DIVISORS).all(fits) {
+            return None;
+        }
+
+        let charge = Charge { accounts, is_from_reserve: true, bytes: bytes.cast_signed() };
+        self.in_flight += bytes;
+        self.count(charge);
+        Some(charge)
     }
 
     /// Takes back the result of [`Self::claim`].
@@ -134,7 +161,9 @@ impl Reserve {
     }
 
     fn count(&mut self, Charge { accounts, is_from_reserve, bytes }: Charge) {
-        for account in &accounts[..if is_from_reserve { accounts.len() } else { 1 }] {
+        // Below the limit, only the account of the address within the subtree is charged.
+        let charged = if is_from_reserve { &accounts[..] } else { &accounts[..1] };
+        for account in charged {
             let sum = self.added.remove(account).unwrap_or(0).saturating_add_signed(bytes);
             if sum > 0 && self.added.len() < RESERVE_ZNODES_MAX {
                 self.added.insert(*account, sum);
@@ -143,11 +172,15 @@ impl Reserve {
     }
 }
 
+fn changed_paths(applied: &Applied, kind: ChangeKind) -> impl Iterator<Item = &ZnodePath> {
+    applied.changes.iter().filter(move |change| change.kind == kind).map(|change| &change.path)
+}
+
 /// Whether the flag `MEMORY_FULL` can change the outcome of a command.
 pub(super) fn may_add_data(action: &Action) -> bool {
-    operations(action)
-        .iter()
-        .any(|it| it.as_create().is_some() || matches!(it, Write::SetData { .. } | Write::SetAcl { .. }))
+    operations(action).iter().any(|write| {
+        write.as_create().is_some() || matches!(write, Write::SetData { .. } | Write::SetAcl { .. })
+    })
 }
 
 /// The operations of a client's write.
@@ -164,30 +197,33 @@ fn accounts(machine: &Machine, action: &Action) -> Option<[u64; 3]> {
     let Action::Write { session, .. } = action else { return None };
     let path = operations(action).iter().find_map(|write| match write {
         Write::SetData { path, .. } | Write::SetAcl { path, .. } | Write::Delete { path, .. } => Some(path),
-        write => write.as_create().map(|it| &it.path),
+        write => write.as_create().map(|create| &create.path),
     })?;
-    let (address, subtree) = (&*machine.session(*session)?.address, path::parent(path)?.split('/').nth(1)?);
+    let address = &*machine.session(*session)?.address;
+    let subtree = path::parent(path)?.split('/').nth(1)?;
+
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
-    Some([(address, subtree), (address, "/"), ("/", subtree)].map(|it| hasher.hash_one(it)))
+    // "/" stands for any subtree, or for any address.
+    Some([(address, subtree), (address, "/"), ("/", subtree)].map(|account| hasher.hash_one(account)))
 }
 
 /// The most that a write can add; `None` if it is not a write.
 fn growth_max(machine: &Machine, action: &Action) -> Option<u64> {
     let Action::Write { identities, .. } = action else { return None };
+
     let length = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, bytes::Bytes::len);
     let own = Vec::from_iter(identities.iter().map(|id| proto::Acl { id: id.clone(), ..proto::Acl::open() }));
     let acl = |entries: &Option<Vec<proto::Acl>>| {
         let entries = entries.as_deref().unwrap_or_default();
-        machine::acl_bytes(entries)
-            + machine::acl_bytes(&own) * entries.iter().filter(|it| it.id.scheme == "auth").count() as u64
+        // Each `auth` entry is replaced by all identities of the client.
+        let auth_entries = entries.iter().filter(|entry| entry.id.scheme == "auth").count() as u64;
+        machine::acl_bytes(entries) + machine::acl_bytes(&own) * auth_entries
     };
+
     let growth = |write: &Write| match (write, write.as_create()) {
-        (_, Some(it)) => {
-            ZNODE_BYTES
-                + INDEXED_BYTES
-                + PARENT_BYTES
-                + (it.path.len() + length(&it.data)) as u64
-                + acl(&it.acl)
+        (_, Some(create)) => {
+            let payload = (create.path.len() + length(&create.data)) as u64;
+            ZNODE_BYTES + INDEXED_BYTES + PARENT_BYTES + payload + acl(&create.acl)
         }
         (Write::SetData { path, data, .. }, _) => {
             length(data).saturating_sub(machine.data_bytes_at(path)) as u64

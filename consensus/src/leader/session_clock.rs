@@ -16,11 +16,17 @@ use crate::raft::convert::{decode_age, encode_millis};
 pub(super) fn expires_at(heard_at: Instant, timeout: Duration, gaps: &[Range<Instant>]) -> Instant {
     let mut end = heard_at + timeout;
     let mut has_restarted = false;
-    for gap in &gaps[gaps.partition_point(|gap| gap.end <= heard_at)..] {
+
+    let gaps_before_silence = gaps.partition_point(|gap| gap.end <= heard_at);
+    for gap in &gaps[gaps_before_silence..] {
         if gap.start >= end {
             break;
-        } else if !has_restarted && gap.end - gap.start >= lease::CLOSES.of(timeout) {
-            (end, has_restarted) = (gap.end + timeout, true);
+        }
+
+        let closes_connection = gap.end - gap.start >= lease::CLOSES.of(timeout);
+        if closes_connection && !has_restarted {
+            end = gap.end + timeout;
+            has_restarted = true;
         } else {
             end += gap.end - gap.start.max(heard_at);
         }
@@ -52,10 +58,13 @@ impl ServiceRecord {
 
     /// Records that the service has returned at this time.
     pub(super) fn end_gap(&mut self, at: Instant) {
-        self.gaps.extend(Some(self.served_until..at).filter(|gap| !gap.is_empty()));
+        if self.served_until < at {
+            self.gaps.push(self.served_until..at);
+        }
         self.extend(at);
     }
 
+    /// The ages in milliseconds of the start and the end of each gap, and then of `served_until`.
     pub(super) fn encode(&self, now: Instant) -> Vec<u32> {
         let moments = self.gaps.iter().flat_map(|gap| [gap.start, gap.end]).chain([self.served_until]);
         moments.map(|at| encode_millis(now - at)).collect()

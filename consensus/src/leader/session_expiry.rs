@@ -63,22 +63,34 @@ impl SessionExpiry {
             #[cfg(any(test, feature = "simulation"))]
             let has_gap = has_gap && !is_injected(Bug::SessionsAgeInOutage);
 
-            let expired = tracker.clocks.lock().as_mut().map(|clocks| {
-                if has_gap {
-                    clocks.service.end_gap(served_at);
-                } else if !clocks.has_open_renewals(served_at) {
-                    // A slow commit is not a gap. But a reconnect that waits for it may still be
-                    // lost, so a gap that follows starts where the wait began.
-                    clocks.service.extend(stuck_since.map_or(served_at, |since| since.min(served_at)));
-                }
-                clocks.take_expired(served_at, tracker.tick)
-            });
-
-            let expired = expired.filter(|expired| !expired.is_empty());
-            if let Some((expired, sender)) = expired.zip(self.sequencer.try_sender()) {
+            let expired = self.advance_clocks(served_at, has_gap, stuck_since);
+            if let Some(sender) = self.sequencer.try_sender()
+                && !expired.is_empty()
+            {
                 select(pin!(sender.ended()), pin!(self.propose_expiries(&sender, expired))).await;
             }
         }
+    }
+
+    /// Continues the record of the service up to `served_at`, and returns the expired sessions.
+    fn advance_clocks(
+        &self,
+        served_at: Instant,
+        has_gap: bool,
+        stuck_since: Option<Instant>,
+    ) -> Vec<(SessionId, Attachment)> {
+        let mut clocks = self.tracker.clocks.lock();
+        let Some(clocks) = clocks.as_mut() else { return Vec::new() };
+
+        if has_gap {
+            clocks.service.end_gap(served_at);
+        } else if !clocks.has_open_renewals(served_at) {
+            // A slow commit is not a gap. But a reconnect that waits for it may still be lost, so a
+            // gap that follows starts where the wait began.
+            clocks.service.extend(stuck_since.map_or(served_at, |since| since.min(served_at)));
+        }
+
+        clocks.take_expired(served_at, self.tracker.tick)
     }
 
     /// Until when the ensemble is known to have served. `None` if it does not serve.
@@ -97,7 +109,8 @@ impl SessionExpiry {
         let voters = election.voters();
         let clocks = self.tracker.clocks.lock();
         let reports_due = &clocks.as_ref()?.reports_due;
-        Some(served_at.min(voters.reached_by_quorum(|voter| reports_due.get(&voter).copied())?))
+        let reachable_until = voters.reached_by_quorum(|voter| reports_due.get(&voter).copied())?;
+        Some(served_at.min(reachable_until))
     }
 
     /// Proposes the end of these sessions in portions, so that writes enter the log in between.
@@ -106,6 +119,7 @@ impl SessionExpiry {
         if !few {
             info!(sessions = expired.len(), "expiring many sessions at once");
         }
+
         let mut items = 0;
         for (session, attachment) in expired {
             if few {
@@ -113,10 +127,12 @@ impl SessionExpiry {
             } else {
                 debug!(%session, %attachment, "expiring session");
             }
+
             items += self.replica.read(|machine| machine.items_of_session(session));
             if sender.push(entry::encode_expiry(session, attachment)).await.is_err() {
                 return;
             }
+
             if items >= ENDING_ITEMS_MAX {
                 let has_ended_or_moved = |machine: &Machine| {
                     machine.session(session).is_none_or(|current| current.attachment != attachment)

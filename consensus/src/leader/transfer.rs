@@ -30,11 +30,13 @@ pub(super) async fn transfer_leadership_to(raft: &Raft, election: &Election, may
     // Slow round trips can make `silence_max` longer than a whole shutdown may take.
     let wait = silence_max.min(LEADER_TRANSFER_TIMEOUT);
     let confirm = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(wait);
-    if !(is_leader(raft) && raft.get_read_linearizer(confirm).await.is_ok()) {
+    if !is_leader(raft) || raft.get_read_linearizer(confirm).await.is_err() {
         return;
     }
+
     // Copied at once, because Raft blocks while a reference to its metrics is held.
     let metrics = raft.metrics().borrow_watched().clone();
+
     // A member that still recovers its vote refuses leadership. It may have recovered since its
     // last request, so it remains the second choice.
     let is_preferred = |id| may_lead(id) && !election.recovering_peers.contains(id);
@@ -53,23 +55,29 @@ pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, suc
     if raft.trigger().transfer_leader(successor).await.is_err() {
         return;
     }
+
     let own = *raft.node_id();
     let other_leads =
         |metrics: &RaftMetrics<TypeConfig>| metrics.current_leader.is_some_and(|leader| leader != own);
     let wait = raft.wait(Some(LEADER_TRANSFER_TIMEOUT + election.eligibility.head_start()));
     if let Ok(now) = wait.metrics(other_leads, "leadership transferred").await {
         // The status may not report the new leader any more if this member stops.
-        return info!(leader = now.current_leader, term = now.current_term, "transferred leadership");
+        info!(leader = now.current_leader, term = now.current_term, "transferred leadership");
+        return;
     }
+
     // Raft may wait for the disk, and then its metrics do not show the successor.
     if election.leader_contact.last_heartbeat(term + 1).is_some() {
-        return info!(leader = successor, term = term + 1, "transferred leadership");
+        info!(leader = successor, term = term + 1, "transferred leadership");
+        return;
     }
+
     warn!(successor, "leadership transfer timed out; an election follows");
     #[cfg(any(test, feature = "simulation"))]
     if is_injected(Bug::TransferNeverEnds) {
         return;
     }
+
     // Without its election timer, openraft never gives a transfer up. If no other voter may stand,
     // the ensemble would keep a leader that sends nothing. In the next term it may stand again.
     if is_leader(raft) {
@@ -87,9 +95,11 @@ fn successor(
     silence_max: Duration,
     may_lead: impl Fn(u64) -> bool,
 ) -> Option<u64> {
-    let (replication, heartbeat) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
+    let replication = metrics.replication.as_ref()?;
+    let heartbeat = metrics.heartbeat.as_ref()?;
     let answers =
         |id: &u64| heartbeat.get(id).copied().flatten().is_some_and(|acked| acked.elapsed() <= silence_max);
+
     let membership = metrics.membership_config.membership();
     membership
         .voter_ids()

@@ -28,14 +28,16 @@ pub(super) async fn outvote(
         history.differences.wait_for_peer().await;
         let Ok(leading) = leadership.wait_for(|now| now.is_self).await.map(|now| *now) else { return };
         let differing = history.differences.peers();
+
         // A read index proves that a majority has this leader's entries, and follows it now.
         // Without that, one member from an old copy could make all others give up their data.
         if read_index.wait().await.is_ok() && *leadership.borrow() == leading {
             let still_differs =
-                |lacking: &Option<Landmark>| lacking.is_none_or(|it| history.lineage.lacks(it));
+                |lacking: &Option<Landmark>| lacking.is_none_or(|landmark| history.lineage.lacks(landmark));
             let members = differing.into_iter().filter(|(_, lacking)| still_differs(lacking));
             join_all(members.map(|(member, lacking)| ask(&peers, member, leading.term, lacking))).await;
         }
+
         sleep(PAUSE).await;
     }
 }
@@ -44,6 +46,7 @@ async fn ask(peers: &Peers, member: MemberId, term: u64, lacking: Option<Landmar
     let Some(mut peer) = peers.urgent_client(member) else { return };
     let followers = peers.election().quorum(term).members();
     let request = SetAsideRequest { term, followers, lacking: lacking.map(Landmark::encode) };
+
     // The next heartbeat shows whether it has worked.
     let _ = timeout(PEER_REPLY_TIMEOUT, peer.set_aside(request)).await;
 }

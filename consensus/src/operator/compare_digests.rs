@@ -53,15 +53,16 @@ impl DigestComparison {
     /// A difference means that a build applies entries in another way than the others, or that
     /// memory or a disk is broken.
     pub(crate) async fn run_repeatedly(self) {
-        let (mut status, mut repeat_after) = (self.status.clone(), REPEAT_PAUSE_MIN);
+        let mut status = self.status.clone();
+        let mut repeat_after = REPEAT_PAUSE_MIN;
         let mut due_at = Instant::now() + COMPARISON_INTERVAL;
         loop {
             let differs =
                 status.wait_for(|status| status.role == Role::Leader && !status.other_data.is_empty());
-            match timeout_at(due_at, differs).await.map(|found| found.is_ok()) {
-                Ok(true) => sleep(repeat_after).await,
-                Ok(false) => return,
-                Err(_) => {}
+            match timeout_at(due_at, differs).await.map(|found| found.map(drop)) {
+                Ok(Ok(())) => sleep(repeat_after).await,
+                Ok(Err(_stopped)) => return,
+                Err(_due) => {}
             }
 
             // The interval includes the comparison, which waits for members that do not answer.
@@ -83,6 +84,7 @@ impl DigestComparison {
     pub(crate) async fn run(&self) -> Result<Vec<MemberDigest>, LeaderRequestError> {
         let marker = random_marker();
         self.append_marker(marker).await?;
+
         let members: Vec<MemberId> = self.status.borrow().members.keys().copied().collect();
         let requests = members.into_iter().map(|member| async move {
             let digest = if member == self.own {
@@ -93,6 +95,7 @@ impl DigestComparison {
             MemberDigest { member, digest }
         });
         let digests = join_all(requests).await;
+
         let before = self.peers.history().differences.digests();
         let differing = find_differing(&digests, &before);
         if !differing.is_subset(&before) {
@@ -126,6 +129,7 @@ impl DigestComparison {
             let appended = leader::append_digest_marker(&self.raft, marker).await;
             return appended.map_err(LeaderRequestError::NotAppended);
         }
+
         let leader = leader.ok_or(LeaderRequestError::NoLeader)?;
         let mut peer = self.peers.ensemble_client(leader).ok_or(LeaderRequestError::NoAddress)?;
         let reply = timeout(DIGEST_TIMEOUT, peer.mark(MarkRequest { mark: marker.get() })).await;
@@ -141,6 +145,7 @@ impl DigestComparison {
             Code::NotFound => status.message().to_owned(),
             _ => format!("cannot be reached: {}", status.message()),
         })?;
+
         let reply = reply.into_inner();
         let at = reply.at.unwrap_or_default();
         Ok(StateDigest {
@@ -158,9 +163,14 @@ impl DigestComparison {
 fn find_differing(members: &[MemberDigest], before: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
     let digest_of = |member: &MemberDigest| member.digest.as_ref().ok().map(|state| state.digest);
     let digests: Vec<u64> = members.iter().filter_map(digest_of).collect();
-    let differs = |member: &&MemberDigest| match digest_of(member).filter(|_| digests.len() > 1) {
-        Some(own) => 2 * digests.iter().filter(|other| **other == own).count() <= digests.len(),
-        None => before.contains(&member.member) && members.len() > 1,
+
+    let differs = |member: &&MemberDigest| match digest_of(member) {
+        Some(own) if digests.len() > 1 => {
+            let agreeing = digests.iter().filter(|other| **other == own).count();
+            2 * agreeing <= digests.len()
+        }
+        // There is nothing to compare, so the last result stands.
+        _ => before.contains(&member.member) && members.len() > 1,
     };
     members.iter().filter(differs).map(|member| member.member).collect()
 }

@@ -101,51 +101,83 @@ pub(crate) struct SyncCheck {
 impl SyncCheck {
     pub(crate) async fn run(&self, read_index: &ReadIndex, scope: SyncScope) -> Result<(), NotInSync> {
         let status = self.status.borrow().clone();
-        // These first, because they explain a missing leader. With the scope of a readiness probe,
-        // one wrong member must not take the others out of service.
-        let counts_peers = scope != SyncScope::Own;
-        if let Some(peer) = status.other_history.first().filter(|_| counts_peers || status.leader.is_none()) {
-            return Err(NotInSync::OtherHistory(self.own, *peer));
-        }
-        let is_outnumbered = 2 * status.other_data.len() < status.members.len();
-        let counts = |member: &&MemberId| counts_peers || (**member == self.own && is_outnumbered);
-        if let Some(member) = status.other_data.iter().find(counts) {
-            return Err(NotInSync::OtherData(*member));
-        }
+
+        // Differences come first, because they explain a missing leader.
+        self.check_differences(&status, scope)?;
         if scope == SyncScope::Differences {
             return Ok(());
         }
-        if let Some(peer) = self.peers.one_way_links().into_keys().find(|_| status.leader.is_none()) {
-            return Err(NotInSync::OneWayLink(peer));
+
+        self.check_own(&status, read_index).await?;
+        if scope == SyncScope::Own {
+            return Ok(());
         }
-        if let Some((state, cause)) = status.hindered() {
-            return Err(NotInSync::Hindered(state, cause.clone()));
-        }
-        status.leader.ok_or(NotInSync::NoLeader)?;
-        if !status.vote_recovered {
-            return Err(NotInSync::NoVote);
-        }
-        if !status.recovered || !matches!(timeout(ANSWER_WAIT_MAX, read_index.wait()).await, Ok(Ok(()))) {
-            return Err(NotInSync::Behind);
-        }
-        let peers = status.members.into_iter().filter(|(id, _)| *id != self.own && counts_peers);
+
+        let peers = status.members.into_iter().filter(|(id, _)| *id != self.own);
         let checks =
             peers.map(|(id, (_, votes))| self.check_peer(id, votes && scope == SyncScope::AllVoters));
         join_all(checks).await.into_iter().collect()
     }
 
+    /// Checks that no member is known to have another history or other data.
+    fn check_differences(&self, status: &Status, scope: SyncScope) -> Result<(), NotInSync> {
+        // In a readiness probe, one wrong member must not take the others out of service.
+        let counts_peers = scope != SyncScope::Own;
+        if let Some(peer) = status.other_history.first()
+            && (counts_peers || status.leader.is_none())
+        {
+            return Err(NotInSync::OtherHistory(self.own, *peer));
+        }
+
+        let is_outnumbered = 2 * status.other_data.len() < status.members.len();
+        let counts = |member: &&MemberId| counts_peers || (**member == self.own && is_outnumbered);
+        if let Some(member) = status.other_data.iter().find(counts) {
+            return Err(NotInSync::OtherData(*member));
+        }
+        Ok(())
+    }
+
+    /// Checks that this member has a leader, its vote and all committed entries.
+    async fn check_own(&self, status: &Status, read_index: &ReadIndex) -> Result<(), NotInSync> {
+        if let Some(peer) = self.peers.one_way_links().into_keys().next()
+            && status.leader.is_none()
+        {
+            return Err(NotInSync::OneWayLink(peer));
+        }
+        if let Some((state, cause)) = status.hindered() {
+            return Err(NotInSync::Hindered(state, cause.clone()));
+        }
+        if status.leader.is_none() {
+            return Err(NotInSync::NoLeader);
+        }
+        if !status.vote_recovered {
+            return Err(NotInSync::NoVote);
+        }
+        if !status.recovered {
+            return Err(NotInSync::Behind);
+        }
+
+        match timeout(ANSWER_WAIT_MAX, read_index.wait()).await {
+            Ok(Ok(())) => Ok(()),
+            _ => Err(NotInSync::Behind),
+        }
+    }
+
+    /// Asks another member whether it is fit. A silent member passes, unless it `must_answer`.
     pub(crate) async fn check_peer(&self, peer: MemberId, must_answer: bool) -> Result<(), NotInSync> {
-        let reply = async { Some(self.peers.ensemble_client(peer)?.standing(StandingRequest {}).await) };
+        let call = async { Some(self.peers.ensemble_client(peer)?.standing(StandingRequest {}).await) };
+        let reply = timeout(ANSWER_WAIT_MAX, call).await.unwrap_or(None);
+
         let fit = Fitness::default();
-        let fitness = match timeout(ANSWER_WAIT_MAX, reply).await {
-            Ok(Some(Ok(reply))) if !reply.get_ref().other_history.is_empty() => {
-                return Err(NotInSync::OtherHistory(peer, MemberId::new(reply.get_ref().other_history[0])));
-            }
-            Ok(Some(Ok(reply))) => {
-                let StandingReply { overdue, recovering, .. } = reply.into_inner();
+        let fitness = match reply {
+            Some(Ok(reply)) => {
+                let StandingReply { overdue, recovering, other_history, .. } = reply.into_inner();
+                if let Some(other) = other_history.first() {
+                    return Err(NotInSync::OtherHistory(peer, MemberId::new(*other)));
+                }
                 Fitness { overdue: overdue.map(decode_overdue), is_recovering: recovering, ..fit }
             }
-            Ok(Some(Err(status))) if status.code() == Code::ResourceExhausted => {
+            Some(Err(status)) if status.code() == Code::ResourceExhausted => {
                 Fitness { is_disk_full: true, ..fit }
             }
             // A peer with a new log may reject the call, but it sends recovery requests.

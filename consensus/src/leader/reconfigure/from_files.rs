@@ -33,10 +33,13 @@ impl Reconfigurer {
         if !self.published().0.is_empty() {
             return Ok(());
         }
-        let (mut own, membership) = (self.announcements.own(), self.membership());
+
+        let mut own = self.announcements.own();
+        let membership = self.membership();
         let is_new = |id: &u64| own.is_observer(*id) && membership.get_node(id).is_none();
         let observers = own.0.keys().copied().filter(is_new);
         self.add_learners(term, observers.filter_map(|id| Some((id, own.address(id)?))).collect()).await?;
+
         // The file of a server that becomes an ensemble names members that do not vote yet.
         own.0.retain(|id, line| line.observer || membership.voter_ids().any(|voter| voter == *id));
         if own.0.is_empty() { Ok(()) } else { self.publish(&own).await }
@@ -50,17 +53,23 @@ impl Reconfigurer {
         if self.log_has_server_lines() {
             return self.wait_for_step_after_reconfig(term, leads_since).await;
         }
+
         let membership = self.membership();
         // An earlier leader has failed halfway, or this one has lost its vote and still leads.
         if let [earlier @ .., voters] = membership.get_joint_config().as_slice()
-            && !(earlier.is_empty() && voters.contains(&self.own_id.get()))
+            && (!earlier.is_empty() || !voters.contains(&self.own_id.get()))
         {
             return Step::ReplaceVoters(voters.clone());
         }
-        let (started_at, log_limiter) = (Instant::now(), LogLimiter::default());
+
+        let started_at = Instant::now();
+        let log_limiter = LogLimiter::default();
         loop {
             let view = self.view(term, leads_since);
-            let step = view.next_address_step().map_or_else(|| view.next_step(), |step| Ok(Some(step)));
+            let step = match view.next_address_step() {
+                Some(step) => Ok(Some(step)),
+                None => view.next_step(),
+            };
             let obstacle = match step {
                 // At feature level 0, the published list is read without member 0.
                 Ok(Some(Step::Publish(list))) if self.is_published(&list) => None,
@@ -68,6 +77,7 @@ impl Reconfigurer {
                 Ok(None) => None,
                 Err(obstacle) => Some(obstacle),
             };
+
             if started_at.elapsed() >= REPORT_AFTER {
                 self.report(&view, obstacle.as_ref(), &log_limiter);
             }
@@ -145,9 +155,11 @@ impl Reconfigurer {
             leads_since.elapsed() > UNLISTED_OBSERVER_TIMEOUT
                 && !is_responding(&metrics, *id, UNLISTED_OBSERVER_TIMEOUT)
         };
+
         let mut files = self.announcements.of_followers(term);
         let own = AnnouncedFile { lines: self.announcements.own(), edited: self.addresses.edited() };
         files.insert(self.own_id.get(), own);
+
         MemberView {
             voters: membership.voter_ids().collect(),
             learners: membership.non_write_voter_ids().collect(),
@@ -163,9 +175,12 @@ impl Reconfigurer {
 
     /// Logs each reason why a file has no effect, once a minute.
     fn report(&self, view: &MemberView, obstacle: Option<&Obstacle>, log_limiter: &LogLimiter<&str>) {
-        if let Some(reason) = obstacle.filter(|_| log_limiter.allows(&"obstacle")) {
+        if let Some(reason) = obstacle
+            && log_limiter.allows(&"obstacle")
+        {
             warn!(%reason, "the server lines request other voters; the change waits");
         }
+
         let files = || view.files.iter().filter(|(id, _)| view.voters.contains(id));
         if files().any(|(_, file)| !file.has_same_members(&self.announcements.own()))
             && log_limiter.allows(&"files")
@@ -173,6 +188,7 @@ impl Reconfigurer {
             let files: Vec<String> = files().map(|(id, file)| format!("{id} has {file}")).collect();
             warn!(files = files.join("; "), "server lines differ; they count when a majority has the same");
         }
+
         for (observer, address) in &view.requests {
             let owner = self.addresses.address(MemberId::new(*observer));
             if owner.as_ref() != Some(address) && log_limiter.allows(&"observer") {

@@ -94,10 +94,12 @@ impl Reconfigurer {
         if self.wait_for_earlier_commits().await.is_err() {
             return;
         }
+
         // Together, because the first clients of a new ensemble may read the member list at once.
         if try_join(self.found(term), self.reconcile_membership(term)).await.is_err() {
             return;
         }
+
         let leads_since = Instant::now();
         loop {
             while let Some(request) = self.replica.read(|machine| machine.pending_reconfiguration().cloned())
@@ -106,6 +108,7 @@ impl Reconfigurer {
                     return;
                 }
             }
+
             tokio::select! {
                 biased;
                 () = self.requested.wait() => {}
@@ -126,9 +129,11 @@ impl Reconfigurer {
 
     /// Gives the ensemble its cluster id and its feature level, unless it has an id already.
     async fn found(&self, term: u64) -> Result<(), ReconfigError> {
-        let Some(id) = self.new_cluster_id.filter(|_| self.replica.read(Machine::cluster).is_none()) else {
+        let Some(id) = self.new_cluster_id else { return Ok(()) };
+        if self.replica.read(Machine::cluster).is_some() {
             return Ok(());
-        };
+        }
+
         self.feature_level.found(term, id).await.map_err(|_| ReconfigError::NotLeader)
     }
 
@@ -165,6 +170,7 @@ impl Reconfigurer {
     async fn execute(&self, term: u64, request: &Reconfiguration) -> Result<(), ReconfigError> {
         let wanted = parse_server_lines(&request.lines);
         info!(members = ?request.lines, "starting reconfiguration");
+
         let before = self.membership();
         let changed = if wanted.len() == request.lines.len() {
             self.change_members(term, &wanted).await
@@ -173,7 +179,10 @@ impl Reconfigurer {
             Err(ReconfigError::Rejected("a server line has an invalid host, so its member cannot be reached"))
         };
         let is_rejected = match changed {
-            Ok(()) => self.mark_removed(term, &wanted).await.map(|()| false)?,
+            Ok(()) => {
+                self.mark_removed(term, &wanted).await?;
+                false
+            }
             Err(ReconfigError::NotLeader) => return Err(ReconfigError::NotLeader),
             Err(ReconfigError::Rejected(reason)) => {
                 warn!("reconfiguration rejected: {reason}");
@@ -189,6 +198,7 @@ impl Reconfigurer {
         if is_rejected {
             return Ok(());
         }
+
         info!("reconfiguration committed");
         self.notify_removed_members(&wanted).await;
         self.remove_others(term, &wanted).await?;
@@ -211,6 +221,7 @@ impl Reconfigurer {
                 "a member cannot be listed before the feature level is raised",
             ));
         }
+
         let new: BTreeMap<u64, BasicNode> = wanted
             .iter()
             .map(|(id, line)| (*id, addresses::to_node(line)))
@@ -218,12 +229,14 @@ impl Reconfigurer {
             .collect();
         let voters: BTreeSet<u64> =
             wanted.iter().filter(|(_, line)| !line.observer).map(|(id, _)| *id).collect();
+
         // An earlier leader has put the new voters into the log. No entry can be committed without
         // them any more, so the change cannot be undone.
         if new.is_empty() && matches!(membership.get_joint_config().as_slice(), [_, next] if *next == voters)
         {
             return self.replace_voters(term, voters).await;
         }
+
         if !self.majority_answers_at(&membership, wanted).await {
             return Err(ReconfigError::Rejected("no majority of the voters answers at the new addresses"));
         }
@@ -232,6 +245,7 @@ impl Reconfigurer {
             // depends on them.
             self.change_membership(term, &ChangeMembers::SetNodes(new)).await?;
         }
+
         let membership = self.membership();
         if *membership.get_joint_config() == [voters.clone()] {
             return Ok(());
@@ -243,7 +257,8 @@ impl Reconfigurer {
     /// Gives the members that the first `reconfig` removes their server lines too. From then on, a
     /// learner with a plain address is an observer that only its own file names.
     async fn mark_removed(&self, term: u64, wanted: &BTreeMap<u64, ServerLine>) -> Result<(), ReconfigError> {
-        let (membership, mut removed) = (self.membership(), self.published().0);
+        let membership = self.membership();
+        let mut removed = self.published().0;
         removed.retain(|id, _| !wanted.contains_key(id) && membership.get_node(id).is_some_and(is_plain));
         if removed.is_empty() {
             return Ok(());
@@ -296,6 +311,7 @@ impl Reconfigurer {
             .map(|(id, _)| *id)
             .filter(|id| !wanted.contains_key(id) && is_in_sync(&metrics, *id, self.silence_max(*id)))
             .collect();
+
         let deadline = Instant::now() + MEMBER_REMOVAL_TIMEOUT;
         while Instant::now() < deadline {
             let metrics = self.metrics();
@@ -310,6 +326,7 @@ impl Reconfigurer {
             }
             sleep(CHECK_INTERVAL).await;
         }
+
         if !removed.is_empty() {
             // The heartbeat carries the commit index to them.
             let _ = self.raft.trigger().heartbeat().await;
@@ -335,6 +352,7 @@ impl Reconfigurer {
         if removed.is_empty() {
             return Ok(());
         }
+
         info!(members = ?removed, "removing members from the ensemble");
         self.announcements.forget_requests(&removed);
         self.change_membership(term, &ChangeMembers::RemoveNodes(removed)).await
@@ -348,8 +366,11 @@ impl Reconfigurer {
         }
         let members = parse_server_lines(&self.replica.read(Machine::member_list));
         let plain = before.nodes().filter(|(_, node)| is_plain(node)).map(|(id, node)| (*id, node.clone()));
-        let lines = members.iter().filter(|_| has_server_lines(before));
-        let nodes = plain.chain(lines.map(|(id, line)| (*id, addresses::to_node(line)))).collect();
+        let mut nodes: BTreeMap<u64, BasicNode> = plain.collect();
+        if has_server_lines(before) {
+            nodes.extend(members.iter().map(|(id, line)| (*id, addresses::to_node(line))));
+        }
+
         self.change_membership(term, &ChangeMembers::SetNodes(nodes)).await?;
         self.remove_others(term, &members).await
     }
@@ -395,6 +416,7 @@ impl Reconfigurer {
     }
 }
 
+/// Whether the log has only an address for this node, and no complete server line.
 fn is_plain(node: &BasicNode) -> bool {
     addresses::parse_node(&node.addr).is_none()
 }

@@ -10,6 +10,25 @@ use crate::membership::addresses::{LoggedNodes, logged_address, parse_node};
 use crate::membership::file_edits::has_same_addresses;
 use crate::membership::server_list::ServerList;
 
+/// What an edited file says about one member.
+#[derive(Clone, Copy)]
+enum Edit<'a> {
+    /// The member has this line.
+    Moved(&'a ServerLine),
+    /// The file has no line for the member.
+    LeftBehind,
+}
+
+impl Edit<'_> {
+    fn agrees_with(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Moved(line), Self::Moved(other)) => has_same_addresses(line, other),
+            (Self::LeftBehind, Self::LeftBehind) => true,
+            _ => false,
+        }
+    }
+}
+
 impl MemberView {
     /// The next step towards the edited addresses; `None` if the log has them.
     pub(super) fn next_address_step(&self) -> Option<Step> {
@@ -21,10 +40,14 @@ impl MemberView {
             (wanted != *logged).then_some((*id, wanted))
         };
         let moved: LoggedNodes = self.logged.iter().filter_map(wanted).collect();
+
         let mut published = self.published.clone();
         for (id, line) in &mut published.0 {
-            *line = moved.get(id).and_then(|text| parse_node(text)).unwrap_or_else(|| line.clone());
+            if let Some(new_line) = moved.get(id).and_then(|text| parse_node(text)) {
+                *line = new_line;
+            }
         }
+
         // The list first: the edits end when the log has them, and a new leader needs them.
         if published != self.published {
             return Some(Step::Publish(published));
@@ -35,7 +58,10 @@ impl MemberView {
     fn wanted_line(&self, id: u64, logged: &ServerLine) -> Option<ServerLine> {
         let address = logged.address();
         let unreachable = || parse_node(&format!("0.0.0.0:{}:{}", address.peer_port, address.election_port));
-        let mut line = self.edit_of_a_majority(id)?.cloned().or_else(unreachable)?;
+        let mut line = match self.edit_of_a_majority(id)? {
+            Edit::Moved(line) => line.clone(),
+            Edit::LeftBehind => unreachable()?,
+        };
         line.observer = logged.observer;
         Some(line)
     }
@@ -44,27 +70,28 @@ impl MemberView {
         let edited = self.edit_of_a_majority(id);
         let request = self.requests.get(&id).cloned();
         match edited {
-            Some(Some(line)) => Some(line.address().host_and_port()),
+            Some(Edit::Moved(line)) => Some(line.address().host_and_port()),
             // An observer that no other file names has moved with the others.
-            Some(None) => request.or(Some(String::new())),
-            None => request.filter(|_| logged_address(&self.logged, id).is_none()),
+            Some(Edit::LeftBehind) => Some(request.unwrap_or_default()),
+            None if logged_address(&self.logged, id).is_none() => request,
+            None => None,
         }
     }
 
-    /// The line of a member that a majority has edited alike, or `Some(None)` if it has none.
-    fn edit_of_a_majority(&self, id: u64) -> Option<Option<&ServerLine>> {
+    /// The edit of a member's line on which a majority of the voters agrees.
+    fn edit_of_a_majority(&self, id: u64) -> Option<Edit<'_>> {
         let has_edit = |voter: &&u64| self.edited.get(voter).is_some_and(|edited| edited.contains(&id));
         let files = self.voters.iter().filter(has_edit).filter_map(|voter| self.files.get(voter));
-        let edits: Vec<Option<&ServerLine>> = files.map(|file| file.0.get(&id)).collect();
+        let edits: Vec<Edit<'_>> =
+            files.map(|file| file.0.get(&id).map_or(Edit::LeftBehind, Edit::Moved)).collect();
+
         // A voter that knows itself by a wildcard agrees with any address.
         let has_wildcard = |own: &ServerList| own.contains(id) && own.address(id).is_none();
         let abstains = self.voters.contains(&id) && self.files.get(&id).is_some_and(has_wildcard);
+
         edits.iter().copied().find(|edit| {
-            let is_alike = |other: &&Option<&ServerLine>| match (edit, other) {
-                (Some(edit), Some(other)) => has_same_addresses(edit, other),
-                (edit, other) => edit.is_none() && other.is_none(),
-            };
-            2 * (edits.iter().filter(is_alike).count() + usize::from(abstains)) > self.voters.len()
+            let agreeing = edits.iter().filter(|other| edit.agrees_with(**other)).count();
+            2 * (agreeing + usize::from(abstains)) > self.voters.len()
         })
     }
 }

@@ -24,7 +24,8 @@ impl Reconfigurer {
         let new_address = |id: u64| {
             let address =
                 wanted.get(&id).map(ServerLine::address).filter(|address| !address.is_wildcard())?;
-            let (member, address) = (MemberId::new(id), address.host_and_port());
+            let member = MemberId::new(id);
+            let address = address.host_and_port();
             (member != self.own_id && self.addresses.address(member)? != address).then_some((member, address))
         };
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
@@ -32,6 +33,7 @@ impl Reconfigurer {
         if moving.is_empty() {
             return true;
         }
+
         let stays = |id: &&u64| !moving.iter().any(|(member, _)| member.get() == **id);
         let deadline = Instant::now() + RECONFIG_SYNC_TIMEOUT;
         loop {
@@ -41,12 +43,14 @@ impl Reconfigurer {
                     && !self.election.heartbeat_acks.abstains(**id)
             };
             let mut answering = voters.iter().filter(stays).filter(responds).count();
+
             // A new address may lead to an empty host, which counts for no quorum before it has
             // reached all other voters.
             if answering + moving.len() == voters.len() {
                 let probes = moving.iter().map(|(member, address)| (self.probe)(*member, address.clone()));
                 answering += join_all(probes).await.into_iter().filter(|answers| *answers).count();
             }
+
             if 2 * answering > voters.len() {
                 return true;
             }
@@ -69,15 +73,14 @@ impl Reconfigurer {
             let metrics = self.metrics();
             let in_sync = |id: &&u64| self.is_in_sync(&metrics, **id);
             let has_majority = 2 * voters.iter().filter(in_sync).count() > voters.len();
-            if has_majority && voters.iter().filter(|id| !is_voter(**id)).all(|id| in_sync(&id)) {
+            let has_all_new_voters = voters.iter().all(|id| is_voter(*id) || in_sync(&id));
+            let is_overdue = Instant::now() >= deadline;
+
+            if has_majority && (has_all_new_voters || is_overdue) {
                 return Ok(());
             }
-            if Instant::now() >= deadline {
-                return if has_majority {
-                    Ok(())
-                } else {
-                    Err(ReconfigError::Rejected("no majority of the new voters is in sync"))
-                };
+            if is_overdue {
+                return Err(ReconfigError::Rejected("no majority of the new voters is in sync"));
             }
             sleep(CHECK_INTERVAL).await;
         }

@@ -55,6 +55,8 @@ impl MemberView {
     /// The next step; `None` if nothing is requested.
     pub(super) fn next_step(&self) -> Result<Option<Step>, Obstacle> {
         let wanted = self.files.values().find(|list| self.has_majority(&self.voters, list));
+
+        // New members join as learners, so that they catch up before a quorum depends on them.
         let listed = wanted.iter().flat_map(|list| list.0.keys());
         let listed = listed.filter_map(|id| Some((*id, self.address(*id, wanted?)?)));
         let mut added: BTreeMap<u64, String> = self.requests.clone().into_iter().chain(listed).collect();
@@ -62,15 +64,19 @@ impl MemberView {
         if !added.is_empty() {
             return Ok(Some(Step::AddLearners(added)));
         }
+
         let Some(wanted) = wanted else { return Ok(None) };
         if wanted.voters() != self.voters {
-            return self.check_new_voters(wanted).map(|()| Some(Step::ReplaceVoters(wanted.voters())));
+            self.check_new_voters(wanted)?;
+            return Ok(Some(Step::ReplaceVoters(wanted.voters())));
         }
+
         let unlisted = self.learners.iter().copied().filter(|id| !wanted.contains(*id));
         let removed: BTreeSet<u64> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
         if !removed.is_empty() {
             return Ok(Some(Step::RemoveLearners(removed)));
         }
+
         let list = ServerList(wanted.0.keys().map(|id| (*id, self.line_to_publish(*id, wanted))).collect());
         Ok((list != self.published).then_some(Step::Publish(list)))
     }
@@ -82,6 +88,7 @@ impl MemberView {
         if !added.is_empty() {
             return Some(Step::AddLearners(added));
         }
+
         let unlisted = self.learners.iter().copied().filter(|id| !self.published.contains(*id));
         let removed: BTreeSet<u64> = unlisted.filter(|id| !self.may_be_observer(*id)).collect();
         (!removed.is_empty()).then_some(Step::RemoveLearners(removed))
@@ -92,10 +99,12 @@ impl MemberView {
         if voters.len() < 2 {
             return Err(Obstacle::TooFewVoters);
         }
+
         let lagging: Vec<u64> = voters.difference(&self.in_sync).copied().collect();
         if 2 * lagging.len() >= voters.len() || lagging.iter().any(|id| !self.voters.contains(id)) {
             return Err(Obstacle::NotInSync(lagging));
         }
+
         if self.has_majority(&voters, wanted) { Ok(()) } else { Err(Obstacle::NewVotersDisagree) }
     }
 
@@ -107,9 +116,17 @@ impl MemberView {
     /// Whether a learner stays as an observer that only its own file names. Such an observer is not
     /// published, and may not have reached a new leader yet.
     fn may_be_observer(&self, id: u64) -> bool {
-        let by_own_file = self.files.get(&id).map(|file| file.is_observer(id));
-        self.requests.contains_key(&id)
-            || !self.gone.contains(&id) && by_own_file.unwrap_or(!self.published.contains(id))
+        if self.requests.contains_key(&id) {
+            return true;
+        }
+        if self.gone.contains(&id) {
+            return false;
+        }
+
+        match self.files.get(&id) {
+            Some(own_file) => own_file.is_observer(id),
+            None => !self.published.contains(id),
+        }
     }
 
     /// The files that have the wanted members.

@@ -37,8 +37,14 @@ pub(crate) struct SessionTracker {
     status: watch_channel::Receiver<Status>,
     /// `None` while this member does not lead.
     pub(super) clocks: Mutex<Option<SessionClocks>>,
-    /// The last answer to a report that this member has received or given, and when.
-    pub(crate) last_answer: Mutex<(Instant, TouchesNoted)>,
+    pub(crate) last_answer: Mutex<LastAnswer>,
+}
+
+/// The last answer to a report that this member has received, or has given as the leader.
+#[derive(Clone, Debug)]
+pub(crate) struct LastAnswer {
+    pub(crate) received_at: Instant,
+    pub(crate) answer: TouchesNoted,
 }
 
 /// What the leader of one term knows about the sessions.
@@ -67,10 +73,18 @@ struct SessionClock {
     process: Process,
     /// The earliest time that this process can name to a later leader as the last sign of life.
     heard_after: Option<Instant>,
-    /// Whether the connection has ended; `None` until the process has told this leader about it.
-    is_disconnected: Option<bool>,
+    connection: ReportedConnection,
     /// When the end of the session may be proposed again.
     retry_at: Option<Instant>,
+}
+
+/// What this leader knows about the connection of an attachment. It only advances, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ReportedConnection {
+    /// The attachment is older than this term, and its process has not reported it yet.
+    Unknown,
+    Open,
+    Ended,
 }
 
 impl SessionTracker {
@@ -82,7 +96,10 @@ impl SessionTracker {
             election,
             status,
             clocks: Mutex::default(),
-            last_answer: Mutex::new((Instant::now(), TouchesNoted::default())),
+            last_answer: Mutex::new(LastAnswer {
+                received_at: Instant::now(),
+                answer: TouchesNoted::default(),
+            }),
         }
     }
 
@@ -97,7 +114,11 @@ impl SessionTracker {
     /// Records a member's report, and answers it if this member leads and serves.
     pub(crate) fn report(&self, member: u64, report: &Touches) -> Option<TouchesNoted> {
         let mut clocks = self.clocks.lock();
-        let clocks = clocks.as_mut().filter(|it| report.term.is_none_or(|term| term == it.term))?;
+        let clocks = clocks.as_mut()?;
+        if report.term.is_some_and(|term| term != clocks.term) {
+            return None;
+        }
+
         let now = Instant::now();
         clocks.absences.voters = self.election.voters();
         clocks.record(member, report, now);
@@ -121,34 +142,32 @@ impl SessionTracker {
             clock_ms: (now - clocks.absences.elected_at).as_millis() as u64,
             ..TouchesNoted::default()
         };
-        *self.last_answer.lock() = (now, answer.clone());
+        *self.last_answer.lock() = LastAnswer { received_at: now, answer: answer.clone() };
         Some(TouchesNoted { renewals, ..answer })
     }
 
     /// What the clock of this term's leader shows at least, `at` this time.
     pub(crate) fn leader_clock_ms(&self, term: u64, at: Instant) -> Option<u64> {
-        let (received_at, answer) = &*self.last_answer.lock();
+        let LastAnswer { received_at, answer } = &*self.last_answer.lock();
         (answer.term == term).then(|| answer.clock_ms + (at - *received_at).as_millis() as u64)
     }
 
     /// The absences of the last answer, with their present ages.
     pub(crate) fn known_absences(&self) -> Vec<Absence> {
-        let (received_at, answer) = &*self.last_answer.lock();
+        let LastAnswer { received_at, answer } = &*self.last_answer.lock();
         let age = encode_millis(received_at.elapsed());
-        answer.absences.iter().map(|it| Absence { ago_ms: it.ago_ms.saturating_add(age), ..*it }).collect()
+        let aged = |absence: &Absence| Absence { ago_ms: absence.ago_ms.saturating_add(age), ..*absence };
+        answer.absences.iter().map(aged).collect()
     }
 
     /// Returns the time until each session expires, or `None` if this member does not lead.
     pub(crate) fn deadlines(&self) -> Option<Vec<(Duration, SessionId)>> {
-        let (clocks, now) = (self.clocks.lock(), Instant::now());
+        let clocks = self.clocks.lock();
+        let now = Instant::now();
         let clocks = clocks.as_ref()?;
-        Some(
-            clocks
-                .sessions
-                .iter()
-                .map(|(id, session)| (clocks.end(session, clocks.heard_at(session)) - now, *id))
-                .collect(),
-        )
+
+        let time_left = |session| clocks.end(session, clocks.heard_at(session)) - now;
+        Some(clocks.sessions.iter().map(|(id, session)| (time_left(session), *id)).collect())
     }
 
     /// How often members report to the leader, and the leader checks the deadlines.
@@ -163,7 +182,10 @@ impl SessionTracker {
 
     /// Begins a term. The caller holds the replica's lock, so no session opens or ends meanwhile.
     pub(super) fn start_term(&self, term: u64, machine: &Machine) {
-        let (claims, (received_at, answer)) = (self.known_absences(), self.last_answer.lock().clone());
+        // This member continues from what the previous leader has told it.
+        let claims = self.known_absences();
+        let LastAnswer { received_at, answer } = self.last_answer.lock().clone();
+
         let now = Instant::now();
         let mut clocks = SessionClocks {
             term,
@@ -176,7 +198,10 @@ impl SessionTracker {
             // A member with longer session timeouts than this one may report less often.
             report_delay: 2 * (self.tick / 8).min(TOUCH_INTERVAL_MAX),
         };
-        machine.sessions().for_each(|session| clocks.insert(session, None));
+
+        for session in machine.sessions() {
+            clocks.insert(session, None);
+        }
         clocks.absences.record_claims(self.own, &claims, now, now);
         *self.clocks.lock() = Some(clocks);
     }
@@ -187,7 +212,9 @@ impl SessionClocks {
     /// cannot end a session early.
     fn record(&mut self, member: u64, report: &Touches, now: Instant) {
         let elected_at = self.absences.elected_at;
-        let dated_at = report.clock_ms.map(|it| elected_at + Duration::from_millis(it).min(now - elected_at));
+        let dated_at = report
+            .clock_ms
+            .map(|clock_ms| elected_at + Duration::from_millis(clock_ms).min(now - elected_at));
         let taken_after = dated_at.unwrap_or(elected_at);
 
         for (index, id) in report.sessions.iter().enumerate() {
@@ -197,8 +224,12 @@ impl SessionClocks {
 
             if report.attachments.get(index) == Some(&session.attachment.get()) {
                 session.heard_after = session.heard_after.max(Some(decode_age(taken_after, ago_ms)));
-                session.is_disconnected =
-                    session.is_disconnected.max(report.disconnected.get(index).copied());
+                let reported = match report.disconnected.get(index) {
+                    Some(true) => ReportedConnection::Ended,
+                    Some(false) => ReportedConnection::Open,
+                    None => ReportedConnection::Unknown,
+                };
+                session.connection = session.connection.max(reported);
             }
         }
 
@@ -214,23 +245,35 @@ impl SessionClocks {
     /// Returns the sessions that have expired. A proposal can be lost, so each of them is returned
     /// again after `retry`.
     pub(super) fn take_expired(&mut self, now: Instant, retry: Duration) -> Vec<(SessionId, Attachment)> {
-        let is_due = |it: &SessionClock| self.has_expired(it, now) && it.retry_at <= Some(now);
-        let due = self.sessions.iter().filter(|(_, session)| is_due(session));
-        let mut expired: Vec<_> = due.map(|(id, session)| (*id, session.attachment)).collect();
+        let mut expired = Vec::new();
+        for (id, session) in &self.sessions {
+            let may_propose = session.retry_at.is_none_or(|retry_at| retry_at <= now);
+            if self.has_expired(session, now) && may_propose {
+                expired.push((*id, session.attachment));
+            }
+        }
+        // The order must not depend on the hash table.
+        expired.sort_unstable();
+
         for (id, _) in &expired {
             self.sessions.entry(*id).and_modify(|session| session.retry_at = Some(now + retry));
         }
-        // No silence outlasts two timeouts of service, so older facts decide nothing any more.
+        self.forget_outdated(now, retry);
+        expired
+    }
+
+    /// Forgets old processes and gaps. They decide nothing any more, because no silence outlasts
+    /// two timeouts of service.
+    fn forget_outdated(&mut self, now: Instant, retry: Duration) {
         let longest = self.sessions.values().map(|session| session.timeout).max().unwrap_or_default();
         let gaps = &mut self.service.gaps;
         let is_recent = |at| expires_at(at, 2 * longest + retry, gaps) > now;
+
         self.absences.last_seen.retain(|_, seen| is_recent(seen.at));
         self.reported_until.retain(|process, _| self.absences.last_seen.contains_key(process));
+
         let outdated = gaps.iter().take_while(|gap| !is_recent(gap.end)).count();
         gaps.drain(..outdated);
-        // The order must not depend on the hash table.
-        expired.sort_unstable();
-        expired
     }
 
     fn has_expired(&self, session: &SessionClock, now: Instant) -> bool {
@@ -240,32 +283,42 @@ impl SessionClocks {
         }
 
         let reported_until = self.reported_until.get(&session.process).copied();
-        let is_known_silent =
-            session.is_disconnected == Some(true) || reported_until >= Some(heard_at + session.timeout);
+        let is_reported_silent = reported_until.is_some_and(|until| until >= heard_at + session.timeout);
+        if session.connection == ReportedConnection::Ended || is_reported_silent {
+            return true;
+        }
+
         // A process that has stopped reporting may have heard its client until then.
-        is_known_silent || self.end(session, self.absences.seen_at(session.process)) <= now
+        self.end(session, self.absences.seen_at(session.process)) <= now
     }
 
+    /// The client's last sign of life, as reported or assumed.
     fn heard_at(&self, session: &SessionClock) -> Instant {
         let elected_at = self.absences.elected_at;
-        let seen_at = || self.absences.seen_at(session.process).min(elected_at);
-        let assumed = session.is_disconnected.is_none().then(seen_at);
+
+        // Without a report, the client counts as heard until the election or its process's absence.
+        let assumed = match session.connection {
+            ReportedConnection::Unknown => Some(self.absences.seen_at(session.process).min(elected_at)),
+            ReportedConnection::Open | ReportedConnection::Ended => None,
+        };
         #[cfg(any(test, feature = "simulation"))]
         let assumed = assumed.max(is_injected(Bug::ElectionRenewsSessions).then_some(elected_at));
+
         session.heard_at.max(assumed).unwrap_or(elected_at)
     }
 
+    /// When the session ends if its client stays silent after `heard_at`.
     fn end(&self, session: &SessionClock, heard_at: Instant) -> Instant {
         expires_at(heard_at + self.report_delay, session.timeout, &self.service.gaps)
     }
 
+    /// Starts the clock of a session. `heard_at` is `None` for one from an earlier term.
     fn insert(&mut self, session: &Session, heard_at: Option<Instant>) {
         let process = (session.connection.member.get(), session.connection.boot);
         let newest = self.absences.last_seen.get(&process).map_or(0, |seen| seen.connection);
         let at = heard_at.unwrap_or(self.absences.elected_at);
-        self.absences
-            .last_seen
-            .insert(process, Seen { at, connection: newest.max(session.connection.number) });
+        let seen = Seen { at, connection: newest.max(session.connection.number) };
+        self.absences.last_seen.insert(process, seen);
 
         let clock = SessionClock {
             attachment: session.attachment,
@@ -273,7 +326,11 @@ impl SessionClocks {
             heard_at,
             process,
             heard_after: None,
-            is_disconnected: heard_at.map(|_| false),
+            connection: if heard_at.is_some() {
+                ReportedConnection::Open
+            } else {
+                ReportedConnection::Unknown
+            },
             retry_at: None,
         };
         self.sessions.insert(session.id, clock);
@@ -293,7 +350,9 @@ impl ApplyHook for SessionTracker {
     fn replaced(&self, machine: &Machine) {
         // This member may have become the leader after it received the snapshot.
         let term = self.clocks.lock().as_ref().map(|clocks| clocks.term);
-        term.inspect(|term| self.start_term(*term, machine));
+        if let Some(term) = term {
+            self.start_term(term, machine);
+        }
     }
 }
 

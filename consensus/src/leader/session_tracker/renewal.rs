@@ -31,15 +31,20 @@ impl SessionClocks {
         led_at: Instant,
         now: Instant,
     ) -> Option<Renewal> {
-        let is_expiring = |session: &SessionClock| session.retry_at.is_some();
-        let session = self.sessions.get(&id).filter(|it| !is_expiring(it))?;
+        let session = self.sessions.get(&id)?;
+        let is_expiring = session.retry_at.is_some();
+        if is_expiring {
+            return None;
+        }
 
         #[cfg(any(test, feature = "simulation"))]
         let is_only_voter = is_only_voter || is_injected(Bug::RenewalIgnoresSuccessor);
         // The only voter is succeeded by its own next run, which begins every timeout again.
-        let renewed_at = match is_only_voter {
-            true => led_at,
-            false => led_at.min(self.earliest_inherited_end(session, led_at, now)? - session.timeout),
+        let renewed_at = if is_only_voter {
+            led_at
+        } else {
+            let earliest_end = self.earliest_inherited_end(session, led_at, now)?;
+            led_at.min(earliest_end - session.timeout)
         };
         if now - renewed_at >= lease::ANSWERS.of(session.timeout) {
             return None;
@@ -62,15 +67,16 @@ impl SessionClocks {
     pub(in crate::leader) fn has_open_renewals(&mut self, now: Instant) -> bool {
         let mut renewals = std::mem::take(&mut self.renewals);
         renewals.retain(|id, renewed_at| {
-            self.sessions.get(id).is_some_and(|session| {
-                now < *renewed_at + session.timeout && self.earliest_sign(session, now) < Some(*renewed_at)
-            })
+            let Some(session) = self.sessions.get(id) else { return false };
+            let has_run_out = now >= *renewed_at + session.timeout;
+            !has_run_out && self.earliest_sign(session, now).is_none_or(|sign| sign < *renewed_at)
         });
 
         self.renewals = renewals;
         !self.renewals.is_empty()
     }
 
+    /// The earliest end that a later leader can compute for the session.
     fn earliest_inherited_end(
         &self,
         session: &SessionClock,
@@ -78,12 +84,16 @@ impl SessionClocks {
         now: Instant,
     ) -> Option<Instant> {
         let mut gaps = self.service.gaps.clone();
-        gaps.extend(Some(self.service.served_until..led_at).filter(|gap| !gap.is_empty()));
+        if self.service.served_until < led_at {
+            gaps.push(self.service.served_until..led_at);
+        }
+
         Some(expires_at(self.earliest_sign(session, now)?, session.timeout, &gaps))
     }
 
     /// The earliest time that a later leader can take for the client's last sign of life.
     fn earliest_sign(&self, session: &SessionClock, now: Instant) -> Option<Instant> {
-        session.heard_after.min(self.absences.present_until(&(session.process..=session.process), now))
+        let present_until = self.absences.present_until(&(session.process..=session.process), now)?;
+        Some(session.heard_after?.min(present_until))
     }
 }
