@@ -95,10 +95,12 @@ impl Authors {
         if let Outcome::Closed { session, .. } = &applied.outcome {
             self.writers.remove(session);
         }
+
         let acl_path = changed_acl(command, applied);
         if applied.changes.is_empty() && acl_path.is_none() {
             return;
         }
+
         let number = match (&command.action, &applied.outcome) {
             (_, Outcome::Closed { session, seq, ended, .. }) => {
                 let address = ended.address.to_string();
@@ -112,12 +114,20 @@ impl Authors {
         };
         self.stamps.push(Stamp::new(at, number));
 
-        let deleted = applied.changes.iter().filter(|change| change.kind == ChangeKind::Deleted);
-        let deleted = deleted.map(|change| (&change.path, true));
-        let mut inbox = None;
-        for (path, is_deletion) in deleted.chain(acl_path.iter().map(|path| (path, false))) {
-            let Some(author) = self.authors.get(number) else { return };
-            inbox.get_or_insert_with(|| archive.inbox()).add_change(at, path, is_deletion, author);
+        // Most transactions have nothing for the archive, and need not lock its inbox.
+        let mut deleted =
+            applied.changes.iter().filter(|change| change.kind == ChangeKind::Deleted).peekable();
+        if deleted.peek().is_none() && acl_path.is_none() {
+            return;
+        }
+
+        let Some(author) = self.authors.get(number) else { return };
+        let mut inbox = archive.inbox();
+        for change in deleted {
+            inbox.add_change(at, &change.path, true, author);
+        }
+        if let Some(path) = &acl_path {
+            inbox.add_change(at, path, false, author);
         }
     }
 
@@ -129,10 +139,15 @@ impl Authors {
     /// The transaction with this zxid, if it is recorded.
     pub fn get(&self, zxid: Zxid) -> Option<Transaction> {
         let stamp = self.stamps.iter_from(|stamp| stamp.zxid < zxid).next()?;
+        if stamp.zxid != zxid {
+            return None;
+        }
+
+        // The stamp has only the low bits of the author's number, so count back from the newest.
         let newest = self.authors.added().checked_sub(1)?;
         let age = newest.wrapping_sub(stamp.time_and_author) & AUTHOR_MASK;
         let author = self.authors.get(newest - age).map(|author| Author::clone(author));
-        (stamp.zxid == zxid).then(|| Transaction { at: stamp.moment(), author })
+        Some(Transaction { at: stamp.moment(), author })
     }
 
     /// The first recorded transaction after this time.
@@ -145,6 +160,7 @@ impl Authors {
         self.stamps.cut_at(Stamp::moment, Moment::default())
     }
 
+    /// The number of the author of a write. Its record is reused while it is true.
     fn writer(&mut self, machine: &Machine, session: SessionId, attachment: Attachment, ids: &[Id]) -> u64 {
         let key = (attachment, ids.len());
         if let Some(known) = self.writers.get(&session)
@@ -153,6 +169,7 @@ impl Authors {
         {
             return known.number;
         }
+
         let address = machine.session(session).map(|live| live.address.to_string()).unwrap_or_default();
         let number = self.add(Author::Client { session, address, users: user_names(ids) });
         self.writers.insert(session, KnownWriter { key, number });

@@ -228,22 +228,28 @@ impl Recorder {
     pub fn event_encoded(&self, connection: &mut ConnectionRecord, event: SentEvent) {
         let take_permit = || self.event_rings.0.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         connection.unsent_events += 1;
+
         // A connection has a permit exactly if it has events.
-        let dropped = match connection.events.len() {
-            0 if take_permit().is_err() => Some(event),
-            len => {
-                let is_full = len == RECORDED_EVENTS_PER_CONNECTION_MAX;
-                let oldest = connection.events.pop_front_if(|_| is_full);
-                connection.events.push_back(event);
-                oldest
-            }
-        };
-        connection.dropped_until = connection.dropped_until.max(dropped.map_or(Zxid::ZERO, |it| it.zxid));
+        if connection.events.is_empty() && take_permit().is_err() {
+            connection.dropped_until = connection.dropped_until.max(event.zxid);
+            return;
+        }
+
+        if connection.events.len() == RECORDED_EVENTS_PER_CONNECTION_MAX
+            && let Some(oldest) = connection.events.pop_front()
+        {
+            connection.dropped_until = connection.dropped_until.max(oldest.zxid);
+        }
+        connection.events.push_back(event);
     }
 
     /// Keeps the record of a connection after its end.
     pub fn connection_ended(&self, connection: ConnectionRecord) {
-        self.event_rings.0.fetch_add(usize::from(!connection.events.is_empty()), Relaxed);
+        let has_permit = !connection.events.is_empty();
+        if has_permit {
+            self.event_rings.0.fetch_add(1, Relaxed);
+        }
+
         let mut records = self.connections();
         match connection.end.as_ref().map(|end| end.cause) {
             Some(DisconnectCause::Session) => records.finished.push(connection),

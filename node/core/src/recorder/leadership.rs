@@ -31,7 +31,11 @@ impl Recorder {
     /// Records which members do not respond to this one; `None` if it does not lead.
     pub fn set_silent_members(&self, silent: Option<&BTreeSet<MemberId>>, now: Millis) {
         let mut leadership = self.leadership.lock();
-        let Some(silent) = silent else { return *leadership = None };
+        let Some(silent) = silent else {
+            *leadership = None;
+            return;
+        };
+
         let since = &mut leadership.get_or_insert_default().silent_since;
         *since = silent.iter().map(|id| (*id, since.get(id).copied().unwrap_or(now))).collect();
     }

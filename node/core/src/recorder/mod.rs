@@ -103,7 +103,9 @@ impl Recorder {
     /// Creates a recorder that takes at most this many bytes. With 0 it records nothing.
     pub fn new(bytes: usize, started: Millis) -> Self {
         let share = bytes / SHARES;
-        let (authors, sessions) = (Authors::new(share), SessionRecords::new(share));
+        let authors = Authors::new(share);
+        let sessions = SessionRecords::new(share);
+
         Self {
             is_on: bytes > 0,
             started,
@@ -128,10 +130,12 @@ impl Recorder {
         if !self.is_on {
             return;
         }
+
         let at = Moment::of(machine);
         let records = &mut *self.applied.lock();
         records.start.get_or_insert(at);
         records.authors.applied(machine, at, command, applied, &self.archive);
+
         let decide = |session, member| self.decision(session, member, at.time);
         let Some(event) = records.sessions.applied(at, command, applied, decide) else { return };
         self.archive.inbox().add_session_event(&event);

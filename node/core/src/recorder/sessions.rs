@@ -143,27 +143,28 @@ impl SessionRecords {
         applied: &Applied,
         decide: impl FnOnce(SessionId, MemberId) -> Option<ExpiryDecision>,
     ) -> Option<SessionEvent> {
-        let attach = |attachment, connection: &ConnectionId, address: &str, seen| {
-            let (member, boot, address) = (connection.member, connection.boot, address.to_owned());
-            SessionEventKind::Attached(Attach { attachment, member, boot, address, seen })
-        };
         let (session, kind) = match (&command.action, &applied.outcome) {
             (Action::Open { address, .. }, Outcome::Opened { session, connection, .. }) => {
-                (*session, attach(Attachment::new(1), connection, address, Zxid::ZERO))
+                (*session, attached(Attachment::new(1), connection, address, Zxid::ZERO))
             }
             (
                 Action::Attach { address, seen, .. },
                 Outcome::Attached { session, attachment, connection, .. },
-            ) => (*session, attach(*attachment, connection, address, *seen)),
+            ) => (*session, attached(*attachment, connection, address, *seen)),
             (Action::Attach { address, .. }, Outcome::AttachRejected { session, connection }) => {
-                let (member, address) = (connection.member, address.to_string());
-                (*session, SessionEventKind::AttachRejected { member, address })
+                let address = address.to_string();
+                (*session, SessionEventKind::AttachRejected { member: connection.member, address })
             }
             (_, Outcome::Closed { session, attachment, connection, seq, ended }) => {
                 let EndedSession { address, timeout_ms, received, watches, first_watches } = &**ended;
                 let ephemerals = applied.changes.iter().map(|change| change.path.clone());
+
+                // Only a client's own request to close has a number.
+                let is_expiry = seq.is_none();
+                let decision = if is_expiry { decide(*session, connection.member) } else { None };
+
                 let end = SessionEnd {
-                    is_expiry: seq.is_none(),
+                    is_expiry,
                     attachment: *attachment,
                     member: connection.member,
                     address: address.to_string(),
@@ -177,7 +178,7 @@ impl SessionRecords {
                     ephemerals: applied.changes.len(),
                     first_ephemerals: ephemerals.take(ENDED_SESSION_PATHS_MAX).collect(),
                     boot: Some(connection.boot),
-                    decision: seq.is_none().then(|| decide(*session, connection.member)).flatten(),
+                    decision,
                 };
                 (*session, SessionEventKind::Ended(Box::new(end)))
             }
@@ -199,6 +200,7 @@ impl SessionRecords {
                         is_late: attachment != current,
                     });
                 }
+
                 if rejected == 0 {
                     return None;
                 }
@@ -208,6 +210,21 @@ impl SessionRecords {
         };
         Some(SessionEvent { at, session, kind })
     }
+}
+
+fn attached(
+    attachment: Attachment,
+    connection: &ConnectionId,
+    address: &str,
+    seen: Zxid,
+) -> SessionEventKind {
+    SessionEventKind::Attached(Attach {
+        attachment,
+        member: connection.member,
+        boot: connection.boot,
+        address: address.to_owned(),
+        seen,
+    })
 }
 
 impl SessionEvent {

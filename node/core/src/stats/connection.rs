@@ -173,8 +173,11 @@ impl PublishedStats {
     }
 
     pub(super) fn reset(&mut self) {
-        (self.received, self.sent) = (0, 0);
-        (self.last, self.last_cxid, self.latency) = (None, None, Distribution::default());
+        self.received = 0;
+        self.sent = 0;
+        self.last = None;
+        self.last_cxid = None;
+        self.latency = Distribution::default();
     }
 
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a mean is never negative")]
@@ -212,8 +215,6 @@ impl PublishedStats {
 
 impl ConnectionTraffic {
     pub(super) fn new(stats: Arc<Stats>, id: u64, published: Arc<Mutex<PublishedStats>>) -> Self {
-        let (unpublished, last, last_cxid, queued, namespace) =
-            (UnpublishedTraffic::default(), None, None, 0, None);
         Self {
             stats,
             connection_id: id,
@@ -221,11 +222,11 @@ impl ConnectionTraffic {
             has_unsent_events: false,
             is_caught_up: false,
             published,
-            unpublished,
-            last,
-            last_cxid,
-            queued,
-            namespace,
+            unpublished: UnpublishedTraffic::default(),
+            last: None,
+            last_cxid: None,
+            queued: 0,
+            namespace: None,
         }
     }
 
@@ -342,27 +343,21 @@ impl ConnectionTraffic {
 
     /// Publishes the traffic since the last call, and the number of requests without a reply.
     pub fn publish(&mut self, queued: usize) {
-        let Self {
-            stats,
-            connection_id: id,
-            published,
-            unpublished,
-            last,
-            last_cxid,
-            queued: last_queued,
-            ..
-        } = self;
-        if *last_queued != queued {
+        if self.queued != queued {
             // The subtraction may wrap around, and the addition then wraps back.
-            stats.outstanding.fetch_add(queued.wrapping_sub(*last_queued), Relaxed);
-            *last_queued = queued;
-            published.lock().queued = queued;
+            self.stats.outstanding.fetch_add(queued.wrapping_sub(self.queued), Relaxed);
+            self.queued = queued;
+            self.published.lock().queued = queued;
         }
-        if !unpublished.has_heard && unpublished.sent == 0 && unpublished.runs.is_empty() {
+
+        let unpublished = &mut self.unpublished;
+        let has_traffic = unpublished.has_heard || unpublished.sent > 0 || !unpublished.runs.is_empty();
+        if !has_traffic {
             return;
         }
-        stats.publish(*id, unpublished);
-        let published = &mut *published.lock();
+        self.stats.publish(self.connection_id, unpublished);
+
+        let published = &mut *self.published.lock();
         published.received += unpublished.received;
         published.sent += unpublished.sent;
         if unpublished.has_heard {
@@ -371,10 +366,11 @@ impl ConnectionTraffic {
         for run in &unpublished.runs {
             published.latency.add(run.micros, run.times);
         }
-        published.last = last.take().or(published.last);
-        published.last_cxid = last_cxid.take().or(published.last_cxid);
+        published.last = self.last.take().or(published.last);
+        published.last_cxid = self.last_cxid.take().or(published.last_cxid);
+
         if let Some(trace) = &mut published.trace {
-            trace.add(unpublished, &stats.recorder);
+            trace.add(unpublished, &self.stats.recorder);
         }
         unpublished.clear();
     }
@@ -396,8 +392,11 @@ impl Drop for ConnectionTraffic {
 impl UnpublishedTraffic {
     fn clear(&mut self) {
         self.has_heard = false;
-        (self.received, self.sent) = (0, 0);
-        (self.bytes_received, self.reply_bytes, self.event_bytes) = (0, 0, 0);
+        self.received = 0;
+        self.sent = 0;
+        self.bytes_received = 0;
+        self.reply_bytes = 0;
+        self.event_bytes = 0;
         self.reply_sizes = Distribution::default();
         self.runs.clear();
         self.errors = 0;

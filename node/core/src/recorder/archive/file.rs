@@ -50,15 +50,18 @@ impl ArchiveFile {
         if self.is_read {
             return Ok(());
         }
-        let (entries, skipped, is_whole) = match File::open(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (Vec::new(), 0, false),
+
+        let FileContent { entries, skipped, is_whole } = match File::open(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => FileContent::default(),
             file => read_entries(file?, archive.bytes_max)?,
         };
         if skipped > 0 {
             let file = self.path.display();
             tracing::warn!(%file, skipped, "lines of the archive cannot be read; explanations lack their records");
         }
-        self.copied = Some(archive.restore(entries)).filter(|_| is_whole);
+
+        let position = archive.restore(entries);
+        self.copied = is_whole.then_some(position);
         self.is_read = true;
         Ok(())
     }
@@ -69,38 +72,61 @@ impl ArchiveFile {
     /// Errors of the file system. The next call then replaces the file.
     pub fn update(&mut self, archive: &Archive) -> io::Result<()> {
         self.read_once(archive)?;
+
+        // After an error, the content of the file is unknown.
         let copied = self.copied.take();
         let (entries, position) = archive.entries_after(copied);
         let lines: Vec<u8> = entries.iter().flat_map(|entry| encode(&entry.record)).collect();
-        if copied.is_none_or(|copied| copied.thinnings != position.thinnings) {
+
+        let must_replace = copied.is_none_or(|copied| copied.thinnings != position.thinnings);
+        if must_replace {
             // A draft must not keep the last space of a full disk.
             let remove_draft = |_: &_| drop(fs::remove_file(self.path.with_added_extension("new")));
             durable::replace(&self.path, &lines).inspect_err(remove_draft)?;
         } else if !lines.is_empty() {
             File::options().append(true).open(&self.path)?.write_all(&lines)?;
         }
+
         self.copied = Some(position);
         Ok(())
     }
 }
 
-/// Returns the entries of a file, the number of lines that cannot be read, and whether the file has
-/// nothing but these entries. It thins them as it goes, because the archive may have been larger.
-fn read_entries(file: File, bytes_max: usize) -> io::Result<(Vec<Arc<Entry>>, usize, bool)> {
-    let (mut input, mut line) = (BufReader::new(file), Vec::new());
-    let (mut entries, mut bytes, mut skipped, mut is_whole) = (Vec::new(), 0, 0, true);
+/// What was read from a file.
+#[derive(Default)]
+struct FileContent {
+    entries: Vec<Arc<Entry>>,
+    /// The number of lines that cannot be read.
+    skipped: usize,
+    /// Whether the file exists, and has nothing but these entries.
+    is_whole: bool,
+}
+
+fn read_entries(file: File, bytes_max: usize) -> io::Result<FileContent> {
+    let mut input = BufReader::new(file);
+    let mut content = FileContent { is_whole: true, ..FileContent::default() };
+    let mut line = Vec::new();
+    let mut bytes = 0;
+
     while input.by_ref().take(bytes_max as u64).read_until(b'\n', &mut line)? > 0 {
-        let entry = decode(&line).map(|record| Arc::new(Entry::new(record)));
+        if let Some(record) = decode(&line) {
+            let entry = Entry::new(record);
+            bytes += entry.bytes;
+            content.entries.push(Arc::new(entry));
+        } else {
+            content.skipped += 1;
+            content.is_whole = false;
+        }
         line.clear();
-        skipped += usize::from(entry.is_none());
-        bytes += entry.as_ref().map_or(0, |entry| entry.bytes);
-        entries.extend(entry);
+
+        // The file may come from a run with a larger archive.
         if bytes > 2 * bytes_max {
-            thin(&mut entries, bytes_max, consensus::wall());
-            (bytes, is_whole) = (bytes_max, false);
+            thin(&mut content.entries, bytes_max, consensus::wall());
+            bytes = bytes_max;
+            content.is_whole = false;
         }
     }
-    Ok((entries, skipped, is_whole && skipped == 0))
+    Ok(content)
 }
 
 /// The line of a record. Records have no maps, so this cannot fail.
@@ -112,5 +138,5 @@ pub(super) fn encode(record: &Record) -> Vec<u8> {
 fn decode(line: &[u8]) -> Option<Record> {
     let (checksum, json) = line.strip_suffix(b"\n")?.split_at_checked(9)?;
     let is_intact = checksum == format!("{:08x} ", crc32fast::hash(json)).as_bytes();
-    is_intact.then(|| serde_json::from_slice(json).ok())?
+    if is_intact { serde_json::from_slice(json).ok() } else { None }
 }

@@ -56,14 +56,21 @@ struct NewChange {
     path: ZnodePath,
     is_deletion: bool,
     author: Arc<Author>,
-    /// The last two of its groups: the stem of its name, and its path.
-    names: [u32; 2],
+    /// A hash of its name without the counter.
+    stem_hash: u32,
+    path_hash: u32,
 }
 
 impl Inbox {
     pub(super) fn new(bytes_max: usize) -> Self {
-        let (arrived, expiries, returns, frequent) = Default::default();
-        Self { arrived, expiries, expiry_bytes: 0, returns, frequent, bytes_max }
+        Self {
+            arrived: Arrived::default(),
+            expiries: VecDeque::new(),
+            expiry_bytes: 0,
+            returns: BTreeMap::new(),
+            frequent: HashSet::default(),
+            bytes_max,
+        }
     }
 
     /// Adds a deletion, or else a change of an ACL.
@@ -74,30 +81,38 @@ impl Inbox {
         is_deletion: bool,
         author: &Arc<Author>,
     ) {
-        let [mut source @ .., stem, whole] = groups_of_change(path, is_deletion, author);
-        let Arrived { changes, bytes, count, .. } = &mut self.arrived;
+        let arrived = &mut self.arrived;
+        arrived.count += 1;
+        let [mut source @ .., stem_hash, path_hash] = groups_of_change(path, is_deletion, author);
+        let change = NewChange {
+            number: arrived.count,
+            at,
+            path: path.clone(),
+            is_deletion,
+            author: author.clone(),
+            stem_hash,
+            path_hash,
+        };
+
         // The second half of the space is for the parts of the tree that are not part of a burst.
-        let is_crowded = *bytes > self.bytes_max / 2;
+        let is_crowded = arrived.bytes > self.bytes_max / 2;
         if is_crowded {
             source[CROWDED_DEPTH..].fill(0);
         }
-        *count += 1;
-        let (path, author, names) = (path.clone(), author.clone(), [stem, whole]);
-        let change = NewChange { number: *count, at, path, is_deletion, author, names };
+
         let is_limited = is_crowded || self.frequent.contains(&source);
-        let full =
-            changes.get_mut(&source).filter(|it| is_limited && it.len() >= ARCHIVE_FREQUENT_RECORDS_MAX);
-        if let Some(earlier) = full {
-            // It replaces the change that is most like it, so that a rare name outlasts the others.
-            let newest = earlier.len() - ARCHIVE_FREQUENT_RECORDS_MAX;
-            let difference = |it: &&mut NewChange| (it.names[0] != stem, it.names[1] != whole, it.number);
-            if let Some(replaced) = earlier[newest..].iter_mut().min_by_key(difference) {
-                *bytes = *bytes + change.bytes() - replaced.bytes();
-                *replaced = change;
-            }
-        } else if *bytes < self.bytes_max {
-            *bytes += change.bytes();
-            changes.entry(source).or_default().push(change);
+        if is_limited
+            && let Some(earlier) = arrived.changes.get_mut(&source)
+            && let Some(replaced) = change_to_replace(earlier, &change)
+        {
+            arrived.bytes = arrived.bytes + change.bytes() - replaced.bytes();
+            *replaced = change;
+            return;
+        }
+
+        if arrived.bytes < self.bytes_max {
+            arrived.bytes += change.bytes();
+            arrived.changes.entry(source).or_default().push(change);
         }
     }
 
@@ -152,6 +167,18 @@ impl NewChange {
     fn bytes(&self) -> usize {
         size_of::<Self>() + ALLOCATION_BYTES + self.path.len()
     }
+}
+
+/// The recent change of a source that is most like the `new` one, so that a rare name outlasts the
+/// others. `None` if the source does not have its share yet.
+fn change_to_replace<'a>(earlier: &'a mut [NewChange], new: &NewChange) -> Option<&'a mut NewChange> {
+    let recent = earlier.last_chunk_mut::<ARCHIVE_FREQUENT_RECORDS_MAX>()?;
+
+    recent.iter_mut().min_by_key(|old| {
+        let has_other_stem = old.stem_hash != new.stem_hash;
+        let has_other_path = old.path_hash != new.path_hash;
+        (has_other_stem, has_other_path, old.number)
+    })
 }
 
 fn bytes_of(event: &SessionEvent) -> usize {

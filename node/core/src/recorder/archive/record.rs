@@ -76,18 +76,10 @@ impl Record {
     }
 
     pub(super) fn groups(&self) -> Groups {
-        let of_session = |kind: &str, event: &SessionEvent| {
-            // Addresses change when pods restart, but an application keeps its paths.
-            let end = event.end();
-            let path =
-                end.and_then(|it| it.first_ephemerals.first().or(Some(&it.first_watches.first()?.path)));
-            let application = path.map(|path| Vec::from_iter(path.split('/').map(stem)));
-            [hash(kind), hash(application), hash(end.map(|it| &it.address)), 0, 0, 0, 0, 0]
-        };
         match self {
             Self::Change(change) => groups_of_change(&change.path, change.is_deletion, &change.author),
-            Self::Expiry(expiry) => of_session("expiry", &expiry.end),
-            Self::StaleClient(stale) => of_session("stale client", &stale.end),
+            Self::Expiry(expiry) => groups_of_session("expiry", &expiry.end),
+            Self::StaleClient(stale) => groups_of_session("stale client", &stale.end),
             Self::Member(event) => {
                 [hash("member"), hash(std::mem::discriminant(&event.kind)), 0, 0, 0, 0, 0, 0]
             }
@@ -95,18 +87,37 @@ impl Record {
     }
 }
 
+/// The groups of a session's end: the kind of record, the application, and the client's address.
+fn groups_of_session(kind: &str, event: &SessionEvent) -> Groups {
+    let end = event.end();
+    let address = end.map(|end| &end.address);
+
+    // Addresses change when pods restart, but an application keeps its paths.
+    let ephemeral = end.and_then(|end| end.first_ephemerals.first());
+    let watched = end.and_then(|end| end.first_watches.first()).map(|watch| &watch.path);
+    let application = ephemeral.or(watched).map(|path| Vec::from_iter(path.split('/').map(stem)));
+
+    [hash(kind), hash(application), hash(address), 0, 0, 0, 0, 0]
+}
+
 /// The groups of a change: its kind, the names down to its parent, its author, and its own name.
 /// Apply calls this, so it allocates nothing.
 pub(super) fn groups_of_change(path: &str, is_deletion: bool, author: &Author) -> Groups {
+    const AUTHOR: usize = SOURCE_DEPTH - 1;
+    const DEEPEST_PARENT: usize = AUTHOR - 1;
+
     let mut groups = Groups::default();
     groups[0] = hash((is_deletion, std::mem::discriminant(author)));
+
+    // All deeper names of a long path share one group.
     let (parent, name) = path.rsplit_once('/').unwrap_or_default();
     for (depth, name) in parent.split('/').enumerate().skip(1) {
-        let group = &mut groups[depth.min(SOURCE_DEPTH - 2)];
+        let group = &mut groups[depth.min(DEEPEST_PARENT)];
         *group = hash((*group, stem(name)));
     }
+
     if let Author::Client { address, users, .. } = author {
-        groups[SOURCE_DEPTH - 1] = hash((address, users));
+        groups[AUTHOR] = hash((address, users));
     }
     groups[SOURCE_DEPTH..].copy_from_slice(&[hash(stem(name)), hash(path)]);
     groups

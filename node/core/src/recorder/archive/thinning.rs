@@ -43,23 +43,41 @@ impl Entry {
 /// Returns the groups of these others.
 pub(super) fn thin(entries: &mut Vec<Arc<Entry>>, bytes: usize, now: Millis) -> Vec<Groups> {
     entries.retain(|entry| now.saturating_sub(entry.record.time()) <= ARCHIVE_AGE.as_millis() as Millis);
-    let ranks = entries.iter().enumerate().map(|(index, it)| Rank { groups: it.groups, ahead: 0, index });
-    let mut ranks: Vec<Rank> = ranks.collect();
-    // After this, the members of each group of each level are neighbours.
-    ranks.sort_unstable_by_key(|rank| rank.groups);
-    for depth in (0..=Groups::default().len()).rev() {
-        for group in ranks.chunk_by_mut(|one, other| one.groups[..depth] == other.groups[..depth]) {
-            group.sort_by_key(|rank| (rank.ahead, Reverse(rank.index)));
-            let mut ahead = 0;
-            for rank in group {
-                rank.ahead = ahead;
-                ahead += entries[rank.index].bytes;
-            }
-        }
-    }
+
+    let mut ranks = rank_all(entries);
     let fitting = ranks.partition_point(|rank| rank.ahead + entries[rank.index].bytes <= bytes);
     let dropped = ranks.drain(fitting..).map(|rank| rank.groups).collect();
+
     ranks.sort_unstable_by_key(|rank| rank.index);
     *entries = ranks.iter().map(|rank| entries[rank.index].clone()).collect();
     dropped
+}
+
+/// Orders the entries by their claim to stay, the strongest first.
+fn rank_all(entries: &[Arc<Entry>]) -> Vec<Rank> {
+    let ranks =
+        entries.iter().enumerate().map(|(index, entry)| Rank { groups: entry.groups, ahead: 0, index });
+    let mut ranks: Vec<Rank> = ranks.collect();
+
+    // After this, the members of each group of each level are neighbours.
+    ranks.sort_unstable_by_key(|rank| rank.groups);
+
+    // From the narrowest groups up to the one that has all entries.
+    for depth in (0..=Groups::default().len()).rev() {
+        for group in ranks.chunk_by_mut(|one, other| one.groups[..depth] == other.groups[..depth]) {
+            interleave_subgroups(group, entries);
+        }
+    }
+    ranks
+}
+
+/// Lets the subgroups take turns by their bytes, and counts `ahead` again for the whole group.
+fn interleave_subgroups(group: &mut [Rank], entries: &[Arc<Entry>]) {
+    group.sort_by_key(|rank| (rank.ahead, Reverse(rank.index)));
+
+    let mut ahead = 0;
+    for rank in group {
+        rank.ahead = ahead;
+        ahead += entries[rank.index].bytes;
+    }
 }
