@@ -20,7 +20,7 @@ use anyhow::{Result, bail, ensure};
 use futures_util::future::join_all;
 use plan::Step;
 pub use remote::{CommandTemplate, Host};
-use stop::STOP_WAIT;
+use stop::{CommandOutcome, STOP_WAIT};
 use survey::Survey;
 use tokio::time::sleep;
 use verdict::{Serves, verdict};
@@ -208,17 +208,24 @@ impl Coordinator {
 
     /// Takes steps until there is none left or one fails. Returns the last answers.
     async fn pursue(&self, goal: Goal<'_>) -> Result<Answers> {
-        let (mut taken, mut phases, mut changed_at) = (Vec::new(), Vec::new(), Instant::now());
+        let mut taken = Vec::new();
+        let mut phases = Vec::new();
+        let mut changed_at = Instant::now();
+
         loop {
             let answers = self.survey().await?;
             let step = match goal {
                 Goal::Corral { .. } => plan::switch(&answers.survey),
                 Goal::ZooKeeper { .. } => plan::back(&answers.survey),
             };
+
             let current: Vec<Phase> = answers.survey.reports.values().map(|report| report.phase).collect();
             if current != phases {
-                (phases, changed_at) = (current, Instant::now());
+                phases = current;
+                changed_at = Instant::now();
             }
+
+            // How long to wait for a change instead of taking the step. `MAX` takes the step.
             let patience = match step {
                 Step::Done => Duration::ZERO,
                 Step::Arm if taken.contains(&step) => Duration::ZERO,
@@ -238,6 +245,7 @@ impl Coordinator {
                 _ if taken.contains(&step) => PATIENCE,
                 _ => Duration::MAX,
             };
+
             if changed_at.elapsed() >= patience {
                 if step == Step::StartZooKeeper && taken.contains(&step) {
                     self.say(
@@ -251,6 +259,7 @@ impl Coordinator {
                 sleep(PAUSE).await;
                 continue;
             }
+
             if let Err(error) = self.take(step, goal, &answers, &mut taken).await {
                 self.say("failed", &format!("{error:#}"));
                 return self.survey().await;
@@ -270,12 +279,14 @@ impl Coordinator {
             }
             (Step::Arm, Goal::Corral { options, .. }) => self.arm(answers, options).await?,
             (Step::StopFollowers(leader), Goal::Corral { stop, .. }) => {
-                let has_stopped_leader = self.stop_followers(answers, *leader, stop).await?;
-                taken.extend(has_stopped_leader.then_some(Step::StopLeader(*leader)));
+                let outcome = self.stop_zookeeper(answers, *leader, stop).await?;
+                if outcome == CommandOutcome::Succeeded {
+                    taken.push(Step::StopLeader(*leader));
+                }
             }
             (Step::StopLeader(leader), Goal::Corral { stop, .. }) => {
-                let is_stopped = self.stop_leader(answers, *leader, stop).await?;
-                if !is_stopped && self.start.is_some() {
+                let outcome = self.stop_leader(answers, *leader, stop).await?;
+                if outcome == CommandOutcome::Failed && self.start.is_some() {
                     self.abandon_switch(taken).await?;
                 }
             }
@@ -283,10 +294,8 @@ impl Coordinator {
                 self.hand_over(answers, *member, export, old_via).await?;
             }
             (Step::StartZooKeeper, _) => {
-                ensure!(
-                    self.start_old_servers(answers, |_| true).await?,
-                    "the command of --start has started nothing"
-                );
+                let outcome = self.start_old_servers(answers, |_| true).await?;
+                ensure!(outcome != CommandOutcome::Failed, "the command of --start has started nothing");
             }
             _ => {}
         }

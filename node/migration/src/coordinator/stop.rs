@@ -20,42 +20,79 @@ const STRAGGLER_WAIT: Duration = Duration::from_millis(100);
 /// Longest time between the end of the stop commands and the end of ZooKeeper's majority.
 pub(super) const STOP_WAIT: Duration = Duration::from_secs(10);
 
+/// The result of an operator's command for some old servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CommandOutcome {
+    /// It has succeeded for at least one server.
+    Succeeded,
+    /// It has succeeded for no server.
+    Failed,
+    /// The operator has given no such command, or its precondition does not hold.
+    NotRun,
+}
+
+/// How the wait for the last commit of ZooKeeper's leader has ended.
+enum DrainOutcome {
+    /// A member has that commit, so the leader may go.
+    Drained,
+    /// The members have refused, or cannot be asked.
+    Refused,
+    /// The leader still has its majority, [`STOP_WAIT`] after the end of the stop commands.
+    TimedOut,
+}
+
 impl Coordinator {
-    /// Stops all old servers, the leader last. Clients wait from the first stop on, so the members
-    /// are asked before it to tell when the leader may go. Returns whether the leader is stopped.
-    pub(super) async fn stop_followers(
+    /// Stops all old servers, the leader last. Returns the outcome for the leader.
+    ///
+    /// Clients wait from the first stop on. So the members are asked at once to tell when the
+    /// leader may go, which can be before the commands for the followers have ended.
+    pub(super) async fn stop_zookeeper(
         &self,
         answers: &Answers,
         leader: u64,
         stop: &CommandTemplate,
-    ) -> Result<bool> {
+    ) -> Result<CommandOutcome> {
         let followers = old_hosts(answers, |id| id != leader)?;
-        let await_drain = |host| self.via.ask::<Report>(host, &Order::AwaitDrain, &[]);
-        let mut reports: FuturesUnordered<_> = answers.hosts.values().map(await_drain).collect();
-        let drain = async {
-            while let Some(report) = reports.next().await {
-                if report.is_ok_and(|report| report.phase == Phase::Drained) {
-                    let _ = timeout(STRAGGLER_WAIT, reports.count()).await;
-                    return true;
-                }
+        let mut stopping_followers = pin!(maybe_done(self.run_all("stopping", stop, &followers)));
+        let deadline = async {
+            stopping_followers.as_mut().await;
+            sleep(STOP_WAIT).await;
+        };
+        let drain = tokio::select! {
+            drain = self.await_drain(answers) => drain,
+            () = deadline => DrainOutcome::TimedOut,
+        };
+
+        match drain {
+            DrainOutcome::Drained => {
+                let (outcome, ()) = tokio::join!(self.stop_leader(answers, leader, stop), stopping_followers);
+                outcome
             }
-            false
-        };
-        let mut stopping = pin!(maybe_done(self.run_all("stopping", stop, &followers)));
-        let has_drained = tokio::select! {
-            has_drained = drain => Some(has_drained),
-            () = async { stopping.as_mut().await; sleep(STOP_WAIT).await } => None,
-        };
-        if has_drained == Some(true) {
-            return tokio::join!(self.stop_leader(answers, leader, stop), stopping).0;
+            DrainOutcome::Refused => {
+                // The next survey shows what is left to do.
+                stopping_followers.await;
+                Ok(CommandOutcome::NotRun)
+            }
+            DrainOutcome::TimedOut => {
+                self.start_old_servers(answers, |_| true).await?;
+                bail!(
+                    "ZooKeeper has kept its majority, so the command of --stop has not stopped its followers"
+                );
+            }
         }
-        stopping.await;
-        if has_drained.is_none() {
-            self.start_old_servers(answers, |_| true).await?;
-            bail!("ZooKeeper has kept its majority, so the command of --stop has not stopped its followers");
+    }
+
+    async fn await_drain(&self, answers: &Answers) -> DrainOutcome {
+        let ask = |host| self.via.ask::<Report>(host, &Order::AwaitDrain, &[]);
+        let mut reports: FuturesUnordered<_> = answers.hosts.values().map(ask).collect();
+
+        while let Some(report) = reports.next().await {
+            if report.is_ok_and(|report| report.phase == Phase::Drained) {
+                let _ = timeout(STRAGGLER_WAIT, reports.count()).await;
+                return DrainOutcome::Drained;
+            }
         }
-        // The members have refused, or cannot be asked. The next survey shows what is left to do.
-        Ok(false)
+        DrainOutcome::Refused
     }
 
     pub(super) async fn stop_leader(
@@ -63,7 +100,7 @@ impl Coordinator {
         answers: &Answers,
         leader: u64,
         stop: &CommandTemplate,
-    ) -> Result<bool> {
+    ) -> Result<CommandOutcome> {
         // A failure shows in the verdict, unless the server has ended anyway.
         Ok(self.run_all("stopping", stop, &old_hosts(answers, |id| id == leader)?).await)
     }
@@ -75,10 +112,12 @@ impl Coordinator {
         if !matches!(plan::switch(&answers.survey), Step::StopLeader(_)) {
             return Ok(());
         }
-        // One attempt only.
+
+        // A command makes only one attempt, so the members must not be armed again.
         taken.push(Step::Arm);
         let following = answers.survey.members(|report| report.runs() && !report.has_data);
         self.ask_and_report(&answers, &following, Request::Cancel).await;
+
         let answers = self.ask_for_reports().await?;
         // Otherwise the plan first collects the promises of a majority.
         if answers.survey.is_disarmed() {
@@ -88,26 +127,26 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Starts the selected servers, if there is a command for it. Returns `false` if it has failed
-    /// for all of them.
+    /// Starts the selected servers, if there is a command for it.
     pub(super) async fn start_old_servers(
         &self,
         answers: &Answers,
         selects: impl Fn(u64) -> bool,
-    ) -> Result<bool> {
-        let Some(start) = &self.start else { return Ok(true) };
+    ) -> Result<CommandOutcome> {
+        let Some(start) = &self.start else { return Ok(CommandOutcome::NotRun) };
         Ok(self.run_all("starting", start, &old_hosts(answers, selects)?).await)
     }
 
-    /// Runs a command for all these servers at the same time, and prints its failures. Returns
-    /// whether it has succeeded for any.
-    async fn run_all(&self, word: &str, command: &CommandTemplate, servers: &[Host]) -> bool {
+    /// Runs a command for all these servers at the same time, and prints its failures.
+    async fn run_all(&self, word: &str, command: &CommandTemplate, servers: &[Host]) -> CommandOutcome {
         let run = |server| async move {
             self.say(word, &format!("ZooKeeper's server {server}"));
             let result = command.run(server).await;
-            result.inspect_err(|error| self.say("failed", &format!("server {server}: {error:#}"))).is_ok()
+            result.inspect_err(|error| self.say("failed", &format!("server {server}: {error:#}")))
         };
-        join_all(servers.iter().map(run)).await.contains(&true)
+
+        let results = join_all(servers.iter().map(run)).await;
+        if results.iter().any(Result::is_ok) { CommandOutcome::Succeeded } else { CommandOutcome::Failed }
     }
 }
 
@@ -116,7 +155,9 @@ pub(super) fn old_hosts(answers: &Answers, selects: impl Fn(u64) -> bool) -> Res
     let mut hosts = Vec::new();
     for (id, server) in answers.survey.old_servers() {
         let host = Host::new(id, &server.host).with_context(|| format!("ZooKeeper's server {id}"))?;
-        hosts.extend(selects(id).then_some(host));
+        if selects(id) {
+            hosts.push(host);
+        }
     }
     Ok(hosts)
 }
