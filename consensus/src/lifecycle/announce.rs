@@ -38,12 +38,16 @@ impl Announcer {
         let leadership = |status: &Status| status.leader.map(|leader| (leader, status.term));
         let mut has_warned = false;
         let mut address_changes = self.addresses.changes();
+
         loop {
             let known = leadership(&status.borrow());
             let list = self.configured.borrow_and_update().clone();
             let edited = self.addresses.edited();
             let is_managed = self.addresses.is_managed_by_reconfig(self.own);
-            has_warned = has_warned || is_managed && warn_if_overruled(&list, &edited, &status.borrow());
+            if is_managed && !has_warned {
+                has_warned = warn_if_overruled(&list, &edited, &status.borrow());
+            }
+
             let is_received = match known {
                 Some((leader, term)) => leader == self.own || self.send(&list, leader, Some(term)).await,
                 // No other file may name this observer, and any voter may lead.
@@ -54,6 +58,8 @@ impl Announcer {
                 }
                 None => false,
             };
+
+            // A new leader, a reloaded file or an edited address ends the pause.
             let pause = if is_received { REPEAT_PAUSE } else { RETRY_PAUSE };
             let has_stopped = async {
                 tokio::select! {
@@ -74,8 +80,12 @@ impl Announcer {
         let Some(mut peer) = self.peers.recovery_client(to) else { return false };
         let edited = self.addresses.edited().into_iter().collect();
         let call = peer.announce(Announcement { lines: list.lines(), term, edited });
-        let reply = timeout(PEER_REPLY_TIMEOUT, call).await;
-        reply.is_ok_and(|reply| reply.err().is_none_or(|status| status.code() == Code::Unimplemented))
+
+        match timeout(PEER_REPLY_TIMEOUT, call).await {
+            Ok(Ok(_)) => true,
+            Ok(Err(status)) => status.code() == Code::Unimplemented,
+            Err(_elapsed) => false,
+        }
     }
 }
 
@@ -88,6 +98,7 @@ fn warn_if_overruled(configured: &ServerList, edited: &BTreeSet<u64>, status: &S
     };
     let is_overruled = !logged.0.is_empty()
         && (!logged.has_same_members(configured) || logged.0.keys().any(has_old_address));
+
     if is_overruled {
         warn!(
             configured = configured.lines().join(" "),

@@ -25,7 +25,9 @@ pub(super) fn report(addresses: &PeerAddresses, members: impl Iterator<Item = u6
 
 /// Stores each change of the edits, until the log stops.
 pub(super) async fn store(addresses: PeerAddresses, log: LogStore) {
-    let (mut changes, mut stored) = (addresses.changes(), log.file_edits().unwrap_or_default());
+    let mut changes = addresses.changes();
+    let mut stored = log.file_edits().unwrap_or_default();
+
     while changes.wait_for(|_| addresses.edits_record() != stored).await.is_ok() {
         stored = addresses.edits_record();
         // The log thread reports its own faults.

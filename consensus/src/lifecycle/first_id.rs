@@ -34,10 +34,30 @@ pub(super) async fn open_or_renumber(
         Err(fault @ Fault::Other(_)) => fault,
         opened => return opened,
     };
+    // The fault stands, unless the missing id explains it.
     let server = on_disk(config, |config| UnnumberedServer::find(config).ok_or(fault)).await?;
+
     // An operator may have copied `dataDir` to the new hosts, and each copy would lead alone. A
     // copy waits here too and does not answer, so none of them begins.
-    let mut situation = Situation {
+    let mut situation = situation_of(config, &server);
+    let log_limiter = LogLimiter::default();
+    let old_dirs = loop {
+        situation.answers = peer::ask_as_stranger(config, network).await;
+        match decide(&situation) {
+            (Step::Refuse, Some(hindrance)) => report(&hindrance, &log_limiter),
+            (Step::BeginEmpty, _) => break on_disk(config, |config| server.discard(config)).await?,
+            _ => break on_disk(config, |config| server.renumber(config)).await?,
+        }
+        sleep(PAUSE).await;
+    };
+
+    info!(member = %config.member, ?old_dirs, "the single server has taken its id; the old folders can be deleted");
+    open(None).await
+}
+
+/// The situation of a single server, before any peer has answered.
+fn situation_of(config: &Config, server: &UnnumberedServer) -> Situation {
+    Situation {
         id: config.member.get(),
         file: config.members.keys().map(|id| id.get()).collect(),
         disk: Disk {
@@ -50,19 +70,7 @@ pub(super) async fn open_or_renumber(
         is_single: true,
         is_written: server.is_written(),
         ..Situation::default()
-    };
-    let log_limiter = LogLimiter::default();
-    let old_dirs = loop {
-        situation.answers = peer::ask_as_stranger(config, network).await;
-        match decide(&situation) {
-            (Step::Refuse, Some(hindrance)) => report(&hindrance, &log_limiter),
-            (Step::BeginEmpty, _) => break on_disk(config, |config| server.discard(config)).await?,
-            _ => break on_disk(config, |config| server.renumber(config)).await?,
-        }
-        sleep(PAUSE).await;
-    };
-    info!(member = %config.member, ?old_dirs, "the single server has taken its id; the old folders can be deleted");
-    open(None).await
+    }
 }
 
 async fn on_disk<T: Send + 'static>(

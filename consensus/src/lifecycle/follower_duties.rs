@@ -30,6 +30,7 @@ pub(super) fn start(
         forward::start(tasks, pending, leadership.clone(), sequencer, peers.clone());
         tasks.spawn("warm up connections", warm_up::run(peers.clone()));
     }
+
     let read_index = ReadIndex::start(tasks, raft.clone(), leadership.clone(), peers.clone());
     let confirm_read_index = read_index.clone();
     let confirm_caught_up = move || {
@@ -38,6 +39,7 @@ pub(super) fn start(
     };
     let voter_recovery = node.election.voter_recovery.clone();
     tasks.spawn("recover the vote", voter_recovery.run(raft.clone(), node.log.clone(), confirm_caught_up));
+
     tasks.spawn("send session heartbeats", touch_sender.run());
     read_index
 }

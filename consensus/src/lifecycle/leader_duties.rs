@@ -68,6 +68,7 @@ impl LeaderDuties {
     ) -> (Sequencer, Arc<SessionTracker>, FeatureLevelRaise) {
         let Self { expiry, reconfig_requested, memory_limit, clock, disk_limit } = self;
         let RaftNode { raft, replica, leadership, .. } = node;
+
         let leader_lease = node.election.leader_lease.clone();
         let metered =
             MeteredRaft { replica: replica.clone(), raft: raft.clone(), leader_lease, clock, listener };
@@ -80,6 +81,7 @@ impl LeaderDuties {
             memory_limit,
             disk_limit.clone(),
         );
+
         let judge_disks = DiskLimitTask {
             limit: disk_limit,
             raft: raft.clone(),
@@ -87,6 +89,7 @@ impl LeaderDuties {
             election: node.election.clone(),
         };
         tasks.spawn("judge the disk space", judge_disks.run());
+
         let expire = SessionExpiry {
             tracker: expiry.clone(),
             replica: replica.clone(),
@@ -94,6 +97,7 @@ impl LeaderDuties {
             raft: raft.clone(),
         };
         tasks.spawn("expire sessions", expire.run(leadership.clone()));
+
         let peers = node.peers.clone();
         let feature_level = FeatureLevelRaise {
             own_id: config.member,
@@ -119,6 +123,7 @@ impl LeaderDuties {
             feature_level: feature_level.clone(),
         };
         tasks.spawn("reconfigure", reconfigurer.run());
+
         let reaper = Reaper {
             config: config.container_cleanup,
             leadership: leadership.clone(),
@@ -126,6 +131,7 @@ impl LeaderDuties {
             sequencer: sequencer.clone(),
         };
         reaper.start(tasks);
+
         (sequencer, expiry, feature_level)
     }
 }

@@ -25,7 +25,9 @@ const COMPLETE_FILE: &str = "COMPLETE";
 /// # Errors
 /// A [`Fault`] if acknowledged writes may be missing, and no other member can have them.
 pub(super) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(), Fault> {
-    let (log, previous) = (dirs.log.display(), previous_path(dirs)?);
+    let log = dirs.log.display();
+    let previous = previous_path(dirs)?;
+
     if dirs.state.join(COMPLETE_FILE).exists() {
         warn!(%log, previous, "the log is missing; continuing with the state, which is complete after a clean stop");
         return Ok(());
@@ -46,7 +48,8 @@ pub(super) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(),
 /// # Errors
 /// A [`Fault`] if the state was last used with another log.
 pub(super) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
-    let (found, old_link) = (read(&dirs.log, ID_FILE)?, read(&dirs.state, LINK_FILE)?);
+    let found = read(&dirs.log, ID_FILE)?;
+    let old_link = read(&dirs.state, LINK_FILE)?;
     let expected = old_link.as_deref().and_then(|link| link.lines().next());
     if found.as_deref().zip(expected).is_some_and(|(found, expected)| found != expected) {
         return Err(Fault::Other(format!(
@@ -57,6 +60,7 @@ pub(super) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
             previous_path(dirs)?
         )));
     }
+
     let id = found.clone().unwrap_or_else(|| format!("{random:016x}"));
     let link = format!("{id}\n{}\n", dirs.log.display());
     // The state first: after a crash in between, a log without a number is accepted.
@@ -66,6 +70,8 @@ pub(super) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
     if found.is_none() {
         write(&dirs.log, ID_FILE, &id)?;
     }
+
+    // From now on, the log can have writes that the state lacks.
     let complete_file = dirs.state.join(COMPLETE_FILE);
     if complete_file.exists() {
         let removed = fs::remove_file(&complete_file).and_then(|()| durable::fsync(&dirs.state));

@@ -48,6 +48,7 @@ impl MissingLeaderReport {
             while self.peers.snapshot_slot().is_occupied() {
                 sleep(FIRST_REPORT_AFTER).await;
             }
+
             let members = status.borrow().members.clone();
             let voters: Vec<u64> =
                 members.iter().filter(|(_, (_, votes))| *votes).map(|(id, _)| id.get()).collect();
@@ -58,6 +59,7 @@ impl MissingLeaderReport {
                     "no leader that this member can reach; a leader needs a majority of the voters in the log"
                 );
             }
+
             self.report();
             sleep(REPORT_INTERVAL).await;
         }

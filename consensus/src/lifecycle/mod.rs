@@ -168,9 +168,12 @@ impl Member {
         &self,
         successor: MemberId,
     ) -> Option<JoinHandle<Result<(), TransferRefusal>>> {
-        let (raft, handle) = self.engine.lock().as_ref().map(|it| (it.raft.clone(), it.runtime.handle()))?;
-        let (election, disk_limit, successor) =
-            (self.election.clone(), self.disk_limit.clone(), successor.get());
+        let (raft, handle) =
+            self.engine.lock().as_ref().map(|engine| (engine.raft.clone(), engine.runtime.handle()))?;
+        let election = self.election.clone();
+        let disk_limit = self.disk_limit.clone();
+        let successor = successor.get();
+
         Some(runtime::spawn_on(&handle, async move {
             NamedSuccessor { raft: &raft, election: &election, disk_limit: &disk_limit, successor }
                 .transfer()
@@ -205,6 +208,7 @@ async fn build_or_close(
     started
 }
 
+/// Starts all parts, in the order that the introduction of this module explains.
 async fn build(
     config: Config,
     listener: Arc<dyn ApplyListener>,
@@ -212,8 +216,11 @@ async fn build(
     runtime: DedicatedRuntime,
 ) -> Result<Member, Fault> {
     resources.reconcile().await?;
-    let (network, close) = (resources.network.clone(), resources.close.clone());
+    let network = resources.network.clone();
+    let close = resources.close.clone();
     let last_at_open = resources.log.last();
+
+    // The hooks come first, because Raft may apply entries while it starts.
     let tasks = Tasks::default();
     let pending = Arc::new(PendingProposals::default());
     let timeouts = AdaptiveTimeouts::new(config.timeouts, config.sync_limit);
@@ -238,6 +245,7 @@ async fn build(
     let (sequencer, expiry, feature_level_raise) =
         leader_duties.start(&config, &tasks, &node, listener.clone());
     start_status(&config, &tasks, &node, last_at_open, &status_sender);
+
     let touch_sender = TouchSender {
         touches: session_touches.clone(),
         leadership: node.leadership.clone(),
@@ -275,6 +283,7 @@ async fn build(
         close,
         runtime,
     };
+
     let digest_comparison = DigestComparison {
         own: config.member,
         raft: node.raft.clone(),
@@ -286,6 +295,7 @@ async fn build(
     tasks.spawn("compare the members", digest_comparison.clone().run_repeatedly());
     let outvoting = other_histories::outvote(node.peers.clone(), read_index.clone(), node.leadership.clone());
     tasks.spawn("outvote other histories", outvoting);
+
     let member = Member {
         replica: node.replica.clone(),
         pending,
@@ -310,12 +320,15 @@ async fn build(
         disk_limit,
         engine: Mutex::new(Some(engine)),
     };
+
+    // The peer port opens last, because the calls of the peers need all other parts.
     if let Err(fault) = peer_port::listen(&config, &tasks, &node, network, service).await {
         // The log is closed after its last user.
         drop(node);
         member.stop().await;
         return Err(fault);
     }
+
     let admission = Admission { config, node, status: member.status.clone() };
     tasks.spawn("join the ensemble", async { _ = admission.run().await });
     Ok(member)
@@ -346,6 +359,7 @@ fn start_status(
     };
     tasks.spawn("publish the status", reporter.run(last_at_open));
     tasks.spawn("ask for newer data", last_commit::survey(node.peers.clone(), status.clone()));
+
     let announcer = Announcer {
         own: node.member,
         configured: node.announcements.watch_own(),
@@ -353,12 +367,14 @@ fn start_status(
         peers: node.peers.clone(),
     };
     tasks.spawn("announce the server lines", announcer.run(status.clone()));
+
     let report = MissingLeaderReport {
         own: node.member,
         addresses: node.addresses.clone(),
         peers: node.peers.clone(),
     };
     tasks.spawn("report a missing leader", report.run(status.clone()));
+
     let is_lagging = move || status.borrow().lagging;
     let handover = Handover { raft: node.raft.clone(), election: node.election.clone(), is_lagging };
     tasks.spawn("hand over", handover.run(node.leadership.clone()));

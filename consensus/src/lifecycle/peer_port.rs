@@ -27,6 +27,7 @@ pub(super) async fn listen(
     let status = service.status.clone();
     let routes = peer::services(tasks, service);
     network.listen(tasks, &listen, routes.clone()).await?;
+
     let configured = config.members.get(&config.member).or(config.observers.get(&config.member)).cloned();
     let port = MovingPort { own: config.member, addresses: node.addresses.clone(), configured, listen };
     tasks.spawn("follow the peer port", port.run(tasks.clone(), network, routes, status));
@@ -67,6 +68,7 @@ impl MovingPort {
     ) {
         let mut tried = BTreeSet::from([self.listen.clone()]);
         let mut changes = self.addresses.changes();
+
         // A new log may still name the machine that this one replaces.
         while status.wait_for(|status| status.vote_recovered).await.is_ok() {
             let untried = || self.wanted().filter(|wanted| !tried.contains(wanted));
@@ -74,6 +76,7 @@ impl MovingPort {
                 return;
             }
             let Some(address) = untried() else { continue };
+
             match network.listen(&tasks, &address, routes.clone()).await {
                 Ok(()) => info!(address, "listening for peers at the address that a reconfig has set"),
                 Err(fault) => warn!(%fault, "a reconfig has given this member an address that it cannot use"),
@@ -84,10 +87,18 @@ impl MovingPort {
 
     /// Where to listen for an address in the log that is not the one of the file.
     fn wanted(&self) -> Option<String> {
-        let address = self.addresses.called_at(self.own).filter(|it| Some(it) != self.configured.as_ref())?;
-        match host_of(&self.listen).filter(|host| is_wildcard(host)) {
-            Some(wildcard) => Some(format!("{}:{}", with_brackets(wildcard), address.rsplit_once(':')?.1)),
-            None => Some(address),
+        let address = self.addresses.called_at(self.own)?;
+        if self.configured.as_ref() == Some(&address) {
+            return None;
+        }
+
+        match host_of(&self.listen) {
+            // A member that listens on all interfaces changes only its port.
+            Some(host) if is_wildcard(host) => {
+                let (_, port) = address.rsplit_once(':')?;
+                Some(format!("{}:{port}", with_brackets(host)))
+            }
+            _ => Some(address),
         }
     }
 }

@@ -84,7 +84,8 @@ pub(crate) fn open(
     in_memory: Option<Machine>,
 ) -> Result<Resources, Fault> {
     let dirs = DataDirs::of(config);
-    let (has_log, has_state) = (Log::exists_in(&dirs.log), state::exists_in(&dirs.state));
+    let has_log = Log::exists_in(&dirs.log);
+    let has_state = state::exists_in(&dirs.state);
     if !has_log && !has_state {
         check_no_zookeeper_data(&config.data_dir)?;
         check_no_zookeeper_data(&config.log_dir)?;
@@ -94,6 +95,7 @@ pub(crate) fn open(
     }
     create_dir(&dirs.log)?;
     create_dir(&dirs.state)?;
+
     let disk_space = Arc::new(DiskSpace::of(config, &dirs.log, &dirs.state));
     let log_bytes_max = disk_space.log_bytes_max(&config.retention);
     let open_log = || {
@@ -117,6 +119,8 @@ pub(crate) fn open(
         // The log first, because a state without a log means that the log is lost.
         (Ok(open_log()?), open_state())
     };
+
+    // If only one of them has opened, it must be closed again.
     let (log, (store, machine, progress)) = match (log, state) {
         (Ok(log), Ok(state)) => (log, state),
         (Ok(log), Err(fault)) => {
@@ -130,6 +134,7 @@ pub(crate) fn open(
             return Err(fault);
         }
     };
+
     // Not inside the `if let`: the log would still be borrowed there.
     let agreed = check_same_cluster(log.store().known_cluster_id(), &machine);
     if let Err(fault) = agreed.and_then(|()| disk_space.state.retry(|| log_link::link(&dirs, config.boot))) {
@@ -137,17 +142,28 @@ pub(crate) fn open(
         log.close();
         return Err(fault);
     }
-    let (log_store, state) = (log.store(), store.clone());
-    let last_at_open = log_store.last();
-    let space = disk_space.clone();
-    let close = close_future(async move {
-        space.stop_waiting();
+
+    let log_store = log.store();
+    let close = close_later(log, store.clone(), dirs, disk_space.clone());
+    disk_space
+        .measure(StateSize { bytes: machine.state_bytes(), compaction_bytes: store.compaction_bytes() });
+    let network = Arc::new(network);
+    Ok(Resources { log: log_store, store, machine, progress, network, disk_space, close })
+}
+
+/// The future that closes a log and a state that have just been opened.
+fn close_later(log: Log, state: StateStore, dirs: DataDirs, disk_space: Arc<DiskSpace>) -> CloseFuture {
+    let last_at_open = log.store().last();
+
+    close_future(async move {
+        disk_space.stop_waiting();
         let closed = runtime::blocking(move || {
             let lacks_entries = log.store().may_have_lost_votes();
             // The log first. The state may then be ahead of the log, but only by committed entries
             // that the other members have, and no applied entry is missing from it.
             log.close();
             let durable = state.close();
+
             // A member that stops early has not yet applied all that it answered in its last run.
             let is_complete = durable.is_some() && durable >= last_at_open && !lacks_entries;
             if is_complete { log_link::mark_complete(&dirs) } else { Ok(()) }
@@ -155,9 +171,5 @@ pub(crate) fn open(
         if let Err(fault) = closed.await {
             warn!(%fault, "log and state not closed cleanly");
         }
-    });
-    disk_space
-        .measure(StateSize { bytes: machine.state_bytes(), compaction_bytes: store.compaction_bytes() });
-    let network = Arc::new(network);
-    Ok(Resources { log: log_store, store, machine, progress, network, disk_space, close })
+    })
 }

@@ -39,9 +39,11 @@ impl Engine {
     /// runs on it.
     pub(super) async fn shut_down(self) -> DedicatedRuntime {
         self.drain_and_transfer().await;
+
         let Self { raft, log, tasks, status, digests, close, runtime, .. } = self;
         digests.stop();
         tasks.shutdown().await;
+
         // The task that records the cluster id may have been cancelled just before its write.
         if log.known_cluster_id().get().is_some() {
             log.save_cluster_id().await;
@@ -49,6 +51,7 @@ impl Engine {
             // `close` waits for the last reference.
             drop(log);
         }
+
         if let Err(error) = raft.shutdown().await {
             warn!(%error, "Raft not stopped cleanly");
         }
@@ -75,6 +78,7 @@ impl Engine {
             let _elapsed = timeout(PEER_REPLY_TIMEOUT, self.touch_sender.report()).await;
             leader::transfer_leadership(&self.raft, &self.election).await;
         };
+
         tokio::select! {
             biased;
             () = stopped => {}

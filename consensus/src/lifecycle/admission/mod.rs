@@ -7,7 +7,7 @@ pub(super) mod decision;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -21,9 +21,11 @@ use tracing::{error, info, warn};
 
 use self::decision::{Decision, Situation, Step, decide};
 use super::raft_node::RaftNode;
+use crate::election::voter_recovery::Disk;
 use crate::membership::addresses::has_server_lines;
 use crate::membership::incarnations::Incarnation;
 use crate::peer::{last_commit, recall};
+use crate::raft::types::StoredMembership;
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::{clock, watch_channel};
 use crate::status::Standing;
@@ -49,60 +51,95 @@ impl Admission {
     /// Runs until this member stops, or must start again. Before its first step, the member neither
     /// stands for election nor serves.
     pub(super) async fn run(self) -> Option<()> {
-        let (mut status, log_limiter) = (self.status.clone(), LogLimiter::default());
-        let (mut last, mut since, mut ensemble) = (None::<Decision>, Instant::now(), None);
-        let (mut was_led, mut file) = (true, self.node.announcements.watch_own());
+        let mut status = self.status.clone();
+        let log_limiter = LogLimiter::default();
+        let mut last_decision = None::<Decision>;
+        let mut decided_at = Instant::now();
+        let mut ensemble = None;
+        let mut had_leader = true;
+        let mut file = self.node.announcements.watch_own();
+
         loop {
             let own = self.own_situation().await?;
+            let has_leader = own.has_leader;
             let is_settled = own.disk.log.new_log.is_none() && !own.must_ask_first();
+
             // A leader refutes every reason for a refusal, except another ensemble.
-            if !own.must_ask_first() && (last.is_none() || own.has_leader && (is_settled || !was_led)) {
-                self.publish(last.insert((Step::Wait, None)));
+            let is_refuted = has_leader && (is_settled || !had_leader);
+            if !own.must_ask_first() && (last_decision.is_none() || is_refuted) {
+                self.publish(last_decision.insert((Step::Wait, None)));
             }
-            if std::mem::replace(&mut was_led, own.has_leader) && is_settled {
+
+            // An ordinary member needs no round until it has lacked a leader for a while.
+            if had_leader && is_settled {
                 tokio::select! {
                     biased;
                     lost = status.wait_for(|now| now.leader.is_none()) => drop(lost.ok()?),
                     reloaded = file.changed() => reloaded.ok()?,
                 }
                 sleep(PAUSE).await;
-                was_led = status.borrow().leader.is_some();
+                had_leader = status.borrow().leader.is_some();
                 continue;
             }
+            had_leader = has_leader;
+
             let situation = self.ask(own, ensemble).await?;
             let decision = decide(&situation);
-            let is_repeated = last.replace(decision.clone()).as_ref() == Some(&decision);
-            (since, ensemble) = (if is_repeated { since } else { Instant::now() }, situation.ensemble());
-            // Answers from different moments of a new ensemble's start can look like a loss. And
-            // the silence of all peers undoes neither a removal nor a rival.
-            let was_refused = match self.node.standing.borrow().hindrance {
-                Some(Hindrance::Removed) => !was_led,
-                Some(Hindrance::OtherEnsemble(_)) => situation.is_excluded && situation.must_ask_first(),
-                _ => false,
-            };
-            let is_doubtful = !is_repeated && decision.1 == Some(Hindrance::MajorityLost);
-            if !(is_doubtful || was_refused && situation.answers.is_empty()) {
+            let is_repeated = last_decision.as_ref() == Some(&decision);
+            if !is_repeated {
+                last_decision = Some(decision.clone());
+                decided_at = Instant::now();
+            }
+            ensemble = situation.ensemble();
+
+            let (step, hindrance) = &decision;
+            // Answers from different moments of a new ensemble's start can look like a loss.
+            let is_doubtful = !is_repeated && *hindrance == Some(Hindrance::MajorityLost);
+            if !self.keeps_refusing(&situation, has_leader) && !is_doubtful {
                 self.publish(&decision);
             }
-            if since.elapsed() >= if decision.0 == Step::Refuse { 2 * PAUSE } else { REPORT_AFTER } {
-                decision.1.inspect(|hindrance| report(hindrance, &log_limiter));
+            let report_after = if *step == Step::Refuse { 2 * PAUSE } else { REPORT_AFTER };
+            if decided_at.elapsed() >= report_after
+                && let Some(hindrance) = hindrance
+            {
+                report(hindrance, &log_limiter);
             }
-            self.take(decision.0, &situation).await?;
-            let is_urgent = (!situation.may_promise && !was_led) || situation.disk.is_alone(situation.id);
-            let has_changed = async { status.wait_for(|now| now.leader.is_some() != was_led).await.is_ok() };
-            let _ = timeout(if is_urgent { URGENT_PAUSE } else { PAUSE }, has_changed).await;
+            self.take(*step, &situation).await?;
+
+            // The next round begins early if the member finds or loses its leader.
+            let is_urgent = (!situation.may_promise && !has_leader) || situation.disk.is_alone(situation.id);
+            let pause = if is_urgent { URGENT_PAUSE } else { PAUSE };
+            let change = async { status.wait_for(|now| now.leader.is_some() != has_leader).await.is_ok() };
+            let _ = timeout(pause, change).await;
         }
     }
 
+    /// The silence of all peers undoes neither a removal nor a rival.
+    fn keeps_refusing(&self, situation: &Situation, has_leader: bool) -> bool {
+        let was_refused = match self.node.standing.borrow().hindrance {
+            Some(Hindrance::Removed) => !has_leader,
+            Some(Hindrance::OtherEnsemble(_)) => situation.is_excluded && situation.must_ask_first(),
+            _ => false,
+        };
+        was_refused && situation.answers.is_empty()
+    }
+
+    /// The situation without the answers of the peers.
     async fn own_situation(&self) -> Option<Situation> {
         let RaftNode { raft, log, peers, replica, election, announcements, .. } = &self.node;
         let id = self.config.member.get();
-        let file = Some(announcements.own().voters()).filter(|it| !it.is_empty());
-        let file = file.unwrap_or_else(|| self.config.members.keys().map(|id| id.get()).collect());
+        let mut file = announcements.own().voters();
+        if file.is_empty() {
+            file = self.config.members.keys().map(|id| id.get()).collect();
+        }
+
         let (mut disk, membership) = recall::decode(recall::describe(raft, log, peers, &file).await?);
         disk.incarnations.insert(self.config.member, log.incarnations().of(self.config.member));
-        let file: BTreeSet<u64> =
-            if has_server_lines(membership.membership()) { disk.voter_ids().collect() } else { file };
+        // After the first reconfig, the log overrules the file.
+        if has_server_lines(membership.membership()) {
+            file = disk.voter_ids().collect();
+        }
+
         // A server without server lines publishes none.
         let is_single =
             disk.is_alone(id) && !disk.log.is_origin && replica.read(Machine::member_list).is_empty();
@@ -125,15 +162,16 @@ impl Admission {
 
     /// Adds the answers of the peers, and learns their addresses and incarnations.
     async fn ask(&self, own: Situation, ensemble: Option<ClusterId>) -> Option<Situation> {
-        let RaftNode { member, addresses, peers, log, .. } = &self.node;
-        let (incarnation, is_intact) = (own.disk.incarnation(own.id), own.disk.log.new_log.is_none());
+        let RaftNode { member, addresses, peers, .. } = &self.node;
         // A claim is valid only in an ensemble whose address for this member leads to this process.
-        let calling = own.callers.values().flatten().find(|it| ensemble.is_none_or(|own| own == **it));
+        let mut calling_ensembles = own.callers.values().flatten();
+        let calling = calling_ensembles.find(|calling| ensemble.is_none_or(|own| own == **calling));
         let request = RecallRequest {
-            incarnation: incarnation.0,
-            cluster: calling.map_or(0, |it| it.get()),
-            is_intact,
+            incarnation: own.disk.incarnation(own.id).0,
+            cluster: calling.map_or(0, |cluster| cluster.get()),
+            is_intact: own.disk.log.new_log.is_none(),
         };
+
         let must_ask_first = own.must_ask_first() && !own.has_leader;
         let calls = addresses.other_members(*member).into_iter().map(|peer| async move {
             let limit = RECOVERY_SURVEY_TIMEOUT.max(peers.timeouts().for_member(peer).election_min);
@@ -143,29 +181,48 @@ impl Admission {
                 // The only voter of its log stands right after this round, and asks for no votes.
                 timeout(limit, last_commit::ask(peers, peer)).await.ok()??;
             }
-            Some(((peer.get(), disk), (peer.get(), membership)))
+            Some((peer.get(), disk, membership))
         });
-        let (answers, memberships): (_, BTreeMap<_, _>) = join_all(calls).await.into_iter().flatten().unzip();
+
+        let mut answers = BTreeMap::new();
+        let mut memberships = BTreeMap::new();
+        for (peer, disk, membership) in join_all(calls).await.into_iter().flatten() {
+            answers.insert(peer, disk);
+            memberships.insert(peer, membership);
+        }
+
+        // This member may have changed meanwhile. But its old votes must have expired before the
+        // peers answered.
         let situation =
             Situation { answers, old_votes_expired: own.old_votes_expired, ..self.own_situation().await? };
         for (peer, disk) in situation.peers() {
-            // That peer cannot call this member, whose election it may need to catch up.
-            if disk.has_data() && addresses.is_missed_by(*member, &memberships[&peer]) {
-                peers.identity().processes.set_reachable();
-            }
-            addresses.record_reported(memberships[&peer].clone());
-            if !is_intact {
-                addresses.adopt_if_newer(&memberships[&peer]);
-            }
-            if !is_intact
-                && disk.has_data()
-                && incarnation > Incarnation::FIRST
-                && disk.incarnation(own.id) == incarnation
-            {
-                disk.incarnations.iter().for_each(|(id, newest)| _ = log.incarnations().raise(*id, *newest));
-            }
+            self.learn_from(&own, disk, &memberships[&peer]);
         }
         Some(situation)
+    }
+
+    /// Takes addresses and incarnations from the answer of a peer.
+    fn learn_from(&self, own: &Situation, disk: &Disk, membership: &StoredMembership) {
+        let RaftNode { member, addresses, peers, log, .. } = &self.node;
+
+        // That peer cannot call this member, whose election it may need to catch up.
+        if disk.has_data() && addresses.is_missed_by(*member, membership) {
+            peers.identity().processes.set_reachable();
+        }
+        addresses.record_reported(membership.clone());
+        if own.disk.log.new_log.is_none() {
+            return;
+        }
+
+        // A new log must learn again what the lost log knew.
+        addresses.adopt_if_newer(membership);
+        let incarnation = own.disk.incarnation(own.id);
+        let has_accepted_claim = incarnation > Incarnation::FIRST && disk.incarnation(own.id) == incarnation;
+        if disk.has_data() && has_accepted_claim {
+            for (id, newest) in &disk.incarnations {
+                log.incarnations().raise(*id, *newest);
+            }
+        }
     }
 
     /// Returns `None` if this member cannot go on.
@@ -175,11 +232,15 @@ impl Admission {
         if let (Step::Learn | Step::Join(_), Some(ensemble)) = (step, situation.ensemble()) {
             log.known_cluster_id().set(ensemble);
         }
+
         match step {
             Step::Found => {
                 // Every member writes the same first entry. Raft refuses if a peer has been faster.
-                let nodes =
-                    self.config.members.iter().map(|(id, it)| (id.get(), openraft::BasicNode::new(it)));
+                let nodes = self
+                    .config
+                    .members
+                    .iter()
+                    .map(|(id, address)| (id.get(), openraft::BasicNode::new(address)));
                 if raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await.is_ok() {
                     info!(members = self.config.members.len(), "bootstrapped a new ensemble");
                 }
@@ -202,6 +263,7 @@ impl Admission {
             _ => None,
         };
         let excluded = *step == Step::Refuse || restart.is_some() || *hindrance == Some(Hindrance::NotAdded);
+
         let before =
             self.node.standing.send_replace(Standing { excluded, hindrance: hindrance.clone(), restart });
         if before.excluded != excluded {
@@ -212,8 +274,10 @@ impl Admission {
 
 /// Logs a hindrance with its remedy, once a minute.
 pub(super) fn report(hindrance: &Hindrance, log_limiter: &LogLimiter<Hindrance>) {
+    if !log_limiter.allows(hindrance) {
+        return;
+    }
     match hindrance {
-        _ if !log_limiter.allows(hindrance) => {}
         Hindrance::MajorityLost | Hindrance::OtherEnsemble(_) => {
             error!("{hindrance}. {}", hindrance.remedy());
         }
