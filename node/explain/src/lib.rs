@@ -76,7 +76,7 @@ pub fn answer(mut inquiry: Inquiry<'_>, route: &str, given: &Parameters) -> Resu
     match (route_to(&mut inquiry, route, given), inquiry.old_state()) {
         (Ok(answer), _) => Ok(inquiry.finish(answer)),
         // What an old state lacks may exist.
-        (Err(Rejection { status: 404, text }), Some(old)) => {
+        (Err(Rejection { status: 404, text, .. }), Some(old)) => {
             Err(Rejection::new(503, format!("{old} {text}")))
         }
         (Err(rejection), _) => Err(rejection),

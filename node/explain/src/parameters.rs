@@ -16,12 +16,19 @@ pub struct Rejection {
     pub status: u16,
     /// A sentence that says what to change.
     pub text: String,
+    /// Whether another login is the remedy.
+    pub needs_login: bool,
 }
 
 impl Rejection {
     /// A rejection with this status code.
     pub fn new(status: u16, text: impl Into<String>) -> Self {
-        Self { status, text: text.into() }
+        Self { status, text: text.into(), needs_login: false }
+    }
+
+    /// The caller must log in as another user.
+    pub fn login_needed(status: u16, text: impl Into<String>) -> Self {
+        Self { needs_login: true, ..Self::new(status, text) }
     }
 
     /// The request itself is wrong.

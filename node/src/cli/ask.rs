@@ -9,10 +9,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use http_body_util::BodyExt as _;
+use hyper::HeaderMap;
 use node_remote::text::visible_lines;
+use node_server::admin::RefusalReason;
 use tokio::time::timeout;
 
-use super::admin_client::{ask, authorization};
+use super::admin_client::{LOGIN_ADVICE, ask, authorization};
 use super::output::{print, print_error_of, print_failure, print_or_exit};
 use super::reason::Reason;
 use super::servers::{chroot, first_admin_server};
@@ -167,8 +169,10 @@ pub(super) fn run(command: &AskCommand) -> ExitCode {
         && std::io::stdout().is_terminal();
     loop {
         match runtime.block_on(request(options, &target)) {
-            Ok((200, _, text)) if redraws => print_or_exit(format_args!("\x1b[H\x1b[2J{text}")),
-            Ok((200, verdict, text)) => {
+            Ok(Reply { status: 200, text, .. }) if redraws => {
+                print_or_exit(format_args!("\x1b[H\x1b[2J{text}"));
+            }
+            Ok(Reply { status: 200, verdict, text, .. }) => {
                 print(text);
                 return ExitCode::from(match verdict.as_str() {
                     "degraded" => EXIT_DEGRADED,
@@ -177,19 +181,7 @@ pub(super) fn run(command: &AskCommand) -> ExitCode {
                     _ => 0,
                 });
             }
-            Ok((status, _, text)) => {
-                let json = serde_json::from_str::<serde_json::Value>(&text).unwrap_or_default();
-                let hint = if matches!(status, 401 | 403) && text.contains("Log in") {
-                    format!(" {}.", super::admin_client::LOGIN_ADVICE)
-                } else {
-                    String::new()
-                };
-                print_error_of(
-                    Reason::of_status(status),
-                    format_args!("{}{hint}", visible_lines(json["error"].as_str().unwrap_or(&text))),
-                );
-                return ExitCode::from(if status == 400 { EXIT_USAGE } else { EXIT_FAILURE });
-            }
+            Ok(refusal) => return print_refusal(&refusal),
             Err(error) => {
                 print_failure(&error);
                 return ExitCode::from(EXIT_FAILURE);
@@ -197,6 +189,19 @@ pub(super) fn run(command: &AskCommand) -> ExitCode {
         }
         std::thread::sleep(Duration::from_secs(1));
     }
+}
+
+/// Prints the error in a reply, with advice.
+fn print_refusal(reply: &Reply) -> ExitCode {
+    let json = serde_json::from_str::<serde_json::Value>(&reply.text).unwrap_or_default();
+    let error = json["error"].as_str().unwrap_or(&reply.text);
+    let advice = match RefusalReason::of_response(reply.status, &reply.headers, error) {
+        RefusalReason::LoginNeeded => format!(" {LOGIN_ADVICE}."),
+        _ => String::new(),
+    };
+
+    print_error_of(Reason::of_status(reply.status), format_args!("{}{advice}", visible_lines(error)));
+    ExitCode::from(if reply.status == 400 { EXIT_USAGE } else { EXIT_FAILURE })
 }
 
 /// The options of a command, and its route with the query.
@@ -267,6 +272,7 @@ fn target(command: &AskCommand) -> (&AskOptions, String) {
 /// What a member has answered.
 struct Reply {
     status: u16,
+    headers: HeaderMap,
     verdict: String,
     text: String,
     /// If its state may be old: how far that state reaches.
@@ -275,7 +281,7 @@ struct Reply {
 
 /// Asks the members in turn until one answers from a current state. If none does, returns the
 /// answer from the newest state.
-async fn request(options: &AskOptions, target: &str) -> Result<(u16, String, String)> {
+async fn request(options: &AskOptions, target: &str) -> Result<Reply> {
     let authorization = authorization(options.auth.as_deref())?;
     let accept = if options.json { "application/json" } else { "text/plain" };
     let exchange = async |address: &str| {
@@ -283,18 +289,23 @@ async fn request(options: &AskOptions, target: &str) -> Result<(u16, String, Str
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
         let verdict =
             header("corral-verdict").context("this is no AdminServer of Corral, or an older one")?;
-        let (status, verdict) = (response.status().as_u16(), verdict.to_owned());
+        let verdict = verdict.to_owned();
+        let status = response.status().as_u16();
         // A member that cannot answer at all counts as the oldest.
         let old_state =
             header("corral-old-state").and_then(|zxid| zxid.parse().ok()).or((status == 503).then_some(0));
-        let body = response.into_body().collect().await?.to_bytes();
+
+        let (head, body) = response.into_parts();
+        let body = body.collect().await?.to_bytes();
         anyhow::Ok(Reply {
             status,
+            headers: head.headers,
             verdict,
             text: visible_lines(String::from_utf8_lossy(&body).trim_end()),
             old_state,
         })
     };
+
     let old_replies = RefCell::new(Vec::new());
     let current = first_admin_server(options.server.as_deref(), async |address| {
         let reply = timeout(ANSWER_WAIT, exchange(address)).await.context("no answer in time")??;
@@ -305,10 +316,10 @@ async fn request(options: &AskOptions, target: &str) -> Result<(u16, String, Str
         Ok(reply)
     })
     .await;
+
     let newest = old_replies
         .into_inner()
         .into_iter()
         .min_by_key(|it| (it.verdict == "unknown", Reverse(it.old_state)));
-    let Reply { status, verdict, text, .. } = current.or_else(|error| newest.ok_or(error))?;
-    Ok((status, verdict, text))
+    current.or_else(|error| newest.ok_or(error))
 }

@@ -43,8 +43,8 @@ pub(super) fn znode(
     let (data, stat) = match read(Read::GetData { path: text(), watch: false }) {
         Ok(Reply::Data(data, stat)) => (data, stat),
         Err(Code::NoAuth) => {
-            let Rejection { status, text } = not_readable(path);
-            return Err(Rejection::new(
+            let Rejection { status, text, .. } = not_readable(path);
+            return Err(Rejection::login_needed(
                 status,
                 format!("{text} `corral explain znode PATH` still says who changed it."),
             ));
@@ -301,7 +301,7 @@ fn require_readable(ask: &Inquiry<'_>, path: &ZnodePath) -> Result<(), Rejection
 }
 
 fn not_readable(path: &ZnodePath) -> Rejection {
-    Rejection::new(
+    Rejection::login_needed(
         403,
         format!("The ACL of {path} does not let you read it. Log in as a user that it names."),
     )

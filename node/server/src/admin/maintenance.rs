@@ -144,13 +144,13 @@ pub(super) fn describe_operator(headers: &HeaderMap, caller: &Caller) -> String 
 
 fn not_allowed(check: CredentialCheck) -> Rejection {
     match check {
-        CredentialCheck::Unauthorized => Rejection::new(
+        CredentialCheck::Unauthorized => Rejection::login_needed(
             403,
             "Not authorized: log in as a super user or a user in `corral.adminUser.NAME`. At localhost, all \
              permissions on `/` are enough. A published port of a container is not its localhost: put \
              `docker compose exec SERVICE` before the command, and leave `--server` out",
         ),
-        _ => Rejection::new(401, "Not authenticated"),
+        _ => Rejection::login_needed(401, "Not authenticated"),
     }
 }
 

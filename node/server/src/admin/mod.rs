@@ -48,6 +48,7 @@ mod test_report;
 mod watch_listing;
 
 pub(crate) use four_letter::FourLetterWords;
+pub use http::RefusalReason;
 pub(crate) use http::{HttpServer, admin_routes, metrics_routes};
 pub use identity::ServerIdentity;
 pub(crate) use state::AdminState;

@@ -12,6 +12,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::{Response, StatusCode};
 use indicatif::{ProgressBar, ProgressStyle};
+use node_server::admin::RefusalReason;
 use proto::limits::BACKUP_TIMEOUT;
 use tokio::time::{sleep, timeout};
 
@@ -20,9 +21,6 @@ use crate::cli::admin_client::{LOGIN_ADVICE, authorization, get, read_json};
 use crate::cli::output::print_error;
 use crate::cli::scratch::{path_of, scratch_file};
 use crate::cli::servers::first_admin_server;
-
-/// A part of the answer of a member without a leader.
-const NOT_SERVING: &str = "not currently serving";
 
 /// Longest wait for a leader. An election takes less, also between distant members.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
@@ -87,22 +85,26 @@ async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<In
     let lacks_leader = AtomicBool::new(false);
     let ask = async |address: &str| {
         let response = get(address, &path, &authorization).await?;
-        let (status, kind) = (response.status(), response.headers().get(hyper::header::CONTENT_TYPE));
+        let status = response.status();
+        let kind = response.headers().get(hyper::header::CONTENT_TYPE);
         if status == StatusCode::OK && kind.is_some_and(|kind| kind == BACKUP_CONTENT_TYPE) {
             return Ok(Ok((address.to_owned(), response)));
         }
-        let why = refusal(status, &response.into_body().collect().await?.to_bytes());
+
+        let (reason, why) = read_refusal(response).await?;
         // The status comes from a member that lost its leader while it prepared the backup.
-        lacks_leader
-            .fetch_or(status == StatusCode::SERVICE_UNAVAILABLE || why.contains(NOT_SERVING), Relaxed);
+        if status == StatusCode::SERVICE_UNAVAILABLE || reason == RefusalReason::NotServing {
+            lacks_leader.store(true, Relaxed);
+        }
+
         // An outer error tries the next member, which may have a leader. The inner error ends the
         // search, because a fault of the caller, such as wrong credentials, would only repeat.
         anyhow::ensure!(status.is_client_error(), why);
-        let needs_login =
-            matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) && why.starts_with("Not auth");
+        let needs_login = reason == RefusalReason::LoginNeeded;
         let remedy = if needs_login { format!(". {LOGIN_ADVICE}") } else { String::new() };
         anyhow::Ok(Err(anyhow::anyhow!("{address} answered {status}: {why}{remedy}")))
     };
+
     let mut deadline = None;
     loop {
         let answer = first_admin_server(options.server.as_deref(), &ask).await;
@@ -152,16 +154,23 @@ async fn receive(
     Ok(awaits_confirmation.then_some(address))
 }
 
-/// The reason in an answer that is not a backup, with advice.
-fn refusal(status: StatusCode, answer: &[u8]) -> String {
-    let answer: serde_json::Value = serde_json::from_slice(answer).unwrap_or_default();
-    let Some(why) = answer["error"].as_str() else { return format!("{status}, but no backup") };
+/// The reason in an answer that is not a backup, and its text with advice.
+async fn read_refusal(response: Response<Incoming>) -> anyhow::Result<(RefusalReason, String)> {
+    let status = response.status();
+    let (head, body) = response.into_parts();
+    let body = body.collect().await?.to_bytes();
+    let answer: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    let Some(why) = answer["error"].as_str() else {
+        return Ok((RefusalReason::Other, format!("{status}, but no backup")));
+    };
+
+    let reason = RefusalReason::of_response(status.as_u16(), &head.headers, why);
     let advice = match status {
         StatusCode::TOO_MANY_REQUESTS => ". Another backup has just begun there: try again",
-        _ if why.contains(NOT_SERVING) => ". Name a member that has a leader, or add --stale",
+        _ if reason == RefusalReason::NotServing => ". Name a member that has a leader, or add --stale",
         _ => "",
     };
-    format!("{why}{advice}")
+    Ok((reason, format!("{why}{advice}")))
 }
 
 /// Content type of a backup.

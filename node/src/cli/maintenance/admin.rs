@@ -7,6 +7,7 @@ use clap::Args;
 use hyper::Response;
 use hyper::body::Incoming;
 use node_remote::text::{visible_json, visible_lines};
+use node_server::admin::RefusalReason;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -112,15 +113,23 @@ impl Admin<'_> {
 /// The JSON of an answer, or its error with advice.
 pub(super) async fn read_answer(response: Response<Incoming>) -> Result<Value> {
     let status = response.status().as_u16();
-    let answer = timeout(ANSWER_WAIT, read_json(response)).await.context("no answer in time")?;
-    answer.map_err(|error| match (status, error.to_string()) {
-        (400, text) => Reason::Usage.with(text).into(),
-        (401 | 403, text) if text.starts_with("Not auth") || text.starts_with("Log in") => {
+    let headers = response.headers().clone();
+    let error = match timeout(ANSWER_WAIT, read_json(response)).await.context("no answer in time")? {
+        Ok(answer) => return Ok(answer),
+        Err(error) => error,
+    };
+
+    let text = error.to_string();
+    if status == 400 {
+        return Err(Reason::Usage.with(text).into());
+    }
+    Err(match RefusalReason::of_response(status, &headers, &text) {
+        RefusalReason::LoginNeeded => {
             Reason::NoAuth.with(format_args!("{}. {LOGIN_ADVICE}.", text.trim_end_matches('.'))).into()
         }
-        (_, text) if text.starts_with("Unknown command") => {
+        RefusalReason::UnknownCommand => {
             anyhow!("the server that was asked is ZooKeeper, or an older Corral: name another with --server")
         }
-        _ => error,
+        RefusalReason::NotServing | RefusalReason::Other => error,
     })
 }

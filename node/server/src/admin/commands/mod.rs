@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::action::OperatorAction;
 use super::credentials::CredentialCheck;
+use super::http::RefusalReason;
 use super::json;
 use super::maintenance::Task;
 use super::report::{NOT_SERVING, Report};
@@ -138,6 +139,8 @@ pub(super) struct CommandRequest<'a> {
 pub(super) enum CommandAnswer {
     /// A complete JSON document with an HTTP status.
     Json(u16, String),
+    /// The same for a refusal whose reason the client can act on.
+    Refused(u16, String, RefusalReason),
     /// A JSON document to send after performing the action.
     Action(OperatorAction, String),
     /// A list of watches, which the caller must collect; with the name of the command.
@@ -172,12 +175,13 @@ pub(super) fn maintenance_task(name: &str) -> Option<Task> {
 pub(super) fn answer(name: &str, request: CommandRequest<'_>, report: &Report<'_>) -> CommandAnswer {
     let found = COMMANDS.iter().find(|(_, names)| names.contains(&name));
     let Some((command, [primary, ..])) = found else {
-        return rejected(200, name, &format!("Unknown command: {name}"));
+        let text = failure(name, &format!("Unknown command: {name}"));
+        return CommandAnswer::Refused(200, text, RefusalReason::UnknownCommand);
     };
     // After the permanent loss of a majority, a stale backup of this member may be the only copy.
     let is_last_resort = *command == Command::Snapshot && request.leaderless() == StaleBackup::Accepted;
     if report.serving == Serving::No && command.needs_serving() && !is_last_resort {
-        return rejected(200, name, NOT_SERVING);
+        return CommandAnswer::Refused(200, failure(name, NOT_SERVING), RefusalReason::NotServing);
     }
     if matches!(command, Command::Snapshot | Command::Restore | Command::RaiseFeatureLevel) {
         return answer_privileged(*command, primary, request, report);
@@ -304,8 +308,8 @@ fn answer_privileged(
 ) -> CommandAnswer {
     match request.credentials {
         CredentialCheck::Missing => rejected(401, name, "Auth info is missing for the command"),
-        CredentialCheck::Invalid => rejected(401, name, "Not authenticated"),
-        CredentialCheck::Unauthorized => rejected(403, name, "Not authorized"),
+        CredentialCheck::Invalid => login_needed(401, name, "Not authenticated"),
+        CredentialCheck::Unauthorized => login_needed(403, name, "Not authorized"),
         CredentialCheck::Authorized if request.is_post == (command == Command::Snapshot) => {
             CommandAnswer::MethodNotAllowed
         }
@@ -347,6 +351,10 @@ fn set_trace_mask(name: &str, mask: Option<&str>) -> CommandAnswer {
         ),
         Err(_) => rejected(200, name, &format!("{missing}, got {text}")),
     }
+}
+
+fn login_needed(status: u16, name: &str, error: &str) -> CommandAnswer {
+    CommandAnswer::Refused(status, failure(name, error), RefusalReason::LoginNeeded)
 }
 
 fn rejected(status: u16, name: &str, error: &str) -> CommandAnswer {

@@ -8,7 +8,9 @@ use crate::admin::test_report::{config, ensemble, report};
 #[track_caller]
 fn ask(name: &str, report: &Report<'_>) -> String {
     match answer(name, CommandRequest::default(), report) {
-        CommandAnswer::Json(200, text) | CommandAnswer::Action(_, text) => {
+        CommandAnswer::Json(200, text)
+        | CommandAnswer::Refused(200, text, _)
+        | CommandAnswer::Action(_, text) => {
             text.replace(&version::long(), "3.9.5-corral-x.y.z, built on a day")
         }
         other => panic!("{name}: {other:?}"),
@@ -17,7 +19,9 @@ fn ask(name: &str, report: &Report<'_>) -> String {
 
 fn parsed(answer: &CommandAnswer) -> (u16, Value) {
     match answer {
-        CommandAnswer::Json(status, text) => (*status, serde_json::from_str(text).expect("JSON")),
+        CommandAnswer::Json(status, text) | CommandAnswer::Refused(status, text, _) => {
+            (*status, serde_json::from_str(text).expect("JSON"))
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -106,6 +110,27 @@ fn answers_contain_the_primary_command_name() {
                 other => panic!("{name}: {other:?}"),
             }
         }
+    }
+}
+
+#[test]
+fn older_builds_find_the_reason_of_a_refusal_in_its_text() {
+    let config = ensemble();
+    let serving = report(&config, Role::Follower);
+    let not_serving = Report { serving: Serving::No, ..report(&config, Role::Looking) };
+
+    for (name, credentials, report, expected) in [
+        ("wchx", CredentialCheck::Authorized, &serving, RefusalReason::UnknownCommand),
+        ("snapshot", CredentialCheck::Authorized, &not_serving, RefusalReason::NotServing),
+        ("snapshot", CredentialCheck::Invalid, &serving, RefusalReason::LoginNeeded),
+        ("snapshot", CredentialCheck::Unauthorized, &serving, RefusalReason::LoginNeeded),
+    ] {
+        let refusal = answer(name, CommandRequest { credentials, ..CommandRequest::default() }, report);
+        assert!(matches!(refusal, CommandAnswer::Refused(.., reason) if reason == expected), "{refusal:?}");
+
+        let (status, body) = parsed(&refusal);
+        let text = body["error"].as_str().unwrap();
+        assert_eq!(RefusalReason::of_response(status, &Default::default(), text), expected);
     }
 }
 

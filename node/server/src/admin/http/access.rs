@@ -3,11 +3,13 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use node_explain::Rejection;
 
 use super::browsers::{is_from_another_origin, names_this_member};
+use super::rejection_response;
 use crate::admin::AdminState;
 use crate::admin::commands;
 use crate::admin::credentials::{Caller, CredentialCheck, check_credentials, claimed_user};
@@ -31,35 +33,33 @@ pub(super) async fn restrict(
     let is_open = OPEN_COMMANDS.contains(&command) || uri.path() == "/metrics";
     // A certificate proves the name. Other hosts use names that the member cannot know.
     let checks_host = !caller.uses_tls && (caller.is_local || !admin.hosts.is_empty());
-    let failure = |status: StatusCode, reason: &str| {
+    let failure = |rejection: Rejection| {
         if let Some(task) = commands::maintenance_task(command) {
             audit_refused_task(&context, task, uri.query().unwrap_or_default(), &caller);
         }
-        (status, [(header::CONTENT_TYPE, "application/json")], commands::failure(command, reason))
-            .into_response()
+        rejection_response(command, &rejection)
     };
+
     // The other commands reveal data, and by default need no login.
     if !(caller.is_local || admin.serves_other_hosts || command == "ruok") {
         let reason = "only `ruok` is answered beyond localhost, unless `admin.serverAddress` is set";
-        return failure(StatusCode::FORBIDDEN, reason);
+        return failure(Rejection::new(403, reason));
     }
     if !is_open && checks_host && !names_this_member(request.headers(), &context.config) {
         let reason =
             "the request names another host; if this is a name of the member, add it to `corral.adminHosts`";
-        return failure(StatusCode::MISDIRECTED_REQUEST, reason);
+        return failure(Rejection::new(421, reason));
     }
     // A link may lead to the list of commands.
     if !is_open && !command.is_empty() && is_from_another_origin(request.headers()) {
-        return failure(
-            StatusCode::FORBIDDEN,
-            "a page of another site has sent this request; enter the address yourself",
-        );
+        let reason = "a page of another site has sent this request; enter the address yourself";
+        return failure(Rejection::new(403, reason));
     }
 
     let user = claimed_user(request.headers(), &caller);
     let response = match check(&context, &caller, &request, is_open) {
         Ok(()) => next.run(request).await,
-        Err((status, reason)) => failure(status, reason),
+        Err(rejection) => failure(rejection),
     };
     // Some commands check the login themselves.
     let is_rejected = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
@@ -72,27 +72,26 @@ pub(super) async fn restrict(
     response
 }
 
-fn check(
-    context: &AdminState,
-    caller: &Caller,
-    request: &Request,
-    is_open: bool,
-) -> Result<(), (StatusCode, &'static str)> {
+fn check(context: &AdminState, caller: &Caller, request: &Request, is_open: bool) -> Result<(), Rejection> {
     let security = &context.config.admin_security;
     if security.requires_tls && !caller.uses_tls {
-        return Err((StatusCode::BAD_REQUEST, "HTTPS is required"));
+        return Err(Rejection::invalid("HTTPS is required"));
     }
     if is_open {
         return Ok(());
     }
     if security.requires_certificate && caller.subject.is_none() {
-        return Err((StatusCode::UNAUTHORIZED, "A client certificate is required"));
+        return Err(Rejection::new(401, "A client certificate is required"));
     }
-    match security.requires_login.then(|| check_credentials(context, request.headers(), caller)) {
-        None | Some(CredentialCheck::Authorized) => Ok(()),
-        Some(CredentialCheck::Missing | CredentialCheck::Invalid) => {
-            Err((StatusCode::UNAUTHORIZED, "Not authenticated"))
+    if !security.requires_login {
+        return Ok(());
+    }
+
+    match check_credentials(context, request.headers(), caller) {
+        CredentialCheck::Authorized => Ok(()),
+        CredentialCheck::Missing | CredentialCheck::Invalid => {
+            Err(Rejection::login_needed(401, "Not authenticated"))
         }
-        Some(CredentialCheck::Unauthorized) => Err((StatusCode::FORBIDDEN, "Not authorized")),
+        CredentialCheck::Unauthorized => Err(Rejection::login_needed(403, "Not authorized")),
     }
 }

@@ -1,14 +1,15 @@
 //! Routes the HTTP requests of the AdminServer and of the metrics.
 mod access;
+mod backup;
 mod browsers;
 mod console;
+mod query;
+mod refusal;
 mod server;
 mod slots;
 
 use std::convert::Infallible;
-use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::extract::{Path, RawQuery, Request, State};
@@ -17,10 +18,13 @@ use axum::middleware::{self, Next};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
-use consensus::{BackupError, StaleBackup};
+use backup::BackupRequest;
 use node_config::AdminConfig;
+use node_explain::Rejection;
+use query::CommandQuery;
+pub use refusal::RefusalReason;
 pub(crate) use server::HttpServer;
-use slots::{Slot, Stage};
+use slots::Slot;
 
 use super::commands::{self, CommandAnswer, CommandRequest};
 use super::credentials::{Caller, check_credentials, claimed_user};
@@ -84,158 +88,83 @@ async fn command(
     Extension(caller): Extension<Caller>,
     Extension(slot): Extension<Slot>,
     Path(name): Path<String>,
-    RawQuery(arguments): RawQuery,
+    RawQuery(raw_query): RawQuery,
     method: Method,
     headers: HeaderMap,
 ) -> Response {
-    let parameters = CommandRequest {
+    let raw_query = raw_query.unwrap_or_default();
+    let query = CommandQuery::parse(&raw_query);
+    let request = CommandRequest {
         is_post: method == Method::POST,
-        streaming: arguments.as_deref().and_then(|text| query_parameter(text, "streaming")),
-        stale: arguments.as_deref().and_then(|text| query_parameter(text, "stale")),
-        trace_mask: arguments.as_deref().and_then(|text| query_parameter(text, "traceMask")),
+        streaming: query.streaming,
+        stale: query.stale,
+        trace_mask: query.trace_mask,
         credentials: check_credentials(&context, &headers, &caller),
     };
-    let answer = commands::answer(&name, parameters, &Report::collect(&context));
-    let (status, body) = match answer {
-        CommandAnswer::Json(status, text) => (status, Body::from(text)),
+
+    let answer = commands::answer(&name, request, &Report::collect(&context));
+    match answer {
+        CommandAnswer::Json(status, text) => json_response(status, text),
+        CommandAnswer::Refused(status, text, reason) => refusal_response(status, text, reason),
         CommandAnswer::Action(action, text) => {
             action.perform(&context);
-            (200, Body::from(text))
+            json_response(200, text)
         }
-        CommandAnswer::Watching(name, format) => (
-            200,
-            streamed_body(
-                stream_listing(context, move |context| WatchListing::of_replica(context).json(name, format))
-                    .await,
-            ),
-        ),
+        CommandAnswer::Watching(name, format) => {
+            let watches = move |context: &AdminState| WatchListing::of_replica(context).json(name, format);
+            json_response(200, streamed_body(stream_listing(context, watches).await))
+        }
         CommandAnswer::Dump(name) => {
             let dump = move |context: &AdminState| -> Chunks {
                 Box::new(std::iter::once(commands::success(name, SessionDump::collect(context).json())))
             };
-            (200, streamed_body(stream_listing(context, dump).await))
+            json_response(200, streamed_body(stream_listing(context, dump).await))
         }
         CommandAnswer::Digest(name) => {
             // One comparison at a time, because each makes all members read their whole state.
             let _permit = context.digest_permit.acquire().await;
-            (200, Body::from(commands::digests(name, context.consensus.compare().await)))
+            json_response(200, commands::digests(name, context.consensus.compare().await))
         }
         CommandAnswer::FeatureLevels(name, raise) => {
             let consensus = &context.consensus;
             let reply =
                 if raise { consensus.raise_feature_level().await } else { consensus.feature_levels().await };
-            (200, Body::from(commands::feature_levels(name, reply)))
+            json_response(200, commands::feature_levels(name, reply))
         }
         CommandAnswer::Snapshot(name, streaming, leaderless) => {
-            let caller = (caller.address, claimed_user(&headers, &caller));
-            let saved = arguments.as_deref().and_then(|text| query_parameter(text, "saved"));
-            if saved != Some("true") {
-                return snapshot(
-                    &context,
-                    name,
-                    streaming,
-                    leaderless,
-                    saved == Some("later"),
-                    caller,
-                    &slot,
-                )
-                .await;
-            }
-            context.backup_age.reset();
-            (200, Body::from(commands::success(name, serde_json::json!({}))))
+            let user = claimed_user(&headers, &caller);
+            let request = BackupRequest {
+                name,
+                streaming,
+                leaderless,
+                step: query.backup_step,
+                from: caller.address,
+                user,
+            };
+            backup::answer(&context, request, &slot).await
         }
         CommandAnswer::Maintenance(name, task) => {
-            let query = arguments.as_deref().unwrap_or_default();
-            match maintenance::perform(context, task, query, &headers, &caller).await {
-                Ok(body) => (200, Body::from(commands::success(name, body))),
-                Err(rejection) => (rejection.status, Body::from(commands::failure(name, &rejection.text))),
+            match maintenance::perform(context, task, &raw_query, &headers, &caller).await {
+                Ok(body) => json_response(200, commands::success(name, body)),
+                Err(rejection) => rejection_response(name, &rejection),
             }
         }
-        CommandAnswer::MethodNotAllowed => return StatusCode::METHOD_NOT_ALLOWED.into_response(),
-    };
+        CommandAnswer::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED.into_response(),
+    }
+}
+
+fn rejection_response(command: &str, rejection: &Rejection) -> Response {
+    let text = commands::failure(command, &rejection.text);
+    refusal_response(rejection.status, text, RefusalReason::of_rejection(rejection))
+}
+
+fn refusal_response(status: u16, text: String, reason: RefusalReason) -> Response {
+    (reason.header(), json_response(status, text)).into_response()
+}
+
+fn json_response(status: u16, body: impl IntoResponse) -> Response {
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
-}
-
-/// Answers with a backup or only its headers, which are ZooKeeper's. A backup counts as saved when
-/// it is sent, unless its receiver will confirm that.
-async fn snapshot(
-    context: &AdminState,
-    name: &'static str,
-    streaming: bool,
-    leaderless: StaleBackup,
-    will_confirm: bool,
-    (from, user): (IpAddr, Option<String>),
-    slot: &Slot,
-) -> Response {
-    let json =
-        |status: StatusCode, text: String| (status, [(header::CONTENT_TYPE, "application/json")], text);
-    let permit = context.backup_permits.clone().try_acquire_owned();
-    if permit.is_err() || !allows_backup(context) {
-        let text = commands::failure(name, "Rate limited");
-        return json(StatusCode::TOO_MANY_REQUESTS, text).into_response();
-    }
-    // Reading and sending the whole state may take longer than the limit for other requests.
-    slot.enter(Stage::Backup);
-    let backup = match context.consensus.backup(leaderless).await {
-        Ok(backup) => backup,
-        Err(error @ BackupError::NoLeader) => {
-            tracing::warn!(reason = %error, "backup request rejected");
-            let text = commands::failure(
-                name,
-                &format!("{error}; use `--stale` or `stale=true` to accept what this member has"),
-            );
-            return json(StatusCode::SERVICE_UNAVAILABLE, text).into_response();
-        }
-        Err(BackupError::Fault(fault)) => {
-            tracing::error!(%fault, "backup failed");
-            let text = commands::failure(name, &fault.to_string());
-            return json(StatusCode::INTERNAL_SERVER_ERROR, text).into_response();
-        }
-    };
-    let (zxid, bytes, stale) = (backup.zxid(), backup.bytes(), backup.is_stale());
-    tracing::info!(%from, user, %zxid, bytes, streaming, stale, "sending a backup");
-    let headers = [("last_zxid", zxid.to_string()), ("snapshot_size", bytes.to_string())];
-    if !streaming {
-        return (headers, json(StatusCode::OK, commands::success(name, serde_json::json!({}))))
-            .into_response();
-    }
-    let content_headers = [
-        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (header::CONTENT_LENGTH, bytes.to_string()),
-        (
-            header::HeaderName::from_static("corral_saved"),
-            if will_confirm { "later" } else { "true" }.to_owned(),
-        ),
-    ];
-    let (mut chunks, mut left, age) = (backup.stream(), bytes, context.backup_age.clone());
-    let chunks = futures_util::stream::poll_fn(move |cx| {
-        let _until_sent = &permit;
-        chunks.poll_recv(cx).map_ok(|chunk| {
-            left = left.saturating_sub(chunk.len() as u64);
-            if left == 0 && !will_confirm && !stale {
-                age.reset();
-            }
-            chunk
-        })
-    });
-    (headers, content_headers, Body::from_stream(chunks)).into_response()
-}
-
-/// Returns whether the rate limit allows a backup now. If so, the backup counts as requested.
-fn allows_backup(context: &AdminState) -> bool {
-    let interval = context.config.admin.as_ref().map_or(Duration::ZERO, |admin| admin.backup_interval);
-    let mut last = context.last_backup.lock();
-    let is_allowed = last.is_none_or(|last| last.elapsed() >= interval);
-    if is_allowed {
-        *last = Some(Instant::now());
-    }
-    is_allowed
-}
-
-/// A query parameter. Nothing is decoded, because all values are numbers or plain words.
-fn query_parameter<'a>(arguments: &'a str, name: &str) -> Option<&'a str> {
-    arguments.split('&').find_map(|argument| argument.strip_prefix(name)?.strip_prefix('='))
 }
 
 fn streamed_body(listing: StreamedListing) -> Body {

@@ -26,6 +26,7 @@ use node_explain::{Inquiry, Parameters, Rejection, Viewer, format};
 use proto::limits::CONSOLE_REQUESTS_MAX;
 use tokio::sync::Semaphore;
 
+use super::RefusalReason;
 use super::browsers::{is_from_another_origin, names_this_member};
 use crate::admin::AdminState;
 use crate::admin::credentials::{Caller, CredentialCheck, authorize, claimed_user};
@@ -216,7 +217,7 @@ impl Console {
                 let is_certificate = |user: &String| caller.subject.is_some() && user.starts_with("x509:");
                 let who = claimed_user(headers, caller).filter(is_certificate);
                 let who = who.map(|user| format!(" `{user}` is not one.")).unwrap_or_default();
-                Err(Rejection::new(
+                Err(Rejection::login_needed(
                     if check == CredentialCheck::Invalid { 401 } else { 403 },
                     format!("Log in as {needed}.{who}"),
                 ))
@@ -232,6 +233,8 @@ fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Optio
     };
     let source = answer.as_ref().ok().map(|it| &it.source).filter(|it| it.old_state.is_some());
     let old_state = source.map(|it| [(OLD_STATE, it.zxid.get().to_string())]);
+    let refusal = answer.as_ref().err().map(|rejection| RefusalReason::of_rejection(rejection).header());
+
     let json = |value: serde_json::Value| format::visible_json(&format!("{value:#}\n"));
     let (kind, body) = match (format, answer) {
         (Format::Json, Ok(answer)) => ("application/json", json(answer.json())),
@@ -251,5 +254,6 @@ fn respond(answer: Result<Answer, Rejection>, format: Format, certificate: Optio
     };
     // With the challenge `Basic`, a browser would ask for a password beside the page's own form.
     let challenge = (status == StatusCode::UNAUTHORIZED).then_some([(header::WWW_AUTHENTICATE, "Corral")]);
-    (status, [(header::CONTENT_TYPE, kind), (VERDICT, verdict)], challenge, old_state, body).into_response()
+    (status, [(header::CONTENT_TYPE, kind), (VERDICT, verdict)], challenge, old_state, refusal, body)
+        .into_response()
 }
