@@ -55,9 +55,25 @@ impl Cluster {
     pub(crate) fn kazoo(&self, script: &str, arguments: &[&str]) -> Command {
         let mut command = self.command(python_with_kazoo());
         command.arg(root().join("tests/clients/kazoo").join(script)).args(arguments);
-        command.arg(Vec::from_iter(self.addresses.iter().map(ToString::to_string)).join(","));
+        command.arg(self.connect_string());
         command.env("COMPOSE_COMMAND", compose_command().join(" "));
         command
+    }
+
+    /// A script of the manual, which finds this project and kazoo, and ends at its first error.
+    pub(crate) fn shell(&self, script: &str) -> Command {
+        let script = script
+            .replace("docker compose", &compose_command().join(" "))
+            .replace("python3", &python_with_kazoo().display().to_string());
+
+        let mut command = self.command("bash");
+        command.args(["-e", "-c", &script]).current_dir(root());
+        command.env("CORRAL_SERVER", self.connect_string());
+        command
+    }
+
+    fn connect_string(&self) -> String {
+        Vec::from_iter(self.addresses.iter().map(ToString::to_string)).join(",")
     }
 
     /// A program in whose environment compose finds this project.

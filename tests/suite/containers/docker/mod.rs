@@ -10,6 +10,7 @@ use std::time::Instant;
 use cluster::Cluster;
 use harness::containers::{docker, run_successfully};
 use harness::load_check::check_load;
+use harness::manual::runnable_blocks;
 use harness::{Load, output_text, run_corral, test_seed};
 
 /// A fault of one container.
@@ -71,6 +72,16 @@ fn draw(random: &mut fastrand::Rng) -> (Fault, Vec<usize>) {
 fn failover_page_is_true_for_the_compose_file() {
     let cluster = Cluster::up();
     run_successfully(&mut cluster.kazoo("failover_page.py", &["compose"]));
+}
+
+#[test]
+fn failover_example_of_the_readme_keeps_its_session() {
+    let [kill_the_leader, _missed_event] = runnable_blocks("README.md");
+    let cluster = Cluster::up();
+    cluster.wait_until_serving();
+
+    let printed = run_successfully(&mut cluster.shell(&kill_the_leader.text));
+    assert!(printed.contains("The session has survived"), "{printed}");
 }
 
 /// `CORRAL_FAULTS` is the number of random faults.
