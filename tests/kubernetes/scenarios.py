@@ -172,7 +172,7 @@ def restore(zk: Release) -> None:
 
 
 def earlier_chart(zk: Release) -> None:
-    """A release of the chart of commit d418bb7 is upgraded as the changelog says."""
+    """A release of the chart of preview 2 is upgraded as docs/previews.md says."""
     zk.install_chart_of("d418bb7")
     # That chart offers only the names of pods, with which kazoo can lose its session in any rollout.
     services = zk.helm("template", "zk", CHART, "--show-only=templates/service.yaml")

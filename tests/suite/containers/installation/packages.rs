@@ -183,7 +183,7 @@ fn check_installation(host: &Container, prefix: &str) {
         Command::new("find").args(["docs", "-type", "f", "!", "-name", "*.pyc"]).current_dir(root()),
     );
     // Pages of the manual link the other files.
-    let linked = "SECURITY.md ARCHITECTURE.md tests/bench/REPORT.md deploy/monitoring/alerts.yml";
+    let linked = "SECURITY.md ARCHITECTURE.md tests/bench/README.md deploy/monitoring/alerts.yml";
     host.shell(&format!("cd {documents}; ls {} {linked}", manual.replace('\n', " ")));
 }
 
