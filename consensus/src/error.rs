@@ -60,13 +60,13 @@ impl From<Fault> for io::Error {
 /// Why a member must stop, and start again after [`set_aside`](crate::offline::set_aside).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Restart {
-    /// It may have writes that the ensemble has lost.
+    /// The member may have writes that the ensemble has lost.
     #[error("a majority has another history")]
     Outvoted,
-    /// The ensemble has all its writes.
+    /// The ensemble has all writes of the member.
     #[error("its log is older than one that this member has had since")]
     Refill,
-    /// It founds or joins an ensemble like a new member.
+    /// The member founds or joins an ensemble like a new member.
     #[error("no client has written to its data, and the voters in its file do not share it")]
     Empty,
 }

@@ -11,7 +11,7 @@ pub struct ArmedWatch {
     pub kind: WatchKind,
     /// The last zxid that the client had seen when the watch was set.
     pub set_at: Zxid,
-    /// The first event since, for a one-shot watch.
+    /// For a one-shot watch: the first event after `set_at`.
     pub fired: Option<FiredEvent>,
     /// For a persistent or recursive watch: the last deletion of its own znode that has left the
     /// history before the client had received it.
@@ -21,8 +21,8 @@ pub struct ArmedWatch {
 /// The first event of a one-shot watch, which has fired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FiredEvent {
-    /// The transaction; or a later one, if the history no longer contained it when the watch was
-    /// reported.
+    /// The transaction that caused the event. If that transaction had already left the history
+    /// when the watch was reported, this is a later zxid.
     pub zxid: Zxid,
     /// The kind of event.
     pub kind: EventKind,

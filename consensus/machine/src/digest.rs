@@ -26,9 +26,9 @@ pub struct Digest {
 impl Digest {
     /// Adds a record.
     pub fn add(&mut self, record: &Record) {
-        self.encoder.0.clear();
+        self.encoder.buffer.clear();
         self.encoder.record(record);
-        self.sum = self.sum.wrapping_add(xxh3_64(&self.encoder.0));
+        self.sum = self.sum.wrapping_add(xxh3_64(&self.encoder.buffer));
     }
 
     /// The checksum of all added records.
@@ -47,13 +47,15 @@ pub(crate) fn of(records: impl Iterator<Item = Record>) -> u64 {
 /// Encodes a record for hashing: all its fields, so that different records have different bytes.
 /// The encoding is never stored or sent.
 #[derive(Debug, Default)]
-struct RecordEncoder(Vec<u8>);
+struct RecordEncoder {
+    buffer: Vec<u8>,
+}
 
 impl RecordEncoder {
     fn record(&mut self, record: &Record) {
         match record {
             Record::Globals(globals) => {
-                self.0.push(0);
+                self.tag(0);
                 self.number(globals.last_zxid.get());
                 self.signed(globals.now);
                 self.number(globals.pruned_to.get());
@@ -64,23 +66,23 @@ impl RecordEncoder {
                 }
             }
             Record::Session(session) => {
-                self.0.push(1);
+                self.tag(1);
                 self.session(session);
             }
             Record::Znode(znode) => {
-                self.0.push(2);
+                self.tag(2);
                 self.znode(znode);
             }
             Record::History(history) => {
-                self.0.push(3);
+                self.tag(3);
                 self.history(history);
             }
             Record::Watch(record) => {
-                self.0.push(4);
+                self.tag(4);
                 self.watch(record);
             }
             Record::Reconfiguration(record) => {
-                self.0.push(5);
+                self.tag(5);
                 self.signed(record.session.to_wire());
                 self.number(record.attachment.get());
                 self.number(record.seq.get());
@@ -116,9 +118,9 @@ impl RecordEncoder {
     fn znode(&mut self, znode: &ZnodeRecord) {
         self.bytes(znode.path.as_bytes());
         match &znode.data {
-            None => self.0.push(0),
+            None => self.tag(0),
             Some(data) => {
-                self.0.push(1);
+                self.tag(1);
                 self.bytes(data);
             }
         }
@@ -133,14 +135,14 @@ impl RecordEncoder {
             self.signed(i64::from(count));
         }
         match znode.kind {
-            ZnodeKind::Persistent => self.0.push(0),
+            ZnodeKind::Persistent => self.tag(0),
             ZnodeKind::Ephemeral(owner) => {
-                self.0.push(1);
+                self.tag(1);
                 self.signed(owner.to_wire());
             }
-            ZnodeKind::Container => self.0.push(2),
+            ZnodeKind::Container => self.tag(2),
             ZnodeKind::Ttl(ttl) => {
-                self.0.push(3);
+                self.tag(3);
                 self.signed(ttl);
             }
         }
@@ -150,15 +152,15 @@ impl RecordEncoder {
         self.number(history.zxid.get());
         for change in &history.changes {
             self.bytes(change.path.as_bytes());
-            self.0.push(match change.kind {
+            self.tag(match change.kind {
                 ChangeKind::Created => 1,
                 ChangeKind::Deleted => 2,
                 ChangeKind::DataChanged => 3,
             });
             match &change.acls {
-                None => self.0.push(0),
+                None => self.tag(0),
                 Some(acls) => {
-                    self.0.push(1);
+                    self.tag(1);
                     self.acl(&acls.own);
                     self.acl(&acls.parent);
                 }
@@ -170,16 +172,16 @@ impl RecordEncoder {
         self.signed(record.session.to_wire());
         self.bytes(record.path.as_bytes());
         for watch in &record.watches {
-            self.0.push(watch.kind as u8);
+            self.tag(watch.kind as u8);
             self.number(watch.set_at.get());
             match (watch.fired, watch.missed_deletion) {
-                (None, None) => self.0.push(0),
+                (None, None) => self.tag(0),
                 (None, Some(deletion)) => {
-                    self.0.push(2);
+                    self.tag(2);
                     self.number(deletion.get());
                 }
                 (Some(fired), _) => {
-                    self.0.push(1);
+                    self.tag(1);
                     self.number(fired.zxid.get());
                     self.signed(i64::from(fired.kind.to_wire()));
                 }
@@ -187,8 +189,8 @@ impl RecordEncoder {
         }
         for tombstone in &record.tombstones {
             // A separator: no kind of watch has the number 0.
-            self.0.push(0);
-            self.0.push(tombstone.kind as u8);
+            self.tag(0);
+            self.tag(tombstone.kind as u8);
             self.number(tombstone.by.attachment.get());
             self.number(tombstone.by.number);
         }
@@ -203,16 +205,21 @@ impl RecordEncoder {
         }
     }
 
+    /// Adds the byte that tells the variants of an enum apart.
+    fn tag(&mut self, tag: u8) {
+        self.buffer.push(tag);
+    }
+
     fn number(&mut self, number: u64) {
-        self.0.extend_from_slice(&number.to_le_bytes());
+        self.buffer.extend_from_slice(&number.to_le_bytes());
     }
 
     fn signed(&mut self, number: i64) {
-        self.0.extend_from_slice(&number.to_le_bytes());
+        self.buffer.extend_from_slice(&number.to_le_bytes());
     }
 
     fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
-        self.0.extend_from_slice(bytes);
+        self.buffer.extend_from_slice(bytes);
     }
 }

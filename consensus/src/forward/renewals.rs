@@ -1,4 +1,6 @@
 //! Lets the next report ask the leader to renew the sessions of reconnecting clients.
+//!
+//! A report is the periodic message that tells the leader which sessions were active.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,7 +42,7 @@ impl RenewalQueue {
     /// Waits for the answer to the next report. A later request for the session replaces this one.
     pub(crate) async fn request(&self, session: SessionId) -> Option<Renewal> {
         let (sender, receiver) = oneshot::channel();
-        self.0.lock().0.insert(session, sender);
+        self.0.lock().waiting.insert(session, sender);
         receiver.await.ok()
     }
 
@@ -51,18 +53,20 @@ impl RenewalQueue {
 
 /// The requests of one report. Dropping them refuses them.
 #[derive(Debug, Default)]
-pub(super) struct RenewalRequests(BTreeMap<SessionId, oneshot::Sender<Renewal>>);
+pub(super) struct RenewalRequests {
+    waiting: BTreeMap<SessionId, oneshot::Sender<Renewal>>,
+}
 
 impl RenewalRequests {
     /// The sessions whose clients still wait.
     pub(super) fn sessions(&self) -> Vec<i64> {
-        self.0.iter().filter(|(_, sender)| !sender.is_closed()).map(|(id, _)| id.to_wire()).collect()
+        self.waiting.iter().filter(|(_, sender)| !sender.is_closed()).map(|(id, _)| id.to_wire()).collect()
     }
 
     /// Passes on the answer to a report that was taken at this time.
     pub(super) fn grant(mut self, renewals: &[peer::Renewal], taken_at: Instant) {
         for renewal in renewals {
-            let Some(sender) = self.0.remove(&SessionId::from_wire(renewal.session)) else { continue };
+            let Some(sender) = self.waiting.remove(&SessionId::from_wire(renewal.session)) else { continue };
             // The client may have given up.
             let _ = sender.send(Renewal {
                 at: decode_age(taken_at, renewal.ago_ms),

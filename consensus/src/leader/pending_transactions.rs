@@ -35,17 +35,25 @@ impl PendingTransactions {
     /// many `entries` in flight, of equal size.
     pub(super) fn should_propose(&self, in_flight: usize, entries: usize) -> bool {
         let waiting = self.transactions.len();
-        waiting > 0 && (waiting * entries >= waiting + in_flight || self.fills_entry())
+        let unapplied = waiting + in_flight;
+        // For example, with 3 entries and 20 transactions in flight, 10 waiting ones are enough.
+        let has_equal_share = waiting * entries >= unapplied;
+
+        waiting > 0 && (has_equal_share || self.fills_entry())
     }
 
     /// As many as one entry may carry, but at least one if there is any.
     pub(super) fn next_entry(&self) -> impl ExactSizeIterator<Item = &Bytes> {
         let mut bytes = 0;
-        let fits = self.transactions.iter().take(BATCH_TRANSACTIONS_MAX).take_while(|transaction| {
+        let mut count = 0;
+        for transaction in self.transactions.iter().take(BATCH_TRANSACTIONS_MAX) {
             bytes += transaction.len();
-            bytes <= BATCH_BYTES_MAX
-        });
-        self.transactions.iter().take(fits.count().max(1))
+            if bytes > BATCH_BYTES_MAX {
+                break;
+            }
+            count += 1;
+        }
+        self.transactions.iter().take(count.max(1))
     }
 
     /// Takes the `count` oldest transactions.

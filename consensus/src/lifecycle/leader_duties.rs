@@ -26,7 +26,7 @@ const TICKS_OF_SILENCE_MAX: u32 = 5;
 
 /// The duties that follow what is applied, even while another member leads.
 pub(super) struct LeaderDuties {
-    expiry: Arc<SessionTracker>,
+    session_tracker: Arc<SessionTracker>,
     reconfig_requested: Arc<ReconfigRequested>,
     memory_limit: Arc<MemoryLimit>,
     clock: Arc<LogClock>,
@@ -44,7 +44,7 @@ impl LeaderDuties {
         disk_space: Arc<DiskSpace>,
     ) -> Self {
         Self {
-            expiry: Arc::new(SessionTracker::new(config, election, status)),
+            session_tracker: Arc::new(SessionTracker::new(config, election, status)),
             reconfig_requested: Arc::default(),
             memory_limit: Arc::new(MemoryLimit::new(config.state_bytes_max, machine)),
             clock: Arc::new(LogClock::new(machine)),
@@ -54,7 +54,12 @@ impl LeaderDuties {
 
     /// The duties that must be called after each apply.
     pub(super) fn hooks(&self) -> [Arc<dyn ApplyHook>; 4] {
-        [self.expiry.clone(), self.reconfig_requested.clone(), self.memory_limit.clone(), self.clock.clone()]
+        [
+            self.session_tracker.clone(),
+            self.reconfig_requested.clone(),
+            self.memory_limit.clone(),
+            self.clock.clone(),
+        ]
     }
 
     /// Starts the tasks. Returns the queue for proposals, the deadlines of the sessions, and what
@@ -66,7 +71,7 @@ impl LeaderDuties {
         node: &RaftNode,
         listener: Arc<dyn ApplyListener>,
     ) -> (Sequencer, Arc<SessionTracker>, FeatureLevelRaise) {
-        let Self { expiry, reconfig_requested, memory_limit, clock, disk_limit } = self;
+        let Self { session_tracker, reconfig_requested, memory_limit, clock, disk_limit } = self;
         let RaftNode { raft, replica, leadership, .. } = node;
 
         let leader_lease = node.election.leader_lease.clone();
@@ -90,15 +95,14 @@ impl LeaderDuties {
         };
         tasks.spawn("judge the disk space", judge_disks.run());
 
-        let expire = SessionExpiry {
-            tracker: expiry.clone(),
+        let expiry = SessionExpiry {
+            tracker: session_tracker.clone(),
             replica: replica.clone(),
             sequencer: sequencer.clone(),
             raft: raft.clone(),
         };
-        tasks.spawn("expire sessions", expire.run(leadership.clone()));
+        tasks.spawn("expire sessions", expiry.run(leadership.clone()));
 
-        let peers = node.peers.clone();
         let feature_level = FeatureLevelRaise {
             own_id: config.member,
             levels: node.peers.feature_levels().clone(),
@@ -108,6 +112,8 @@ impl LeaderDuties {
             raise_after: config.feature_levels.raise_after,
             requests: Arc::default(),
         };
+
+        let peers = node.peers.clone();
         let reconfigurer = Reconfigurer {
             own_id: config.member,
             announcements: node.announcements.clone(),
@@ -132,6 +138,6 @@ impl LeaderDuties {
         };
         reaper.start(tasks);
 
-        (sequencer, expiry, feature_level)
+        (sequencer, session_tracker, feature_level)
     }
 }

@@ -63,15 +63,18 @@ impl Lineage {
 
     /// Records the position of the state. A log that does not lead there is obsolete.
     pub(crate) fn set_applied(&self, applied: Option<LogId>, state: &AppliedLineage) {
-        let Some(at) = applied else { return };
+        let Some(applied) = applied else { return };
         let mut history = self.0.lock();
-        if !history.log.contains(at) && at.index() >= history.log.start() {
-            history.log = EntryFingerprints::only(at, state.fingerprint);
+
+        let is_before_log = applied.index() < history.log.start();
+        let is_log_obsolete = !is_before_log && !history.log.contains(applied);
+        if is_log_obsolete {
+            history.log = EntryFingerprints::only(applied, state.fingerprint);
         }
 
-        history.applied = applied;
+        history.applied = Some(applied);
         history.state = state.clone();
-        history.committed = history.committed.max(applied);
+        history.committed = history.committed.max(Some(applied));
     }
 
     /// The landmark of an entry of this member.
@@ -126,22 +129,25 @@ impl Lineage {
 impl History {
     /// All that is known about the entry at `index`.
     fn find(&self, index: u64) -> Option<Landmark> {
+        // The state recalls the term and the leadership of applied entries, even of purged ones.
         let is_applied = self.applied.is_some_and(|applied| index <= applied.index());
         let recalled = if is_applied { self.state.recall(index) } else { None };
+        let leadership = recalled.map_or(Fingerprint::UNKNOWN, |recalled| recalled.leadership);
 
-        // The state has the fingerprint of its last entry only, and the log has the others.
-        let (at, fingerprint) = match (self.log.get(index), self.applied) {
-            (Some(in_log), _) => in_log,
-            (None, Some(applied)) if applied.index() == index => (applied, Fingerprint::UNKNOWN),
-            (None, _) => return recalled,
-        };
+        // The log is the first source of the fingerprint.
+        if let Some((at, logged)) = self.log.get(index) {
+            let is_only_in_state = logged == Fingerprint::UNKNOWN && Some(at) == self.applied;
+            let fingerprint = if is_only_in_state { self.state.fingerprint } else { logged };
+            return Some(Landmark { at, fingerprint, leadership });
+        }
 
-        let is_only_in_state = fingerprint == Fingerprint::UNKNOWN && Some(at) == self.applied;
-        Some(Landmark {
-            at,
-            fingerprint: if is_only_in_state { self.state.fingerprint } else { fingerprint },
-            leadership: recalled.map_or(Fingerprint::UNKNOWN, |recalled| recalled.leadership),
-        })
+        // The state has the fingerprint of its last entry only.
+        if let Some(at) = self.applied
+            && at.index() == index
+        {
+            return Some(Landmark { at, fingerprint: self.state.fingerprint, leadership });
+        }
+        recalled
     }
 
     fn landmark(&self, at: LogId) -> Landmark {
@@ -151,7 +157,7 @@ impl History {
     fn excludes(&self, landmark: Landmark) -> bool {
         let term = term_of(Some(landmark.at));
         let index = landmark.at.index();
-        let is_committed = self.committed.is_some_and(|committed| index <= committed.index());
+        let is_index_committed = self.committed.is_some_and(|committed| index <= committed.index());
 
         if let Some(own) = self.find(index) {
             // Entries with the same term and index must have the same history.
@@ -160,13 +166,14 @@ impl History {
                     || own.leadership.differs_from(landmark.leadership);
             }
             // No entry of another term can replace a committed entry.
-            if is_committed {
+            if is_index_committed {
                 return true;
             }
         }
 
-        // Terms never decrease along a log.
+        // Terms never decrease along a log. So no entry up to the commit index has a higher term
+        // than the last committed entry, and no later entry has a lower term.
         let committed_term = term_of(self.committed);
-        if is_committed { term > committed_term } else { term < committed_term }
+        if is_index_committed { term > committed_term } else { term < committed_term }
     }
 }

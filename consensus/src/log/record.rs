@@ -18,7 +18,13 @@ const BLANK: u8 = 0;
 const BATCH: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-const HEADER: usize = 4 + 8 + 1;
+const CRC_BYTES: usize = 4;
+
+/// The bytes of the checksum, the term and the kind.
+const HEADER: usize = CRC_BYTES + 8 + 1;
+
+/// The estimated size of one member in a membership entry.
+const MEMBER_BYTES: usize = 64;
 
 /// An encoded entry. It shares a batch with its entry, because a copy of a large one takes long.
 #[derive(Clone, Debug)]
@@ -45,12 +51,12 @@ pub(super) fn encode(entry: &Entry) -> EncodedEntry {
     };
 
     let mut header = [0; HEADER];
-    let mut fields = &mut header[4..];
+    let mut fields = &mut header[CRC_BYTES..];
     fields.put_u64_le(**entry.log_id.committed_leader_id());
     fields.put_u8(kind);
 
-    let crc = checksum(entry.index(), &[&header[4..], &payload]);
-    header[..4].copy_from_slice(&crc.to_le_bytes());
+    let crc = checksum(entry.index(), &[&header[CRC_BYTES..], &payload]);
+    header[..CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
     EncodedEntry { header, payload }
 }
 
@@ -61,7 +67,8 @@ pub(super) fn decode(index: u64, record: &[u8]) -> Result<Entry, Fault> {
     }
 
     let mut rest = record;
-    if rest.get_u32_le() != checksum(index, &[rest]) {
+    let stored_crc = rest.get_u32_le();
+    if stored_crc != checksum(index, &[rest]) {
         return Err(damaged(index, "its checksum does not match"));
     }
 
@@ -83,7 +90,7 @@ pub(crate) fn size(entry: &Entry) -> usize {
     let payload = match &entry.payload {
         EntryPayload::Blank => 0,
         EntryPayload::Normal(Batch(bytes)) => bytes.len(),
-        EntryPayload::Membership(membership) => membership.nodes().count() * 64,
+        EntryPayload::Membership(membership) => membership.nodes().count() * MEMBER_BYTES,
     };
     size_of::<Entry>() + payload
 }

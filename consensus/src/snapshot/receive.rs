@@ -24,11 +24,11 @@ impl SnapshotReceiver {
     }
 
     /// Adds the next chunk.
-    pub(crate) fn push(&mut self, piece: Bytes) -> Result<(), Fault> {
-        self.checksum.add(&piece);
-        let piece = state::Piece::decode(piece)
+    pub(crate) fn push(&mut self, chunk: Bytes) -> Result<(), Fault> {
+        self.checksum.add(&chunk);
+        let chunk = state::Piece::decode(chunk)
             .map_err(|error| Fault::Other(format!("a snapshot chunk cannot be decoded: {error}")))?;
-        self.writer.write(piece.records)
+        self.writer.write(chunk.records)
     }
 
     /// Checks that the snapshot is complete, and makes it durable. `bytes` and `crc` are those of

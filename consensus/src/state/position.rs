@@ -17,9 +17,9 @@ pub(crate) struct AppliedPosition {
     pub(crate) applied: Option<LogId>,
     /// The membership at that position.
     pub(crate) membership: StoredMembership,
-    /// The evidence of the history up to there.
+    /// The evidence of the history up to the last applied entry.
     pub(crate) lineage: AppliedLineage,
-    /// The members whose digest differed at the last comparison before it.
+    /// The members whose digest differed at the last comparison before that entry.
     pub(crate) differing: BTreeSet<MemberId>,
 }
 
@@ -35,6 +35,7 @@ impl AppliedPosition {
         SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
     }
 
+    /// Encodes the position as the protobuf message `Progress`.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut progress = state::Progress {
             applied: self.applied.as_ref().map(convert::encode_log_id),

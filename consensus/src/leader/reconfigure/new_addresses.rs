@@ -32,14 +32,7 @@ impl Edit<'_> {
 impl MemberView {
     /// The next step towards the edited addresses; `None` if the log has them.
     pub(super) fn next_address_step(&self) -> Option<Step> {
-        let wanted = |(id, logged): (&u64, &String)| {
-            let wanted = match parse_node(logged) {
-                Some(line) => self.wanted_line(*id, &line)?.to_string(),
-                None => self.wanted_address(*id)?,
-            };
-            (wanted != *logged).then_some((*id, wanted))
-        };
-        let moved: LoggedNodes = self.logged.iter().filter_map(wanted).collect();
+        let moved = self.moved_members();
 
         let mut published = self.published.clone();
         for (id, line) in &mut published.0 {
@@ -48,51 +41,92 @@ impl MemberView {
             }
         }
 
-        // The list first: the edits end when the log has them, and a new leader needs them.
+        // The list is published first, because an edit ends as soon as the log has its address. A
+        // new leader needs the edits to finish the work.
         if published != self.published {
             return Some(Step::Publish(published));
         }
         (!moved.is_empty()).then_some(Step::SetAddresses(moved))
     }
 
+    /// The members whose text in the log must change, each with its new text.
+    fn moved_members(&self) -> LoggedNodes {
+        let mut moved = LoggedNodes::new();
+        for (&id, logged) in &self.logged {
+            // The log has either a server line or only `host:port`, and keeps that form.
+            let wanted = match parse_node(logged) {
+                Some(line) => self.wanted_line(id, &line).map(|line| line.to_string()),
+                None => self.wanted_address(id),
+            };
+            if let Some(wanted) = wanted
+                && wanted != *logged
+            {
+                moved.insert(id, wanted);
+            }
+        }
+        moved
+    }
+
+    /// The server line that the log should have for a member; `None` keeps the logged line.
     fn wanted_line(&self, id: u64, logged: &ServerLine) -> Option<ServerLine> {
         let address = logged.address();
-        let unreachable = || parse_node(&format!("0.0.0.0:{}:{}", address.peer_port, address.election_port));
         let mut line = match self.edit_of_a_majority(id)? {
             Edit::Moved(line) => line.clone(),
-            Edit::LeftBehind => unreachable()?,
+            // A line needs a host, and a wildcard counts as no address.
+            Edit::LeftBehind => {
+                parse_node(&format!("0.0.0.0:{}:{}", address.peer_port, address.election_port))?
+            }
         };
+
+        // The member moves, but keeps its role.
         line.observer = logged.observer;
         Some(line)
     }
 
+    /// The `host:port` that the log should have for a member; `None` keeps the logged address.
     fn wanted_address(&self, id: u64) -> Option<String> {
-        let edited = self.edit_of_a_majority(id);
-        let request = self.requests.get(&id).cloned();
-        match edited {
-            Some(Edit::Moved(line)) => Some(line.address().host_and_port()),
+        let requested_by_observer = self.requests.get(&id).cloned();
+        let Some(edit) = self.edit_of_a_majority(id) else {
+            // Without an edit, an observer's request can only fill in a missing address.
+            let has_address = logged_address(&self.logged, id).is_some();
+            return if has_address { None } else { requested_by_observer };
+        };
+
+        match (edit, requested_by_observer) {
+            (Edit::Moved(line), _) => Some(line.address().host_and_port()),
             // An observer that no other file names has moved with the others.
-            Some(Edit::LeftBehind) => Some(request.unwrap_or_default()),
-            None if logged_address(&self.logged, id).is_none() => request,
-            None => None,
+            (Edit::LeftBehind, Some(address)) => Some(address),
+            // An empty text counts as no address.
+            (Edit::LeftBehind, None) => Some(String::new()),
         }
     }
 
     /// The edit of a member's line on which a majority of the voters agrees.
     fn edit_of_a_majority(&self, id: u64) -> Option<Edit<'_>> {
-        let has_edit = |voter: &&u64| self.edited.get(voter).is_some_and(|edited| edited.contains(&id));
-        let files = self.voters.iter().filter(has_edit).filter_map(|voter| self.files.get(voter));
         let edits: Vec<Edit<'_>> =
-            files.map(|file| file.0.get(&id).map_or(Edit::LeftBehind, Edit::Moved)).collect();
+            self.voters.iter().filter_map(|&voter| self.edit_of_voter(voter, id)).collect();
 
         // A voter that knows itself by a wildcard agrees with any address.
         let has_wildcard = |own: &ServerList| own.contains(id) && own.address(id).is_none();
-        let abstains = self.voters.contains(&id) && self.files.get(&id).is_some_and(has_wildcard);
+        let agrees_with_any = self.voters.contains(&id) && self.files.get(&id).is_some_and(has_wildcard);
 
-        edits.iter().copied().find(|edit| {
+        for &edit in &edits {
             let agreeing = edits.iter().filter(|other| edit.agrees_with(**other)).count();
-            2 * (agreeing + usize::from(abstains)) > self.voters.len()
-        })
+            let votes = agreeing + usize::from(agrees_with_any);
+            if 2 * votes > self.voters.len() {
+                return Some(edit);
+            }
+        }
+        None
+    }
+
+    /// What the file of `voter` says about member `id`, if it overrules the log.
+    fn edit_of_voter(&self, voter: u64, id: u64) -> Option<Edit<'_>> {
+        if !self.edited.get(&voter)?.contains(&id) {
+            return None;
+        }
+        let ServerList(lines) = self.files.get(&voter)?;
+        Some(lines.get(&id).map_or(Edit::LeftBehind, Edit::Moved))
     }
 }
 

@@ -88,14 +88,14 @@ impl JournalWriter {
         &self.journal
     }
 
-    /// Encodes the changes as the next frame. Returns their range in the buffer.
-    fn encode(&mut self, changes: &LogBatch, overlap: Option<Overlap>) -> Range<usize> {
+    /// Encodes a batch as the next frame. Returns the range of its changes in the buffer.
+    fn encode(&mut self, batch: &LogBatch, overlap: Option<Overlap>) -> Range<usize> {
         let journal_index = self.journal.0.index.lock();
         // The first frame of a segment repeats the metadata records, because earlier segments can
         // be deleted.
         let is_first_frame = self.end.at == HEADER_SIZE;
         let metadata = is_first_frame.then(|| journal_index.metadata()).into_iter().flatten();
-        frame::encode(self.segment.salt, self.end.next, metadata, changes, overlap, &mut self.frame)
+        frame::encode(self.segment.salt, self.end.next, metadata, batch, overlap, &mut self.frame)
     }
 
     /// Prepares the file of the next segment in the background. So the log can go on for a while
@@ -212,9 +212,10 @@ impl Disk for JournalWriter {
         let was_disk_full = attempts > 1;
         if was_disk_full {
             // Allocate space for the next frames now, because another program would take the rest
-            // of the ballast that was freed for this frame.
+            // of the ballast that was freed for this frame. The disk may be full again already.
             let ahead = (self.end.capacity.saturating_sub(self.end.at) as u64).min(DIRTY_BYTES_MAX / 2);
-            let _full = fallocate(&self.segment.file, FallocateFlags::empty(), self.end.at as u64, ahead);
+            let _best_effort =
+                fallocate(&self.segment.file, FallocateFlags::empty(), self.end.at as u64, ahead);
         }
         self.advance(changes)
     }
@@ -241,11 +242,13 @@ impl Disk for JournalWriter {
 
     fn free(&mut self) -> Result<(), Fault> {
         // Larger segments are left from a higher `corral.logMaxMiB`, or from a single large frame.
-        let useful = self.end.capacity as u64..=self.segment_bytes_max as u64;
+        let reusable_sizes = self.end.capacity as u64..=self.segment_bytes_max as u64;
         loop {
-            let Some(segment) = self.journal.0.index.lock().remove_unused_segment() else { return Ok(()) };
+            let unused = self.journal.0.index.lock().remove_unused_segment();
+            let Some(segment) = unused else { return Ok(()) };
+
             let failed = |error| Fault::disk("delete a segment of the log", error);
-            self.guard.retry(|| self.segment_pool.recycle(&segment, &useful).map_err(failed))?;
+            self.guard.retry(|| self.segment_pool.recycle(&segment, &reusable_sizes).map_err(failed))?;
         }
     }
 }

@@ -127,9 +127,13 @@ impl Handshake<'_> {
 
         // The connection ends even if the member has caught up now: a second copy of the barrier
         // may still be applied, and would pass for the outcome of the real attach.
-        if !is_client_ahead(context, request) {
-            Err(ConnectError::ClientAhead)
-        } else if request.session == SessionId::NONE {
+        let has_caught_up = !is_client_ahead(context, request);
+        if has_caught_up {
+            return Err(ConnectError::ClientAhead);
+        }
+
+        // The client's zxid is beyond the barrier, so it comes from another history.
+        if request.session == SessionId::NONE {
             Err(ConnectError::ForeignZxidWithoutSession(request.last_zxid))
         } else {
             Err(ConnectError::ForeignZxid(request.last_zxid))
@@ -151,22 +155,47 @@ impl Handshake<'_> {
 
     /// Moves the session that the client names to this connection.
     async fn attach(self) -> Result<Option<ConnectResponse>, ConnectError> {
-        let Self { context, connection, request, timeout_ms, address, mailbox, taken } = self;
-
         // A password of the wrong length is rejected without a log entry.
-        if request.password.len() != PASSWORD_BYTES {
+        if self.request.password.len() != PASSWORD_BYTES {
             return Ok(None);
         }
+        if has_zookeeper_password(self.context, self.request) {
+            return self.attach_with_zookeeper_password().await;
+        }
 
-        // The log accepts only the stored password, so this member puts it in place of ZooKeeper's.
-        // If the member does not know the session yet, it catches up first.
-        if has_zookeeper_password(context, request) && stored_password(context, request).is_none() {
+        let password = self.request.password.clone();
+        self.propose_attach(password).await
+    }
+
+    /// Attaches a client that has ZooKeeper's password, by proposing the stored password instead.
+    ///
+    /// The log accepts only the stored password. It cannot store ZooKeeper's, which is derived from
+    /// the session id, because a session has no id yet when its password is proposed.
+    async fn attach_with_zookeeper_password(self) -> Result<Option<ConnectResponse>, ConnectError> {
+        let Self { context, request, .. } = self;
+        let is_session_known = || stored_password(context, request.session).is_some();
+
+        // This member may only lag, so it first catches up with the leader.
+        if !is_session_known() {
             context.consensus.wait_for_read_index().await?;
         }
-        let stored = stored_password(context, request);
-        let is_replaced = stored.is_some();
-        let password = stored.unwrap_or_else(|| request.password.clone());
+        if let Some(password) = stored_password(context, request.session) {
+            return self.propose_attach(Bytes::from_owner(password)).await;
+        }
 
+        // The session is still unknown, so the log decides whether it exists.
+        let response = self.propose_attach(request.password.clone()).await?;
+        if response.is_none() && is_session_known() {
+            // The member has learnt of the session too late to replace the password. The session
+            // lives, so the client must try again instead of being told that it has expired.
+            return Err(ConnectError::ClientAhead);
+        }
+        Ok(response)
+    }
+
+    /// Proposes the attach with this password. Returns `None` if it is rejected.
+    async fn propose_attach(self, password: Bytes) -> Result<Option<ConnectResponse>, ConnectError> {
+        let Self { context, connection, request, timeout_ms, address, mailbox, taken } = self;
         let attach = Proposal::Attach {
             connection,
             session: request.session,
@@ -175,14 +204,7 @@ impl Handshake<'_> {
             seen: request.last_zxid,
             address,
         };
-        let response = propose(context, attach, mailbox, taken).await?;
-
-        // The member has learnt of the session too late to replace the password. The session lives,
-        // so the client must try again instead of being told that it has expired.
-        if response.is_none() && !is_replaced && stored_password(context, request).is_some() {
-            return Err(ConnectError::ClientAhead);
-        }
-        Ok(response)
+        propose(context, attach, mailbox, taken).await
     }
 }
 
@@ -198,7 +220,9 @@ pub(super) async fn service_lost(context: &ServerContext, request: &ConnectReque
     let wait_max = lease::ANSWERS.of(Duration::from_millis(timeout_ms.into()));
 
     while context.serves_within(wait_max).await {
-        if context.serving.clone().wait_for(|now| *now == Serving::No).await.is_err() {
+        // The member serves, so wait for the next interruption.
+        let is_shutting_down = context.serving.clone().wait_for(|now| *now == Serving::No).await.is_err();
+        if is_shutting_down {
             // A member that shuts down waits for the outcome.
             return std::future::pending().await;
         }
@@ -241,8 +265,7 @@ fn is_read_only(context: &ServerContext, session: SessionId) -> bool {
 
 /// Whether this member has the session, and the client has a password for it.
 pub(super) fn knows_password(context: &ServerContext, request: &ConnectRequest) -> bool {
-    let password = context.consensus.read(|machine| Some(machine.session(request.session)?.password));
-    let Some(password) = password else { return false };
+    let Some(password) = stored_password(context, request.session) else { return false };
     bool::from(password.ct_eq(&request.password)) || has_zookeeper_password(context, request)
 }
 
@@ -263,14 +286,9 @@ fn has_zookeeper_password(context: &ServerContext, request: &ConnectRequest) -> 
         && *request.password == session_password(request.session)
 }
 
-/// The stored password of a known session, if the client uses ZooKeeper's password instead. The log
-/// cannot have ZooKeeper's, because a session has no id yet when its password is proposed.
-fn stored_password(context: &ServerContext, request: &ConnectRequest) -> Option<Bytes> {
-    if !has_zookeeper_password(context, request) {
-        return None;
-    }
-    let password = context.consensus.read(|machine| Some(machine.session(request.session)?.password));
-    password.map(Bytes::from_owner)
+/// The password of a session; `None` if this member does not know the session.
+fn stored_password(context: &ServerContext, session: SessionId) -> Option<[u8; PASSWORD_BYTES]> {
+    context.consensus.read(|machine| Some(machine.session(session)?.password))
 }
 
 /// Opens a read-only session if the client accepts one.

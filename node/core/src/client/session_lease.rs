@@ -39,8 +39,11 @@ pub(super) struct SessionLease {
     confirmed_touch: Instant,
     /// The signs of life after that.
     unconfirmed_touches: Option<Touches>,
+    /// When a check first found that the reports are no longer confirmed.
     in_doubt_since: Option<Instant>,
+    /// The time of the next check. A valid lease ends then.
     check_at: Instant,
+    /// The result of the last check.
     is_valid: bool,
 }
 
@@ -91,8 +94,8 @@ impl SessionLease {
             return Lease::InDoubt;
         }
 
-        // The hold counts from the first check, so that the next report has its chance after a
-        // pause of this process.
+        // The wait for a confirmation counts from the first check in doubt, so that the next report
+        // has its chance after a pause of this process.
         let in_doubt_since = *self.in_doubt_since.get_or_insert(now);
         let lost_at = in_doubt_since + lease::HOLDS.of(self.timeout);
         if now < lost_at { Lease::InDoubt } else { Lease::Lost }
@@ -106,6 +109,7 @@ impl SessionLease {
             self.unconfirmed_touches = None;
         } else if first < confirmed_at {
             self.confirmed_touch = first;
+            // The times between the two are not recorded, so only `last` is left to confirm.
             self.unconfirmed_touches = Some(Touches { first: last, last });
         }
     }

@@ -77,6 +77,7 @@ pub struct Authors {
 }
 
 impl Authors {
+    /// Creates empty records. `share` is the unit in which the recorder divides its bytes.
     pub(super) fn new(share: usize) -> Self {
         // Each author comes with a stamp. So with this limit, no two authors that stamps name have
         // the same low bits.
@@ -84,6 +85,7 @@ impl Authors {
         Self { stamps: Ring::new(stamps_bytes), authors: Ring::new(3 * share), writers: HashMap::default() }
     }
 
+    /// Records the author of an applied command, if the command has changed a znode or an ACL.
     pub(super) fn applied(
         &mut self,
         machine: &Machine,
@@ -101,17 +103,7 @@ impl Authors {
             return;
         }
 
-        let number = match (&command.action, &applied.outcome) {
-            (_, Outcome::Closed { session, seq, ended, .. }) => {
-                let address = ended.address.to_string();
-                self.add(Author::SessionEnd { session: *session, address, is_expiry: seq.is_none() })
-            }
-            (Action::Write { session, attachment, identities, .. }, _) => {
-                self.writer(machine, *session, *attachment, identities)
-            }
-            (_, Outcome::ZnodeExpired) => self.add(Author::Cleanup),
-            _ => self.add(Author::Reconfiguration),
-        };
+        let number = self.author_of(machine, command, applied);
         self.stamps.push(Stamp::new(at, number));
 
         // Most transactions have nothing for the archive, and need not lock its inbox.
@@ -124,10 +116,12 @@ impl Authors {
         let Some(author) = self.authors.get(number) else { return };
         let mut inbox = archive.inbox();
         for change in deleted {
-            inbox.add_change(at, &change.path, true, author);
+            let is_deletion = true;
+            inbox.add_change(at, &change.path, is_deletion, author);
         }
         if let Some(path) = &acl_path {
-            inbox.add_change(at, path, false, author);
+            let is_deletion = false;
+            inbox.add_change(at, path, is_deletion, author);
         }
     }
 
@@ -158,6 +152,21 @@ impl Authors {
     /// The oldest recorded transaction, if older ones were dropped.
     pub fn cut_at(&self) -> Option<Moment> {
         self.stamps.cut_at(Stamp::moment, Moment::default())
+    }
+
+    /// Records the author of a command, and returns its number.
+    fn author_of(&mut self, machine: &Machine, command: &Command, applied: &Applied) -> u64 {
+        match (&command.action, &applied.outcome) {
+            (_, Outcome::Closed { session, seq, ended, .. }) => {
+                let address = ended.address.to_string();
+                self.add(Author::SessionEnd { session: *session, address, is_expiry: seq.is_none() })
+            }
+            (Action::Write { session, attachment, identities, .. }, _) => {
+                self.writer(machine, *session, *attachment, identities)
+            }
+            (_, Outcome::ZnodeExpired) => self.add(Author::Cleanup),
+            _ => self.add(Author::Reconfiguration),
+        }
     }
 
     /// The number of the author of a write. Its record is reused while it is true.
@@ -205,7 +214,9 @@ pub(crate) fn user_names(identities: &[Id]) -> String {
 
 impl Stamp {
     const fn new(at: Moment, author: u64) -> Self {
-        Self { zxid: at.zxid, time_and_author: at.time.cast_unsigned() << AUTHOR_BITS | author & AUTHOR_MASK }
+        let time_bits = at.time.cast_unsigned() << AUTHOR_BITS;
+        let author_bits = author & AUTHOR_MASK;
+        Self { zxid: at.zxid, time_and_author: time_bits | author_bits }
     }
 
     const fn moment(&self) -> Moment {

@@ -62,13 +62,16 @@ impl Connector {
     /// # Errors
     /// Network errors, and the reason why the certificate is rejected.
     pub async fn connect(&self, stream: TcpStream, host: Option<&str>) -> io::Result<TlsStream<TcpStream>> {
-        let indicated = host.and_then(|host| ServerName::try_from(host.to_owned()).ok());
-        let indicated = indicated.unwrap_or(stream.peer_addr()?.ip().into());
-        let stream = self.tls.connect(indicated, stream).await.map_err(with_explanation)?;
+        let host_name = host.and_then(|host| ServerName::try_from(host.to_owned()).ok());
+        let server_name = host_name.unwrap_or(stream.peer_addr()?.ip().into());
+        let stream = self.tls.connect(server_name, stream).await.map_err(with_explanation)?;
+
         let names = CertificateNames::of_peer(stream.get_ref().1, &self.verifier.trust).unwrap_or_default();
-        match host.filter(|host| !names.contains(host)) {
-            Some(host) => Err(io::Error::other(format!("the certificate names {names}, not {host}"))),
-            None => Ok(stream),
+        if let Some(host) = host
+            && !names.contains(host)
+        {
+            return Err(io::Error::other(format!("the certificate names {names}, not {host}")));
         }
+        Ok(stream)
     }
 }

@@ -47,6 +47,17 @@ pub(super) struct ManyWatchers {
     recursive: usize,
 }
 
+impl ManyWatchers {
+    /// Sets the modes of a connection, and returns those that it had.
+    fn set(&mut self, id: WatcherId, modes: Modes) -> Modes {
+        let old = if modes.is_empty() { self.modes.remove(&id) } else { self.modes.insert(id, modes) };
+        let old = old.unwrap_or_default();
+        self.recursive += usize::from(modes.has(Modes::RECURSIVE));
+        self.recursive -= usize::from(old.has(Modes::RECURSIVE));
+        old
+    }
+}
+
 impl PathWatchers {
     pub(super) fn get(&self, id: WatcherId) -> Modes {
         match self {
@@ -60,22 +71,21 @@ impl PathWatchers {
     pub(super) fn set(&mut self, id: WatcherId, modes: Modes) -> Modes {
         match *self {
             Self::Many(ref mut many) => {
-                let old =
-                    if modes.is_empty() { many.modes.remove(&id) } else { many.modes.insert(id, modes) };
-                let old = old.unwrap_or_default();
-                many.recursive += usize::from(modes.has(Modes::RECURSIVE));
-                many.recursive -= usize::from(old.has(Modes::RECURSIVE));
+                let old = many.set(id, modes);
                 if many.modes.is_empty() {
                     *self = Self::None;
                 }
                 old
             }
+            // The connection has no watch to remove.
             Self::One(other, _) if other != id && modes.is_empty() => Modes::default(),
+            // A second connection begins to watch the path.
             Self::One(other, other_modes) if other != id => {
                 *self = Self::Many(Box::default());
                 self.set(other, other_modes);
                 self.set(id, modes)
             }
+            // No other connection watches the path.
             Self::None | Self::One(..) => {
                 let old = self.get(id);
                 *self = if modes.is_empty() { Self::None } else { Self::One(id, modes) };

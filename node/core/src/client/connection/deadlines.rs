@@ -68,11 +68,15 @@ impl Connection<'_> {
     #[inline(always)]
     fn due_at(&self, deadline: Deadline) -> Option<Instant> {
         match (deadline, self.phase) {
+            // These deadlines hold in every phase.
             (Deadline::Lease, _) => Some(self.lease.check_at()),
             (Deadline::WatchUpdate, _) => self.watch_updates.due_at,
             (Deadline::WriteHold, _) => self.log_share.deadline(),
+
+            // For a closing connection, `Close` replaces all deadlines below.
             (Deadline::Close, Phase::Closing { until, .. }) => Some(until),
             (Deadline::Close, _) | (_, Phase::Closing { .. }) => None,
+
             (Deadline::Silence, _) => self.liveness.silent_at(),
             (Deadline::Stall, _) => self.liveness.stall_check_at(),
             (Deadline::Touch, _) => self.liveness.touch_at(),
@@ -105,7 +109,8 @@ impl Connection<'_> {
         // No leader can end a session that exists on this member only.
         let confirmed_at =
             if self.session.read_only { now } else { self.context.consensus.sessions_confirmed_at() };
-        if self.lease.check(now, confirmed_at) != Lease::Lost || self.phase.is_closing() {
+        let lease = self.lease.check(now, confirmed_at);
+        if lease != Lease::Lost || self.phase.is_closing() {
             return;
         }
 

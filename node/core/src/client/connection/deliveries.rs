@@ -12,6 +12,19 @@ use crate::client::read::count_read;
 use crate::session::event_block::Events;
 use crate::session::mailbox::{CloseReason, Delivery};
 
+/// The length prefix of a frame.
+const LENGTH_BYTES: usize = 4;
+
+/// The outcome of an attempt to encode the next delivery.
+enum EncodeStep {
+    /// The delivery is handled, as far as the outbox had space.
+    Advanced,
+    /// There is no delivery, or it must wait.
+    Blocked,
+    /// A replay of missed events has taken one step, and continues in another pass.
+    ReplayUnfinished,
+}
+
 impl Connection<'_> {
     /// Encodes deliveries until the outbox is full. Returns whether another pass can do more, even
     /// if this one sends nothing.
@@ -19,28 +32,12 @@ impl Connection<'_> {
         let mut has_more_work = self.take_deliveries(now);
 
         while self.outbox.space() > 0 {
-            if self.must_hold_next() {
-                // A closed connection does not wait: its client sees a connection loss.
-                self.end_if_closing()?;
-                break;
+            match self.encode_next(now)? {
+                // A request may have waited for this delivery.
+                EncodeStep::Advanced => has_more_work = true,
+                EncodeStep::Blocked => break,
+                EncodeStep::ReplayUnfinished => return Ok(true),
             }
-
-            match self.taken.pop_front() {
-                None => break,
-                // Missed events leave the history only as fast as the client reads them.
-                Some(Delivery::MissedEvents(missed)) if missed.has_begun && !self.outbox.is_all_sent() => {
-                    self.taken.push_front(Delivery::MissedEvents(missed));
-                    break;
-                }
-                Some(Delivery::MissedEvents(mut missed)) => {
-                    if !self.replay(&mut missed)? {
-                        self.taken.push_front(Delivery::MissedEvents(missed));
-                        return Ok(true);
-                    }
-                }
-                Some(delivery) => self.encode_delivery(delivery, now)?,
-            }
-            has_more_work = true;
 
             if self.taken.is_empty() {
                 // Deliveries that arrived while earlier ones were left over woke no task, so they
@@ -49,6 +46,35 @@ impl Connection<'_> {
             }
         }
         Ok(has_more_work)
+    }
+
+    /// Encodes the oldest delivery. What is left of it stays at the front of the queue.
+    fn encode_next(&mut self, now: Instant) -> Result<EncodeStep, ConnectionEnd> {
+        if self.must_hold_next() {
+            // A closed connection does not wait: its client sees a connection loss.
+            self.end_if_closing()?;
+            return Ok(EncodeStep::Blocked);
+        }
+
+        // Missed events leave the history only as fast as the client reads them.
+        let is_replaying =
+            matches!(self.taken.front(), Some(Delivery::MissedEvents(missed)) if missed.has_begun);
+        if is_replaying && !self.outbox.is_all_sent() {
+            return Ok(EncodeStep::Blocked);
+        }
+
+        match self.taken.pop_front() {
+            None => return Ok(EncodeStep::Blocked),
+            Some(Delivery::MissedEvents(mut missed)) => {
+                let is_finished = self.replay(&mut missed)?;
+                if !is_finished {
+                    self.taken.push_front(Delivery::MissedEvents(missed));
+                    return Ok(EncodeStep::ReplayUnfinished);
+                }
+            }
+            Some(delivery) => self.encode_delivery(delivery, now)?,
+        }
+        Ok(EncodeStep::Advanced)
     }
 
     /// Encodes a message, or applies a notice.
@@ -79,12 +105,14 @@ impl Connection<'_> {
             }
             Delivery::ReconfigStarted => self.pipeline.reconfig_started(),
             Delivery::LateWatches(watches) => {
-                // The client was taken to have missed nothing, but not for these watches.
+                // These watches of an earlier connection were replicated only now. The client may
+                // have missed their events, so it no longer counts as up to date.
                 self.context.idle_listeners.remove(self.client.session);
-                // The events are queued after all that waits, because some of the waiting events
-                // are older.
+
+                // The missed events go to the end of the queue, because it may hold older events.
                 self.catch_up(Due::LateWatches(*watches));
-                // A closed mailbox drops them.
+
+                // A closed mailbox drops the missed events, so no zxid is known to be complete.
                 self.phase.set_final_zxid(None);
             }
             Delivery::SnapshotInstalled { next_seq } => {
@@ -102,9 +130,11 @@ impl Connection<'_> {
     }
 
     fn encode_reply(&mut self, xid: Xid, zxid: Zxid, result: &Result<Reply, Code>) {
+        // A ping that was answered early gets no second reply.
         if xid == Xid::PING && !self.keep_alive.take_reply() {
             return;
         }
+
         self.delivery_ack.reply_encoded(zxid);
         if xid == Xid::PING {
             self.confirm_idleness();
@@ -131,11 +161,12 @@ impl Connection<'_> {
             self.outbox.push_frame(frame);
             self.traffic.events_sent(1, frame.len());
 
-            let body = frame.get(4..).unwrap_or_default();
+            let body = frame.get(LENGTH_BYTES..).unwrap_or_default();
             if let Some(zxid) = read_zxid(body)
                 && let Some((kind, path)) = read_event(body)
             {
-                self.traffic.event_encoded(zxid, kind, path, false);
+                let is_missed = false;
+                self.traffic.event_encoded(zxid, kind, path, is_missed);
             }
 
             // The client takes the zxid of a reply as seen, and would not ask for this event again.
@@ -157,7 +188,11 @@ impl Connection<'_> {
         if let Some(reason) = closed {
             self.phase.close(reason, now);
         }
-        !notices.is_empty() && self.on_watch_notices(notices)
+
+        if notices.is_empty() {
+            return false;
+        }
+        self.on_watch_notices(notices)
     }
 
     /// Returns whether the next delivery must wait, and all others with it.
@@ -186,12 +221,12 @@ impl Connection<'_> {
         let session = self.client.session;
         let peer = &self.client.address;
         if self.context.client_limit_log.allows(&"replies") {
-            // A reply does not have the path of its request, but its size tells.
+            // A reply does not have the path of its request, so look for a znode of its size.
             let bytes_max = self.context.config.clients.frame_bytes;
-            let near = self.context.consensus.read(|machine| machine.near_limits(bytes_max));
+            let large_znodes = self.context.consensus.read(|machine| machine.near_limits(bytes_max));
             let percent = (bytes * 100 / bytes_max.max(1)) as u64;
-            let alike = near.iter().find(|znode| znode.percent.abs_diff(percent) <= 1);
-            let znode_of_this_size = alike.map(|znode| znode.path.as_str());
+            let same_size = large_znodes.iter().find(|znode| znode.percent.abs_diff(percent) <= 1);
+            let znode_of_this_size = same_size.map(|znode| znode.path.as_str());
             tracing::warn!(%session, %peer, bytes, znode_of_this_size, "reply is larger than jute.maxbuffer; most clients will disconnect");
         }
     }

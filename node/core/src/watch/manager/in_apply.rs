@@ -49,12 +49,16 @@ impl WatcherInApply<'_> {
         let id = self.waiting.watcher;
         let kinds = kinds_of(watcher_type);
         let is_found = kinds.iter().any(|kind| state.table.has(id, path, (*kind).into()));
-        if !remove {
-            return is_found;
+        if remove {
+            self.remove(&mut state, path, kinds);
         }
+        is_found
+    }
 
+    /// Removes the connection's watches of these kinds, and tells the connection.
+    fn remove(&self, state: &mut State, path: &Text, kinds: &[WatchKind]) {
         for &kind in kinds {
-            let is_removed = state.remove(id, path, kind);
+            let is_removed = state.remove(self.waiting.watcher, path, kind);
             // After a reconnect, the earlier member may still replicate a watch that is not here.
             if is_removed || self.waiting.has_reconnected {
                 self.mailbox.notify(WatchNotice::Removed(path.clone(), kind, self.zxid));
@@ -63,13 +67,13 @@ impl WatcherInApply<'_> {
                 self.mailbox.notify(WatchNotice::PersistentEnded);
             }
         }
-        is_found
     }
 
     /// `None` if the connection has ended. Another one may have its id by now.
     fn lock(&self) -> Option<MutexGuard<'_, State>> {
         let state = self.manager.state.lock();
         let watcher = state.watchers[self.waiting.watcher as usize].as_ref()?;
-        std::ptr::eq(&raw const *watcher.mailbox, self.mailbox).then_some(state)
+        let is_same_connection = std::ptr::eq(&raw const *watcher.mailbox, self.mailbox);
+        is_same_connection.then_some(state)
     }
 }
