@@ -151,6 +151,8 @@ impl Consensus {
 
     /// Waits until the replica meets `condition`, by an apply or by a snapshot. It may miss a state
     /// that does not last. `condition` must be short, because it blocks the writer.
+    ///
+    /// The caller needs a time limit, because the wait does not end when the member stops.
     pub async fn wait_for(&self, condition: impl Fn(&Machine) -> bool) {
         self.member.replica.wait_for(condition).await;
     }
