@@ -525,7 +525,11 @@ pub struct MarkRequest {
     pub mark: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MarkReply {}
+pub struct MarkReply {
+    /// Index of the marker's log entry.
+    #[prost(uint64, optional, tag = "1")]
+    pub index: ::core::option::Option<u64>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ComparisonReport {
     /// The members whose digest is not that of the majority.
@@ -538,6 +542,9 @@ pub struct ComparisonNoted {}
 pub struct DigestRequest {
     #[prost(fixed64, tag = "1")]
     pub mark: u64,
+    /// From the MarkReply. It tells a member that it has skipped the marker.
+    #[prost(uint64, optional, tag = "2")]
+    pub index: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DigestReply {

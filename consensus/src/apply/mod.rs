@@ -164,6 +164,7 @@ impl Applier {
 
         self.store.wait_until_written(progress.applied).await?;
         self.durable.advance(progress.applied);
+        self.digests.snapshot_installed(progress.applied.map_or(0, |applied| applied.index()));
         self.advance(progress);
         tracing::info!(last_zxid = %machine.last_zxid(), "the state was replaced by a snapshot");
 

@@ -8,13 +8,14 @@ use crate::entry;
 use crate::raft::types::Batch;
 use crate::runtime::clock;
 
-/// Appends an entry with this marker and no transactions. Returns when it is applied here.
+/// Appends an entry with this marker and no transactions. Returns its index, once it is applied here.
 ///
 /// # Errors
 /// A message for the operator if this member does not lead.
-pub(crate) async fn append_digest_marker(raft: &Raft, marker: NonZeroU64) -> Result<(), String> {
+pub(crate) async fn append_digest_marker(raft: &Raft, marker: NonZeroU64) -> Result<u64, String> {
     let entry = entry::encode_digest_marker(clock::wall(), marker);
-    raft.client_write(Batch(entry)).await.map(drop).map_err(|error| error.to_string())
+    let written = raft.client_write(Batch(entry)).await.map_err(|error| error.to_string())?;
+    Ok(written.log_id.index())
 }
 
 /// Appends the result of a comparison, so that all members know it, also after a restart.

@@ -17,7 +17,7 @@ use crate::election::leadership::Leadership;
 use crate::leader;
 use crate::peer::Peers;
 use crate::runtime::watch_channel;
-use crate::state::digest::{DigestResult, MarkerDigests, StateDigest};
+use crate::state::digest::{DigestResult, Marker, MarkerDigests, StateDigest};
 use crate::{LeaderRequestError, Role, Status};
 
 /// How often the leader compares the members. Each reads its whole state for that.
@@ -82,8 +82,7 @@ impl DigestComparison {
     /// # Errors
     /// [`LeaderRequestError`] if the marker cannot be appended.
     pub(crate) async fn run(&self) -> Result<Vec<MemberDigest>, LeaderRequestError> {
-        let marker = random_marker();
-        self.append_marker(marker).await?;
+        let marker = self.append_marker().await?;
 
         let members: Vec<MemberId> = self.status.borrow().members.keys().copied().collect();
         let requests = members.into_iter().map(|member| async move {
@@ -123,23 +122,27 @@ impl DigestComparison {
         self.peers.history().differences.set_digests(members);
     }
 
-    async fn append_marker(&self, marker: NonZeroU64) -> Result<(), LeaderRequestError> {
+    async fn append_marker(&self) -> Result<Marker, LeaderRequestError> {
+        let id = random_marker();
         let Leadership { leader, is_self, .. } = *self.leadership.borrow();
         if is_self {
-            let appended = leader::append_digest_marker(&self.raft, marker).await;
-            return appended.map_err(LeaderRequestError::NotAppended);
+            let appended = leader::append_digest_marker(&self.raft, id).await;
+            let index = appended.map_err(LeaderRequestError::NotAppended)?;
+            return Ok(Marker { id, index: Some(index) });
         }
 
         let leader = leader.ok_or(LeaderRequestError::NoLeader)?;
         let mut peer = self.peers.ensemble_client(leader).ok_or(LeaderRequestError::NoAddress)?;
-        let reply = timeout(DIGEST_TIMEOUT, peer.mark(MarkRequest { mark: marker.get() })).await;
+        let reply = timeout(DIGEST_TIMEOUT, peer.mark(MarkRequest { mark: id.get() })).await;
         let reply = reply.map_err(|_| LeaderRequestError::Timeout)?;
-        reply.map(drop).map_err(|status| LeaderRequestError::Refused(status.message().to_owned()))
+        let reply = reply.map_err(|status| LeaderRequestError::Refused(status.message().to_owned()))?;
+        Ok(Marker { id, index: reply.into_inner().index })
     }
 
-    async fn request_digest(&self, member: MemberId, marker: NonZeroU64) -> DigestResult {
+    async fn request_digest(&self, member: MemberId, marker: Marker) -> DigestResult {
         let mut peer = self.peers.ensemble_client(member).ok_or("no usable address")?;
-        let reply = timeout(DIGEST_TIMEOUT, peer.digest(DigestRequest { mark: marker.get() })).await;
+        let request = DigestRequest { mark: marker.id.get(), index: marker.index };
+        let reply = timeout(DIGEST_TIMEOUT, peer.digest(request)).await;
         let reply = reply.map_err(|_| "no answer in time".to_owned())?;
         let reply = reply.map_err(|status| match status.code() {
             Code::NotFound => status.message().to_owned(),

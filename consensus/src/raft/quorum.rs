@@ -15,9 +15,10 @@ impl VoterSets {
         Self(membership.get_joint_config().as_slice().into())
     }
 
-    /// The voters of all sets.
+    /// The voters of all sets, each once.
     pub(crate) fn ids(&self) -> impl Iterator<Item = u64> {
-        self.0.iter().flatten().copied()
+        let voters: BTreeSet<u64> = self.0.iter().flatten().copied().collect();
+        voters.into_iter()
     }
 
     /// Whether the voters that fulfil `condition` are a quorum.
@@ -46,6 +47,12 @@ impl VoterSets {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn voter_of_both_sets_is_listed_once() {
+        let voters = VoterSets::from_ids(&[&[1, 2, 3], &[2, 3, 4]]);
+        assert_eq!(Vec::from_iter(voters.ids()), [1, 2, 3, 4]);
+    }
 
     #[test]
     fn value_of_a_quorum_is_the_least_among_the_majorities() {

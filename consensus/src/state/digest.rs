@@ -42,29 +42,53 @@ pub struct StateDigest {
 /// A digest, or the reason why there is none.
 pub(crate) type DigestResult = Result<StateDigest, String>;
 
+/// A marker entry that is in the log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Marker {
+    pub(crate) id: NonZeroU64,
+    /// The index of the entry. Older builds do not tell it.
+    pub(crate) index: Option<u64>,
+}
+
 /// The digests at the latest markers. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct MarkerDigests {
     results: Arc<watch_channel::Sender<Results>>,
-    /// The last log index when this member started. Markers up to it are only replayed, and no
-    /// member waits for their digests. (The age of a marker would not tell, because the members'
-    /// clocks may differ by days.)
-    last_index_at_start: u64,
     /// Set when the member stops: the state cannot be closed while a digest is being computed.
     stopping: Arc<AtomicBool>,
 }
 
-/// The latest markers, in log order; `None` while the digest is being computed.
-type Results = VecDeque<(NonZeroU64, Option<DigestResult>)>;
+#[derive(Debug)]
+struct Results {
+    /// The latest markers, in log order; `None` while the digest is being computed.
+    latest: VecDeque<(NonZeroU64, Option<DigestResult>)>,
+    /// No further marker up to this index gets a digest: it is replayed after a start, or a snapshot
+    /// covers it. (The age of a marker would not tell, because clocks may differ by days.)
+    skipped_up_to: u64,
+}
+
+impl Results {
+    /// The result at a marker; `None` if it is still to come.
+    fn at(&self, marker: Marker) -> Option<DigestResult> {
+        if let Some((_, digest)) = self.latest.iter().find(|(id, _)| *id == marker.id) {
+            return digest.clone();
+        }
+
+        let is_skipped = marker.index.is_some_and(|index| index <= self.skipped_up_to);
+        is_skipped.then(|| Err("the member has just started or received a snapshot: try again".to_owned()))
+    }
+}
 
 impl MarkerDigests {
     /// Creates the digests of a member whose log ended at this index when it started.
     pub(crate) fn new(last_index: u64) -> Self {
-        Self {
-            results: Arc::new(watch_channel::Sender::new(VecDeque::new())),
-            last_index_at_start: last_index,
-            stopping: Arc::default(),
-        }
+        let results = Results { latest: VecDeque::new(), skipped_up_to: last_index };
+        Self { results: Arc::new(watch_channel::Sender::new(results)), stopping: Arc::default() }
+    }
+
+    /// Ends the waits for markers that a snapshot with this last index has passed over.
+    pub(crate) fn snapshot_installed(&self, last_index: u64) {
+        self.results.send_modify(|results| results.skipped_up_to = last_index);
     }
 
     /// Aborts a digest that is being computed, and all later ones.
@@ -84,9 +108,11 @@ impl MarkerDigests {
         index: u64,
         store: &StateStore,
     ) -> Result<(), Fault> {
-        if index <= self.last_index_at_start || !self.add_marker(marker) {
+        let is_skipped = index <= self.results.borrow().skipped_up_to;
+        if is_skipped || !self.add_marker(marker) {
             return Ok(());
         }
+
         let view = store.view_after_queued().await?;
         let this = self.clone();
         let thread = std::thread::Builder::new().name("digest".to_owned());
@@ -101,20 +127,16 @@ impl MarkerDigests {
     }
 
     /// Waits for the digest at a marker.
-    pub(crate) async fn wait_for(&self, marker: NonZeroU64) -> DigestResult {
-        let mut digests = self.results.subscribe();
-        let find = |digests: &Results| {
-            digests.iter().find_map(|(id, digest)| if *id == marker { digest.clone() } else { None })
-        };
-        let result = timeout(DIGEST_TIMEOUT, digests.wait_for(|digests| find(digests).is_some())).await;
-        match result {
-            Ok(Ok(digests)) => find(&digests).unwrap_or_else(|| {
+    pub(crate) async fn wait_for(&self, marker: Marker) -> DigestResult {
+        let mut results = self.results.subscribe();
+        let ready = results.wait_for(|results| results.at(marker).is_some());
+
+        match timeout(DIGEST_TIMEOUT, ready).await {
+            Ok(Ok(results)) => results.at(marker).unwrap_or_else(|| {
                 Err("the digest was discarded, because newer ones were requested".to_owned())
             }),
             Ok(Err(_)) => Err("the member is stopping".to_owned()),
-            Err(_) => {
-                Err("the member did not reach the marker in time, or received a snapshot instead".to_owned())
-            }
+            Err(_) => Err("the member did not reach the marker in time".to_owned()),
         }
     }
 
@@ -122,12 +144,12 @@ impl MarkerDigests {
     /// error.
     fn add_marker(&self, marker: NonZeroU64) -> bool {
         let mut is_idle = false;
-        self.results.send_modify(|digests| {
-            is_idle = digests.iter().all(|(_, digest)| digest.is_some());
+        self.results.send_modify(|Results { latest, .. }| {
+            is_idle = latest.iter().all(|(_, digest)| digest.is_some());
             let busy = || Some(Err("another digest is being computed".to_owned()));
-            digests.push_back((marker, if is_idle { None } else { busy() }));
-            if digests.len() > DIGESTS_KEPT_MAX {
-                digests.pop_front();
+            latest.push_back((marker, if is_idle { None } else { busy() }));
+            if latest.len() > DIGESTS_KEPT_MAX {
+                latest.pop_front();
             }
         });
         is_idle
@@ -140,8 +162,8 @@ impl MarkerDigests {
             }
             Err(reason) => warn!(reason, "state digest not computed"),
         }
-        self.results.send_modify(|digests| {
-            if let Some((_, digest)) = digests.iter_mut().find(|(id, _)| *id == marker) {
+        self.results.send_modify(|Results { latest, .. }| {
+            if let Some((_, digest)) = latest.iter_mut().find(|(id, _)| *id == marker) {
                 *digest = Some(result);
             }
         });
@@ -187,12 +209,17 @@ fn compute_from_view(view: &dyn ReadView, stopping: &AtomicBool) -> Result<State
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use futures_util::FutureExt;
 
     use super::*;
     use crate::state::tests::{TestState, close};
 
     fn marker(id: u64) -> NonZeroU64 {
         NonZeroU64::new(id).unwrap()
+    }
+
+    fn without_index(id: u64) -> Marker {
+        Marker { id: marker(id), index: None }
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -210,7 +237,7 @@ mod tests {
         digests.marker_applied(marker(1), index, &store).await.unwrap();
         // This change comes after the marker.
         state.create(&store, "/later", &Bytes::new()).await;
-        let found = digests.wait_for(marker(1)).await;
+        let found = digests.wait_for(without_index(1)).await;
         assert_eq!(found, Ok(StateDigest { term: 1, index, zxid, digest, records }));
         assert_ne!(state.machine.digest(), digest);
         close(store).await;
@@ -225,7 +252,7 @@ mod tests {
         let digests = MarkerDigests::new(0);
         digests.stop();
         digests.marker_applied(marker(1), 7, &store).await.unwrap();
-        assert_eq!(digests.wait_for(marker(1)).await, Err("the member is stopping".to_owned()));
+        assert_eq!(digests.wait_for(without_index(1)).await, Err("the member is stopping".to_owned()));
         close(store).await;
     }
 
@@ -237,13 +264,29 @@ mod tests {
         state.create(&store, "/a", &Bytes::new()).await;
         let digests = MarkerDigests::new(7);
         digests.marker_applied(marker(99), 7, &store).await.unwrap();
-        assert!(digests.results.borrow().is_empty());
+        assert!(digests.results.borrow().latest.is_empty());
         for id in 1..=DIGESTS_KEPT_MAX as u64 + 3 {
             digests.marker_applied(marker(id), 7 + id, &store).await.unwrap();
-            assert!(digests.wait_for(marker(id)).await.is_ok());
+            assert!(digests.wait_for(without_index(id)).await.is_ok());
         }
-        assert_eq!(digests.results.borrow().len(), DIGESTS_KEPT_MAX);
+        assert_eq!(digests.results.borrow().latest.len(), DIGESTS_KEPT_MAX);
         close(store).await;
+    }
+
+    #[tokio::test]
+    async fn only_the_wait_for_a_skipped_marker_ends_at_once() {
+        let digests = MarkerDigests::new(5);
+        let has_ended = |marker| digests.wait_for(marker).now_or_never().is_some();
+        let at = |index| Marker { id: marker(index), index: Some(index) };
+        assert!(has_ended(at(5)));
+        assert!(!has_ended(at(8)));
+
+        digests.add_marker(marker(7));
+        digests.snapshot_installed(8);
+        assert!(has_ended(at(8)));
+        assert!(!has_ended(at(7)), "its digest is being computed");
+        assert!(!has_ended(at(9)));
+        assert!(!has_ended(without_index(9)));
     }
 
     #[test]

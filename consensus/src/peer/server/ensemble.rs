@@ -15,6 +15,7 @@ use crate::election::voter_recovery::had_leader;
 use crate::leader;
 use crate::peer::message;
 use crate::raft::convert;
+use crate::state::digest::Marker;
 
 #[tonic::async_trait]
 impl Ensemble for PeerService {
@@ -113,8 +114,9 @@ impl Ensemble for PeerService {
 
     async fn mark(&self, request: Request<peer::MarkRequest>) -> Result<Response<peer::MarkReply>, Status> {
         let marker = parse_marker(request.into_inner().mark)?;
-        leader::append_digest_marker(&self.parts.raft, marker).await.map_err(Status::failed_precondition)?;
-        Ok(Response::new(peer::MarkReply {}))
+        let appended = leader::append_digest_marker(&self.parts.raft, marker).await;
+        let index = appended.map_err(Status::failed_precondition)?;
+        Ok(Response::new(peer::MarkReply { index: Some(index) }))
     }
 
     async fn report_comparison(
@@ -147,7 +149,9 @@ impl Ensemble for PeerService {
         &self,
         request: Request<peer::DigestRequest>,
     ) -> Result<Response<peer::DigestReply>, Status> {
-        let marker = parse_marker(request.into_inner().mark)?;
+        let peer::DigestRequest { mark, index } = request.into_inner();
+        let marker = Marker { id: parse_marker(mark)?, index };
+
         let digest = tokio::select! {
             biased;
             () = self.stopping.cancelled() => return Err(Status::unavailable("stopping")),
