@@ -76,7 +76,8 @@ down: ## stop the containers and keep their volumes
 
 ##@ More tests
 
-test-integration test-rest check-packages: export CORRAL_FULL_SIZE = 1
+# Without this, a background load also pauses between its writes, and faults meet few of them.
+test-integration test-rest check-packages check-switches failover: export CORRAL_FULL_SIZE = 1
 
 test-integration: server integration-packages ## run the part of test-rest that CI runs: real clients, an upgrade, a package, compose
 	@deploy/build/released.sh previous >/dev/null
