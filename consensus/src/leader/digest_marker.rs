@@ -13,9 +13,7 @@ use crate::runtime::clock;
 /// # Errors
 /// A message for the operator if this member does not lead.
 pub(crate) async fn append_digest_marker(raft: &Raft, marker: NonZeroU64) -> Result<u64, String> {
-    let entry = entry::encode_digest_marker(clock::wall(), marker);
-    let written = raft.client_write(Batch(entry)).await.map_err(|error| error.to_string())?;
-    Ok(written.log_id.index())
+    append(raft, Batch(entry::encode_digest_marker(clock::wall(), marker))).await
 }
 
 /// Appends the result of a comparison, so that all members know it, also after a restart.
@@ -23,6 +21,15 @@ pub(crate) async fn append_digest_marker(raft: &Raft, marker: NonZeroU64) -> Res
 /// # Errors
 /// The same as those of [`append_digest_marker`].
 pub(crate) async fn append_comparison(raft: &Raft, differing: Vec<u64>) -> Result<(), String> {
-    let entry = entry::encode_comparison(clock::wall(), differing);
-    raft.client_write(Batch(entry)).await.map(drop).map_err(|error| error.to_string())
+    append(raft, Batch(entry::encode_comparison(clock::wall(), differing))).await.map(drop)
+}
+
+async fn append(raft: &Raft, entry: Batch) -> Result<u64, String> {
+    match raft.client_write(entry).await {
+        Ok(written) => Ok(written.log_id.index()),
+        Err(error) if error.forward_to_leader().is_some() => {
+            Err("the leader is changing: try again".to_owned())
+        }
+        Err(error) => Err(error.to_string()),
+    }
 }
