@@ -36,7 +36,7 @@ mod edited_addresses;
 mod first_id;
 mod follower_duties;
 mod leader_duties;
-mod log_link;
+pub(crate) mod log_link;
 mod missing_leader;
 mod other_histories;
 mod peer_port;

@@ -72,7 +72,8 @@ fn check_no_zookeeper_data(dir: &Path) -> Result<(), Fault> {
         return Ok(());
     }
     Err(Fault::Other(format!(
-        "{} holds data of ZooKeeper. Convert it with `corral import`. To begin with an empty tree, move that folder away",
+        "{} holds data of ZooKeeper. Convert it with `corral import`. To begin with an empty tree, or to \
+         receive the tree from other members, move that folder away",
         folder.display()
     )))
 }
@@ -84,6 +85,8 @@ pub(crate) fn open(
     in_memory: Option<Machine>,
 ) -> Result<Resources, Fault> {
     let dirs = DataDirs::of(config);
+    dirs.finish_installation()?;
+
     let has_log = Log::exists_in(&dirs.log);
     let has_state = state::exists_in(&dirs.state);
     if !has_log && !has_state {

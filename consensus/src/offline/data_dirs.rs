@@ -9,11 +9,15 @@ use std::path::{Path, PathBuf};
 use proto::MemberId;
 use rustix::fs::{CWD, FlockOperation, RenameFlags, fcntl_lock, renameat_with};
 
+use crate::lifecycle::log_link;
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
 /// The beginning of the name of a directory with a history that a majority has outvoted.
 pub(super) const HISTORY_PREFIX: &str = "diverged-";
+
+/// The end of the name of a directory that is to replace the log or the state.
+const REPLACEMENT_SUFFIX: &str = ".new";
 
 /// The data directories of a member.
 #[derive(Clone, Debug)]
@@ -114,13 +118,37 @@ impl DataDirs {
     /// Returns an unused directory beside `folder`, in which its replacement is created. Deletes an
     /// unfinished replacement there.
     pub(super) fn new_sibling(folder: &Path) -> Result<PathBuf, Fault> {
-        let replacement = with_suffix(folder, ".new");
+        let replacement = with_suffix(folder, REPLACEMENT_SUFFIX);
         match fs::remove_dir_all(&replacement) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(io_fault("delete", &replacement, error))
             }
             _ => Ok(replacement),
         }
+    }
+
+    /// Moves a new state and its log into place. Returns the new paths of the old directories.
+    ///
+    /// That takes two renames. After a crash between them, a member without a log
+    /// [makes the second one](Self::finish_installation) at its start. A member with an old log
+    /// refuses to start until the command is repeated.
+    pub(super) fn install(&self, new_state: &Path, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
+        log_link::link_replacements(self, new_state, new_log)?;
+        self.give_to_member(new_log)?;
+        sync_parent(new_log)?;
+
+        let old_state = self.replace(&self.state, new_state)?;
+        let old_log = self.replace(&self.log, new_log)?;
+        Ok(old_log.into_iter().chain(old_state).collect())
+    }
+
+    /// Moves the log into place, if a crash has left it behind its new state.
+    pub(crate) fn finish_installation(&self) -> Result<(), Fault> {
+        let new_log = with_suffix(&self.log, REPLACEMENT_SUFFIX);
+        if !self.log.exists() && new_log.exists() && log_link::are_linked(&self.state, &new_log)? {
+            rename(&new_log, &self.log)?;
+        }
+        Ok(())
     }
 
     /// Replaces `folder` by `replacement` and returns the new path of the old directory, if there
@@ -131,17 +159,20 @@ impl DataDirs {
     /// the old data is never in a place that the next attempt deletes.
     pub(super) fn replace(&self, folder: &Path, replacement: &Path) -> Result<Option<PathBuf>, Fault> {
         self.give_to_member(replacement)?;
+        if fs::symlink_metadata(folder).is_err() {
+            return rename(replacement, folder).map(|()| None);
+        }
+
         let aside = Self::put_aside(replacement, folder)?;
         match renameat_with(CWD, &aside, CWD, folder, RenameFlags::EXCHANGE) {
             Ok(()) => {
                 sync_parent(folder)?;
                 Ok(Some(aside))
             }
-            // There is no old directory, or the file system cannot exchange two.
+            // The file system cannot exchange two directories.
             Err(_) => {
                 let old = Self::move_aside(folder)?;
-                fs::rename(&aside, folder).map_err(|error| io_fault("rename", &aside, error))?;
-                sync_parent(folder)?;
+                rename(&aside, folder)?;
                 Ok(old)
             }
         }
@@ -186,6 +217,12 @@ fn with_suffix(folder: &Path, suffix: &str) -> PathBuf {
     let mut name = folder.file_name().unwrap_or_default().to_owned();
     name.push(suffix);
     folder.with_file_name(name)
+}
+
+/// Gives a directory another name in its parent. That name is durable on return.
+fn rename(from: &Path, to: &Path) -> Result<(), Fault> {
+    fs::rename(from, to).map_err(|error| io_fault("rename", from, error))?;
+    sync_parent(to)
 }
 
 pub(super) fn sync_parent(folder: &Path) -> Result<(), Fault> {

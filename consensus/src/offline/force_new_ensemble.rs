@@ -134,11 +134,7 @@ pub(super) fn replace_data(
     let vote = Some(Vote::new(term, dirs.member.get()));
     let initial_log = InitialLog { member: dirs.member, cluster: Some(cluster), after: Some((last, vote)) };
     log::create(&new_log, &initial_log)?;
-    // After a failure between these steps, log and state have different cluster ids. The member
-    // refuses to start with them, and the command can be repeated.
-    let state = dirs.replace(&dirs.state, &new_state)?;
-    let log = dirs.replace(&dirs.log, &new_log)?;
-    Ok(log.into_iter().chain(state).collect())
+    dirs.install(&new_state, &new_log)
 }
 
 /// Loads the state and applies the rest of the log, if there is one.

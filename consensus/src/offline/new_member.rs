@@ -77,8 +77,7 @@ impl NewMember {
             &new_log,
             &InitialLog { member: dirs.member, cluster, after: Some((position(), Some(vote))) },
         )?;
-        dirs.replace(&dirs.state, &draft_dir)?;
-        dirs.replace(&dirs.log, &new_log).map(drop)
+        dirs.install(&draft_dir, &new_log).map(drop)
     }
 }
 

@@ -73,6 +73,27 @@ fn single_server_starts_only_with_the_log_that_has_its_last_writes() {
     start_and_find(&mut ensemble, "/first");
 }
 
+/// An import, a migration and a restore move their data into place in the same way.
+#[test]
+fn start_finds_the_log_that_a_crash_has_left_behind_its_new_state() {
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
+    let data = ensemble.directory(1).join("data");
+    let rename = |from: &str, to: &str| fs::rename(data.join(from), data.join(to)).unwrap();
+    create(&ensemble, 1, "/first");
+    ensemble.stop(1);
+    for attempt in ["earlier", "last"] {
+        force_new_ensemble(&ensemble, 1);
+        rename("log", attempt);
+    }
+
+    rename("earlier", "log.new");
+    assert_refuses(&mut ensemble, 1, "there is no log");
+    rename("log.new", "earlier");
+
+    rename("last", "log.new");
+    start_and_find(&mut ensemble, "/first");
+}
+
 #[test]
 fn ensemble_continues_without_its_logs_only_after_a_clean_stop() {
     let mut ensemble = Ensemble::start_three();
