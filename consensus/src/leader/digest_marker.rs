@@ -8,7 +8,7 @@ use crate::entry;
 use crate::raft::types::Batch;
 use crate::runtime::clock;
 
-/// Appends an entry with this marker and no transactions. Returns its index, once it is applied here.
+/// Appends an entry with this marker and no transactions. Returns its index after its apply.
 ///
 /// # Errors
 /// A message for the operator if this member does not lead.

@@ -62,8 +62,8 @@ pub(crate) struct MarkerDigests {
 struct Results {
     /// The latest markers, in log order; `None` while the digest is being computed.
     latest: VecDeque<(NonZeroU64, Option<DigestResult>)>,
-    /// No further marker up to this index gets a digest: it is replayed after a start, or a snapshot
-    /// covers it. (The age of a marker would not tell, because clocks may differ by days.)
+    /// No further marker up to this index gets a digest: it is replayed after a start, or a
+    /// snapshot covers it. (Its age would not tell, because clocks may differ by days.)
     skipped_up_to: u64,
 }
 
