@@ -21,12 +21,21 @@ pub struct Exchange {
     pub messages: [Vec<Message>; 2],
     /// Paths whose ACL may have hidden an event in this sequence. They are set for the comparison.
     pub restricted_paths: Vec<Text>,
+    /// The zxid with which the client has connected to Corral. It is set for the comparison.
+    pub zxid_at_connect: String,
 }
 
 impl Exchange {
     /// Returns an exchange on an established connection.
     pub(super) const fn new(client: usize, requests: Vec<Request>, messages: [Vec<Message>; 2]) -> Self {
-        Self { client, connect: None, requests, messages, restricted_paths: Vec::new() }
+        Self {
+            client,
+            connect: None,
+            requests,
+            messages,
+            restricted_paths: Vec::new(),
+            zxid_at_connect: String::new(),
+        }
     }
 
     /// Summarises the first difference: the operation, and the field or the missing message.

@@ -31,6 +31,8 @@ pub(super) struct ClientState {
     password: Vec<u8>,
     /// Last zxid in a reply to this client.
     last_zxid: i64,
+    /// The same at its last connect request.
+    zxid_at_connect: i64,
     next_xid: i32,
 }
 
@@ -133,6 +135,7 @@ impl ServerClients {
         let state = &mut self.clients[client];
         let mut request = ConnectRequest::new(timeout_ms);
         request.last_zxid = state.last_zxid;
+        state.zxid_at_connect = state.last_zxid;
         if state.session != 0 {
             request.session = state.session;
             request.password.clone_from(&state.password);
@@ -184,6 +187,11 @@ impl ServerClients {
             kind: MessageKind::ConnectResponse,
             fields: fields.map(|(name, value)| (name.to_owned(), value)).into(),
         }
+    }
+
+    /// Returns the zxid with which the client has last connected, as a message shows it.
+    pub(super) fn zxid_at_connect(&self, client: usize) -> String {
+        self.format_zxid(self.clients[client].zxid_at_connect)
     }
 
     /// Discards the session of a client after it has ended.

@@ -151,6 +151,12 @@ pub const INTENDED: &[IntendedDifference] = &[
         remove: reconnect::hidden_by_acl,
     },
     IntendedDifference {
+        name: "zxid after a withheld event",
+        section: "14.4",
+        reason: "the reply to a list has no newer zxid, because a later login may still reveal the event",
+        remove: reconnect::zxid_after_withheld_event,
+    },
+    IntendedDifference {
         name: "zxid and order of missed events",
         section: "14.4",
         reason: "a missed event has the zxid of its transaction, and events are sent in this order",

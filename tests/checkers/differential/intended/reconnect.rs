@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use proto::jute::read::{Malformed, Reader};
 
-use super::Repair;
+use super::{Repair, different_replies};
 use crate::differential::exchange::Exchange;
 use crate::differential::normalized::{Message, MessageKind};
 use crate::differential::step::Request;
@@ -248,6 +248,22 @@ pub(super) fn hidden_by_acl(exchange: &mut Exchange) -> Option<Repair> {
         }
     }
     None
+}
+
+/// After it has withheld a missed event, Corral answers a list with the zxid that the client knew.
+pub(super) fn zxid_after_withheld_event(exchange: &mut Exchange) -> Option<Repair> {
+    if exchange.restricted_paths.is_empty() {
+        return None;
+    }
+
+    let known = exchange.zxid_at_connect.clone();
+    let (_, theirs, ours) = different_replies(exchange).find(|(request, theirs, ours)| {
+        WatchLists::of(request).is_some() && ours.field("zxid") == known && theirs.field("zxid") != known
+    })?;
+
+    let (_, zxid) = ours.fields.iter_mut().find(|(name, _)| name == "zxid")?;
+    theirs.field("zxid").clone_into(zxid);
+    Some(Repair::Nothing)
 }
 
 /// Corral sends missed events in the order of their zxids, and ZooKeeper all with zxid -1.

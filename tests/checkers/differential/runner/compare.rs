@@ -47,6 +47,7 @@ impl ServerPair {
         let original = exchange.clone();
         self.restricted_paths.extend(exchange.requests.iter().flat_map(restricted_by));
         exchange.restricted_paths.clone_from(&self.restricted_paths);
+        exchange.zxid_at_connect = self.servers[1].zxid_at_connect(exchange.client);
 
         let found = intended::remove_intended(&mut exchange);
         let [theirs, ours] = &exchange.messages;
