@@ -45,6 +45,8 @@ pub(super) struct Client {
     /// When its member gave the session to a second connection.
     ousted_at: Arc<OnceLock<Instant>>,
     has_violation: bool,
+    /// The longest time for which this process was too busy to run the client.
+    longest_delay: Duration,
 }
 
 impl Client {
@@ -65,6 +67,7 @@ impl Client {
             has_met_fate: false,
             ousted_at: Arc::default(),
             has_violation: false,
+            longest_delay: Duration::ZERO,
         }
     }
 
@@ -155,7 +158,11 @@ impl Client {
         self.meet_fate().await?;
         let Some(mut link) = self.link.take() else { return self.connect().await };
 
-        if let Err(error) = link.transfer(Instant::now() + self.scene.settings.timeout / 16).await {
+        let until = Instant::now() + self.scene.settings.timeout / 16;
+        let transferred = link.transfer(until).await;
+        self.longest_delay = self.longest_delay.max(until.elapsed());
+
+        if let Err(error) = transferred {
             self.scene.board().report.disconnects += 1;
             if self.profile.keeps_connection(self.scene.settings.has_faults) {
                 self.report(format!("has lost its connection: {error}"));
@@ -308,8 +315,8 @@ impl Client {
         if !std::mem::replace(&mut self.has_violation, true) {
             let mut board = self.scene.board();
             let after = board.began_at.map(|at| at.elapsed()).unwrap_or_default();
-            let text = format!("client {} {violation}, after {after:.1?}: {:?}", self.number, self.profile);
-            board.report.violations.push(text);
+            let Self { number, longest_delay, profile, .. } = &*self;
+            board.report.violations.push(format!("client {number} {violation}, after {after:.1?}, itself late by {longest_delay:.1?}: {profile:?}"));
         }
     }
 }
