@@ -79,7 +79,7 @@ class ClickHouseServer(Application):
         self._wait_for_inserts()
         self._nodes[1].kill()
         # A number that is used twice makes ClickHouse acknowledge an insert and discard it.
-        self._corral("copy", "/old", "/new")
+        self._corral("copy", "--counters", "all", "/old", "/new")
         self._configure("/new")
         for node in self._nodes:
             node.start()
