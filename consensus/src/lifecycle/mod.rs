@@ -3,7 +3,7 @@
 //! # The order of a start
 //!
 //! 1. The member gets a tokio runtime of its own, opens log and state, and checks that they belong
-//!    together ([`first_id`], [`resources`], [`log_link`]). If the state is ahead of the log, the
+//!    together ([`first_id`], [`resources`]). If the state is ahead of the log, the
 //!    log is brought in line.
 //! 2. The hooks that follow each apply are created, because Raft may apply entries while it starts.
 //! 3. Raft starts, with the election timer and the compaction of the log ([`raft_node`]). Before
@@ -36,7 +36,6 @@ mod edited_addresses;
 mod first_id;
 mod follower_duties;
 mod leader_duties;
-pub(crate) mod log_link;
 mod missing_leader;
 mod other_histories;
 mod peer_port;

@@ -12,10 +12,9 @@ use machine::Machine;
 use tracing::warn;
 
 use crate::disk_space::{DiskSpace, StateSize};
-use crate::lifecycle::log_link;
 use crate::log::{Log, LogStore};
 use crate::membership::cluster_id::check_same_cluster;
-use crate::offline::DataDirs;
+use crate::offline::{DataDirs, log_link};
 use crate::peer::{TcpTransport, Transport};
 use crate::state::{self, AppliedPosition, StateStore};
 use crate::{Config, Fault, runtime};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use proto::MemberId;
 use rustix::fs::{CWD, FlockOperation, RenameFlags, fcntl_lock, renameat_with};
 
-use crate::lifecycle::log_link;
+use super::log_link;
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 

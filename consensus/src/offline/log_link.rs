@@ -24,7 +24,7 @@ const COMPLETE_FILE: &str = "COMPLETE";
 ///
 /// # Errors
 /// A [`Fault`] if acknowledged writes may be missing, and no other member can have them.
-pub(super) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(), Fault> {
+pub(crate) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(), Fault> {
     let log = dirs.log.display();
     let previous = previous_path(dirs)?;
 
@@ -47,7 +47,7 @@ pub(super) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(),
 ///
 /// # Errors
 /// A [`Fault`] if the state was last used with another log.
-pub(super) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
+pub(crate) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
     let found = read(&dirs.log, ID_FILE)?;
     let old_link = read(&dirs.state, LINK_FILE)?;
     let expected = old_link.as_deref().and_then(|link| link.lines().next());
@@ -81,20 +81,20 @@ pub(super) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
 }
 
 /// Records that a new state and a new log belong together, before they move to `dirs`.
-pub(crate) fn link_replacements(dirs: &DataDirs, new_state: &Path, new_log: &Path) -> Result<(), Fault> {
+pub(super) fn link_replacements(dirs: &DataDirs, new_state: &Path, new_log: &Path) -> Result<(), Fault> {
     let id = format!("{:016x}", rand::random::<u64>());
     write(new_log, ID_FILE, &id)?;
     write(new_state, LINK_FILE, &link_text(&id, dirs))
 }
 
 /// Whether the state names this log as its own.
-pub(crate) fn are_linked(state: &Path, log: &Path) -> Result<bool, Fault> {
+pub(super) fn are_linked(state: &Path, log: &Path) -> Result<bool, Fault> {
     let link = read(state, LINK_FILE)?.unwrap_or_default();
     Ok(read(log, ID_FILE)?.is_some_and(|id| link.lines().next() == Some(id.as_str())))
 }
 
 /// Records that the closed state needs nothing from the log.
-pub(super) fn mark_complete(dirs: &DataDirs) -> Result<(), Fault> {
+pub(crate) fn mark_complete(dirs: &DataDirs) -> Result<(), Fault> {
     write(&dirs.state, COMPLETE_FILE, "")
 }
 
