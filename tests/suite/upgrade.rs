@@ -1,7 +1,6 @@
 //! Tests upgrades from the preview builds, and downgrades until the feature level is raised.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -108,21 +107,25 @@ fn upgrade_and_return(mut ensemble: Ensemble, old: &PathBuf) -> (Ensemble, Load)
 fn works_with(build: &str) {
     let old = earlier_build(build);
     let (mut ensemble, load) = upgrade_and_return(start_old(&old), &old);
-    // Each build leads the other, and elects a leader together with it.
     ensemble.stop(3);
     ensemble.set_binary(3, Some(old));
     ensemble.start_member(3);
-    let mut leaders = BTreeSet::new();
-    wait::until("both builds had led", || {
-        ensemble.wait_until_serving();
-        let leader = ensemble.wait_for_leader();
-        ensemble.kill(leader);
-        load.wait_for_progress(WRITES_PER_STEP);
-        ensemble.start_member(leader);
-        leaders.insert(leader == 3);
-        (leaders.len() == 2).then_some(())
-    });
     ensemble.wait_until_serving();
+
+    // Each build votes for the other, and follows it. The old build stands later after a leader's
+    // death, so only a longer log makes it win.
+    for (winner, voter) in [(1, 3), (3, 1)] {
+        ensemble.kill(voter);
+        load.wait_for_progress(WRITES_PER_STEP);
+        ensemble.kill_all();
+
+        ensemble.start_member(winner);
+        ensemble.start_member(voter);
+        assert_eq!(ensemble.wait_for_leader(), winner);
+        load.wait_for_progress(WRITES_PER_STEP);
+        ensemble.start_all();
+    }
+
     for id in [1, 3] {
         ensemble.wait_for_verdict(id, &["status"], "healthy");
     }
