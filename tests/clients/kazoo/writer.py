@@ -1,5 +1,7 @@
 """Writes until standard input ends, and then checks its session and its acknowledged writes.
 
+It prints "ready" when faults may begin.
+
 Usage: writer.py HOSTS
 """
 
@@ -14,6 +16,7 @@ client = KazooClient(sys.argv[1], timeout=40, connection_retry={"max_tries": -1,
 client.start(60)
 session = client.client_id
 client.create("/kazoo")
+print("ready", flush=True)
 
 acknowledged = set()
 while not select.select([sys.stdin], [], [], 0.1)[0]:
@@ -23,4 +26,4 @@ while not select.select([sys.stdin], [], [], 0.1)[0]:
 assert acknowledged
 assert acknowledged <= set(client.get_children("/kazoo"))
 assert client.client_id == session
-print(f"kazoo has its session and its {len(acknowledged)} writes")
+print(f"kazoo has its session and its {len(acknowledged)} writes", file=sys.stderr)

@@ -4,6 +4,7 @@ mod cluster;
 mod drop_in;
 mod manifests;
 
+use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::Instant;
 
@@ -101,7 +102,10 @@ fn containers_survive_kills_pauses_partitions_and_volume_loss() {
     let load = Load::start(&cluster.addresses, 3);
     load.wait_for_progress(30);
 
-    let mut kazoo = cluster.kazoo("writer.py", &[]).stdin(Stdio::piped()).spawn().unwrap();
+    let mut writer = cluster.kazoo("writer.py", &[]);
+    let mut kazoo = writer.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut printed = BufReader::new(kazoo.stdout.take().unwrap()).lines();
+    assert_eq!(printed.next().unwrap().unwrap(), "ready");
 
     // Each fault hits the leader first, and then any members.
     let mut random = fastrand::Rng::with_seed(test_seed());
