@@ -10,5 +10,6 @@ git archive "$(deploy/build/released.sh --check previous)" | tar -x -C "$folder"
 install -D "$server" "$folder/programs/corral"
 # Only a member with Kerberos starts this program, but the package needs a file of that name.
 install /bin/false "$folder/programs/corral-kerberos"
+"$folder/deploy/build/prerequisites.sh" notices >&2
 "$folder/deploy/packages/build.sh" "$folder/programs/corral" "$folder/packages" >&2
 ls "$folder"/packages/corral_*.deb
