@@ -105,6 +105,9 @@ for purpose in "$@"; do
         monitoring)
             need prometheus command -v promtool
             ;;
+        strace)
+            need strace command -v strace
+            ;;
         browser)
             need chromium command -v chromium
             need chromium-driver command -v chromedriver

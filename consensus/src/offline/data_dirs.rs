@@ -169,10 +169,12 @@ impl DataDirs {
                 sync_parent(folder)?;
                 Ok(Some(aside))
             }
-            // The file system cannot exchange two directories.
+            // The file system cannot exchange two directories. So `folder` is missing for a moment,
+            // and a start after a crash must find the replacement under its first name.
             Err(_) => {
+                rename(&aside, replacement)?;
                 let old = Self::move_aside(folder)?;
-                rename(&aside, folder)?;
+                rename(replacement, folder)?;
                 Ok(old)
             }
         }

@@ -4,7 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use harness::{Ensemble, EnsembleOptions, corral_binary};
+use harness::containers::run_successfully;
+use harness::{Ensemble, EnsembleOptions, corral_binary, output_text};
 
 use super::{assert_refuses, create, exists, force_new_ensemble};
 
@@ -91,6 +92,38 @@ fn start_finds_the_log_that_a_crash_has_left_behind_its_new_state() {
     rename("log.new", "earlier");
 
     rename("last", "log.new");
+    start_and_find(&mut ensemble, "/first");
+}
+
+/// NFS is such a file system.
+#[test]
+#[ignore = "needs strace: run `make test-all`"]
+fn start_finds_the_new_log_on_a_file_system_that_cannot_exchange_folders() {
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
+    let log = ensemble.directory(1).join("data/log");
+    create(&ensemble, 1, "/first");
+    ensemble.stop(1);
+
+    // Kill the command at each of its renames in turn, until that leaves the member without a log.
+    for rename in 1.. {
+        let mut command = Command::new("strace");
+        command.arg("--inject=renameat2:error=EINVAL");
+        command.arg(format!("--inject=?rename,renameat:signal=KILL:when={rename}"));
+        command.arg(corral_binary().unwrap()).args(["recover", "--force-new-ensemble", "--accept-data-loss"]);
+        command.arg(ensemble.directory(1).join("zoo.cfg"));
+
+        let shell = |script| {
+            run_successfully(Command::new("sh").args(["-ec", script]).current_dir(ensemble.directory(1)))
+        };
+        shell("cp -a data copy");
+        let killed = command.output().unwrap();
+        assert_eq!(killed.status.code(), None, "{}", output_text(&killed));
+        if !log.exists() {
+            break;
+        }
+        shell("rm -r data; mv copy data");
+    }
+
     start_and_find(&mut ensemble, "/first");
 }
 
