@@ -20,6 +20,12 @@ impl AnnouncedCommit {
         *announced = (*announced).max(Some((term, committed)));
     }
 
+    /// Forgets an announcement that this member's own commit has passed. No leader replaces it
+    /// while this member leads, and its own history may have left the announced entry out.
+    pub(crate) fn forget_before(&self, own_commit: LogId) {
+        self.0.lock().take_if(|(_, announced)| *announced < own_commit);
+    }
+
     /// Whether the leader of `term` must have the announced entry, and these entries of its log
     /// leave no place for it. Terms never decrease along a log.
     pub(crate) fn excludes_any(&self, term: u64, mut entries: impl Iterator<Item = LogId>) -> bool {

@@ -121,6 +121,10 @@ impl HistoryCheck {
         let previous = previous.or(request.prev_log_id.map(Landmark::bare));
         let committed = committed.or(request.leader_commit.map(Landmark::bare));
 
+        if let Some(own) = self.lineage.committed() {
+            self.announced.forget_before(own.at);
+        }
+
         let term = request.vote.leader_id.term;
         let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         let commits_otherwise = committed.is_some_and(|committed| self.lineage.excludes(committed))

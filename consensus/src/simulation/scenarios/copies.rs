@@ -8,7 +8,7 @@ use machine::Machine;
 use tokio::time::{Instant, sleep};
 
 use super::steps::{
-    TIMEOUT, all_serve, all_votes_recovered, commits_within, ensemble, leader, others, start,
+    TIMEOUT, all_serve, all_votes_recovered, commits_within, ensemble, fill_log, leader, others, start,
     start_at_newest_level, status, wait_for_status, write,
 };
 use crate::Hindrance;
@@ -28,6 +28,7 @@ use crate::simulation::workload::NoWorkload;
 scenarios![
     history_of_the_majority_prevails_also_over_a_later_term,
     two_histories_without_a_majority_elect_nobody_and_say_why,
+    member_that_has_led_past_a_lost_commit_follows_its_successor,
     majority_of_new_logs_waits_for_the_operator,
     clone_that_no_member_calls_wins_no_election,
     old_copies_and_clones_leave_one_history,
@@ -114,6 +115,34 @@ fn two_histories_without_a_majority_elect_nobody_and_say_why() {
             all_serve(&cluster, &[1, 2, 3]).await;
         });
     }
+}
+
+fn member_that_has_led_past_a_lost_commit_follows_its_successor() {
+    runtime().block_on(async {
+        let (cluster, restored) = start_three(None).await;
+        let (laggard, third) = others(restored);
+        let copies = [restored, third].map(|member| (member, cluster.copy_disks(member)));
+        write(&cluster, laggard).await;
+
+        // The laggard hears of commits that it never receives, and that the others then forget.
+        cluster.network.stall_large_messages([(restored, laggard)]);
+        fill_log(&cluster, restored, 50).await;
+        sleep(Duration::from_millis(300)).await;
+        for (member, copy) in &copies {
+            cluster.restore_disks(*member, copy);
+        }
+        cluster.network.stall_large_messages([]);
+
+        start(&cluster, [restored, third]);
+        all_serve(&cluster, &[1, 2, 3]).await;
+        assert_eq!(cluster.leader(), Some(laggard));
+
+        cluster.partition(&BTreeSet::from([laggard]));
+        leader(&cluster, &[restored, third]).await;
+        cluster.partition(&BTreeSet::new());
+        write(&cluster, laggard).await;
+        assert!(!cluster.checker.has_recorded("histories set aside"));
+    });
 }
 
 /// Whether the ensemble serves after the leader and a follower have lost their disks.
