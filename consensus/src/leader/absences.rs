@@ -21,7 +21,7 @@ pub(super) type Process = (u64, u64);
 /// The last sign of a process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen {
-    /// No leader has confirmed its sessions after this time.
+    /// No leader has confirmed its sessions after this time. It can be a round trip ahead.
     pub(super) at: Instant,
     /// The number of its newest connection that had a session by then.
     pub(super) connection: u64,
@@ -93,10 +93,10 @@ impl Absences {
         }
     }
 
-    /// Records a report from one of these processes.
-    pub(super) fn record_report(&mut self, sender: RangeInclusive<Process>, now: Instant) {
+    /// Records a report from one of these processes, which counts as seen `until` this time.
+    pub(super) fn record_report(&mut self, sender: RangeInclusive<Process>, until: Instant) {
         for (_, seen) in self.last_seen.range_mut(sender) {
-            seen.at = now;
+            seen.at = until;
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use machine::{Applied, Command, Machine, Outcome, Session};
 use parking_lot::Mutex;
 use proto::peer::{Absence, Touches, TouchesNoted};
-use proto::{Attachment, SessionId};
+use proto::{Attachment, MemberId, SessionId};
 use tokio::time::Instant;
 
 use super::absences::{Absences, Process, Seen};
@@ -60,7 +60,7 @@ pub(super) struct SessionClocks {
     pub(super) reports_due: BTreeMap<u64, Instant>,
     /// The time of each [`renewal`] that a later leader can learn only from the gaps.
     renewals: BTreeMap<SessionId, Instant>,
-    /// The greatest age of a request that a member has not reported when it crashes.
+    /// The greatest age of a request that a near member has not reported when it crashes.
     report_delay: Duration,
 }
 
@@ -121,7 +121,8 @@ impl SessionTracker {
 
         let now = Instant::now();
         clocks.absences.voters = self.election.voters();
-        clocks.record(member, report, now);
+        let round_trip = self.election.timeouts.round_trips().get(MemberId::new(member));
+        clocks.record(member, report, round_trip.unwrap_or_default(), now);
 
         let interval = if report.interval_ms == 0 { self.tick } else { millis(report.interval_ms) };
         clocks.reports_due.insert(member, now + interval);
@@ -210,7 +211,7 @@ impl SessionTracker {
 impl SessionClocks {
     /// A report can be delayed by any time. So each conclusion takes the end of that delay which
     /// cannot end a session early.
-    fn record(&mut self, member: u64, report: &Touches, now: Instant) {
+    fn record(&mut self, member: u64, report: &Touches, round_trip: Duration, now: Instant) {
         let elected_at = self.absences.elected_at;
         let dated_at = report
             .clock_ms
@@ -234,7 +235,8 @@ impl SessionClocks {
         }
 
         self.absences.record_claims(member, &report.absences, taken_after, now);
-        self.absences.record_report(senders(member, report), now);
+        // The next report waits for the answer, and the member hears its clients meanwhile.
+        self.absences.record_report(senders(member, report), now + round_trip);
 
         // Without a date, this leader has confirmed nothing yet, or the sender is an older build.
         for (process, _) in self.absences.last_seen.range(senders(member, report)) {
@@ -315,10 +317,10 @@ impl SessionClocks {
     /// Starts the clock of a session. `heard_at` is `None` for one from an earlier term.
     fn insert(&mut self, session: &Session, heard_at: Option<Instant>) {
         let process = (session.connection.member.get(), session.connection.boot);
-        let newest = self.absences.last_seen.get(&process).map_or(0, |seen| seen.connection);
         let at = heard_at.unwrap_or(self.absences.elected_at);
-        let seen = Seen { at, connection: newest.max(session.connection.number) };
-        self.absences.last_seen.insert(process, seen);
+        let seen = self.absences.last_seen.entry(process).or_insert(Seen { at, connection: 0 });
+        seen.at = seen.at.max(at);
+        seen.connection = seen.connection.max(session.connection.number);
 
         let clock = SessionClock {
             attachment: session.attachment,

@@ -48,6 +48,36 @@ fn injected_bug_of_each_bound_is_found() {
     }
 }
 
+/// A member has one report under way at a time, so a distant one reports only once in a round trip.
+#[test]
+fn last_ping_at_a_distant_member_counts_whenever_that_member_dies() {
+    let (seed, distant_member) = (445, 4);
+
+    for delay in (0..260).step_by(20).map(Duration::from_millis) {
+        let workload = Arc::new(SessionWorkload::new(seed, false, false));
+        let result =
+            run_directed(seed, None, false, Configuration::Drawn, workload.clone(), &|sim, controls| {
+                let clients = Clients { sim, workload: workload.clone() };
+                Box::pin(die_with_member(clients, controls, distant_member, delay))
+            });
+        assert_eq!(result.violation, None);
+    }
+}
+
+async fn die_with_member(clients: Clients, controls: Controls, member: u64, delay: Duration) {
+    let round_trip = controls.round_trip(member);
+    assert!(round_trip > controls.tick() / 2, "choose a seed that draws a distant member");
+
+    sleep(delay).await;
+    let client = clients.die(member, TIMEOUTS[0], false).await;
+    controls.crash(member);
+
+    sleep(client.timeout + TICK_MIN + round_trip).await;
+    let end = clients.workload.applied.session_end(client.session).expect("too late");
+    let silence = end - client.heard_at;
+    assert!(silence >= client.timeout, "too early: the session ended after {silence:?}");
+}
+
 fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
     let workload = Arc::new(SessionWorkload::new(seed, false, false));
     run_directed(seed, bug, verbose, Configuration::Drawn, workload.clone(), &|sim, controls| {
