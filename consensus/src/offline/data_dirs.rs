@@ -1,4 +1,8 @@
 //! Locks and replaces the data directories of a stopped member.
+//!
+//! New data is written to `state.new` and `log.new`. It takes four renames to move it into place,
+//! perhaps on two disks, so one earlier rename decides: that of `log.new` to `log.ready`. A crash
+//! before it changes nothing. After it, whoever opens the directories next makes the other renames.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -7,9 +11,8 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use proto::MemberId;
-use rustix::fs::{CWD, FlockOperation, RenameFlags, fcntl_lock, renameat_with};
+use rustix::fs::{FlockOperation, fcntl_lock};
 
-use super::log_link;
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
@@ -38,7 +41,7 @@ impl DataDirs {
 
     /// Whether the member has a log or a state.
     pub fn exist(&self) -> bool {
-        self.log.exists() || self.state.exists()
+        self.ready_log().exists() || self.log.exists() || self.state.exists()
     }
 
     /// Renames log and state, so that the member has no data. Returns their new paths.
@@ -55,6 +58,8 @@ impl DataDirs {
     /// # Errors
     /// A [`Fault`] if the member runs.
     pub(super) fn lock(&self) -> Result<DataDirLocks, Fault> {
+        self.finish_installation()?;
+
         let mut files = Vec::new();
         for database in std::iter::once(self.log.clone()).chain(state::database_dirs(&self.state)) {
             files.extend(self.lock_database(&database)?);
@@ -128,66 +133,62 @@ impl DataDirs {
     }
 
     /// Moves a new state and its log into place. Returns the new paths of the old directories.
-    ///
-    /// That takes two renames. After a crash between them, a member without a log
-    /// [makes the second one](Self::finish_installation) at its start. A member with an old log
-    /// refuses to start until the command is repeated.
     pub(super) fn install(&self, new_state: &Path, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
-        log_link::link_replacements(self, new_state, new_log)?;
-        self.give_to_member(new_log)?;
-        sync_parent(new_log)?;
+        self.give_to_member(new_state)?;
+        sync_parent(new_state)?;
+        self.commit(new_log)
+    }
 
-        let old_state = self.replace(&self.state, new_state)?;
-        let old_log = self.replace(&self.log, new_log)?;
+    /// Moves a new log into place, and deletes any draft of a state. Returns the new path of the
+    /// old log, if there was one.
+    pub(super) fn install_log(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
+        let deleted_draft = Self::new_sibling(&self.state)?;
+        sync_parent(&deleted_draft)?;
+        self.commit(new_log)
+    }
+
+    fn commit(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
+        self.give_to_member(new_log)?;
+        rename(new_log, &self.ready_log())?;
+        self.finish_installation()
+    }
+
+    fn ready_log(&self) -> PathBuf {
+        with_suffix(&self.log, ".ready")
+    }
+
+    /// Makes the remaining renames, if an installation is decided. Returns the new paths of the
+    /// directories that it has replaced.
+    pub(crate) fn finish_installation(&self) -> Result<Vec<PathBuf>, Fault> {
+        let ready_log = self.ready_log();
+
+        // A member may start while a command is here, and only one of them may rename.
+        let turn = File::open(&ready_log).and_then(|folder| folder.lock().map(|()| folder));
+        if !ready_log.exists() {
+            return Ok(Vec::new());
+        }
+        let _turn = turn.map_err(|error| io_fault("lock", &ready_log, error))?;
+
+        let new_state = with_suffix(&self.state, REPLACEMENT_SUFFIX);
+        let old_state = if new_state.exists() { Self::replace(&self.state, &new_state)? } else { None };
+        let old_log = Self::replace(&self.log, &ready_log)?;
         Ok(old_log.into_iter().chain(old_state).collect())
     }
 
-    /// Moves the log into place, if a crash has left it behind its new state.
-    pub(crate) fn finish_installation(&self) -> Result<(), Fault> {
-        let new_log = with_suffix(&self.log, REPLACEMENT_SUFFIX);
-        if !self.log.exists() && new_log.exists() && log_link::are_linked(&self.state, &new_log)? {
-            rename(&new_log, &self.log)?;
-        }
-        Ok(())
+    /// Replaces `folder`, and returns the new path of the old directory, if there was one.
+    pub(super) fn replace(folder: &Path, replacement: &Path) -> Result<Option<PathBuf>, Fault> {
+        let old = Self::move_aside(folder)?;
+        rename(replacement, folder)?;
+        Ok(old)
     }
 
-    /// Replaces `folder` by `replacement` and returns the new path of the old directory, if there
-    /// was one.
-    ///
-    /// The two directories are exchanged atomically, because a member that starts without a log
-    /// would create an empty one. `replacement` first gets the final name of the old directory, so
-    /// the old data is never in a place that the next attempt deletes.
-    pub(super) fn replace(&self, folder: &Path, replacement: &Path) -> Result<Option<PathBuf>, Fault> {
-        self.give_to_member(replacement)?;
-        if fs::symlink_metadata(folder).is_err() {
-            return rename(replacement, folder).map(|()| None);
-        }
-
-        let aside = Self::put_aside(replacement, folder)?;
-        match renameat_with(CWD, &aside, CWD, folder, RenameFlags::EXCHANGE) {
-            Ok(()) => {
-                sync_parent(folder)?;
-                Ok(Some(aside))
-            }
-            // The file system cannot exchange two directories. So `folder` is missing for a moment,
-            // and a start after a crash must find the replacement under its first name.
-            Err(_) => {
-                rename(&aside, replacement)?;
-                let old = Self::move_aside(folder)?;
-                rename(replacement, folder)?;
-                Ok(old)
-            }
-        }
-    }
-
-    /// Renames a directory instead of deleting it. Returns its new path; `None` if it did not
-    /// exist.
+    /// Renames a directory instead of deleting it. Returns its new path, which ends with `.aside`
+    /// and the time, or `None` if it did not exist.
     pub(super) fn move_aside(folder: &Path) -> Result<Option<PathBuf>, Fault> {
-        if folder.exists() { Self::put_aside(folder, folder).map(Some) } else { Ok(None) }
-    }
+        if fs::symlink_metadata(folder).is_err() {
+            return Ok(None);
+        }
 
-    /// Renames `at` to `folder` with an `.aside` suffix and the time.
-    fn put_aside(at: &Path, folder: &Path) -> Result<PathBuf, Fault> {
         let seconds = clock::wall() / 1_000;
         let aside = (0..)
             .map(|attempt| match attempt {
@@ -196,9 +197,10 @@ impl DataDirs {
             })
             .find(|aside| !aside.exists());
         let aside = aside.unwrap_or_else(|| with_suffix(folder, ".aside"));
-        fs::rename(at, &aside).map_err(|error| io_fault("move aside", at, error))?;
+
+        fs::rename(folder, &aside).map_err(|error| io_fault("move aside", folder, error))?;
         sync_parent(folder)?;
-        Ok(aside)
+        Ok(Some(aside))
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
     }
 
     let id = found.clone().unwrap_or_else(|| format!("{random:016x}"));
-    let link = link_text(&id, dirs);
+    let link = format!("{id}\n{}\n", dirs.log.display());
     // The state first: after a crash in between, a log without a number is accepted.
     if old_link.as_ref() != Some(&link) {
         write(&dirs.state, LINK_FILE, &link)?;
@@ -80,26 +80,9 @@ pub(crate) fn link(dirs: &DataDirs, random: u64) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Records that a new state and a new log belong together, before they move to `dirs`.
-pub(super) fn link_replacements(dirs: &DataDirs, new_state: &Path, new_log: &Path) -> Result<(), Fault> {
-    let id = format!("{:016x}", rand::random::<u64>());
-    write(new_log, ID_FILE, &id)?;
-    write(new_state, LINK_FILE, &link_text(&id, dirs))
-}
-
-/// Whether the state names this log as its own.
-pub(super) fn are_linked(state: &Path, log: &Path) -> Result<bool, Fault> {
-    let link = read(state, LINK_FILE)?.unwrap_or_default();
-    Ok(read(log, ID_FILE)?.is_some_and(|id| link.lines().next() == Some(id.as_str())))
-}
-
 /// Records that the closed state needs nothing from the log.
 pub(crate) fn mark_complete(dirs: &DataDirs) -> Result<(), Fault> {
     write(&dirs.state, COMPLETE_FILE, "")
-}
-
-fn link_text(id: &str, dirs: &DataDirs) -> String {
-    format!("{id}\n{}\n", dirs.log.display())
 }
 
 fn previous_path(dirs: &DataDirs) -> Result<String, Fault> {

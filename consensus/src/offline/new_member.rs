@@ -58,10 +58,9 @@ impl NewMember {
         let Self { dirs, draft, .. } = self;
         check_vacant(&dirs)?;
         drop(draft);
-        DataDirs::new_sibling(&dirs.state)?;
         let new_log = DataDirs::new_sibling(&dirs.log)?;
         log::create(&new_log, &InitialLog { member: dirs.member, cluster: Some(cluster), after: None })?;
-        dirs.replace(&dirs.log, &new_log).map(drop)
+        dirs.install_log(&new_log).map(drop)
     }
 
     /// Moves the data into place. The records must be a complete state with this cluster id.

@@ -93,7 +93,7 @@ fn begin_anew(dirs: &DataDirs, cluster: Option<ClusterId>) -> Result<Vec<PathBuf
     log::create(&new_log, &InitialLog { member: dirs.member, cluster, after: None })?;
     // Move the state first: a damaged log refuses to start, but a new log without a state may not.
     let state = DataDirs::move_aside(&dirs.state)?;
-    let log = dirs.replace(&dirs.log, &new_log)?;
+    let log = dirs.install_log(&new_log)?;
     Ok(log.into_iter().chain(state).collect())
 }
 

@@ -21,7 +21,7 @@ pub fn relocate(from: &DataDirs, to: &DataDirs, owner: (u32, u32)) -> Result<(),
         if !new.exists() || fs::canonicalize(old).ok() != fs::canonicalize(new).ok() {
             let draft = DataDirs::new_sibling(new)?;
             copy(old, &draft).map_err(|error| io_fault("copy", old, error))?;
-            to.replace(new, &draft)?;
+            DataDirs::replace(new, &draft)?;
         }
         let changed = fs::canonicalize(new).and_then(|dir| change_owner(&dir, owner));
         changed.map_err(|error| io_fault("change the owner of", new, error))?;

@@ -76,55 +76,59 @@ fn single_server_starts_only_with_the_log_that_has_its_last_writes() {
 
 /// An import, a migration and a restore move their data into place in the same way.
 #[test]
-fn start_finds_the_log_that_a_crash_has_left_behind_its_new_state() {
+fn start_installs_new_data_only_if_its_log_is_ready() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
-    let data = ensemble.directory(1).join("data");
-    let rename = |from: &str, to: &str| fs::rename(data.join(from), data.join(to)).unwrap();
     create(&ensemble, 1, "/first");
     ensemble.stop(1);
-    for attempt in ["earlier", "last"] {
-        force_new_ensemble(&ensemble, 1);
-        rename("log", attempt);
-    }
+    force_new_ensemble(&ensemble, 1);
+    shell(&ensemble, "cd data; for it in log state; do mv $it $it.new; mv $it.aside-* $it; done");
 
-    rename("earlier", "log.new");
-    assert_refuses(&mut ensemble, 1, "there is no log");
-    rename("log.new", "earlier");
-
-    rename("last", "log.new");
     start_and_find(&mut ensemble, "/first");
+    create(&ensemble, 1, "/only-in-the-old-data");
+    ensemble.stop(1);
+
+    shell(&ensemble, "mv data/log.new data/log.ready");
+    start_and_find(&mut ensemble, "/first");
+    assert!(!exists(&ensemble, 1, "/only-in-the-old-data"));
 }
 
-/// NFS is such a file system.
 #[test]
 #[ignore = "needs strace: run `make test-all`"]
-fn start_finds_the_new_log_on_a_file_system_that_cannot_exchange_folders() {
+fn command_that_dies_at_any_rename_leaves_whole_data() {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
-    let log = ensemble.directory(1).join("data/log");
     create(&ensemble, 1, "/first");
-    ensemble.stop(1);
+    ensemble.kill(1);
+    shell(&ensemble, "touch data/log/old data/state/old; mv data original");
 
-    // Kill the command at each of its renames in turn, until that leaves the member without a log.
     for rename in 1.. {
+        shell(&ensemble, "rm -rf data crashed; cp -a original data");
         let mut command = Command::new("strace");
-        command.arg("--inject=renameat2:error=EINVAL");
-        command.arg(format!("--inject=?rename,renameat:signal=KILL:when={rename}"));
+        command.arg(format!("--inject=?rename,renameat,renameat2:signal=KILL:when={rename}"));
         command.arg(corral_binary().unwrap()).args(["recover", "--force-new-ensemble", "--accept-data-loss"]);
-        command.arg(ensemble.directory(1).join("zoo.cfg"));
-
-        let shell = |script| {
-            run_successfully(Command::new("sh").args(["-ec", script]).current_dir(ensemble.directory(1)))
-        };
-        shell("cp -a data copy");
-        let killed = command.output().unwrap();
-        assert_eq!(killed.status.code(), None, "{}", output_text(&killed));
-        if !log.exists() {
+        let run = command.arg(ensemble.directory(1).join("zoo.cfg")).output().unwrap();
+        if run.status.success() {
+            assert!(rename > 5, "strace has missed renames");
             break;
         }
-        shell("rm -r data; mv copy data");
-    }
+        assert_eq!(run.status.code(), None, "{}", output_text(&run));
 
-    start_and_find(&mut ensemble, "/first");
+        // An operator who undoes the command relies on these names.
+        shell(&ensemble, "for it in $(find data -name '*.aside-*'); do test -e $it/old; done");
+
+        shell(&ensemble, "cp -a data crashed");
+        start_and_find(&mut ensemble, "/first");
+        ensemble.kill(1);
+
+        shell(&ensemble, "rm -r data; mv crashed data");
+        force_new_ensemble(&ensemble, 1);
+        start_and_find(&mut ensemble, "/first");
+        ensemble.kill(1);
+    }
+}
+
+/// Runs a script in the directory of member 1.
+fn shell(ensemble: &Ensemble, script: &str) {
+    run_successfully(Command::new("sh").args(["-ec", script]).current_dir(ensemble.directory(1)));
 }
 
 #[test]
