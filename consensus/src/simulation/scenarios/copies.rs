@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::steps::{
     TIMEOUT, all_serve, all_votes_recovered, commits_within, ensemble, fill_log, leader, others, start,
-    start_at_newest_level, status, wait_for_status, write,
+    start_at_newest_level, start_voters, status, wait_for_status, write,
 };
 use crate::Hindrance;
 use crate::runtime::injected_bugs::Bug;
@@ -29,6 +29,7 @@ scenarios![
     history_of_the_majority_prevails_also_over_a_later_term,
     two_histories_without_a_majority_elect_nobody_and_say_why,
     member_that_has_led_past_a_lost_commit_follows_its_successor,
+    member_without_entries_gives_up_the_leader_of_a_lost_history,
     majority_of_new_logs_waits_for_the_operator,
     clone_that_no_member_calls_wins_no_election,
     old_copies_and_clones_leave_one_history,
@@ -142,6 +143,31 @@ fn member_that_has_led_past_a_lost_commit_follows_its_successor() {
         cluster.partition(&BTreeSet::new());
         write(&cluster, laggard).await;
         assert!(!cluster.checker.has_recorded("histories set aside"));
+    });
+}
+
+fn member_without_entries_gives_up_the_leader_of_a_lost_history() {
+    const OBSERVER: u64 = 4;
+
+    runtime().block_on(async {
+        let cluster = ensemble(None, 3, 1);
+        let first = start_voters(&cluster).await;
+        supervise(cluster.clone());
+        let copies = [1, 2, 3].map(|member| (member, cluster.copy_disks(member)));
+
+        // The observer hears of commits, but receives no entry, and so no list of the voters.
+        fill_log(&cluster, first, 20).await;
+        cluster.network.stall_large_messages([(first, OBSERVER)]);
+        start(&cluster, [OBSERVER]);
+        sleep(OBSERVATION_TIME).await;
+        assert_eq!(cluster.log(OBSERVER).last_durable(), None);
+
+        for (member, copy) in &copies {
+            cluster.restore_disks(*member, copy);
+        }
+        cluster.network.stall_large_messages([]);
+        start(&cluster, 1..=3);
+        all_serve(&cluster, &[1, 2, 3, OBSERVER]).await;
     });
 }
 
