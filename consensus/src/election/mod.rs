@@ -186,6 +186,11 @@ impl Election {
         (leadership, role_changes)
     }
 
+    /// The vote in a peer's reply, as this member's Raft may see it.
+    pub(crate) fn vote_for_raft(&self, replied: Vote) -> Vote {
+        openraft_overrides::disown_forgotten_vote(replied, self.own, self.log.vote().leader_id.term)
+    }
+
     /// The current voters.
     pub(crate) fn voters(&self) -> VoterSets {
         self.voters.lock().clone()

@@ -45,7 +45,7 @@ impl PeerClient {
             history.differences.clear(self.target);
             election.heartbeat_acks.record(self.target.get(), term, sent, health);
         }
-        Ok(response)
+        Ok(self.result_for_raft(response))
     }
 
     async fn exchange_heartbeat(
