@@ -106,6 +106,16 @@ impl Lineage {
         self.0.lock().excludes(landmark)
     }
 
+    /// The first known entry of a received snapshot in whose place this log has another one.
+    pub(crate) fn first_conflict_in(&self, snapshot: &Self) -> Option<LogId> {
+        let (history, snapshot) = (self.0.lock(), snapshot.0.lock());
+        let last_committed = history.committed.map_or(history.log.start(), |committed| committed.index());
+
+        (last_committed + 1..history.log.end())
+            .filter_map(|index| Some(snapshot.find(index)?.at))
+            .find(|entry| !history.log.contains(*entry))
+    }
+
     /// Whether [`Self::excludes`] holds for `previous` or for any of these entries.
     pub(crate) fn excludes_any(&self, previous: Option<Landmark>, entries: &[Entry]) -> bool {
         let history = self.0.lock();

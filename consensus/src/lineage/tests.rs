@@ -157,3 +157,17 @@ fn stored_lineage_keeps_its_bytes() {
     assert_eq!(hex, "1916d4ce474c9cc5e0220f0a040801100111c1b027c57810f3c522060a0408021003");
     assert_eq!(AppliedLineage::decode(&record), state);
 }
+
+#[test]
+fn snapshot_names_its_first_entry_that_replaces_one_of_the_log() {
+    let snapshot = purged("1 1a 1b 2 2c 2d");
+    for (log, conflict) in [
+        ("1 | 3", Some((1, 2))),
+        ("1 | 1a 1b 3 3e", Some((2, 4))),
+        ("1 | 1a 1b 2", None),
+        ("1 | 1a 1b 2 2c 2d 3", None),
+    ] {
+        let conflict = conflict.map(|(term, index)| LogId::new_term_index(term, index));
+        assert_eq!(member(log).first_conflict_in(&snapshot), conflict, "{log}");
+    }
+}

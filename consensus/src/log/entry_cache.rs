@@ -150,7 +150,11 @@ impl EntryCache {
         self.log_size.purge(upto);
         self.purged = self.purged.max(Some(upto));
         self.start = self.start.max(next_index(self.purged));
-        self.last = self.last.max(self.purged);
+
+        // Only the indexes count: a snapshot can replace entries of a later term than its own.
+        if self.end() <= next_index(self.purged) {
+            self.last = self.purged;
+        }
     }
 
     /// Splits `range` into the part that must be read from disk and the entries that follow in

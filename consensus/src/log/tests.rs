@@ -189,6 +189,29 @@ fn obsolete_log_of_a_later_term_is_replaced_after_the_state() {
     log.close();
 }
 
+/// The snapshot of a new leader can end in an earlier term than the entries of a deposed one.
+#[test]
+fn log_of_a_later_term_continues_after_a_snapshot() {
+    for reopens_at_once in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        create_log(dir.path());
+        let mut log = open(dir.path()).unwrap();
+
+        block_on(log.store().purge(id(0, 15))).unwrap();
+        if reopens_at_once {
+            log.close();
+            log = open(dir.path()).unwrap();
+        }
+        assert_eq!(log.store().last(), Some(id(0, 15)));
+
+        block_on(append(&mut log.store(), [entry(2, 16)]));
+        log.close();
+        let log = open(dir.path()).unwrap();
+        assert_eq!(block_on(read_log_ids(&mut log.store())), [id(2, 16)]);
+        log.close();
+    }
+}
+
 #[test]
 fn recovery_flags_survive_restarts_until_recovery_finishes() {
     let dir = tempfile::tempdir().unwrap();

@@ -8,6 +8,8 @@
 //!   drops no call at a time limit: `config.rs`, `election/timer.rs`.
 //! * So it never ends a leadership transfer that no voter accepts: `leader/transfer.rs`.
 //! * The messages of a transfer get past its lease: `election/openraft_overrides.rs`.
+//! * It takes each vote that names this member for its own: `election/openraft_overrides.rs`.
+//! * It expects no snapshot to end in an earlier term than the log: `peer/server/mod.rs`.
 //! * Its task may wait for the disk, so heartbeats bypass it: `peer/server/heartbeat.rs`.
 //! * Its server metrics change with each append: `election/leadership.rs`.
 //! * It reads ahead of apply without a limit on bytes, and uses `entries_stream` for nothing else:
