@@ -121,6 +121,7 @@ fn command_that_dies_at_any_rename_leaves_whole_data() {
 
         shell(&ensemble, "rm -r data; mv crashed data");
         force_new_ensemble(&ensemble, 1);
+        shell(&ensemble, "for it in log state; do set data/$it.aside-*; test -e $1/old; done");
         start_and_find(&mut ensemble, "/first");
         ensemble.kill(1);
     }
