@@ -84,7 +84,9 @@ pub(crate) fn open(
     in_memory: Option<Machine>,
 ) -> Result<Resources, Fault> {
     let dirs = DataDirs::of(config);
-    dirs.finish_installation()?;
+    if let Some(report) = dirs.resume_installation()? {
+        warn!("{report}");
+    }
 
     let has_log = Log::exists_in(&dirs.log);
     let has_state = state::exists_in(&dirs.state);

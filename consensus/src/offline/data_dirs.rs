@@ -1,8 +1,12 @@
 //! Locks and replaces the data directories of a stopped member.
 //!
-//! New data is written to `state.new` and `log.new`. It takes four renames to move it into place,
-//! perhaps on two disks, so one earlier rename decides: that of `log.new` to `log.ready`. A crash
-//! before it changes nothing. After it, whoever opens the directories next makes the other renames.
+//! New data is written to `state.new` and `log.new`, and the latter then becomes `log.ready`. It
+//! takes four more renames to move both into place, perhaps on two disks. The first of them
+//! decides, by moving the old log aside: **a ready log counts only while there is no other log.**
+//!
+//! So a crash before that rename changes nothing. After it, whoever opens the directories next
+//! makes the other renames. An older release that does not know `log.ready` creates a log of its
+//! own, and thereby cancels the installation.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,6 +17,7 @@ use std::path::{Path, PathBuf};
 use proto::MemberId;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
+use crate::log::Log;
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
@@ -49,6 +54,8 @@ impl DataDirs {
     /// # Errors
     /// A [`Fault`] if the member runs, or a directory cannot be renamed.
     pub fn vacate(&self) -> Result<Vec<PathBuf>, Fault> {
+        self.resume_installation()?;
+
         let _locks = self.lock()?;
         Ok(Self::move_aside(&self.state)?.into_iter().chain(Self::move_aside(&self.log)?).collect())
     }
@@ -56,9 +63,12 @@ impl DataDirs {
     /// Locks the directories, so that the member cannot start.
     ///
     /// # Errors
-    /// A [`Fault`] if the member runs.
+    /// A [`Fault`] if the member runs, or if an interrupted installation had to be finished first,
+    /// because the data is then no longer what the operator expects.
     pub(super) fn lock(&self) -> Result<DataDirLocks, Fault> {
-        self.finish_installation()?;
+        if let Some(report) = self.resume_installation()? {
+            return Err(Fault::Other(format!("{report}. Nothing else was done")));
+        }
 
         let mut files = Vec::new();
         for database in std::iter::once(self.log.clone()).chain(state::database_dirs(&self.state)) {
@@ -149,29 +159,48 @@ impl DataDirs {
 
     fn commit(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
         self.give_to_member(new_log)?;
+
+        let _turn = take_turn(new_log)?;
         rename(new_log, &self.ready_log())?;
-        self.finish_installation()
+        self.move_into_place()
     }
 
     fn ready_log(&self) -> PathBuf {
         with_suffix(&self.log, ".ready")
     }
 
-    /// Makes the remaining renames, if an installation is decided. Returns the new paths of the
-    /// directories that it has replaced.
-    pub(crate) fn finish_installation(&self) -> Result<Vec<PathBuf>, Fault> {
+    /// Finishes or cancels an interrupted installation. Returns a report for the operator if it has
+    /// finished one.
+    pub(crate) fn resume_installation(&self) -> Result<Option<String>, Fault> {
         let ready_log = self.ready_log();
-
-        // A member may start while a command is here, and only one of them may rename.
-        let turn = File::open(&ready_log).and_then(|folder| folder.lock().map(|()| folder));
+        let turn = take_turn(&ready_log);
         if !ready_log.exists() {
-            return Ok(Vec::new());
+            return Ok(None);
         }
-        let _turn = turn.map_err(|error| io_fault("lock", &ready_log, error))?;
+        let _turn = turn?;
+
+        if Log::exists_in(&self.log) {
+            rename(&ready_log, &Self::new_sibling(&self.log)?)?;
+            return Ok(None);
+        }
+        self.move_into_place()?;
+
+        let report = "an interrupted command had already taken effect, and its data is now in place";
+        let folders = Vec::from_iter(self.folders_aside().iter().map(|folder| folder.display().to_string()));
+        if folders.is_empty() {
+            return Ok(Some(report.to_owned()));
+        }
+        Ok(Some(format!("{report}. Earlier data is in {}", folders.join(", "))))
+    }
+
+    /// Makes those of the four renames that are left. Returns the new paths of the old directories.
+    fn move_into_place(&self) -> Result<Vec<PathBuf>, Fault> {
+        let old_log = Self::move_aside(&self.log)?;
 
         let new_state = with_suffix(&self.state, REPLACEMENT_SUFFIX);
         let old_state = if new_state.exists() { Self::replace(&self.state, &new_state)? } else { None };
-        let old_log = Self::replace(&self.log, &ready_log)?;
+
+        rename(&self.ready_log(), &self.log)?;
         Ok(old_log.into_iter().chain(old_state).collect())
     }
 
@@ -207,6 +236,13 @@ impl DataDirs {
 /// The locks of a member's data directories, released on drop.
 pub(super) struct DataDirLocks {
     _files: Vec<File>,
+}
+
+/// Waits until nobody else installs `new_log`, because a member may start while a command runs. The
+/// lock follows the directory through its renames.
+fn take_turn(new_log: &Path) -> Result<File, Fault> {
+    let locked = File::open(new_log).and_then(|folder| folder.lock().map(|()| folder));
+    locked.map_err(|error| io_fault("lock", new_log, error))
 }
 
 /// Changes a directory last, so that its new owner cannot exchange an entry for a link meanwhile.

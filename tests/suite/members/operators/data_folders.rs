@@ -5,9 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use harness::containers::run_successfully;
-use harness::{Ensemble, EnsembleOptions, corral_binary, output_text};
+use harness::{Ensemble, EnsembleOptions, corral_binary, corral_command, output_text};
 
 use super::{assert_refuses, create, exists, force_new_ensemble};
+
+const FINISHED: &str = "an interrupted command had already taken effect";
 
 fn set_log_dir(ensemble: &Ensemble, name: &str) {
     ensemble.append_config_line(1, &format!("dataLogDir={}", ensemble.directory(1).join(name).display()));
@@ -74,22 +76,58 @@ fn single_server_starts_only_with_the_log_that_has_its_last_writes() {
     start_and_find(&mut ensemble, "/first");
 }
 
-/// An import, a migration and a restore move their data into place in the same way.
-#[test]
-fn start_installs_new_data_only_if_its_log_is_ready() {
+/// A stopped member with `/first`, whose recovery has died just before it moves the old log aside.
+fn member_with_a_ready_log() -> Ensemble {
     let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
     create(&ensemble, 1, "/first");
     ensemble.stop(1);
-    force_new_ensemble(&ensemble, 1);
-    shell(&ensemble, "cd data; for it in log state; do mv $it $it.new; mv $it.aside-* $it; done");
 
+    force_new_ensemble(&ensemble, 1);
+    shell(&ensemble, "cd data; mv log log.ready; mv state state.new");
+    shell(&ensemble, "cd data; mv log.aside-* log; mv state.aside-* state");
+    ensemble
+}
+
+/// An import, a migration and a restore move their data into place in the same way.
+#[test]
+fn start_installs_a_ready_log_only_if_there_is_no_other() {
+    let mut ensemble = member_with_a_ready_log();
+
+    // An older release does not see the ready log, and continues with the old data.
+    shell(&ensemble, "mv data/log.ready unseen");
     start_and_find(&mut ensemble, "/first");
     create(&ensemble, 1, "/only-in-the-old-data");
     ensemble.stop(1);
 
-    shell(&ensemble, "mv data/log.new data/log.ready");
+    shell(&ensemble, "mv unseen data/log.ready");
+    start_and_find(&mut ensemble, "/only-in-the-old-data");
+    ensemble.stop(1);
+    assert!(!ensemble.directory(1).join("data/log.ready").exists(), "a lost log would revive it");
+
+    shell(&ensemble, "cd data; mv log.new log.ready; mv log log.aside-1");
     start_and_find(&mut ensemble, "/first");
     assert!(!exists(&ensemble, 1, "/only-in-the-old-data"));
+    ensemble.wait_for_line(1, &[FINISHED, "log.aside-1", "state.aside-"]);
+}
+
+#[test]
+fn command_reports_the_installation_that_it_finishes_and_stops() {
+    let mut ensemble = member_with_a_ready_log();
+    shell(&ensemble, "mv data/log data/log.aside-1");
+
+    let run = forced_recovery(&ensemble).output().unwrap();
+
+    let text = output_text(&run);
+    assert!(!run.status.success(), "{text}");
+    assert!([FINISHED, "log.aside-1", "state.aside-"].iter().all(|part| text.contains(part)), "{text}");
+    shell(&ensemble, "set data/*.aside-*; test $# = 2");
+    start_and_find(&mut ensemble, "/first");
+}
+
+fn forced_recovery(ensemble: &Ensemble) -> Command {
+    let mut command = corral_command(&["recover", "--force-new-ensemble", "--accept-data-loss"]);
+    command.arg(ensemble.directory(1).join("zoo.cfg"));
+    command
 }
 
 #[test]
@@ -104,8 +142,8 @@ fn command_that_dies_at_any_rename_leaves_whole_data() {
         shell(&ensemble, "rm -rf data crashed; cp -a original data");
         let mut command = Command::new("strace");
         command.arg(format!("--inject=?rename,renameat,renameat2:signal=KILL:when={rename}"));
-        command.arg(corral_binary().unwrap()).args(["recover", "--force-new-ensemble", "--accept-data-loss"]);
-        let run = command.arg(ensemble.directory(1).join("zoo.cfg")).output().unwrap();
+        let mut recovery = forced_recovery(&ensemble);
+        let run = command.arg(recovery.get_program()).args(recovery.get_args()).output().unwrap();
         if run.status.success() {
             assert!(rename > 5, "strace has missed renames");
             break;
@@ -120,8 +158,10 @@ fn command_that_dies_at_any_rename_leaves_whole_data() {
         ensemble.kill(1);
 
         shell(&ensemble, "rm -r data; mv crashed data");
-        force_new_ensemble(&ensemble, 1);
-        shell(&ensemble, "for it in log state; do set data/$it.aside-*; test -e $1/old; done");
+        let repeat = recovery.output().unwrap();
+        let text = output_text(&repeat);
+        assert!(repeat.status.success() || text.contains(FINISHED), "{text}");
+        shell(&ensemble, "for it in data/log.aside-* data/state.aside-*; do test -e $it/old; done");
         start_and_find(&mut ensemble, "/first");
         ensemble.kill(1);
     }
