@@ -15,8 +15,8 @@ commit=$(git rev-parse --short=10 HEAD)
 hash_of() { git hash-object --stdin | cut -c -12; }
 files() { git ls-files --stage -- "$@" | hash_of; }
 
-# The inputs of the steps. Only the lints and the tiers of tests read the manual.
-no_code=(':!*.md' ':!docs' ':!.github' ':!.ci')
+# The inputs of the steps. Only the lints and the tiers of tests read the manual and its figures.
+no_code=(':!*.md' ':!docs' ':!tests/bench/report' ':!.github' ':!.ci')
 everything=$(files .)
 code=$(files "${no_code[@]}")
 programs=$(files "${no_code[@]}" ':!tests/suite' ':!tests/traces')
