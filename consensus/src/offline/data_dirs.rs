@@ -1,12 +1,4 @@
-//! Locks and replaces the data directories of a stopped member.
-//!
-//! New data is written to `state.new` and `log.new`, and the latter then becomes `log.ready`. It
-//! takes four more renames to move both into place, perhaps on two disks. The first of them
-//! decides, by moving the old log aside: **a ready log counts only while there is no other log.**
-//!
-//! So a crash before that rename changes nothing. After it, whoever opens the directories next
-//! makes the other renames. An older release that does not know `log.ready` creates a log of its
-//! own, and thereby cancels the installation.
+//! Locks and renames the data directories of a stopped member.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -17,7 +9,6 @@ use std::path::{Path, PathBuf};
 use proto::MemberId;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use crate::log::Log;
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
@@ -25,7 +16,7 @@ use crate::{Config, Fault, state};
 pub(super) const HISTORY_PREFIX: &str = "diverged-";
 
 /// The end of the name of a directory that is to replace the log or the state.
-const REPLACEMENT_SUFFIX: &str = ".new";
+pub(super) const REPLACEMENT_SUFFIX: &str = ".new";
 
 /// The data directories of a member.
 #[derive(Clone, Debug)]
@@ -46,7 +37,7 @@ impl DataDirs {
 
     /// Whether the member has a log or a state.
     pub fn exist(&self) -> bool {
-        self.ready_log().exists() || self.log.exists() || self.state.exists()
+        self.log.exists() || self.state.exists()
     }
 
     /// Renames log and state, so that the member has no data. Returns their new paths.
@@ -57,6 +48,7 @@ impl DataDirs {
         self.resume_installation()?;
 
         let _locks = self.lock()?;
+        self.discard_draft()?;
         Ok(Self::move_aside(&self.state)?.into_iter().chain(Self::move_aside(&self.log)?).collect())
     }
 
@@ -67,7 +59,7 @@ impl DataDirs {
     /// because the data is then no longer what the operator expects.
     pub(super) fn lock(&self) -> Result<DataDirLocks, Fault> {
         if let Some(report) = self.resume_installation()? {
-            return Err(Fault::Other(format!("{report}. Nothing else was done")));
+            return Err(Fault::Other(format!("{report}. If that was this command, it is done")));
         }
 
         let mut files = Vec::new();
@@ -120,7 +112,7 @@ impl DataDirs {
     }
 
     /// Gives what root has created to the user of the member, who owns its other directories.
-    fn give_to_member(&self, path: &Path) -> Result<(), Fault> {
+    pub(super) fn give_to_member(&self, path: &Path) -> Result<(), Fault> {
         let known = [&self.state, &self.log].into_iter().flat_map(|dir| dir.ancestors().take(2));
         let owner = known.filter_map(|dir| fs::metadata(dir).ok()).find(|found| found.uid() != 0);
         match owner.filter(|_| rustix::process::geteuid().is_root()) {
@@ -134,74 +126,8 @@ impl DataDirs {
     /// unfinished replacement there.
     pub(super) fn new_sibling(folder: &Path) -> Result<PathBuf, Fault> {
         let replacement = with_suffix(folder, REPLACEMENT_SUFFIX);
-        match fs::remove_dir_all(&replacement) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(io_fault("delete", &replacement, error))
-            }
-            _ => Ok(replacement),
-        }
-    }
-
-    /// Moves a new state and its log into place. Returns the new paths of the old directories.
-    pub(super) fn install(&self, new_state: &Path, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
-        self.give_to_member(new_state)?;
-        sync_parent(new_state)?;
-        self.commit(new_log)
-    }
-
-    /// Moves a new log into place, and deletes any draft of a state. Returns the new path of the
-    /// old log, if there was one.
-    pub(super) fn install_log(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
-        let deleted_draft = Self::new_sibling(&self.state)?;
-        sync_parent(&deleted_draft)?;
-        self.commit(new_log)
-    }
-
-    fn commit(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
-        self.give_to_member(new_log)?;
-
-        let _turn = take_turn(new_log)?;
-        rename(new_log, &self.ready_log())?;
-        self.move_into_place()
-    }
-
-    fn ready_log(&self) -> PathBuf {
-        with_suffix(&self.log, ".ready")
-    }
-
-    /// Finishes or cancels an interrupted installation. Returns a report for the operator if it has
-    /// finished one.
-    pub(crate) fn resume_installation(&self) -> Result<Option<String>, Fault> {
-        let ready_log = self.ready_log();
-        let turn = take_turn(&ready_log);
-        if !ready_log.exists() {
-            return Ok(None);
-        }
-        let _turn = turn?;
-
-        if Log::exists_in(&self.log) {
-            rename(&ready_log, &Self::new_sibling(&self.log)?)?;
-            return Ok(None);
-        }
-        self.move_into_place()?;
-
-        let report = "an interrupted command had already taken effect, and its data is now in place";
-        let folders = Vec::from_iter(self.folders_aside().iter().map(|folder| folder.display().to_string()));
-        if folders.is_empty() {
-            return Ok(Some(report.to_owned()));
-        }
-        Ok(Some(format!("{report}. Earlier data is in {}", folders.join(", "))))
-    }
-
-    /// Makes those of the four renames that are left. Returns the new paths of the old directories.
-    fn move_into_place(&self) -> Result<Vec<PathBuf>, Fault> {
-        let old_log = Self::move_aside(&self.log)?;
-
-        let new_state = with_suffix(&self.state, REPLACEMENT_SUFFIX);
-        let old_state = if new_state.exists() { Self::replace(&self.state, &new_state)? } else { None };
-
-        rename(&self.ready_log(), &self.log)?;
-        Ok(old_log.into_iter().chain(old_state).collect())
+        delete(&replacement)?;
+        Ok(replacement)
     }
 
     /// Replaces `folder`, and returns the new path of the old directory, if there was one.
@@ -238,13 +164,6 @@ pub(super) struct DataDirLocks {
     _files: Vec<File>,
 }
 
-/// Waits until nobody else installs `new_log`, because a member may start while a command runs. The
-/// lock follows the directory through its renames.
-fn take_turn(new_log: &Path) -> Result<File, Fault> {
-    let locked = File::open(new_log).and_then(|folder| folder.lock().map(|()| folder));
-    locked.map_err(|error| io_fault("lock", new_log, error))
-}
-
 /// Changes a directory last, so that its new owner cannot exchange an entry for a link meanwhile.
 pub(super) fn change_owner(path: &Path, owner: (u32, u32)) -> io::Result<()> {
     if fs::symlink_metadata(path)?.is_dir() {
@@ -253,14 +172,22 @@ pub(super) fn change_owner(path: &Path, owner: (u32, u32)) -> io::Result<()> {
     lchown(path, Some(owner.0), Some(owner.1))
 }
 
-fn with_suffix(folder: &Path, suffix: &str) -> PathBuf {
+pub(super) fn with_suffix(folder: &Path, suffix: &str) -> PathBuf {
     let mut name = folder.file_name().unwrap_or_default().to_owned();
     name.push(suffix);
     folder.with_file_name(name)
 }
 
+/// Deletes a directory, if it exists.
+pub(super) fn delete(folder: &Path) -> Result<(), Fault> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_fault("delete", folder, error)),
+        _ => Ok(()),
+    }
+}
+
 /// Gives a directory another name in its parent. That name is durable on return.
-fn rename(from: &Path, to: &Path) -> Result<(), Fault> {
+pub(super) fn rename(from: &Path, to: &Path) -> Result<(), Fault> {
     fs::rename(from, to).map_err(|error| io_fault("rename", from, error))?;
     sync_parent(to)
 }

@@ -24,6 +24,7 @@ mod data_dirs;
 mod difference;
 mod force_new_ensemble;
 mod inspect;
+mod installation;
 pub(crate) mod log_link;
 mod new_member;
 mod recover;

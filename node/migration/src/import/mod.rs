@@ -60,6 +60,16 @@ impl Import<'_> {
             dirs.log.display()
         );
 
+        let result = self.import(new);
+        if result.is_err() && !self.is_rehearsal {
+            // A draft keeps the member from starting, but a voter without files must start empty.
+            // The first error names the cause.
+            let _discarded = dirs.discard_draft();
+        }
+        result
+    }
+
+    fn import(&self, new: &Config) -> Result<()> {
         let old = self.old_config(new)?;
         let member = (!self.is_rehearsal).then(|| NewMember::create(&new.consensus)).transpose()?;
         let data = if self.from.is_empty() { self.own_server(&old)? } else { self.newest_server(&old)? };

@@ -83,7 +83,7 @@ fn member_with_a_ready_log() -> Ensemble {
     ensemble.stop(1);
 
     force_new_ensemble(&ensemble, 1);
-    shell(&ensemble, "cd data; mv log log.ready; mv state state.new");
+    shell(&ensemble, "cd data; mv log log.ready; touch log.ready/STATE-PENDING; mv state state.new");
     shell(&ensemble, "cd data; mv log.aside-* log; mv state.aside-* state");
     ensemble
 }
@@ -99,12 +99,12 @@ fn start_installs_a_ready_log_only_if_there_is_no_other() {
     create(&ensemble, 1, "/only-in-the-old-data");
     ensemble.stop(1);
 
-    shell(&ensemble, "mv unseen data/log.ready");
+    shell(&ensemble, "cp -a unseen data/log.ready");
     start_and_find(&mut ensemble, "/only-in-the-old-data");
     ensemble.stop(1);
     assert!(!ensemble.directory(1).join("data/log.ready").exists(), "a lost log would revive it");
 
-    shell(&ensemble, "cd data; mv log.new log.ready; mv log log.aside-1");
+    shell(&ensemble, "mv unseen data/log.ready; mv data/log data/log.aside-1");
     start_and_find(&mut ensemble, "/first");
     assert!(!exists(&ensemble, 1, "/only-in-the-old-data"));
     ensemble.wait_for_line(1, &[FINISHED, "log.aside-1", "state.aside-"]);
@@ -122,6 +122,33 @@ fn command_reports_the_installation_that_it_finishes_and_stops() {
     assert!([FINISHED, "log.aside-1", "state.aside-"].iter().all(|part| text.contains(part)), "{text}");
     shell(&ensemble, "set data/*.aside-*; test $# = 2");
     start_and_find(&mut ensemble, "/first");
+}
+
+/// The runbooks empty a member in this way, so the forced ensemble must not come back.
+#[test]
+fn removal_of_log_and_state_cancels_an_installation() {
+    let mut ensemble = member_with_a_ready_log();
+    shell(&ensemble, "rm -r data/log data/state");
+
+    assert_refuses(&mut ensemble, 1, "state.new is from an import, a restore or a recovery");
+
+    shell(&ensemble, "rm -r data/state.new");
+    ensemble.start_member(1);
+    ensemble.wait_until_serving();
+    assert!(!exists(&ensemble, 1, "/first"));
+}
+
+#[test]
+fn import_that_finds_no_files_leaves_the_member_free_to_start_empty() {
+    let mut ensemble = Ensemble::start(&EnsembleOptions::members(1));
+    ensemble.stop(1);
+    shell(&ensemble, "rm -r data/log data/state");
+
+    let import = corral_command(&["import"]).arg(ensemble.directory(1).join("zoo.cfg")).output().unwrap();
+
+    assert!(!import.status.success(), "{}", output_text(&import));
+    ensemble.start_member(1);
+    ensemble.wait_until_serving();
 }
 
 fn forced_recovery(ensemble: &Ensemble) -> Command {
@@ -155,6 +182,12 @@ fn command_that_dies_at_any_rename_leaves_whole_data() {
 
         shell(&ensemble, "cp -a data crashed");
         start_and_find(&mut ensemble, "/first");
+        ensemble.kill(1);
+
+        shell(&ensemble, "rm -r data; cp -a crashed data; rm -rf data/log data/state data/state.new");
+        ensemble.start_member(1);
+        ensemble.wait_until_serving();
+        assert!(!exists(&ensemble, 1, "/first"), "an emptied member has data after rename {rename}");
         ensemble.kill(1);
 
         shell(&ensemble, "rm -r data; mv crashed data");

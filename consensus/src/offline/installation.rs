@@ -1,0 +1,159 @@
+//! Moves a new log and a new state into place, so that a crash leaves the old data or the new data.
+//!
+//! Both are written to `log.new` and `state.new`. They may be on two disks, so no single rename can
+//! exchange both. The steps are:
+//!
+//! 1. `log.new` gets the file `STATE-PENDING`, and becomes `log.ready`.
+//! 2. The old log is moved aside, and `log.ready` becomes `log`.
+//! 3. The old state is moved aside, and `state.new` becomes `state`.
+//! 4. `STATE-PENDING` is deleted.
+//!
+//! A crash before step 2 changes nothing. After that, whoever opens the directories next makes the
+//! other steps. **The evidence for that lies in `log` or `state`**: a log with `STATE-PENDING`, or
+//! a state that has only a ready log. So an operator who removes both directories cancels the
+//! installation. An older release that continues with the old log cancels it too.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use super::data_dirs::{DataDirs, REPLACEMENT_SUFFIX, delete, io_fault, rename, sync_parent, with_suffix};
+use crate::Fault;
+use crate::log::Log;
+
+/// The file in a new log whose state may still be `state.new`.
+const STATE_PENDING: &str = "STATE-PENDING";
+
+impl DataDirs {
+    /// Moves a new state and its log into place. Returns the new paths of the old directories.
+    pub(super) fn install(&self, new_state: &Path, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
+        self.give_to_member(new_state)?;
+        sync_parent(new_state)?;
+
+        let marker = new_log.join(STATE_PENDING);
+        File::create(&marker).map_err(|error| io_fault("create", &marker, error))?;
+        sync_parent(&marker)?;
+        self.commit(new_log)
+    }
+
+    /// Moves a new log into place, and deletes any draft of a state. Returns the new path of the
+    /// old log, if there was one.
+    pub(super) fn install_log(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
+        self.discard_draft()?;
+        self.commit(new_log)
+    }
+
+    /// Finishes or cancels an interrupted installation. Returns a report for the operator if it has
+    /// finished one.
+    pub(crate) fn resume_installation(&self) -> Result<Option<String>, Fault> {
+        if !self.ready_log().exists() && !self.is_state_pending() {
+            return Ok(None);
+        }
+        let _turn = self.take_turn()?;
+
+        let is_log_ready = self.ready_log().exists();
+        let is_old_log_aside = self.state.exists() && !Log::exists_in(&self.log);
+        if is_log_ready && !is_old_log_aside {
+            // The rename first, because half of a ready log must never count.
+            let cancelled = Self::new_sibling(&self.log)?;
+            rename(&self.ready_log(), &cancelled)?;
+            delete(&cancelled)?;
+            return Ok(None);
+        }
+
+        if is_log_ready {
+            self.move_log_into_place()?;
+        } else if !self.is_state_pending() {
+            // The command was still running, and has finished meanwhile.
+            return Ok(None);
+        }
+        self.move_state_into_place()?;
+        Ok(Some(self.report()))
+    }
+
+    /// Deletes the new state of an installation that has not been decided.
+    ///
+    /// # Errors
+    /// A [`Fault`] of the disk.
+    pub fn discard_draft(&self) -> Result<(), Fault> {
+        if self.is_state_pending() || !self.new_state().exists() {
+            return Ok(());
+        }
+        delete(&self.new_state())?;
+        sync_parent(&self.new_state())
+    }
+
+    /// Refuses to begin with an empty tree where a command was about to put data. Applications
+    /// would take their znodes for deleted.
+    pub(crate) fn check_no_draft(&self) -> Result<(), Fault> {
+        let draft = self.new_state();
+        if !draft.exists() {
+            return Ok(());
+        }
+        Err(Fault::Other(format!(
+            "member {} has no data, and {} is from an import, a restore or a recovery that has not \
+             finished. Repeat that command. To begin with an empty tree, or to receive the tree from \
+             other members, delete that folder",
+            self.member,
+            draft.display()
+        )))
+    }
+
+    fn commit(&self, new_log: &Path) -> Result<Vec<PathBuf>, Fault> {
+        self.give_to_member(new_log)?;
+
+        let _turn = self.take_turn()?;
+        // An attempt on empty disks may have been interrupted before its step 2.
+        delete(&self.ready_log())?;
+        rename(new_log, &self.ready_log())?;
+
+        let old_log = self.move_log_into_place()?;
+        let old_state = self.move_state_into_place()?;
+        Ok(old_log.into_iter().chain(old_state).collect())
+    }
+
+    fn move_log_into_place(&self) -> Result<Option<PathBuf>, Fault> {
+        Self::replace(&self.log, &self.ready_log())
+    }
+
+    fn move_state_into_place(&self) -> Result<Option<PathBuf>, Fault> {
+        if !self.is_state_pending() {
+            return Ok(None);
+        }
+
+        let new_state = self.new_state();
+        let old_state = if new_state.exists() { Self::replace(&self.state, &new_state)? } else { None };
+
+        let marker = self.log.join(STATE_PENDING);
+        fs::remove_file(&marker).map_err(|error| io_fault("delete", &marker, error))?;
+        sync_parent(&marker)?;
+        Ok(old_state)
+    }
+
+    /// Waits until nobody else installs data, because a member may start while a command runs.
+    fn take_turn(&self) -> Result<File, Fault> {
+        let log_dir = self.log.parent().unwrap_or(Path::new("."));
+        let locked = File::open(log_dir).and_then(|folder| folder.lock().map(|()| folder));
+        locked.map_err(|error| io_fault("lock", log_dir, error))
+    }
+
+    fn report(&self) -> String {
+        let report = "an interrupted command had already taken effect, and its data is now in place";
+        let folders = Vec::from_iter(self.folders_aside().iter().map(|folder| folder.display().to_string()));
+        if folders.is_empty() {
+            return report.to_owned();
+        }
+        format!("{report}. Earlier data is in {}", folders.join(", "))
+    }
+
+    fn is_state_pending(&self) -> bool {
+        self.log.join(STATE_PENDING).exists()
+    }
+
+    fn ready_log(&self) -> PathBuf {
+        with_suffix(&self.log, ".ready")
+    }
+
+    fn new_state(&self) -> PathBuf {
+        with_suffix(&self.state, REPLACEMENT_SUFFIX)
+    }
+}
