@@ -1,8 +1,8 @@
-//! Starts a new ensemble for each measurement.
+//! Configures the measured ensembles, and reads their addresses, processes and fsyncs.
 //!
-//! Only the measured members run, and their disks are empty. If both ensembles kept running,
-//! snapshots and garbage collections of one would disturb the measurement of the other, and each
-//! result would depend on those before it. The JVMs start cold, so every measurement has a warm-up.
+//! Each scenario has new members with empty disks, so that no result depends on an earlier
+//! scenario. Only ZooKeeper's members stay from one turn to the next, because their JVMs need a long
+//! warm-up.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -46,7 +46,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use applications::Turn;
 use environment::Environment;
-use measure::Scale;
+use measure::{Scale, Series};
 use results::{Measurement as _, Results, Run, Side, read_json};
 use scenarios::Scenario;
 use selection::Selection;
@@ -70,7 +70,7 @@ struct Arguments {
     /// --small
     #[arg(long)]
     seconds: Option<f64>,
-    /// Duration of ZooKeeper's warm-up in seconds; the other servers get at most 3. Default: 30, or
+    /// Duration of ZooKeeper's warm-up in seconds; the other servers get at most 3. Default: 60, or
     /// 0.2 with --small
     #[arg(long)]
     warmup: Option<f64>,
@@ -154,7 +154,7 @@ fn measure_selection(
     };
     let scale = Scale {
         seconds: seconds(arguments.seconds, 10.0, 0.5).context("invalid --seconds")?,
-        warmup: seconds(arguments.warmup, 30.0, 0.2).context("invalid --warmup")?,
+        warmup: seconds(arguments.warmup, 60.0, 0.2).context("invalid --warmup")?,
         small: arguments.small,
     };
     let application_scale = Scale { seconds: seconds(arguments.seconds, 2.0, 0.2)?, ..scale };
@@ -211,50 +211,57 @@ fn measure_scenarios(
     about: Environment,
     store: &ResultStore,
 ) -> Result<Results> {
-    let steps = planned_runs(arguments, scenarios)?;
+    let rows = planned_rows(arguments, scenarios)?;
+    let runs: usize = rows.iter().map(|(scenario, _)| planned_runs(arguments, scenario).len()).sum();
+    let bar = progress_bar(runs as u64);
+
     let mut results = Results { about, takes: Vec::new(), failures: Vec::new() };
-    let bar = progress_bar(steps.len() as u64);
-    for (scenario, delay_ms, turn, side) in steps {
-        bar.set_message(format!("{} with {}, run {turn}", scenario.id, side.name()));
+    for (scenario, delay_ms) in rows {
         let delay = Duration::try_from_secs_f64(delay_ms / 1e3).context("invalid --delays")?;
-        // A run takes long, so continue after an error and report it at the end.
-        match measure::measure(scenario, side, delay, scale, &mut results.about) {
-            Ok(None) => {}
-            Ok(Some(measured)) => {
-                bar.suspend(|| println!("{}", format_run(scenario, delay_ms, turn, side, &measured)));
-                results.takes.push(Run { row: scenario.id.to_owned(), delay_ms, turn, side, measured });
+        let mut series = Series::new(scenario, delay, scale, arguments.peer_tls);
+
+        for (turn, side) in planned_runs(arguments, scenario) {
+            bar.set_message(format!("{} with {}, run {turn}", scenario.id, side.name()));
+            // A run takes long, so continue after an error and report it at the end.
+            match series.measure(side, &mut results.about) {
+                Ok(None) => {}
+                Ok(Some(measured)) => {
+                    bar.suspend(|| println!("{}", format_run(scenario, delay_ms, turn, side, &measured)));
+                    results.takes.push(Run { row: scenario.id.to_owned(), delay_ms, turn, side, measured });
+                }
+                Err(error) => {
+                    let why =
+                        format!("{} with {}, {delay_ms} ms, run {turn}: {error:#}", scenario.id, side.name());
+                    bar.suspend(|| println!("failed: {why}"));
+                    results.failures.push(why);
+                }
             }
-            Err(error) => {
-                let why =
-                    format!("{} with {}, {delay_ms} ms, run {turn}: {error:#}", scenario.id, side.name());
-                bar.suspend(|| println!("failed: {why}"));
-                results.failures.push(why);
-            }
+            store.save(&results)?;
+            bar.inc(1);
         }
-        store.save(&results)?;
-        bar.inc(1);
     }
+
     bar.finish_and_clear();
     Ok(results)
 }
 
-/// Returns the measurements in order. The servers take turns in each scenario, so that temporary
-/// load on the machine affects all of them.
-fn planned_runs(
-    arguments: &Arguments,
-    wanted: &[&'static Scenario],
-) -> Result<Vec<(&'static Scenario, f64, u32, Side)>> {
-    let mut steps = Vec::new();
+/// Returns each scenario with each delay that matters for it, in milliseconds.
+fn planned_rows<'a>(arguments: &Arguments, wanted: &[&'a Scenario]) -> Result<Vec<(&'a Scenario, f64)>> {
+    let mut rows = Vec::new();
     for delay_ms in &arguments.delays {
-        for scenario in wanted.iter().filter(|scenario| scenario.waits_for_syncs || *delay_ms == 0.0) {
-            let is_repeated = scenario.measures_speed() || arguments.store || !arguments.rows.is_empty();
-            for turn in 1..=if is_repeated { arguments.turns } else { 1 } {
-                steps.extend(arguments.sides.iter().map(|side| (*scenario, *delay_ms, turn, *side)));
-            }
-        }
+        let affected = wanted.iter().filter(|scenario| scenario.waits_for_syncs || *delay_ms == 0.0);
+        rows.extend(affected.map(|scenario| (*scenario, *delay_ms)));
     }
-    ensure!(!steps.is_empty(), "these scenarios wait for no sync; add 0 to --delays");
-    Ok(steps)
+    ensure!(!rows.is_empty(), "these scenarios wait for no sync; add 0 to --delays");
+    Ok(rows)
+}
+
+/// Returns the turns of a scenario in order. The servers alternate, so that temporary load on the
+/// machine affects all of them.
+fn planned_runs(arguments: &Arguments, scenario: &Scenario) -> Vec<(u32, Side)> {
+    let is_repeated = scenario.measures_speed() || arguments.store || !arguments.rows.is_empty();
+    let turns = if is_repeated { arguments.turns } else { 1 };
+    (1..=turns).flat_map(|turn| arguments.sides.iter().map(move |side| (turn, *side))).collect()
 }
 
 fn format_run(
@@ -301,7 +308,7 @@ mod tests {
     #[test]
     fn run_for_the_manual_repeats_the_long_rows_too() {
         let arguments = Arguments::parse_from(["comparison", "--store"]);
-        let runs = planned_runs(&arguments, &[scenarios::find("tree").unwrap()]).unwrap();
+        let runs = planned_runs(&arguments, scenarios::find("tree").unwrap());
         assert_eq!(runs.len(), 3 * Side::ALL.len());
     }
 }

@@ -1,12 +1,13 @@
-//! Measures one scenario once, with new members.
+//! Measures the turns of one scenario.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use harness::certificates::Certificates;
 use harness::{Ensemble, ServerKind};
 
+use crate::counters::Counters;
 use crate::environment::Environment;
 use crate::load::{self, LoadOptions};
 use crate::resource_usage::{largest_memory, total_cpu_s};
@@ -59,76 +60,127 @@ impl Scale {
     }
 }
 
-/// Measures a scenario. Returns `None` if it does not apply to this server.
-pub(crate) fn measure(
-    scenario: &Scenario,
-    side: Side,
+/// The turns of one scenario with one delay of the disks.
+pub(crate) struct Series<'a> {
+    scenario: &'a Scenario,
     delay: Duration,
     scale: Scale,
-    environment: &mut Environment,
-) -> Result<Option<Measured>> {
-    let work = if scale.small { scenario.workload.small() } else { scenario.workload };
-    let scale = scale.for_side(side);
-    if !scale.small && matches!(work, Workload::Bench { workload: "sessions", .. }) {
-        conntrack::wait_for_room();
+    /// ZooKeeper's members between their turns, if the scenario measures speed.
+    warm_zookeeper: Option<Ensemble>,
+    certificates: Option<Certificates>,
+}
+
+impl<'a> Series<'a> {
+    /// A series without a turn so far.
+    pub(crate) fn new(scenario: &'a Scenario, delay: Duration, scale: Scale, peer_tls: bool) -> Self {
+        Self { scenario, delay, scale, warm_zookeeper: None, certificates: peer_tls.then(Certificates::new) }
     }
-    let server = match side {
-        Side::ZooKeeper => ServerKind::Apache39,
-        Side::Corral => ServerKind::Corral,
-        // The delay comes from a preloaded library, which etcd does not load.
-        Side::Etcd | Side::Floor if !delay.is_zero() || environment.peer_tls => return Ok(None),
-        Side::Etcd | Side::Floor => return measure_reference(work, side, scale, environment),
-    };
-    let (voters, observers) = match work {
-        Workload::Crowd { .. } => (crowd::MEMBERS, 0),
-        Workload::FanoutWithObservers { observers, .. } => (3, observers),
-        _ => (3, 0),
-    };
-    let certificates = environment.peer_tls.then(Certificates::new);
-    let start = |environment: &mut Environment| -> Result<Ensemble> {
-        let mut options = ensemble::ensemble_options(server, voters + observers, delay);
+
+    /// Measures one turn. Returns `None` if the scenario does not apply to this server.
+    pub(crate) fn measure(&mut self, side: Side, environment: &mut Environment) -> Result<Option<Measured>> {
+        let scale = self.scale.for_side(side);
+        if !scale.small && matches!(self.workload(), Workload::Bench { workload: "sessions", .. }) {
+            conntrack::wait_for_room();
+        }
+
+        if matches!(side, Side::Etcd | Side::Floor) {
+            // The delay comes from a preloaded library, which etcd does not load.
+            if !self.delay.is_zero() || environment.peer_tls {
+                return Ok(None);
+            }
+            return measure_reference(self.workload(), side, scale, environment);
+        }
+
+        let measured = match (self.workload(), side) {
+            (Workload::MemberJoin { .. } | Workload::SlowDisk { .. }, Side::ZooKeeper) => return Ok(None),
+            (Workload::MemberJoin { connections, depth, znodes }, _) => {
+                member_join::measure(connections, depth, znodes, scale)?
+            }
+            (Workload::SlowDisk { connections, depth, delay_ms }, _) => {
+                slow_disk::measure(connections, depth, delay_ms, scale)?
+            }
+            (_, Side::ZooKeeper) if self.scenario.measures_speed() => self.measure_warm(environment)?,
+            _ => self.run_load(&mut self.start(side, environment)?, scale)?,
+        };
+
+        self.check_syncs(&measured, side)?;
+        Ok(Some(measured))
+    }
+
+    fn workload(&self) -> Workload {
+        if self.scale.small { self.scenario.workload.small() } else { self.scenario.workload }
+    }
+
+    /// Measures ZooKeeper after one long warm-up for all turns, with the same load as Corral.
+    fn measure_warm(&mut self, environment: &mut Environment) -> Result<Measured> {
+        let mut ensemble = match self.warm_zookeeper.take() {
+            Some(ensemble) => ensemble,
+            None => {
+                let mut ensemble = self.start(Side::ZooKeeper, environment)?;
+                self.run_load(&mut ensemble, self.scale)?;
+                Counters::read_when_idle(&ensemble)?;
+                ensemble
+            }
+        };
+
+        let measured = self.run_load(&mut ensemble, self.scale.for_side(Side::Corral))?;
+
+        // A snapshot or a garbage collection must not reach into the turn of the next server.
+        Counters::read_when_idle(&ensemble)?;
+        self.warm_zookeeper = Some(ensemble);
+        Ok(measured)
+    }
+
+    fn start(&self, side: Side, environment: &mut Environment) -> Result<Ensemble> {
+        let server = if side == Side::ZooKeeper { ServerKind::Apache39 } else { ServerKind::Corral };
+        let (voters, observers) = match self.workload() {
+            Workload::Crowd { .. } => (crowd::MEMBERS, 0),
+            Workload::FanoutWithObservers { observers, .. } => (3, observers),
+            _ => (3, 0),
+        };
+
+        let mut options = ensemble::ensemble_options(server, voters + observers, self.delay);
         options.observers = observers;
-        if let Some(certificates) = &certificates {
+        if let Some(certificates) = &self.certificates {
             let stores = certificates.quorum_lines(&certificates.create_pkcs12("server"));
             options = options.with_config_line(&stores).with_config_line("sslQuorum=true");
         }
+
         let ensemble = Ensemble::start(&options);
         environment.record_server(side, &ensemble)?;
         Ok(ensemble)
-    };
-    let measured = match work {
-        Workload::Bench { workload, connections, depth, reported, cpu_operation } => {
-            let ensemble = start(environment)?;
-            let load = scale.load(workload, connections, depth);
-            measure_workload(&ensemble, load, reported, cpu_operation)?
-        }
-        Workload::FanoutWithObservers { connections, .. } => {
-            measure_workload(&start(environment)?, scale.load("fanout", connections, 1), "last told", "told")?
-        }
-        Workload::LargeTree { znodes } => large_tree::measure(&mut start(environment)?, znodes, scale)?,
-        Workload::ManyWatches { sessions, per_session } => {
-            many_watches::measure(&start(environment)?, sessions, per_session, scale)?
-        }
-        Workload::Crowd { sessions } => crowd::measure(&mut start(environment)?, sessions, scale)?,
-        Workload::MemberJoin { connections, depth, znodes } => {
-            if side == Side::ZooKeeper {
-                return Ok(None);
+    }
+
+    fn run_load(&self, ensemble: &mut Ensemble, scale: Scale) -> Result<Measured> {
+        match self.workload() {
+            Workload::Bench { workload, connections, depth, reported, cpu_operation } => {
+                measure_workload(ensemble, scale.load(workload, connections, depth), reported, cpu_operation)
             }
-            member_join::measure(connections, depth, znodes, scale)?
-        }
-        Workload::SlowDisk { connections, depth, delay_ms } => {
-            if side == Side::ZooKeeper {
-                return Ok(None);
+            Workload::FanoutWithObservers { connections, .. } => {
+                measure_workload(ensemble, scale.load("fanout", connections, 1), "last told", "told")
             }
-            slow_disk::measure(connections, depth, delay_ms, scale)?
+            Workload::LargeTree { znodes } => large_tree::measure(ensemble, znodes, scale),
+            Workload::ManyWatches { sessions, per_session } => {
+                many_watches::measure(ensemble, sessions, per_session, scale)
+            }
+            Workload::Crowd { sessions } => crowd::measure(ensemble, sessions, scale),
+            Workload::MemberJoin { .. } | Workload::SlowDisk { .. } => {
+                bail!("{} starts members of its own", self.scenario.id)
+            }
         }
-    };
-    // A server that acknowledges writes before they are on disk cannot be compared.
-    ensure!(!scenario.waits_for_syncs || measured.syncs > 0, "{} synced no write to disk", side.name());
-    // ZooKeeper reports whole milliseconds.
-    let (mean, least) = (measured.sync_mean_ms.unwrap_or_default(), delay.as_millis() as f64);
-    ensure!(mean >= least, "a sync of {} took {mean} ms, which is less than the delay", side.name());
-    Ok(Some(measured))
+    }
+
+    /// A server that acknowledges writes before they are on disk cannot be compared.
+    fn check_syncs(&self, measured: &Measured, side: Side) -> Result<()> {
+        let server = side.name();
+        ensure!(!self.scenario.waits_for_syncs || measured.syncs > 0, "{server} synced no write to disk");
+
+        // ZooKeeper reports whole milliseconds.
+        let mean = measured.sync_mean_ms.unwrap_or_default();
+        let least = self.delay.as_millis() as f64;
+        ensure!(mean >= least, "a sync of {server} took {mean} ms, which is less than the delay");
+        Ok(())
+    }
 }
 
 /// Measures etcd or the floor, which run only some loads.
