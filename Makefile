@@ -191,7 +191,7 @@ bench: ## benchmark single functions, and count system calls (ARGS="restore --sa
 	@cargo bench --locked -p proto -p machine -p consensus --bench '*' -- $(ARGS)
 	@$(if $(ARGS),,$(MAKE) system-calls)
 
-compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and etcd: an hour (ARGS="--rows set-32 --turns 1", ARGS=--store or STORMS=all)
+compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and etcd: two hours (ARGS="--rows set-32 --turns 1", ARGS=--store or STORMS=all)
 	@$(NEED) members python
 	@$(if $(STORMS),,$(TOOL) comparison -- $(ARGS))
 	@$(if $(ARGS),,$(TOOL) storms -- $(filter-out all,$(STORMS)))

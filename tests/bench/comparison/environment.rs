@@ -47,7 +47,7 @@ pub(crate) struct Environment {
 }
 
 /// CPU time that three JVMs need together until most of their code is compiled, in seconds.
-const JVM_WARMUP_CPU_SECONDS: f64 = 60.0;
+const JVM_WARMUP_CPU_SECONDS: f64 = 150.0;
 
 /// The most cores that other work may keep busy on a quiet machine.
 pub(crate) const BUSY_CORES_MAX: f64 = 0.2;

@@ -70,7 +70,7 @@ struct Arguments {
     /// --small
     #[arg(long)]
     seconds: Option<f64>,
-    /// Duration of ZooKeeper's warm-up in seconds; the other servers get at most 3. Default: 60, or
+    /// Duration of ZooKeeper's warm-up in seconds; the other servers get at most 3. Default: 80, or
     /// 0.2 with --small
     #[arg(long)]
     warmup: Option<f64>,
@@ -154,7 +154,7 @@ fn measure_selection(
     };
     let scale = Scale {
         seconds: seconds(arguments.seconds, 10.0, 0.5).context("invalid --seconds")?,
-        warmup: seconds(arguments.warmup, 60.0, 0.2).context("invalid --warmup")?,
+        warmup: seconds(arguments.warmup, 80.0, 0.2).context("invalid --warmup")?,
         small: arguments.small,
     };
     let application_scale = Scale { seconds: seconds(arguments.seconds, 2.0, 0.2)?, ..scale };
