@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use proto::MemberId;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
+use super::draft_lock::delete_abandoned;
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
@@ -126,7 +127,7 @@ impl DataDirs {
     /// unfinished replacement there.
     pub(super) fn new_sibling(folder: &Path) -> Result<PathBuf, Fault> {
         let replacement = with_suffix(folder, REPLACEMENT_SUFFIX);
-        delete(&replacement)?;
+        delete_abandoned(&replacement)?;
         Ok(replacement)
     }
 

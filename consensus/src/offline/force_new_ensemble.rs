@@ -11,6 +11,7 @@ use openraft::{BasicNode, EntryPayload};
 use proto::{ClusterId, MemberId, Zxid};
 
 use super::data_dirs::DataDirs;
+use super::draft_lock::DraftLock;
 use super::inspect::LogPosition;
 use super::restore::check_room_above;
 use crate::log::{self, InitialLog, Log, LogSummary, OfflineLog};
@@ -121,8 +122,10 @@ pub(super) fn replace_data(
     cluster: ClusterId,
 ) -> Result<Vec<PathBuf>, Fault> {
     let progress = AppliedPosition::of_new_ensemble(last, membership);
+    let new_state = dirs.new_state();
     dirs.create_parents()?;
-    let (new_state, new_log) = (DataDirs::new_sibling(&dirs.state)?, DataDirs::new_sibling(&dirs.log)?);
+    let _lock = DraftLock::create(&new_state)?;
+
     state::create(&new_state, machine, &progress)?;
     let written = state::read(&new_state)?.map(|(written, _)| written.digest());
     if written != Some(machine.digest()) {
@@ -131,6 +134,8 @@ pub(super) fn replace_data(
             new_state.display()
         )));
     }
+
+    let new_log = DataDirs::new_sibling(&dirs.log)?;
     let vote = Some(Vote::new(term, dirs.member.get()));
     let initial_log = InitialLog { member: dirs.member, cluster: Some(cluster), after: Some((last, vote)) };
     log::create(&new_log, &initial_log)?;

@@ -17,6 +17,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use super::data_dirs::{DataDirs, REPLACEMENT_SUFFIX, delete, io_fault, rename, sync_parent, with_suffix};
+use super::draft_lock::delete_abandoned;
 use crate::Fault;
 use crate::log::Log;
 
@@ -73,12 +74,12 @@ impl DataDirs {
     /// Deletes the new state of an installation that has not been decided.
     ///
     /// # Errors
-    /// A [`Fault`] of the disk.
+    /// A [`Fault`] of the disk, or if a process is still writing that state.
     pub fn discard_draft(&self) -> Result<(), Fault> {
         if self.is_state_pending() || !self.new_state().exists() {
             return Ok(());
         }
-        delete(&self.new_state())?;
+        delete_abandoned(&self.new_state())?;
         sync_parent(&self.new_state())
     }
 
@@ -91,8 +92,8 @@ impl DataDirs {
         }
         Err(Fault::Other(format!(
             "member {} has no data, and {} is from an import, a restore or a recovery that has not \
-             finished. Repeat that command. To begin with an empty tree, or to receive the tree from \
-             other members, delete that folder",
+             finished. If the other members have the tree, or if you want an empty tree, delete that \
+             folder. Otherwise repeat that command",
             self.member,
             draft.display()
         )))
@@ -153,7 +154,8 @@ impl DataDirs {
         with_suffix(&self.log, ".ready")
     }
 
-    fn new_state(&self) -> PathBuf {
+    /// The directory in which a new state is written.
+    pub(super) fn new_state(&self) -> PathBuf {
         with_suffix(&self.state, REPLACEMENT_SUFFIX)
     }
 }

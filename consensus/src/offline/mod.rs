@@ -22,6 +22,7 @@
 mod compare;
 mod data_dirs;
 mod difference;
+mod draft_lock;
 mod force_new_ensemble;
 mod inspect;
 mod installation;

@@ -1,11 +1,10 @@
 //! Creates the data of a member of a new ensemble from records that arrive over time.
 
-use std::path::PathBuf;
-
 use machine::{Record, RecordKey};
 use proto::ClusterId;
 
 use super::data_dirs::DataDirs;
+use super::draft_lock::DraftLock;
 use super::restore::membership;
 use crate::log::{self, InitialLog};
 use crate::raft::types::{LogId, Vote};
@@ -16,21 +15,24 @@ use crate::{Config, Fault};
 pub struct NewMember {
     dirs: DataDirs,
     draft: StateDraft,
-    draft_dir: PathBuf,
+    lock: DraftLock,
 }
 
 impl NewMember {
     /// Begins the data of the configured member. Deletes that of an unfinished attempt.
     ///
     /// # Errors
-    /// A [`Fault`] if the member has data, or its folders cannot be written.
+    /// A [`Fault`] if the member has data, another process is creating it, or its folders cannot
+    /// be written.
     pub fn create(config: &Config) -> Result<Self, Fault> {
         let dirs = DataDirs::of(config);
         check_vacant(&dirs)?;
+
         dirs.create_parents()?;
-        let draft_dir = DataDirs::new_sibling(&dirs.state)?;
+        let lock = DraftLock::create(&dirs.new_state())?;
+
         let progress = AppliedPosition::of_new_ensemble(position(), membership(config)?);
-        Ok(Self { draft: StateDraft::create(&draft_dir, progress)?, draft_dir, dirs })
+        Ok(Self { draft: StateDraft::create(&dirs.new_state(), progress)?, lock, dirs })
     }
 
     /// Writes and removes records.
@@ -55,9 +57,13 @@ impl NewMember {
     /// # Errors
     /// The same as those of [`Self::create`].
     pub fn join(self, cluster: ClusterId) -> Result<(), Fault> {
-        let Self { dirs, draft, .. } = self;
+        let Self { dirs, draft, lock } = self;
         check_vacant(&dirs)?;
+
+        // The installation deletes the draft.
         drop(draft);
+        drop(lock);
+
         let new_log = DataDirs::new_sibling(&dirs.log)?;
         log::create(&new_log, &InitialLog { member: dirs.member, cluster: Some(cluster), after: None })?;
         dirs.install_log(&new_log).map(drop)
@@ -68,15 +74,16 @@ impl NewMember {
     /// # Errors
     /// The same as those of [`Self::create`].
     pub fn finish(self, cluster: Option<ClusterId>) -> Result<(), Fault> {
-        let Self { dirs, draft, draft_dir } = self;
+        let Self { dirs, draft, lock: _lock } = self;
         check_vacant(&dirs)?;
         draft.finish()?;
+
         let (new_log, vote) = (DataDirs::new_sibling(&dirs.log)?, Vote::new(TERM, dirs.member.get()));
         log::create(
             &new_log,
             &InitialLog { member: dirs.member, cluster, after: Some((position(), Some(vote))) },
         )?;
-        dirs.install(&draft_dir, &new_log).map(drop)
+        dirs.install(&dirs.new_state(), &new_log).map(drop)
     }
 }
 
