@@ -1,8 +1,9 @@
 //! Starts members with data folders that are foreign, exchanged, missing or not writable.
 
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use harness::containers::run_successfully;
 use harness::{Ensemble, EnsembleOptions, corral_binary, corral_command, output_text};
@@ -149,6 +150,28 @@ fn import_that_finds_no_files_leaves_the_member_free_to_start_empty() {
     assert!(!import.status.success(), "{}", output_text(&import));
     ensemble.start_member(1);
     ensemble.wait_until_serving();
+}
+
+#[test]
+fn restore_leaves_a_member_alone_that_has_started_meanwhile() {
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
+    let (pipe, config) = (ensemble.directory(1).join("backup"), ensemble.directory(1).join("zoo.cfg"));
+    let backup = fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/backup-format-1")).unwrap();
+    shell(&ensemble, "mkfifo backup");
+    let mut command = corral_command(&["restore"]);
+    let restore = command.arg(&pipe).arg(config).stderr(Stdio::piped()).spawn().unwrap();
+
+    // This returns when the command has found the disks empty, and opens the backup.
+    let mut writer = fs::File::create(&pipe).unwrap();
+    ensemble.start_all();
+    create(&ensemble, 1, "/first");
+    writer.write_all(&backup).unwrap();
+    drop(writer);
+
+    let text = output_text(&restore.wait_with_output().unwrap());
+    assert!(text.contains("nothing was restored"), "{text}");
+    ensemble.kill(1);
+    start_and_find(&mut ensemble, "/first");
 }
 
 fn forced_recovery(ensemble: &Ensemble) -> Command {
