@@ -93,7 +93,7 @@ pub(crate) fn open(
     if !has_log && !has_state {
         check_no_zookeeper_data(&config.data_dir)?;
         check_no_zookeeper_data(&config.log_dir)?;
-        dirs.check_no_draft()?;
+        dirs.claim_for_start()?;
     }
     if !has_log && has_state {
         log_link::handle_missing_log(config, &dirs)?;

@@ -99,7 +99,10 @@ pub fn force_new_ensemble(
     let LoadedSurvivor { survivor, mut machine, last, term } = load(&dirs)?;
     machine.start_new_cluster(cluster, zxids_above);
     let zxid = machine.last_zxid();
-    let old_dirs = replace_data(&dirs, single_member(config)?, &machine, (last, term), cluster)?;
+
+    let membership = single_member(config)?;
+    let draft = dirs.begin_replacement()?;
+    let old_dirs = replace_data(&dirs, draft, membership, &machine, (last, term), cluster)?;
     Ok(NewEnsemble { survivor, cluster, zxid, old_dirs })
 }
 
@@ -116,6 +119,7 @@ pub(super) fn single_member(config: &Config) -> Result<Membership, Fault> {
 /// before it replaces the old one. The log continues after `last`, in a later term than `term`.
 pub(super) fn replace_data(
     dirs: &DataDirs,
+    _draft: DraftLock,
     membership: Membership,
     machine: &Machine,
     (last, term): (LogId, u64),
@@ -123,8 +127,6 @@ pub(super) fn replace_data(
 ) -> Result<Vec<PathBuf>, Fault> {
     let progress = AppliedPosition::of_new_ensemble(last, membership);
     let new_state = dirs.new_state();
-    dirs.create_parents()?;
-    let _lock = DraftLock::create(&new_state)?;
 
     state::create(&new_state, machine, &progress)?;
     let written = state::read(&new_state)?.map(|(written, _)| written.digest());

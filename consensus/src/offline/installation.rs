@@ -12,14 +12,18 @@
 //! other steps. **The evidence for that lies in `log` or `state`**: a log with `STATE-PENDING`, or
 //! a state that has only a ready log. So an operator who removes both directories cancels the
 //! installation. An older release that continues with the old log cancels it too.
+//!
+//! Empty disks have no lock that shows a running member. So a start and a command claim them in
+//! turn: the start by creating `log`, the command by creating `state.new`. The second one refuses.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use super::data_dirs::{DataDirs, REPLACEMENT_SUFFIX, delete, io_fault, rename, sync_parent, with_suffix};
-use super::draft_lock::delete_abandoned;
+use super::draft_lock::{DraftLock, delete_abandoned};
 use crate::Fault;
 use crate::log::Log;
+use crate::runtime::create_private_dir;
 
 /// The file in a new log whose state may still be `state.new`.
 const STATE_PENDING: &str = "STATE-PENDING";
@@ -83,9 +87,44 @@ impl DataDirs {
         sync_parent(&self.new_state())
     }
 
+    /// Claims empty disks for a member that starts.
+    pub(crate) fn claim_for_start(&self) -> Result<(), Fault> {
+        let failed = |error| io_fault("create the directory", &self.log, error);
+        fs::create_dir_all(self.log_parent()).map_err(failed)?;
+
+        let _turn = self.take_turn()?;
+        self.check_no_draft()?;
+        create_private_dir(&self.log).map_err(failed)
+    }
+
+    /// Claims empty disks for a command, and begins its draft.
+    pub(super) fn claim_for_draft(&self) -> Result<DraftLock, Fault> {
+        self.create_parents()?;
+
+        let _turn = self.take_turn()?;
+        self.check_vacant()?;
+        DraftLock::create(&self.new_state())
+    }
+
+    /// Begins a draft that is to replace existing data. The caller holds the locks of that data.
+    pub(super) fn begin_replacement(&self) -> Result<DraftLock, Fault> {
+        self.create_parents()?;
+        DraftLock::create(&self.new_state())
+    }
+
+    /// Refuses if the member has a log or a state.
+    pub(super) fn check_vacant(&self) -> Result<(), Fault> {
+        let Some(used) = [&self.state, &self.log].into_iter().find(|dir| dir.exists()) else { return Ok(()) };
+        Err(Fault::Other(format!(
+            "member {} has data in {}: stop it, and move that folder away",
+            self.member,
+            used.display()
+        )))
+    }
+
     /// Refuses to begin with an empty tree where a command was about to put data. Applications
     /// would take their znodes for deleted.
-    pub(crate) fn check_no_draft(&self) -> Result<(), Fault> {
+    fn check_no_draft(&self) -> Result<(), Fault> {
         let draft = self.new_state();
         if !draft.exists() {
             return Ok(());
@@ -132,7 +171,7 @@ impl DataDirs {
 
     /// Waits until nobody else installs data, because a member may start while a command runs.
     fn take_turn(&self) -> Result<File, Fault> {
-        let log_dir = self.log.parent().unwrap_or(Path::new("."));
+        let log_dir = self.log_parent();
         let locked = File::open(log_dir).and_then(|folder| folder.lock().map(|()| folder));
         locked.map_err(|error| io_fault("lock", log_dir, error))
     }
@@ -148,6 +187,10 @@ impl DataDirs {
 
     fn is_state_pending(&self) -> bool {
         self.log.join(STATE_PENDING).exists()
+    }
+
+    fn log_parent(&self) -> &Path {
+        self.log.parent().unwrap_or(Path::new("."))
     }
 
     fn ready_log(&self) -> PathBuf {

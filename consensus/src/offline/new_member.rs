@@ -26,10 +26,7 @@ impl NewMember {
     /// be written.
     pub fn create(config: &Config) -> Result<Self, Fault> {
         let dirs = DataDirs::of(config);
-        check_vacant(&dirs)?;
-
-        dirs.create_parents()?;
-        let lock = DraftLock::create(&dirs.new_state())?;
+        let lock = dirs.claim_for_draft()?;
 
         let progress = AppliedPosition::of_new_ensemble(position(), membership(config)?);
         Ok(Self { draft: StateDraft::create(&dirs.new_state(), progress)?, lock, dirs })
@@ -58,7 +55,7 @@ impl NewMember {
     /// The same as those of [`Self::create`].
     pub fn join(self, cluster: ClusterId) -> Result<(), Fault> {
         let Self { dirs, draft, lock } = self;
-        check_vacant(&dirs)?;
+        dirs.check_vacant()?;
 
         // The installation deletes the draft.
         drop(draft);
@@ -75,7 +72,7 @@ impl NewMember {
     /// The same as those of [`Self::create`].
     pub fn finish(self, cluster: Option<ClusterId>) -> Result<(), Fault> {
         let Self { dirs, draft, lock: _lock } = self;
-        check_vacant(&dirs)?;
+        dirs.check_vacant()?;
         draft.finish()?;
 
         let (new_log, vote) = (DataDirs::new_sibling(&dirs.log)?, Vote::new(TERM, dirs.member.get()));
@@ -93,13 +90,4 @@ const TERM: u64 = 1;
 /// see an ensemble that has begun.
 fn position() -> LogId {
     LogId::new_term_index(TERM, 1)
-}
-
-fn check_vacant(dirs: &DataDirs) -> Result<(), Fault> {
-    let Some(used) = [&dirs.state, &dirs.log].into_iter().find(|dir| dir.exists()) else { return Ok(()) };
-    Err(Fault::Other(format!(
-        "member {} has data in {}: stop it, and move that folder away",
-        dirs.member,
-        used.display()
-    )))
 }

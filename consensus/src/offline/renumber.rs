@@ -56,6 +56,7 @@ impl UnnumberedServer {
         let cluster = survivor.cluster.ok_or_else(|| {
             Fault::Other("this server has never served: empty its `dataDir` before it gets an id".to_owned())
         })?;
-        replace_data(&DataDirs::of(config), single_member(config)?, machine, (*last, *term), cluster)
+        let (dirs, membership) = (DataDirs::of(config), single_member(config)?);
+        replace_data(&dirs, dirs.begin_replacement()?, membership, machine, (*last, *term), cluster)
     }
 }

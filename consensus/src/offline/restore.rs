@@ -141,18 +141,11 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
         check_zxids_increase(dirs.member, &old, base, &machine)?;
     }
 
-    // Empty disks have no locks, so the member may have started while the backup was read. From
-    // here on, the draft keeps it from starting.
-    if !has_data && dirs.exist() {
-        return Err(Fault::Other(format!(
-            "member {} has received data while the backup was read, so nothing was restored. Stop it, \
-             and repeat the command with --replace",
-            dirs.member
-        )));
-    }
-
+    let membership = membership(config)?;
     let last = LogId::new_term_index(1, backup.position.index);
-    let old_dirs = replace_data(&dirs, membership(config)?, &machine, (last, 1), cluster)?;
+    // On empty disks, the member may have started while the backup was read.
+    let draft = if has_data { dirs.begin_replacement()? } else { dirs.claim_for_draft()? };
+    let old_dirs = replace_data(&dirs, draft, membership, &machine, (last, 1), cluster)?;
     Ok(Restored {
         backup,
         cluster,

@@ -6,10 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
 use harness::containers::run_successfully;
-use harness::{Ensemble, EnsembleOptions, corral_binary, corral_command, output_text};
+use harness::{Ensemble, EnsembleOptions, corral_binary, corral_command, output_text, wait};
 
 use super::{assert_refuses, create, exists, force_new_ensemble};
 
+const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/backup-format-1");
 const FINISHED: &str = "an interrupted command had already taken effect";
 
 fn set_log_dir(ensemble: &Ensemble, name: &str) {
@@ -156,7 +157,7 @@ fn import_that_finds_no_files_leaves_the_member_free_to_start_empty() {
 fn restore_leaves_a_member_alone_that_has_started_meanwhile() {
     let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
     let (pipe, config) = (ensemble.directory(1).join("backup"), ensemble.directory(1).join("zoo.cfg"));
-    let backup = fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/backup-format-1")).unwrap();
+    let backup = fs::read(BACKUP).unwrap();
     shell(&ensemble, "mkfifo backup");
     let mut command = corral_command(&["restore"]);
     let restore = command.arg(&pipe).arg(config).stderr(Stdio::piped()).spawn().unwrap();
@@ -169,9 +170,42 @@ fn restore_leaves_a_member_alone_that_has_started_meanwhile() {
     drop(writer);
 
     let text = output_text(&restore.wait_with_output().unwrap());
-    assert!(text.contains("nothing was restored"), "{text}");
+    assert!(text.contains("member 1 has data in"), "{text}");
     ensemble.kill(1);
     start_and_find(&mut ensemble, "/first");
+}
+
+#[test]
+#[ignore = "needs strace: run `make test-all`"]
+fn restore_leaves_a_member_alone_that_is_about_to_create_its_log() {
+    let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
+    let directory = ensemble.directory(1);
+    let delayed = |calls: &str, path: &str, seconds: u32| {
+        let mut command = Command::new("strace");
+        command.args(["--daemonize", "--follow-forks", "--output=calls", "--output-append-mode"]);
+        command.arg(format!("--inject={calls}:delay_enter={seconds}s:when=1"));
+        command.arg("--trace-path").arg(directory.join(path));
+        command.arg(corral_binary().unwrap()).current_dir(&directory);
+        command
+    };
+
+    let mut start = delayed("?mkdir,mkdirat", "data/log", 3);
+    let mut member = start.arg("serve").arg(directory.join("zoo.cfg")).spawn().unwrap();
+    wait::until("the member is about to create its log", || {
+        fs::read_to_string(directory.join("calls")).ok().filter(|calls| calls.contains("mkdir"))
+    });
+
+    // Without a claim, the command would install its data after the member has opened its own.
+    let mut restore = delayed("?rename,renameat,renameat2", "data/log.new", 5);
+    let run = restore.args(["restore", BACKUP]).arg(directory.join("zoo.cfg")).output().unwrap();
+    let runs = member.try_wait().unwrap().is_none();
+    member.kill().unwrap();
+    member.wait().unwrap();
+
+    let text = output_text(&run);
+    assert!(text.contains("member 1 has data in"), "{text}");
+    assert!(runs, "the member has ended");
+    assert!(!directory.join("data/state.new").exists());
 }
 
 fn forced_recovery(ensemble: &Ensemble) -> Command {
