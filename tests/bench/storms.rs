@@ -4,10 +4,14 @@
 //! requests as fast as the member takes them, and discards the replies. The bystander reads and
 //! writes twenty times a second. The exit code is 1 if it is worse off with Corral, or if Corral
 //! closes a connection.
+//!
+//! The servers take turns. Each keeps its members for as long as they serve, so that ZooKeeper's
+//! JVMs are warm.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::process::ExitCode;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -16,42 +20,71 @@ use harness::op::flags::PERSISTENT;
 use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind};
 use proto::OpCode;
 use proto::jute::write::Writer as _;
+use rustix::net::sockopt::set_socket_send_buffer_size;
 use tokio::io::{AsyncWriteExt as _, BufReader};
 use tokio::task::JoinSet;
 
-const WARM_UP: Duration = Duration::from_secs(2);
+const TURNS: usize = 3;
+
+/// ZooKeeper's rate levels off after this time under load.
+const JVM_WARM_UP: Duration = Duration::from_secs(80);
+
+/// A storm runs for this time before the bystander begins.
+const HEAD_START: Duration = Duration::from_secs(2);
 const MEASUREMENT: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A Java client with a timeout of 10 s gives up its connection after this time.
 const PATIENCE: Duration = Duration::from_millis(6_667);
 
-/// Its name, its connections, and the requests that each repeats.
-type Storm = (&'static str, usize, Vec<Op>);
+/// The time in which a server must work off what a storm has left in its queues.
+const BACKLOG_TIME: Duration = Duration::from_secs(30);
 
+const SESSION_TIMEOUT_MS: i32 = 40_000;
+
+struct Storm {
+    name: &'static str,
+    connections: usize,
+    /// Each connection repeats these.
+    requests: Vec<Op>,
+}
+
+/// One of the compared servers, with its members if they are running.
+struct Side {
+    server: ServerKind,
+    ensemble: Option<Ensemble>,
+}
+
+/// What a storm did to one server in all turns.
+#[derive(Default)]
 struct Outcome {
-    /// The bystander's median read and write; `None` if it has lost its connection.
-    medians: Option<[Duration; 2]>,
+    /// The bystander's median read and write, for each turn in which it kept its connection.
+    medians: Vec<[Duration; 2]>,
     /// The connections of the storm that the server has closed.
     closed: usize,
 }
 
 fn main() -> ExitCode {
-    let (names, mut is_worse) = (Vec::from_iter(std::env::args().skip(1)), false);
+    let names = Vec::from_iter(std::env::args().skip(1));
     let all = storms();
-    assert!(
-        names.iter().all(|name| all.iter().any(|it| it.0 == name)),
-        "choose from {:?}",
-        all.each_ref().map(|it| it.0)
-    );
+    let known = all.each_ref().map(|storm| storm.name);
+    assert!(names.iter().all(|name| known.contains(&name.as_str())), "choose from {known:?}");
+    let is_selected = |storm: &&Storm| names.is_empty() || names.iter().any(|name| name == storm.name);
+
     harness::idle_sessions::take_all_file_descriptors();
+    let mut sides = [ServerKind::Corral, ServerKind::Apache39].map(|server| Side { server, ensemble: None });
+
+    let mut is_worse = false;
     println!("| storm | Corral: read / write in ms | ZooKeeper |\n|---|---:|---:|");
-    for storm in all.iter().filter(|it| names.is_empty() || names.iter().any(|name| name == it.0)) {
-        let [own, peer] = [ServerKind::Corral, ServerKind::Apache39].map(|server| measure(server, storm));
-        println!("| {} | {} | {} |", storm.0, own.cell(), peer.cell());
-        let is_slower =
-            |own: [Duration; 2]| peer.medians.is_some_and(|peer| own[0] > peer[0] || own[1] > peer[1]);
-        is_worse |= own.closed > 0 || own.medians.is_none_or(is_slower);
+    for storm in all.iter().filter(is_selected) {
+        let [mut own, mut peer] = [Outcome::default(), Outcome::default()];
+        for _ in 0..TURNS {
+            sides[0].take_turn(storm, &mut own);
+            sides[1].take_turn(storm, &mut peer);
+        }
+
+        println!("| {} | {} | {} |", storm.name, own.cell(), peer.cell());
+        is_worse |= own.closed > 0 || own.disconnects() > 0 || own.is_slower_than(&peer);
     }
     u8::from(is_worse).into()
 }
@@ -73,6 +106,7 @@ fn storms() -> [Storm; 12] {
         ("large-writes", 16, vec![large_write()]),
         ("crowd", 1_000, vec![large_write()]),
     ]
+    .map(|(name, connections, requests)| Storm { name, connections, requests })
 }
 
 fn create(path: &str) -> Op {
@@ -83,82 +117,140 @@ fn large_write() -> Op {
     Op::set_data("/large", &Vec::from_iter((0..1_000_000).map(|_| fastrand::u8(..))), -1)
 }
 
-fn measure(server: ServerKind, (_, connections, requests): &Storm) -> Outcome {
+impl Side {
+    fn take_turn(&mut self, storm: &Storm, outcome: &mut Outcome) {
+        let ensemble = self.ensemble.take().unwrap_or_else(|| start(self.server));
+        let address = ensemble.address(ensemble.follower());
+        let (mut bystander, _) = Connection::open(address, SESSION_TIMEOUT_MS);
+
+        let load = storm.begin(address, HEAD_START + MEASUREMENT);
+        thread::sleep(HEAD_START);
+        let medians = stand_by(&mut bystander);
+        outcome.medians.extend(medians);
+        outcome.closed += load.join().expect("the storm does not panic");
+
+        // Members that are still busy would take CPU time from the other side's turn.
+        let has_recovered = medians.is_some() && timed(&mut bystander, &own_write(), BACKLOG_TIME).is_some();
+        self.ensemble = has_recovered.then_some(ensemble);
+    }
+}
+
+/// Starts three members with the znodes that the storms use.
+fn start(server: ServerKind) -> Ensemble {
     let options = EnsembleOptions { server, tick_ms: 2_000, ..EnsembleOptions::members(3).on_disk() };
-    let ensemble = Ensemble::start(
-        &options.with_config_line("maxClientCnxns=0\ninitLimit=10\nsyncLimit=5").with_jvm_flag("-Xmx2g"),
-    );
+    let options = options.with_config_line("maxClientCnxns=0\ninitLimit=10\nsyncLimit=5");
+    let ensemble = Ensemble::start(&options.with_jvm_flag("-Xmx2g"));
+
     let address = ensemble.address(ensemble.follower());
-    let (mut client, _) = Connection::open(address, 40_000);
+    let (mut client, _) = Connection::open(address, SESSION_TIMEOUT_MS);
     let items = Vec::from_iter((0..40_000).map(|it| create(&format!("/queue/item-{it:010}"))));
     let znodes = ["/own", "/small", "/large", "/queue"].map(create).into_iter().chain([large_write()]);
-    znodes.chain(items.chunks(1_000).map(Op::multi)).for_each(|it| assert_eq!(client.call(&it).err, 0));
+    for request in znodes.chain(items.chunks(1_000).map(Op::multi)) {
+        assert_eq!(client.call(&request).err, 0);
+    }
 
-    let round = Vec::from_iter(requests.iter().flat_map(|it| encode_request(1, it)));
-    let frames = Bytes::from(round.repeat((16_usize << 10).div_ceil(round.len())));
-    let streams =
-        Vec::from_iter((0..*connections).map(|_| Connection::open(address, 40_000).0.into_stream()));
-    let load = std::thread::spawn(move || flood(streams, &frames));
-    std::thread::sleep(WARM_UP);
-    Outcome { medians: stand_by(&mut client), closed: load.join().expect("the storm does not panic") }
+    if server != ServerKind::Corral {
+        let requests = vec![Op::get_data("/small", false), Op::set_data("/small", b"x", -1), Op::sync("/")];
+        let warm_up = Storm { name: "warm-up", connections: 16, requests };
+        warm_up.begin(address, JVM_WARM_UP).join().expect("the storm does not panic");
+    }
+    ensemble
+}
+
+impl Storm {
+    /// Connects, and floods the member from another thread, which returns the result of [`flood`].
+    fn begin(&self, address: SocketAddr, duration: Duration) -> JoinHandle<usize> {
+        let round = Vec::from_iter(self.requests.iter().flat_map(|request| encode_request(1, request)));
+        let frames = Bytes::from(round.repeat((16_usize << 10).div_ceil(round.len())));
+
+        let connect = |_| Connection::open(address, SESSION_TIMEOUT_MS).0.into_stream();
+        let streams = Vec::from_iter((0..self.connections).map(connect));
+        thread::spawn(move || flood(streams, &frames, duration))
+    }
 }
 
 /// Sends on all connections from one thread. Returns how many of them have ended.
-fn flood(streams: Vec<TcpStream>, frames: &Bytes) -> usize {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime starts").block_on(
-        async {
-            let mut tasks = JoinSet::new();
-            for stream in streams {
-                // With the default of 4 MiB, a crowd would use up the TCP memory of the members'
-                // host.
-                rustix::net::sockopt::set_socket_send_buffer_size(&stream, 128 << 10)
-                    .expect("the socket is open");
-                stream.set_nonblocking(true).expect("the socket is open");
-                let ((reader, mut writer), frames) = (
-                    tokio::net::TcpStream::from_std(stream).expect("the runtime takes a socket").into_split(),
-                    frames.clone(),
-                );
-                tokio::spawn(async move { while writer.write_all(&frames).await.is_ok() {} });
-                tasks.spawn(async {
-                    tokio::io::copy_buf(
-                        &mut BufReader::with_capacity(256 << 10, reader),
-                        &mut tokio::io::sink(),
-                    )
-                    .await
-                });
-            }
-            tokio::time::sleep(WARM_UP + MEASUREMENT).await;
-            std::iter::from_fn(|| tasks.try_join_next()).count()
-        },
-    )
+fn flood(streams: Vec<TcpStream>, frames: &Bytes, duration: Duration) -> usize {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+
+    runtime.expect("a runtime starts").block_on(async {
+        let mut readers = JoinSet::new();
+        for stream in streams {
+            // With the default of 4 MiB, a crowd would use up the TCP memory of the members' host.
+            set_socket_send_buffer_size(&stream, 128 << 10).expect("the socket is open");
+            stream.set_nonblocking(true).expect("the socket is open");
+            let stream = tokio::net::TcpStream::from_std(stream).expect("the runtime takes a socket");
+            let (reader, mut writer) = stream.into_split();
+
+            let frames = frames.clone();
+            tokio::spawn(async move { while writer.write_all(&frames).await.is_ok() {} });
+            let mut reader = BufReader::with_capacity(256 << 10, reader);
+            readers.spawn(async move { tokio::io::copy_buf(&mut reader, &mut tokio::io::sink()).await });
+        }
+
+        tokio::time::sleep(duration).await;
+        std::iter::from_fn(|| readers.try_join_next()).count()
+    })
 }
 
+/// Returns the median read and write, or `None` if the client has lost its connection.
 fn stand_by(client: &mut Connection) -> Option<[Duration; 2]> {
-    let (mut times, end) = ([Vec::new(), Vec::new()], Instant::now() + MEASUREMENT);
+    let end = Instant::now() + MEASUREMENT;
+    let mut rounds = Vec::new();
+
     while Instant::now() < end {
-        for (times, request) in
-            times.iter_mut().zip([Op::get_data("/own", false), Op::set_data("/own", b"x", -1)])
-        {
-            let began = Instant::now();
-            client.send(&request).ok()?;
-            client
-                .receive_within(PATIENCE)
-                .ok()
-                .filter(|it| matches!(it, Packet::Reply(reply) if reply.err == 0))?;
-            times.push(began.elapsed());
-        }
-        std::thread::sleep(PAUSE);
+        let read = timed(client, &Op::get_data("/own", false), PATIENCE)?;
+        let write = timed(client, &own_write(), PATIENCE)?;
+        rounds.push([read, write]);
+        thread::sleep(PAUSE);
     }
-    Some(times.map(|mut times| {
+    medians(&rounds)
+}
+
+fn own_write() -> Op {
+    Op::set_data("/own", b"x", -1)
+}
+
+/// The time until a request has succeeded, if it does so within `limit`.
+fn timed(client: &mut Connection, request: &Op, limit: Duration) -> Option<Duration> {
+    let began = Instant::now();
+    client.send(request).ok()?;
+
+    let packet = client.receive_within(limit).ok()?;
+    matches!(packet, Packet::Reply(reply) if reply.err == 0).then(|| began.elapsed())
+}
+
+/// The medians of the reads and of the writes.
+fn medians(pairs: &[[Duration; 2]]) -> Option<[Duration; 2]> {
+    let median = |column: usize| {
+        let mut times = Vec::from_iter(pairs.iter().map(|pair| pair[column]));
         times.sort_unstable();
-        times[times.len() / 2]
-    }))
+        times.get(times.len() / 2).copied()
+    };
+    Some([median(0)?, median(1)?])
 }
 
 impl Outcome {
+    fn disconnects(&self) -> usize {
+        TURNS - self.medians.len()
+    }
+
+    fn is_slower_than(&self, other: &Self) -> bool {
+        let both = medians(&self.medians).zip(medians(&other.medians));
+        both.is_some_and(|(own, other)| own[0] > other[0] || own[1] > other[1])
+    }
+
     fn cell(&self) -> String {
-        let shown = |both: [Duration; 2]| both.map(|it| format!("{:.2}", it.as_secs_f64() * 1e3)).join(" / ");
-        let closed = if self.closed > 0 { format!(", {} others closed", self.closed) } else { String::new() };
-        self.medians.map_or_else(|| "disconnected".to_owned(), shown) + &closed
+        let mut parts = Vec::new();
+        if let Some(both) = medians(&self.medians) {
+            parts.push(both.map(|time| format!("{:.2}", time.as_secs_f64() * 1e3)).join(" / "));
+        }
+        if self.disconnects() > 0 {
+            parts.push(format!("disconnected in {} of {TURNS} turns", self.disconnects()));
+        }
+        if self.closed > 0 {
+            parts.push(format!("{} others closed", self.closed));
+        }
+        parts.join(", ")
     }
 }
