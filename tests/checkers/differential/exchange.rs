@@ -2,9 +2,8 @@
 
 use std::fmt;
 
-use proto::Text;
-
 use super::normalized::{Message, MessageKind};
+use super::restricted_paths::Restriction;
 use super::schema;
 use super::step::{ReconnectMode, Request};
 
@@ -20,8 +19,8 @@ pub struct Exchange {
     /// Replies and events of ZooKeeper, then those of Corral.
     pub messages: [Vec<Message>; 2],
     /// Paths whose ACL may have hidden an event in this sequence. They are set for the comparison.
-    pub restricted_paths: Vec<Text>,
-    /// The zxid with which the client has connected to Corral. It is set for the comparison.
+    pub restricted_paths: Vec<Restriction>,
+    /// The zxid with which the client had connected to Corral when it sent the requests.
     pub zxid_at_connect: String,
 }
 

@@ -13,7 +13,7 @@ pub mod generate;
 pub mod intended;
 pub mod normalized;
 mod reset;
-mod restricted_paths;
+pub mod restricted_paths;
 pub mod runner;
 pub mod schema;
 mod server;

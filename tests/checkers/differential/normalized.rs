@@ -72,3 +72,8 @@ impl fmt::Display for Message {
         self.fields.iter().try_for_each(|(name, value)| write!(f, " {name}={value}"))
     }
 }
+
+/// Parses a zxid of this sequence, such as `+5`. Returns `None` for any other.
+pub(super) fn relative_zxid(text: &str) -> Option<i64> {
+    text.strip_prefix('+')?.parse().ok()
+}

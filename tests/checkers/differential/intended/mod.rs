@@ -11,6 +11,7 @@ use proto::jute::read::Reader;
 use proto::request::Write;
 use proto::{OpCode, Text};
 
+pub(super) use self::reconnect::awaited_in_vain;
 use super::exchange::Exchange;
 use super::normalized::{Message, MessageKind};
 use super::schema;

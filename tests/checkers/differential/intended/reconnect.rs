@@ -9,8 +9,8 @@ use proto::jute::read::{Malformed, Reader};
 
 use super::{Repair, different_replies};
 use crate::differential::exchange::Exchange;
-use crate::differential::normalized::{Message, MessageKind};
-use crate::differential::step::Request;
+use crate::differential::normalized::{Message, MessageKind, relative_zxid};
+use crate::differential::step::{Request, ZxidRef};
 
 /// The lists of setWatches2. Those that setWatches does not have are empty.
 #[derive(Debug, Default)]
@@ -236,18 +236,34 @@ pub(super) fn hidden_by_acl(exchange: &mut Exchange) -> Option<Repair> {
     for events in events_before_replies(exchange) {
         let (_, left) = unmatched_events(exchange, &events);
         let [theirs, ours] = &mut exchange.messages;
-        // The name of a sequential znode continues with its number.
-        let is_restricted = |event: &&Message| {
-            let mut rests =
-                exchange.restricted_paths.iter().filter_map(|path| event.field("path").strip_prefix(&**path));
-            rests.any(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()))
-        };
+        let is_restricted =
+            |event: &&Message| exchange.restricted_paths.iter().any(|it| it.covers(event.field("path")));
         if let Some(event) = left.iter().map(|at| &theirs[*at]).find(is_restricted) {
             ours.insert(events.ours.end, event.clone());
             return Some(Repair::Nothing);
         }
     }
     None
+}
+
+/// Returns the awaited znodes that may have been created in the client's absence, hidden by their
+/// ACL, and deleted again. No message shows this difference: Corral has used up the watch, as both
+/// servers do for a connected client, and ZooKeeper has noticed nothing.
+pub(in crate::differential) fn awaited_in_vain(exchange: &Exchange) -> Vec<String> {
+    let seen = relative_zxid(&exchange.zxid_at_connect).unwrap_or_default();
+    let mut paths = Vec::new();
+
+    for request in &exchange.requests {
+        let Some(lists) = WatchLists::of(request) else { continue };
+        let since = match request.since {
+            Some(ZxidRef::Last(back)) => seen - back,
+            Some(ZxidRef::Fixed(_)) | None => 0,
+        };
+
+        let missed = || exchange.restricted_paths.iter().filter(|it| it.zxid_max > since);
+        paths.extend(lists.exist.into_iter().filter(|path| missed().any(|it| it.covers(path))));
+    }
+    paths
 }
 
 /// After it has withheld a missed event, Corral answers a list with the zxid that the client knew.
@@ -286,7 +302,5 @@ pub(super) fn zxids_and_order(exchange: &mut Exchange) -> Option<Repair> {
 
 /// Whether events with a zxid are in ascending order.
 fn is_zxid_order(messages: &[Message]) -> bool {
-    let zxid =
-        |message: &Message| message.field("zxid").strip_prefix('+').and_then(|zxid| zxid.parse::<u64>().ok());
-    messages.iter().filter_map(zxid).is_sorted()
+    messages.iter().filter_map(|message| relative_zxid(message.field("zxid"))).is_sorted()
 }

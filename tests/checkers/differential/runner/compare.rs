@@ -6,7 +6,7 @@ use crate::differential::exchange::Exchange;
 use crate::differential::intended::{self, Repair};
 use crate::differential::normalized::MessageKind;
 use crate::differential::reset::SuperUser;
-use crate::differential::restricted_paths::restricted_by;
+use crate::differential::restricted_paths::Restriction;
 
 /// A difference that is not intended.
 #[derive(Clone, Debug)]
@@ -45,9 +45,8 @@ impl ServerPair {
     /// Returns the zxids to ignore from here on, each with the index of the server that has it.
     fn compare(&mut self, step: usize, mut exchange: Exchange) -> Result<Vec<(usize, i64)>, Box<Difference>> {
         let original = exchange.clone();
-        self.restricted_paths.extend(exchange.requests.iter().flat_map(restricted_by));
+        self.restricted_paths.extend(Restriction::all_in(&exchange));
         exchange.restricted_paths.clone_from(&self.restricted_paths);
-        exchange.zxid_at_connect = self.servers[1].zxid_at_connect(exchange.client);
 
         let found = intended::remove_intended(&mut exchange);
         let [theirs, ours] = &exchange.messages;
@@ -71,6 +70,12 @@ impl ServerPair {
                     self.servers[1].exclude_zxids(1, absolute);
                     ignored.push((1, zxid));
                 }
+            }
+        }
+
+        if self.is_connected(exchange.client) {
+            for path in intended::awaited_in_vain(&exchange) {
+                self.remove_watch(exchange.client, &path);
             }
         }
         Ok(ignored)

@@ -15,6 +15,7 @@ use super::encode::RequestBuilder;
 use super::exchange::Exchange;
 use super::normalized::{Message, MessageKind};
 use super::reset::{self, SuperUser};
+use super::restricted_paths::Restriction;
 use super::server::ServerClients;
 use super::step::{ReconnectMode, Request, Step};
 
@@ -42,7 +43,7 @@ pub struct ServerPair {
     /// Whether an intended difference has made the states diverge, which ends the sequence.
     has_diverged: bool,
     /// Paths that were sent with a restricting ACL in this sequence.
-    restricted_paths: Vec<proto::Text>,
+    restricted_paths: Vec<Restriction>,
 
     /// Whether both servers require authentication.
     requires_auth: bool,
@@ -245,6 +246,9 @@ impl ServerPair {
         self.servers.iter_mut().for_each(|server| server.send(client, requests, barrier));
         let messages = self.servers.each_mut().map(|server| server.receive(client, requests, barrier));
         let mut exchange = Exchange::new(client, requests.to_vec(), messages);
+        // The client may connect again in this step, before the comparison.
+        exchange.zxid_at_connect = self.servers[1].zxid_at_connect(client);
+
         let rest = self.barrier(barrier.map(|_| client));
         for mut further in rest {
             if further.client == client {
