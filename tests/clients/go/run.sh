@@ -14,6 +14,10 @@ sed -i -e 's|\\d\\d/\\d\\d/\\d\\d\\d\\d|[0-9/-]{10}|' \
     -e 's|max: (\\d+)/(\\d+)|&[.0-9]*|' \
     -e '/buildTime, err :=/a if err != nil { buildTime, err = time.Parse("2006-01-02 15:04 MST", match[1]) }' \
     "$work/zk/flw.go"
+
+# This test reads at one member what it has just written at another. Neither server promises that
+# without a `sync`.
+sed -i '/zk2.Get("\/gozk-test")/i zk2.Sync("/gozk-test")' "$work/zk/cluster_test.go"
 (cd "$work/zk" && GO111MODULE=off go test -vet=off -c -o "$work/tests")
 
 # The tests start each server with `java -jar JAR server ZOO_CFG`, so a script takes Java's place.
