@@ -100,7 +100,12 @@ final class Queues {
         collector.isReplaced.set(true);
         QueueBase<String> consumer = next.call();
         consumer.start();
-        stage.until("all items had arrived", () -> collector.has(put));
+
+        // The backlog grows with the time that the faults took, so the limit is for each item.
+        while (!collector.has(put)) {
+            int arrived = collector.items.size();
+            stage.until("another item had arrived", () -> collector.items.size() > arrived || collector.has(put));
+        }
         consumer.close();
     }
 
