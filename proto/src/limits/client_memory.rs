@@ -16,6 +16,10 @@ pub const CLIENT_POOL_BYTES_MIN: u64 = 16 << 20;
 /// Largest result of [`CLIENT_POOL_DIVISOR`], and the size without a memory limit.
 pub const CLIENT_POOL_BYTES_MAX: u64 = 128 << 20;
 
+/// For each such part of a pool, the kernel may enlarge the receive buffer of one socket.
+/// At the limit: further clients that send much get [`CLIENT_RECEIVE_BUFFER_BYTES`].
+pub const POOL_BYTES_PER_WIDE_WINDOW: usize = 2 << 20;
+
 /// Time in which a client must send or receive [`CLIENT_PROGRESS_BYTES_MIN`] of an unfinished
 /// message. On timeout: its connection is stalled. If it holds more than its share of an exhausted
 /// pool, the server closes it: at once if others wait and few large messages move, and otherwise
@@ -43,9 +47,8 @@ pub const SEND_BUFFER_BYTES_MAX: usize = 128 << 10;
 /// memory limit of a container. At the limit: further bytes wait in the process.
 pub const CLIENT_UNSENT_BYTES_MAX: u32 = 64 << 10;
 
-/// The receive buffer of a client's socket while the pool for requests is exhausted. The kernel
-/// doubles it. At other times, it may grow to the connection's equal share of that pool.
-/// At the limit: further requests wait at the client.
+/// The receive buffer of a client's socket that is beyond [`POOL_BYTES_PER_WIDE_WINDOW`]. The
+/// kernel doubles it. At the limit: further requests wait at the client.
 pub const CLIENT_RECEIVE_BUFFER_BYTES: usize = 128 << 10;
 
 /// Encrypted bytes that wait for a client's socket. At the limit: no more are encrypted.

@@ -65,7 +65,8 @@ fn connection_limits() -> String {
          | about {writes}, or the member's part of `globalOutstandingLimit` \
          | the writes beyond a connection's equal share wait |\n\
          | bytes that a client can send in one round trip \
-         | an equal share of the memory for requests, and at least {window} \
+         | {window}, if {wide_min} to {wide_max} other connections of the member have sent large requests. \
+         Their number grows with the [memory limit](production.md#memory-limit) \
          | the client waits, which slows large writes from another region |\n\
          | unread events of a connection | {events} | the connection is closed |\n",
         credentials = size(limits::CREDENTIALS_BYTES_MAX as u64),
@@ -76,6 +77,8 @@ fn connection_limits() -> String {
         writes = size(limits::WRITES_IN_FLIGHT_BYTES_MAX as u64),
         // The kernel doubles the size that the server asks for.
         window = size(2 * limits::CLIENT_RECEIVE_BUFFER_BYTES as u64),
+        wide_min = limits::CLIENT_POOL_BYTES_MIN as usize / limits::POOL_BYTES_PER_WIDE_WINDOW,
+        wide_max = limits::CLIENT_POOL_BYTES_MAX as usize / limits::POOL_BYTES_PER_WIDE_WINDOW,
         events = count(limits::MAILBOX_EVENTS_MAX),
     )
 }

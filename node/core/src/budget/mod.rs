@@ -43,10 +43,12 @@ pub(crate) use pool::{Charge, Pool};
 pub(crate) use progress::Progress;
 use proto::limits::{
     CATCH_UP_STEP_BYTES, CLIENT_POOL_BYTES_MAX, CLIENT_POOL_BYTES_MIN, CLIENT_POOL_DIVISOR,
-    CONNECTION_ALLOWANCE_BYTES, SMALL_WRITE_BYTES_MAX, WRITES_IN_FLIGHT_BYTES_MAX,
+    CONNECTION_ALLOWANCE_BYTES, POOL_BYTES_PER_WIDE_WINDOW, SMALL_WRITE_BYTES_MAX,
+    WRITES_IN_FLIGHT_BYTES_MAX,
 };
 pub(crate) use shared_chunks::SharedCharge;
 pub(crate) use time_slice::{Slice, TimeSlice};
+use tokio::sync::Semaphore;
 use turn::Turn;
 
 /// The pools of one member.
@@ -62,6 +64,8 @@ pub struct ClientBudget {
     pub(crate) log: Arc<Pool>,
     /// The threads that serve clients. Each has one busy connection at a time.
     pub(crate) threads: Arc<Pool>,
+    /// The sockets whose receive buffer the kernel may enlarge.
+    pub(crate) wide_windows: Semaphore,
     /// The bytes of missed events in one time slice.
     pub(crate) replay_step_bytes: usize,
 }
@@ -91,6 +95,7 @@ impl ClientBudget {
             events: memory(bytes),
             log: Arc::new(Pool::new(WRITES_IN_FLIGHT_BYTES_MAX.min(bytes), SMALL_WRITE_BYTES_MAX)),
             threads: Arc::new(Pool::new(threads, 0)),
+            wide_windows: Semaphore::new(bytes / POOL_BYTES_PER_WIDE_WINDOW),
             replay_step_bytes: CATCH_UP_STEP_BYTES,
         }
     }

@@ -40,7 +40,7 @@ pub(in crate::client) async fn serve(
         shutdown: pin!(shutdown.cancelled_owned()),
         connection,
         stream,
-        receive_window: ReceiveWindow::default(),
+        receive_window: ReceiveWindow::Undecided,
         has_unsent_limit: true,
         last_pass_at: None,
     };
@@ -70,7 +70,7 @@ struct Driver<'a, 'context, S> {
     stream: &'a mut S,
     timer: Pin<&'a mut Sleep>,
     shutdown: Pin<&'a mut WaitForCancellationFutureOwned>,
-    receive_window: ReceiveWindow,
+    receive_window: ReceiveWindow<'context>,
     has_unsent_limit: bool,
     /// When the last pass began, unless the connection has waited since.
     last_pass_at: Option<Instant>,
@@ -121,17 +121,18 @@ impl<S: ClientStream> Driver<'_, '_, S> {
             return Ok(true);
         }
 
+        // This precedes the read, because reading is what makes the kernel enlarge its buffer.
+        if connection.inbox.expects_much()
+            && let Some(socket) = stream.socket()
+        {
+            self.receive_window.decide(socket, &connection.context.budget.wide_windows)?;
+        }
+
         let read = pin!(stream.read_buf(connection.inbox.read_buffer())).poll(cx)?;
         match read {
             Poll::Pending => connection.inbox.record_drained(),
             Poll::Ready(0) => return Err(ConnectionEnd::ClientDisconnected),
             Poll::Ready(bytes) => connection.on_read(bytes, now),
-        }
-
-        if connection.inbox.was_filled()
-            && let Some(socket) = stream.socket()
-        {
-            self.receive_window.limit(socket, connection.inbox.account.pool())?;
         }
         Ok(read.is_pending())
     }

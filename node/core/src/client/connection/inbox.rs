@@ -20,6 +20,9 @@ const SMALL_READ_BYTES: usize = 1 << 10;
 /// With less free space, the buffer is replaced before the next read.
 const SPARE_BYTES_MIN: usize = SMALL_READ_BYTES / 4;
 
+/// From reads of this size on, the kernel may enlarge the socket's receive buffer.
+const LARGE_READ_BYTES: usize = 16 << 10;
+
 /// Bytes of the length of a frame.
 const LENGTH_BYTES: usize = 4;
 
@@ -223,6 +226,11 @@ impl Inbox {
     /// Whether the last read has filled its buffer, so that the client has probably sent more.
     pub(super) const fn was_filled(&self) -> bool {
         self.was_filled
+    }
+
+    /// Whether the client sends a large frame, or many small ones at once.
+    pub(super) fn expects_much(&self) -> bool {
+        self.admitted.unwrap_or(0).max(self.read_bytes) >= LARGE_READ_BYTES
     }
 
     /// Records that the socket has nothing more.

@@ -1,40 +1,47 @@
-//! Keeps the kernel's receive buffer of a socket within the connection's equal share.
+//! Limits how many sockets have a large receive buffer in the kernel.
 //!
 //! The kernel enlarges that buffer as far as a distant client needs it, and counts it towards the
 //! memory limit of a container. A thousand clients that the member holds back would fill gigabytes.
+//!
+//! A buffer that has grown must never shrink, because its room is promised to the client. The
+//! kernel would drop what no longer fits, and the client would repeat that at doubling intervals.
+//! When its turn comes, it would then pause about as long as it has waited, and count as stalled.
+//! So the member decides once for each socket, before the buffer grows.
 
 use std::io;
 
 use proto::limits::CLIENT_RECEIVE_BUFFER_BYTES;
 use socket2::SockRef;
 use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::budget::Pool;
-
-/// The size of one socket's receive buffer.
-#[derive(Debug, Default)]
-pub(super) struct ReceiveWindow {
-    /// The size that the member has set. From then on, the kernel no longer chooses one.
-    fixed_bytes: Option<usize>,
+/// Who chooses the size of one socket's receive buffer.
+#[derive(Debug)]
+pub(super) enum ReceiveWindow<'a> {
+    /// The client has sent too little for the buffer to grow.
+    Undecided,
+    /// The kernel chooses the size, until the connection ends.
+    Wide { _permit: SemaphorePermit<'a> },
+    /// The member has fixed the size.
+    Narrow,
 }
 
-impl ReceiveWindow {
-    /// Follows the share in the pool for requests. Only a client that sends much needs this.
-    pub(super) fn limit(&mut self, socket: &TcpStream, requests: &Pool) -> io::Result<()> {
-        // The share does not count the connections that wait, but they have buffers too.
-        let share = if requests.is_contended() { 0 } else { requests.share() };
-        // The kernel doubles the size that it is given. Powers of two make changes rare.
-        let bytes = 1 << CLIENT_RECEIVE_BUFFER_BYTES.max(share / 2).ilog2();
-
-        let socket = SockRef::from(socket);
-        let must_change = match self.fixed_bytes {
-            Some(fixed_bytes) => fixed_bytes != bytes,
-            None => bytes == CLIENT_RECEIVE_BUFFER_BYTES || socket.recv_buffer_size()? > share,
-        };
-        if must_change {
-            socket.set_recv_buffer_size(bytes)?;
-            self.fixed_bytes = Some(bytes);
+impl<'a> ReceiveWindow<'a> {
+    /// Decides for a client that begins to send much. A further call changes nothing.
+    pub(super) fn decide(&mut self, socket: &TcpStream, wide_windows: &'a Semaphore) -> io::Result<()> {
+        if !matches!(self, Self::Undecided) {
+            return Ok(());
         }
+        if let Ok(permit) = wide_windows.try_acquire() {
+            *self = Self::Wide { _permit: permit };
+            return Ok(());
+        }
+
+        // The kernel doubles the size that it is given, and reports the result.
+        let socket = SockRef::from(socket);
+        let present_bytes = socket.recv_buffer_size()?.div_ceil(2);
+        socket.set_recv_buffer_size(CLIENT_RECEIVE_BUFFER_BYTES.max(present_bytes))?;
+        *self = Self::Narrow;
         Ok(())
     }
 }
@@ -44,25 +51,42 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::budget::{Charge, ClientBudget};
+
+    async fn socket_of(listener: &TcpListener, bytes: usize) -> TcpStream {
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        SockRef::from(&socket).set_recv_buffer_size(bytes / 2).unwrap();
+        socket
+    }
+
+    fn size_of_buffer(socket: &TcpStream) -> usize {
+        SockRef::from(socket).recv_buffer_size().unwrap()
+    }
 
     #[tokio::test]
-    async fn buffer_is_small_only_while_the_pool_is_exhausted() {
+    async fn window_stays_wide_beside_a_crowd_and_its_end_makes_room() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let size = || SockRef::from(&socket).recv_buffer_size().unwrap();
-        let pool = ClientBudget::default().requests;
-        let mut window = ReceiveWindow::default();
+        let socket = socket_of(&listener, 64 << 10).await;
+        let wide_windows = Semaphore::new(1);
+        let mut window = ReceiveWindow::Undecided;
 
-        window.limit(&socket, &pool).unwrap();
-        assert_eq!(window.fixed_bytes, None, "the kernel chooses");
+        window.decide(&socket, &wide_windows).unwrap();
+        assert_eq!(wide_windows.available_permits(), 0);
+        window.decide(&socket, &wide_windows).unwrap();
+        assert_eq!(size_of_buffer(&socket), 64 << 10, "the member has set no size");
 
-        let crowd = Charge::new(&pool, 1 << 30);
-        window.limit(&socket, &pool).unwrap();
-        assert_eq!(size(), 2 * CLIENT_RECEIVE_BUFFER_BYTES);
+        drop(window);
+        assert_eq!(wide_windows.available_permits(), 1);
+    }
 
-        drop(crowd);
-        window.limit(&socket, &pool).unwrap();
-        assert!(size() > 2 * CLIENT_RECEIVE_BUFFER_BYTES);
+    #[tokio::test]
+    async fn narrow_window_is_never_smaller_than_before() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let wide_windows = Semaphore::new(0);
+
+        for (before_kib, after_kib) in [(64, 256), (256, 256), (384, 384)] {
+            let socket = socket_of(&listener, before_kib << 10).await;
+            ReceiveWindow::Undecided.decide(&socket, &wide_windows).unwrap();
+            assert_eq!(size_of_buffer(&socket), after_kib << 10);
+        }
     }
 }
