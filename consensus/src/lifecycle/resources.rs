@@ -90,11 +90,13 @@ pub(crate) fn open(
 
     let has_log = Log::exists_in(&dirs.log);
     let has_state = state::exists_in(&dirs.state);
-    if !has_log && !has_state {
+    let _claim = if has_log || has_state {
+        None
+    } else {
         check_no_zookeeper_data(&config.data_dir)?;
         check_no_zookeeper_data(&config.log_dir)?;
-        dirs.claim_for_start()?;
-    }
+        Some(dirs.claim_for_start()?)
+    };
     if !has_log && has_state {
         log_link::handle_missing_log(config, &dirs)?;
     }

@@ -62,7 +62,11 @@ impl DataDirs {
         if let Some(report) = self.resume_installation()? {
             return Err(Fault::Other(format!("{report}. If that was this command, it is done")));
         }
+        self.lock_databases()
+    }
 
+    /// Takes the locks that exist. An empty folder has none.
+    pub(super) fn lock_databases(&self) -> Result<DataDirLocks, Fault> {
         let mut files = Vec::new();
         for database in std::iter::once(self.log.clone()).chain(state::database_dirs(&self.state)) {
             files.extend(self.lock_database(&database)?);

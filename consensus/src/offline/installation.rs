@@ -19,7 +19,9 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use super::data_dirs::{DataDirs, REPLACEMENT_SUFFIX, delete, io_fault, rename, sync_parent, with_suffix};
+use super::data_dirs::{
+    DataDirLocks, DataDirs, REPLACEMENT_SUFFIX, delete, io_fault, rename, sync_parent, with_suffix,
+};
 use super::draft_lock::{DraftLock, delete_abandoned};
 use crate::Fault;
 use crate::log::Log;
@@ -87,14 +89,15 @@ impl DataDirs {
         sync_parent(&self.new_state())
     }
 
-    /// Claims empty disks for a member that starts.
-    pub(crate) fn claim_for_start(&self) -> Result<(), Fault> {
+    /// Claims empty disks for a member that starts. It keeps the turn until it has locked its log.
+    pub(crate) fn claim_for_start(&self) -> Result<File, Fault> {
         let failed = |error| io_fault("create the directory", &self.log, error);
         fs::create_dir_all(self.log_parent()).map_err(failed)?;
 
-        let _turn = self.take_turn()?;
+        let turn = self.take_turn()?;
         self.check_no_draft()?;
-        create_private_dir(&self.log).map_err(failed)
+        create_private_dir(&self.log).map_err(failed)?;
+        Ok(turn)
     }
 
     /// Claims empty disks for a command, and begins its draft.
@@ -110,6 +113,16 @@ impl DataDirs {
     pub(super) fn begin_replacement(&self) -> Result<DraftLock, Fault> {
         self.create_parents()?;
         DraftLock::create(&self.new_state())
+    }
+
+    /// Begins a draft that is to replace existing folders. They may have been empty when the caller
+    /// locked them, so a member may have started in them since.
+    pub(super) fn claim_for_replacement(&self) -> Result<(DraftLock, DataDirLocks), Fault> {
+        self.create_parents()?;
+
+        let _turn = self.take_turn()?;
+        let locks = self.lock_databases()?;
+        Ok((DraftLock::create(&self.new_state())?, locks))
     }
 
     /// Refuses if the member has a log or a state.

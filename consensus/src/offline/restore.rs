@@ -144,7 +144,12 @@ pub fn restore(path: &Path, config: &Config, options: RestoreOptions) -> Result<
     let membership = membership(config)?;
     let last = LogId::new_term_index(1, backup.position.index);
     // On empty disks, the member may have started while the backup was read.
-    let draft = if has_data { dirs.begin_replacement()? } else { dirs.claim_for_draft()? };
+    let (draft, _later_locks) = if has_data {
+        let (draft, locks) = dirs.claim_for_replacement()?;
+        (draft, Some(locks))
+    } else {
+        (dirs.claim_for_draft()?, None)
+    };
     let old_dirs = replace_data(&dirs, draft, membership, &machine, (last, 1), cluster)?;
     Ok(Restored {
         backup,

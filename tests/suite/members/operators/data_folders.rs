@@ -155,11 +155,28 @@ fn import_that_finds_no_files_leaves_the_member_free_to_start_empty() {
 
 #[test]
 fn restore_leaves_a_member_alone_that_has_started_meanwhile() {
-    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
+    let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
+
+    let text = restore_across_a_start(ensemble, &["restore"]);
+    assert!(text.contains("member 1 has data in"), "{text}");
+}
+
+#[test]
+fn restore_replaces_no_member_that_has_started_in_an_empty_folder() {
+    let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
+    shell(&ensemble, "mkdir -p data/log");
+
+    let text = restore_across_a_start(ensemble, &["restore", "--replace"]);
+    assert!(text.contains("member 1 runs"), "{text}");
+}
+
+/// Starts the member while the command reads its backup, and checks that it keeps its data.
+/// Returns the command's output.
+fn restore_across_a_start(mut ensemble: Ensemble, arguments: &[&str]) -> String {
     let (pipe, config) = (ensemble.directory(1).join("backup"), ensemble.directory(1).join("zoo.cfg"));
     let backup = fs::read(BACKUP).unwrap();
     shell(&ensemble, "mkfifo backup");
-    let mut command = corral_command(&["restore"]);
+    let mut command = corral_command(arguments);
     let restore = command.arg(&pipe).arg(config).stderr(Stdio::piped()).spawn().unwrap();
 
     // This returns when the command has found the disks empty, and opens the backup.
@@ -170,9 +187,9 @@ fn restore_leaves_a_member_alone_that_has_started_meanwhile() {
     drop(writer);
 
     let text = output_text(&restore.wait_with_output().unwrap());
-    assert!(text.contains("member 1 has data in"), "{text}");
     ensemble.kill(1);
     start_and_find(&mut ensemble, "/first");
+    text
 }
 
 #[test]
