@@ -19,6 +19,8 @@ pub(super) struct KeepAlive {
     sent_at: Instant,
     /// Since when the connection has waited for a turn or for a search.
     delayed_since: Option<Instant>,
+    /// Whether a long delay has ended, and the client has heard nothing since.
+    has_lost_time: bool,
     /// Whether that delay has caused an early reply.
     is_repeating: bool,
     /// The time of an early connect response, until the first ping reply.
@@ -34,6 +36,7 @@ impl KeepAlive {
             answered_early: 0,
             sent_at,
             delayed_since: None,
+            has_lost_time: false,
             is_repeating: false,
             early_response_at,
         }
@@ -46,10 +49,14 @@ impl KeepAlive {
     /// Records that the socket has taken data.
     pub(super) const fn sent(&mut self, now: Instant) {
         self.sent_at = now;
+        self.has_lost_time = false;
     }
 
     /// Records whether the connection waits for a turn or for a search.
     pub(super) fn set_delayed(&mut self, is_delayed: bool, now: Instant) {
+        let has_ended_long_delay = !is_delayed && self.long_delay_from().is_some_and(|from| from <= now);
+        self.has_lost_time |= has_ended_long_delay;
+
         self.delayed_since = is_delayed.then(|| self.delayed_since.unwrap_or(now));
         self.is_repeating &= is_delayed;
     }
@@ -66,17 +73,20 @@ impl KeepAlive {
 
         // Pings behind a request that waits for memory stay unread. After its first early reply,
         // the member assumes that there are some.
-        let delayed_since = self.delayed_since?;
         let has_ping = self.unanswered > 0 || (!is_reading && self.is_repeating);
+        let silent_at = self.sent_at + self.silence_max(has_ping);
 
-        // Most delays end at once, and must not cause a reply after a quiet time.
-        let long_from = delayed_since + self.timeout / 8;
-        Some(long_from.max(self.sent_at + self.silence_max(has_ping)))
+        // A turn may come just before that time, and its request must still pass the log.
+        if self.has_lost_time {
+            return Some(silent_at);
+        }
+        Some(self.long_delay_from()?.max(silent_at))
     }
 
     /// Records an early ping reply.
     pub(super) const fn answer_early(&mut self) {
         self.is_repeating = true;
+        self.has_lost_time = false;
         self.early_response_at = None;
         if self.unanswered > 0 {
             self.unanswered -= 1;
@@ -93,6 +103,12 @@ impl KeepAlive {
         }
         self.unanswered = self.unanswered.saturating_sub(1);
         true
+    }
+
+    /// When the present delay begins to count. Most delays end at once, and must not cause a reply
+    /// after a quiet time.
+    fn long_delay_from(&self) -> Option<Instant> {
+        Some(self.delayed_since? + self.timeout / 8)
     }
 
     /// The silence of the member after which a ping reply is due. A client never pings while it
@@ -148,6 +164,28 @@ mod tests {
 
             pings.set_delayed(true, at(delayed_at));
             assert_eq!(pings.due_at(true, true), Some(at(due_at)));
+        }
+    }
+
+    #[test]
+    fn long_delay_causes_one_reply_even_after_its_end() {
+        for (turn_at, next_delay_at, due_at) in
+            [(11, None, Some(12)), (11, Some(11), Some(12)), (2, None, None), (2, Some(11), Some(14))]
+        {
+            let start = Instant::now();
+            let at = |seconds| start + Duration::from_secs(seconds);
+            let mut pings = KeepAlive::new(TIMEOUT, None, start);
+
+            pings.set_delayed(true, start);
+            pings.set_delayed(false, at(turn_at));
+            if let Some(next_delay_at) = next_delay_at {
+                pings.set_delayed(true, at(next_delay_at));
+            }
+            assert_eq!(pings.due_at(true, true), due_at.map(at));
+
+            pings.set_delayed(false, at(12));
+            pings.sent(at(12));
+            assert_eq!(pings.due_at(true, true), None, "a client must leave if its write is stuck");
         }
     }
 }
