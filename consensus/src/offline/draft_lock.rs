@@ -29,7 +29,7 @@ impl DraftLock {
             Ok(()) => Ok(Self(folder)),
             Err(TryLockError::WouldBlock) => Err(Fault::Other(format!(
                 "another process is writing {}: the member follows ZooKeeper, or a command for it \
-                 has not ended. Stop that process first",
+                 has not ended. Wait for that process, or stop it",
                 draft.display()
             ))),
             Err(TryLockError::Error(error)) => Err(io_fault("lock", draft, error)),
@@ -42,6 +42,12 @@ impl Drop for DraftLock {
         // Closing is not enough, because a child process shares the file until its `exec`.
         let _unlocked = self.0.unlock();
     }
+}
+
+/// Refuses if a process is writing this draft.
+pub(super) fn check_abandoned(draft: &Path) -> Result<(), Fault> {
+    let folder = File::open(draft).map_err(|error| io_fault("open", draft, error))?;
+    DraftLock::take(folder, draft).map(drop)
 }
 
 /// Deletes a draft, if it exists. Refuses if a process is writing it.

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use super::data_dirs::{
     DataDirLocks, DataDirs, REPLACEMENT_SUFFIX, delete, io_fault, rename, sync_parent, with_suffix,
 };
-use super::draft_lock::{DraftLock, delete_abandoned};
+use super::draft_lock::{DraftLock, check_abandoned, delete_abandoned};
 use crate::Fault;
 use crate::log::Log;
 use crate::runtime::create_private_dir;
@@ -142,6 +142,8 @@ impl DataDirs {
         if !draft.exists() {
             return Ok(());
         }
+
+        check_abandoned(&draft)?;
         Err(Fault::Other(format!(
             "member {} has no data, and {} is from an import, a restore or a recovery that has not \
              finished. If the other members have the tree, or if you want an empty tree, delete that \

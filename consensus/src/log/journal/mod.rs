@@ -161,9 +161,10 @@ pub(super) fn lock(dir: &Path) -> Result<JournalLock, Fault> {
     let file = options.open(dir.join("LOCK")).map_err(failed)?;
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(JournalLock(file)),
-        Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => {
-            Err(Fault::Other(format!("the log in {directory} cannot be opened: another member has it open")))
-        }
+        Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => Err(Fault::Other(format!(
+            "the log in {directory} cannot be opened: another member has it open, \
+             or a command such as a restore"
+        ))),
         Err(error) => Err(failed(error.into())),
     }
 }

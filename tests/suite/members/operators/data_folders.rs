@@ -126,6 +126,16 @@ fn command_reports_the_installation_that_it_finishes_and_stops() {
     start_and_find(&mut ensemble, "/first");
 }
 
+#[test]
+fn start_names_a_command_that_is_still_writing() {
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
+    shell(&ensemble, "mkdir -p data/state.new");
+    let draft = fs::File::open(ensemble.directory(1).join("data/state.new")).unwrap();
+    draft.lock().unwrap();
+
+    assert_refuses(&mut ensemble, 1, "another process is writing");
+}
+
 /// The runbooks empty a member in this way, so the forced ensemble must not come back.
 #[test]
 fn removal_of_log_and_state_cancels_an_installation() {
