@@ -65,8 +65,9 @@ fn connection_limits() -> String {
          | about {writes}, or the member's part of `globalOutstandingLimit` \
          | the writes beyond a connection's equal share wait |\n\
          | bytes that a client can send in one round trip \
-         | {window}, if {wide_min} to {wide_max} other connections of the member have sent large requests. \
-         Their number grows with the [memory limit](production.md#memory-limit) \
+         | what a socket buffer of {window} holds. The first {wide_min} connections of a member that \
+         send much are exempt until they close, or up to {wide_max} with a higher \
+         [memory limit](production.md#memory-limit) \
          | the client waits, which slows large writes from another region |\n\
          | unread events of a connection | {events} | the connection is closed |\n",
         credentials = size(limits::CREDENTIALS_BYTES_MAX as u64),
