@@ -89,7 +89,7 @@ impl DataDirs {
         sync_parent(&self.new_state())
     }
 
-    /// Claims empty disks for a member that starts. It keeps the turn until it has locked its log.
+    /// Claims empty disks for a start. The caller must keep the result until its log is locked.
     pub(crate) fn claim_for_start(&self) -> Result<File, Fault> {
         let failed = |error| io_fault("create the directory", &self.log, error);
         fs::create_dir_all(self.log_parent()).map_err(failed)?;

@@ -16,7 +16,7 @@ pub const CLIENT_POOL_BYTES_MIN: u64 = 16 << 20;
 /// Largest result of [`CLIENT_POOL_DIVISOR`], and the size without a memory limit.
 pub const CLIENT_POOL_BYTES_MAX: u64 = 128 << 20;
 
-/// For each such part of a pool, the kernel may enlarge the receive buffer of one socket.
+/// The pool for replies divided by this is the number of sockets whose receive buffer may grow.
 /// At the limit: further clients that send much get [`CLIENT_RECEIVE_BUFFER_BYTES`].
 pub const POOL_BYTES_PER_WIDE_WINDOW: usize = 2 << 20;
 
@@ -47,7 +47,7 @@ pub const SEND_BUFFER_BYTES_MAX: usize = 128 << 10;
 /// memory limit of a container. At the limit: further bytes wait in the process.
 pub const CLIENT_UNSENT_BYTES_MAX: u32 = 64 << 10;
 
-/// The receive buffer of a client's socket that is beyond [`POOL_BYTES_PER_WIDE_WINDOW`]. The
+/// The receive buffer of a socket that may not grow (see [`POOL_BYTES_PER_WIDE_WINDOW`]). The
 /// kernel doubles it. At the limit: further requests wait at the client.
 pub const CLIENT_RECEIVE_BUFFER_BYTES: usize = 128 << 10;
 

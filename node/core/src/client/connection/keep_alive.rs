@@ -21,7 +21,7 @@ pub(super) struct KeepAlive {
     delayed_since: Option<Instant>,
     /// Whether a long delay has ended, and the client has heard nothing since.
     has_lost_time: bool,
-    /// Whether that delay has caused an early reply.
+    /// Whether the present delay has caused an early reply.
     is_repeating: bool,
     /// The time of an early connect response, until the first ping reply.
     early_response_at: Option<Instant>,
