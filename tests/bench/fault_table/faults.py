@@ -33,6 +33,8 @@ class Fault:
     # If one member is hit, the clients of the others write again within these seconds. `None` if
     # the writes must wait for longer: at 3 Mbit/s, 900 kB need 4.8 s to reach two followers.
     pause_max: float | None = 3.0
+    # The seconds until the leader dies, in the row that kills it.
+    kill_after: float = 5.0
 
 
 def disk(line: str) -> Injection:
@@ -120,7 +122,9 @@ FAULTS = {
     "output-blocked": Fault(ANY, lambda victim, _: victim.block_output()),
     "cpu-tenth": Fault(ANY, lambda victim, _: victim.limit_cpu(0.1)),
     "3-mbit": Fault(ANY, slow_link),
-    "3-mbit-900-kB": Fault(ANY, slow_link, has_large_write=True, pause_max=None),
+    # The leader dies in the middle of the transfer. Near its end, chance decides whether only one
+    # follower has the write. Either server then needs 2.4 s more to pass it on to the other.
+    "3-mbit-900-kB": Fault(ANY, slow_link, has_large_write=True, pause_max=None, kill_after=2.5),
     "loss-10%": Fault(ANY, outgoing("--match statistic --mode random --probability 0.1 --jump DROP")),
     "inbound-closed": Fault(ONE, inbound("DROP")),
     "outbound-closed": Fault(

@@ -21,7 +21,6 @@ from hosts import Host, create_bridge
 from kazoo.retry import KazooRetry
 from members import Member, configure, wait_for_roles
 
-KILL_AFTER_SECONDS = 5
 RECOVERY_SECONDS_MAX = 90
 
 log = logging.getLogger("trial")
@@ -57,7 +56,7 @@ def inject(row: str, members: list[Member], writer: Writer) -> list[Member]:
     if fault.has_large_write:
         writer.client.create_async("/large", os.urandom(900_000))
     if target.endswith("+kill"):
-        time.sleep(KILL_AFTER_SECONDS)
+        time.sleep(fault.kill_after)
         members[0].send_signal(signal.SIGKILL)
         return members[1:]
     return [member for member in members if member not in victims] or members
