@@ -12,6 +12,7 @@ import os
 import statistics
 import subprocess
 import tempfile
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -21,7 +22,7 @@ from kazoo.client import KazooClient
 CHECKOUT = Path(__file__).resolve().parents[2]
 PORTS = {"corral1": 12181, "corral2": 12182, "corral3": 12183}
 
-# The clients write for this long before the kill, and for this long after it.
+# The clients write for this long before the kill, and for this long after `docker kill` has returned.
 SECONDS_BEFORE = 0.5
 SECONDS_AFTER = 2.0
 
@@ -55,12 +56,11 @@ def write_tls_settings(folder: Path) -> Path:
     return settings
 
 
-def longest_pause(client: KazooClient) -> float:
-    """Writes around the moment of a kill, and returns the longest time between two replies."""
+def longest_pause(client: KazooClient, done: threading.Event) -> float:
+    """Writes until `done` is set, and returns the longest time between two replies."""
     last, longest = time.monotonic(), 0.0
-    end = last + SECONDS_BEFORE + SECONDS_AFTER
 
-    while last < end:
+    while not done.is_set():
         client.set("/", b"")
         now = time.monotonic()
         last, longest = now, max(longest, now - last)
@@ -73,21 +73,29 @@ def kill_leader(compose: list[str]) -> float:
     clients = {member: KazooClient(f"127.0.0.1:{port}") for member, port in PORTS.items()}
     for client in clients.values():
         client.start()
+
     (leader,) = (member for member, client in clients.items() if "Mode: leader" in client.command(b"srvr"))
     container = run(*compose, "ps", "-q", leader)
-    clients.pop(leader).stop()
+    clients[leader].stop()
+    writers = [client for member, client in clients.items() if member != leader]
 
+    done = threading.Event()
     with ThreadPoolExecutor() as threads:
-        pauses = threads.map(longest_pause, clients.values())
-        time.sleep(SECONDS_BEFORE)
-        run("docker", "kill", container)
-        pause = max(pauses)
+        pauses = [threads.submit(longest_pause, writer, done) for writer in writers]
+        try:
+            time.sleep(SECONDS_BEFORE)
+            run("docker", "kill", container)
+            time.sleep(SECONDS_AFTER)
+        finally:
+            done.set()
 
     for client in clients.values():
         client.stop()
+        client.close()
+
     run("docker", "start", container)
     run("deploy/docker/wait-healthy.sh")
-    return pause
+    return max(pause.result() for pause in pauses)
 
 
 def main() -> None:
