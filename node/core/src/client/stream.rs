@@ -11,9 +11,6 @@ use tokio_rustls::server::TlsStream;
 /// A client's stream. The connection's driver is compiled once for each implementation, so a plain
 /// TCP stream pays nothing for the others.
 pub trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {
-    /// Whether written data may stay in the stream until it is flushed.
-    const NEEDS_FLUSH: bool = false;
-
     /// Waits until the connection may make its next pass. A connection that always has work must
     /// let the other tasks of its thread run. A simulation lets time pass here.
     fn poll_pass(&mut self, cx: &mut Context<'_>) -> Poll<()> {
@@ -38,6 +35,11 @@ pub trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {
 
     /// Returns the socket that carries the stream, if there is one.
     fn socket(&mut self) -> Option<&mut TcpStream> {
+        None
+    }
+
+    /// Returns the stream itself if it is TLS.
+    fn tls(&mut self) -> Option<&mut TlsStream<TcpStream>> {
         None
     }
 }
@@ -65,8 +67,6 @@ impl ClientStream for TcpStream {
 }
 
 impl ClientStream for TlsStream<TcpStream> {
-    const NEEDS_FLUSH: bool = true;
-
     fn has_unread_bytes(&self) -> bool {
         let (socket, tls) = self.get_ref();
         // rustls wants no further record while it holds decrypted bytes.
@@ -79,6 +79,10 @@ impl ClientStream for TlsStream<TcpStream> {
 
     fn socket(&mut self) -> Option<&mut TcpStream> {
         Some(self.get_mut().0)
+    }
+
+    fn tls(&mut self) -> Option<&mut Self> {
+        Some(self)
     }
 }
 

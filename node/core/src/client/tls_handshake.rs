@@ -2,7 +2,7 @@
 
 use std::io;
 
-use proto::limits::{CONNECT_TIMEOUT, TLS_UNSENT_BYTES_MAX};
+use proto::limits::CONNECT_TIMEOUT;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::server::TlsStream;
@@ -37,8 +37,7 @@ pub(super) async fn accept(
     let deadline = Instant::now() + CONNECT_TIMEOUT;
     let handshake = async {
         let acceptor = tls.certificates.acceptor();
-        let mut stream = turn.perform(acceptor.accept(stream)).await?;
-        stream.get_mut().1.set_buffer_limit(Some(TLS_UNSENT_BYTES_MAX));
+        let stream = turn.perform(acceptor.accept(stream)).await?;
         if tls.checks_names {
             check_name(&acceptor, &stream).await?;
         }

@@ -8,13 +8,13 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Buf;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::receive_window::ReceiveWindow;
+use super::tls_records::RecordWriter;
 use super::{Connection, Intake};
 use crate::budget::Slice;
 use crate::client::close::{ConnectionEnd, close_with_confirmation, lift_unsent_limit};
@@ -41,6 +41,7 @@ pub(in crate::client) async fn serve(
         connection,
         stream,
         receive_window: ReceiveWindow::Undecided,
+        records: RecordWriter::default(),
         has_unsent_limit: true,
         last_pass_at: None,
     };
@@ -71,6 +72,7 @@ struct Driver<'a, 'context, S> {
     timer: Pin<&'a mut Sleep>,
     shutdown: Pin<&'a mut WaitForCancellationFutureOwned>,
     receive_window: ReceiveWindow<'context>,
+    records: RecordWriter,
     has_unsent_limit: bool,
     /// When the last pass began, unless the connection has waited since.
     last_pass_at: Option<Instant>,
@@ -153,14 +155,15 @@ impl<S: ClientStream> Driver<'_, '_, S> {
             lift_unsent_limit(*stream);
         }
 
-        let written = if connection.outbox.has_remaining() {
-            pin!(stream.write_buf(&mut connection.outbox)).poll(cx)?
+        let written = if let Some(tls) = stream.tls() {
+            let written = self.records.poll_write(cx, tls, &mut connection.outbox)?;
+            connection.outbox.needs_flush = tls.get_ref().1.wants_write();
+            written
         } else {
-            pin!(stream.flush()).poll(cx)?.map(|()| 0)
+            pin!(stream.write_buf(&mut connection.outbox)).poll(cx)?
         };
         let Poll::Ready(bytes) = written else { return Ok(connection.liveness.write_blocked()) };
 
-        connection.outbox.needs_flush = S::NEEDS_FLUSH && bytes > 0;
         connection.on_written(bytes, now);
         Ok(true)
     }

@@ -13,6 +13,7 @@
 //! * [`deadlines`] has everything that happens because time has passed.
 //! * [`requests`] decodes and starts requests, as far as their [`admission`] allows.
 //! * [`deliveries`] encodes the mailbox, and [`replay`] the missed events in it.
+//! * [`tls_records`] gives each packet of the outbox its own records, if the client uses TLS.
 //! * [`liveness`] decides whether the client lives, and [`keep_alive`] shows the client that its
 //!   member does. Everything but such an early ping reply has the order of the mailbox.
 //!
@@ -33,6 +34,7 @@ mod read_ahead;
 mod receive_window;
 mod replay;
 mod requests;
+mod tls_records;
 mod watch_updates;
 
 use std::collections::VecDeque;
