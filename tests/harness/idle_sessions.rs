@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
@@ -220,14 +219,14 @@ impl IdleSession {
         let stream = timeout_at(deadline, TcpStream::connect(address)).await??;
         stream.set_nodelay(true)?;
         let mut connection = FrameStream::new(stream);
-        connection.stream.write_all(&encode_connect_request(&self.request)).await?;
+        connection.write(&encode_connect_request(&self.request)).await?;
         let response = decode_connect_response(timeout_at(deadline, connection.read_frame()).await??)?;
         if let Err(lost) = self.request.accept(&response) {
             return Ok(Err(lost));
         }
         if let (false, Some(parent)) = (self.has_ephemeral, &shared.options.ephemerals_parent) {
             let create = Op::create(&format!("{parent}/e{}", self.number), b"", flags::EPHEMERAL);
-            connection.stream.write_all(&encode_request(1, &create)).await?;
+            connection.write(&encode_request(1, &create)).await?;
             let Packet::Reply(reply) = decode_packet(timeout_at(deadline, connection.read_frame()).await??)?
             else {
                 return Err(io::Error::other("unexpected event"));
@@ -240,7 +239,7 @@ impl IdleSession {
             self.has_ephemeral = true;
         }
         if shared.options.watches > 0 {
-            connection.stream.write_all(&encode_request(SET_WATCHES_XID, &self.set_watches())).await?;
+            connection.write(&encode_request(SET_WATCHES_XID, &self.set_watches())).await?;
             match decode_packet(timeout_at(deadline, connection.read_frame()).await??)? {
                 Packet::Reply(reply) if reply.err == 0 => self.update_last_zxid(&reply),
                 other => return Err(io::Error::other(format!("the watches were not set: {other:?}"))),
@@ -279,7 +278,7 @@ impl IdleSession {
                         return Err(ErrorKind::TimedOut.into());
                     }
                     let ping = encode_request(PING_XID, &Op::ping());
-                    timeout(interval, connection.stream.write_all(&ping)).await??;
+                    timeout(interval, connection.write(&ping)).await??;
                     next += interval;
                 }
             }

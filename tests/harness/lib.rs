@@ -72,6 +72,7 @@ pub mod tree;
 pub mod wait;
 pub mod watcher;
 pub mod watches;
+pub mod wire;
 
 pub use build_once::build_once;
 pub use connection::{ConnectResponse, Connection, Packet};

@@ -11,6 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use harness::connection::{
     ConnectRequest, PING_XID, decode_connect_response, encode_connect_request, encode_request,
 };
+use harness::wire::WireChecker;
 use harness::{ConnectResponse, Op};
 use proto::jute::frame;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -29,6 +30,7 @@ pub(super) struct Link {
     timeout: Duration,
     received: BytesMut,
     unsent: VecDeque<BytesMut>,
+    checker: WireChecker,
     sent_at: Instant,
     /// When bytes last arrived.
     pub(super) heard_at: Instant,
@@ -49,18 +51,19 @@ impl Link {
         let now = Instant::now();
         let until = now + timeout / 3;
         let stream = timeout_at(until, scene.network.dial(member, pace != Pace::Fast)).await.ok()??;
-        let unsent = [encode_connect_request(request)].into();
         let mut link = Self {
             stream,
             pace,
             timeout,
             received: BytesMut::new(),
-            unsent,
+            unsent: VecDeque::new(),
+            checker: WireChecker::default(),
             sent_at: now,
             heard_at: now,
             asked_at: None,
             next_read_at: now,
         };
+        link.queue(encode_connect_request(request));
 
         while Instant::now() < until {
             link.transfer(until).await.ok()?;
@@ -72,11 +75,18 @@ impl Link {
     }
 
     pub(super) fn send(&mut self, xid: i32, op: &Op) {
-        self.unsent.push_back(encode_request(xid, op));
+        self.queue(encode_request(xid, op));
+    }
+
+    fn queue(&mut self, frame: BytesMut) {
+        self.checker.sent(&frame);
+        self.unsent.push_back(frame);
     }
 
     pub(super) fn next_frame(&mut self) -> Option<Bytes> {
-        frame::take(&mut self.received, 16 << 20).expect("the member sends frames")
+        let frame = frame::take(&mut self.received, 16 << 20).expect("the member sends frames")?;
+        self.checker.received(&frame).unwrap_or_else(|violation| panic!("{violation}"));
+        Some(frame)
     }
 
     /// Returns when bytes have moved, or at `until`. Fails if a library would give up.

@@ -19,6 +19,7 @@ use proto::jute::frame;
 
 use crate::Op;
 use crate::options::{SLOW_TICK_MS, has_slow_timers};
+use crate::wire::WireChecker;
 
 /// Xid of pings and of their replies.
 pub const PING_XID: i32 = -2;
@@ -29,15 +30,21 @@ const REPLY_BYTES_MAX: usize = 64 << 20;
 /// Timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A connection to one member, before or after the connect request.
+/// A connection to one member, before or after the connect request. Reading panics if the member
+/// breaks a [rule of the wire](crate::wire).
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
     receive_buffer: BytesMut,
     next_xid: i32,
+    checker: WireChecker,
 }
 
 impl Connection {
+    fn new(stream: TcpStream) -> Self {
+        Self { stream, receive_buffer: BytesMut::new(), next_xid: 1, checker: WireChecker::default() }
+    }
+
     /// Opens a TCP connection without sending anything.
     ///
     /// # Errors
@@ -46,7 +53,7 @@ impl Connection {
         let stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
         stream.set_write_timeout(Some(crate::wait::TIMEOUT))?;
         stream.set_nodelay(true)?;
-        Ok(Self { stream, receive_buffer: BytesMut::new(), next_xid: 1 })
+        Ok(Self::new(stream))
     }
 
     /// The same from another address of the loopback interface.
@@ -60,7 +67,7 @@ impl Connection {
         connect(&socket, &address)?;
         let stream = TcpStream::from(socket);
         stream.set_nodelay(true)?;
-        Ok(Self { stream, receive_buffer: BytesMut::new(), next_xid: 1 })
+        Ok(Self::new(stream))
     }
 
     /// Opens a connection and a new session.
@@ -155,6 +162,7 @@ impl Connection {
     /// # Errors
     /// If the connection is broken.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.checker.sent(bytes);
         self.stream.write_all(bytes)
     }
 
@@ -297,6 +305,9 @@ impl Connection {
             let next = frame::take(&mut self.receive_buffer, REPLY_BYTES_MAX)
                 .map_err(|overlong| io::Error::new(ErrorKind::InvalidData, overlong))?;
             if let Some(frame) = next {
+                if let Err(violation) = self.checker.received(&frame) {
+                    panic!("{:?}: {violation}", self.stream.peer_addr());
+                }
                 return Ok(frame);
             }
             let remaining = end.saturating_duration_since(Instant::now());

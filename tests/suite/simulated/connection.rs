@@ -62,7 +62,7 @@ impl ClientConnection {
     }
 
     async fn write(&mut self, bytes: &[u8], until: Instant) -> Result<(), ConnectionLost> {
-        timeout_at(until, self.frames.stream.write_all(bytes))
+        timeout_at(until, self.frames.write(bytes))
             .await
             .map_err(|_| ConnectionLost)?
             .map_err(|_| ConnectionLost)

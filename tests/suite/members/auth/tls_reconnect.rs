@@ -19,7 +19,6 @@ use harness::connection::{
 use harness::idle_sessions::take_all_file_descriptors;
 use harness::{ConnectResponse, Ensemble, Op, ServerKind, wait};
 use rustls::pki_types::ServerName;
-use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
@@ -119,8 +118,7 @@ impl Client {
             None => ConnectRequest::new(SESSION_TIMEOUT_MS),
             Some(session) => ConnectRequest::resume(session, 0),
         };
-        connection.stream.write_all(&encode_connect_request(&request)).await?;
-        connection.stream.flush().await?;
+        connection.write(&encode_connect_request(&request)).await?;
         let response = decode_connect_response(connection.read_frame().await?)?;
         self.counts.has_expiry.fetch_or(response.session == 0, Ordering::SeqCst);
         self.session = Some(response);
@@ -134,8 +132,7 @@ async fn send_pings(connection: &mut FrameStream<TlsStream<TcpStream>>) -> io::R
         tokio::select! {
             frame = connection.read_frame() => drop(frame?),
             () = sleep(CONNECT_TIMEOUT) => {
-                connection.stream.write_all(&encode_request(-2, &Op::ping())).await?;
-                connection.stream.flush().await?;
+                connection.write(&encode_request(-2, &Op::ping())).await?;
             }
         }
     }

@@ -1,0 +1,237 @@
+//! Compares each packet of a server with the requests that are open on its connection.
+
+use std::collections::{HashSet, VecDeque};
+use std::fmt;
+
+use bytes::{Bytes, BytesMut};
+use proto::jute::connect::read_connect_request;
+use proto::jute::frame;
+use proto::jute::read::{Malformed, Reader};
+use proto::path::ancestors;
+use proto::{OpCode, SessionId, Text};
+
+use crate::connection::{PING_XID, Packet, Reply, decode_packet};
+
+/// Longer requests are not parsed. A four-letter word reads as such a length.
+const REQUEST_BYTES_MAX: usize = 64 << 20;
+
+/// A packet that ZooKeeper would not have sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WireViolation {
+    /// The packet is neither a reply nor an event.
+    MalformedPacket,
+    /// No open request has the xid of this reply.
+    UnsolicitedReply {
+        /// The xid of the reply.
+        xid: i32,
+    },
+    /// A reply has overtaken the reply to an older request.
+    ReplyOutOfOrder {
+        /// The xid of the reply.
+        xid: i32,
+        /// The xid of the oldest open request.
+        oldest: i32,
+    },
+    /// A packet has a lower zxid than an earlier one.
+    ZxidWentBack {
+        /// The packet, without the body of a reply.
+        packet: String,
+        /// The highest zxid before it.
+        highest: i64,
+    },
+    /// An event has arrived although the client has sent nothing but logins.
+    EventDuringLogin {
+        /// The path of the event.
+        path: String,
+    },
+}
+
+impl fmt::Display for WireViolation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::MalformedPacket => write!(f, "a packet is neither a reply nor an event"),
+            Self::UnsolicitedReply { xid } => {
+                write!(f, "unsolicited reply: no open request has the xid {xid}")
+            }
+            Self::ReplyOutOfOrder { xid, oldest } => {
+                write!(f, "the reply to {xid} overtook the reply to {oldest}")
+            }
+            Self::ZxidWentBack { packet, highest } => {
+                write!(f, "the zxid went back: {packet} after {highest:#x}")
+            }
+            Self::EventDuringLogin { path } => write!(f, "an event of {path} arrived during the login"),
+        }
+    }
+}
+
+impl std::error::Error for WireViolation {}
+
+/// Follows one connection from its first byte. It does no I/O, and accepts ZooKeeper too.
+#[derive(Debug, Default)]
+pub struct WireChecker {
+    /// The beginning of a request that is not sent completely.
+    partial_request: BytesMut,
+    has_connect_request: bool,
+    has_connect_response: bool,
+    /// Whether an earlier connection may have set watches that no list has replaced.
+    may_have_late_watches: bool,
+    /// Whether the client has sent bytes that are no request. Nothing is checked after them.
+    has_lost_framing: bool,
+    /// Oldest first.
+    open_requests: VecDeque<OpenRequest>,
+    /// Whether the client has sent a request other than a login.
+    has_left_login: bool,
+    highest_zxid: i64,
+    /// The paths in all of the client's lists of watches.
+    listed_paths: HashSet<Text>,
+    /// Whether the last reply, pings aside, has answered a login.
+    follows_login: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct OpenRequest {
+    /// The xid that its reply must have.
+    xid: i32,
+    kind: RequestKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RequestKind {
+    Ping,
+    Login,
+    /// `setWatches2` can list all kinds of watches, and `setWatches` only one-shot watches.
+    WatchList {
+        has_all_kinds: bool,
+    },
+    Other,
+}
+
+impl RequestKind {
+    const fn is_watch_list(self) -> bool {
+        matches!(self, Self::WatchList { .. })
+    }
+}
+
+impl WireChecker {
+    /// Records bytes of the client, which may end within a request. Call it before the server can
+    /// receive them.
+    pub fn sent(&mut self, bytes: &[u8]) {
+        if self.has_lost_framing {
+            return;
+        }
+        self.partial_request.extend_from_slice(bytes);
+
+        loop {
+            match frame::take(&mut self.partial_request, REQUEST_BYTES_MAX) {
+                Ok(None) => return,
+                Ok(Some(request)) if !self.has_connect_request => {
+                    self.has_connect_request = true;
+                    self.may_have_late_watches =
+                        read_connect_request(request).is_ok_and(|request| request.session != SessionId::NONE);
+                }
+                // A server closes the connection at a request without a header.
+                Ok(Some(request)) => self.open(request).unwrap_or_default(),
+                Err(_) => return self.has_lost_framing = true,
+            }
+        }
+    }
+
+    /// Checks the next packet of the server, without its length.
+    ///
+    /// # Errors
+    /// If it breaks a rule.
+    pub fn received(&mut self, packet: &Bytes) -> Result<(), WireViolation> {
+        let is_connect_response = !std::mem::replace(&mut self.has_connect_response, true);
+        if is_connect_response || self.has_lost_framing {
+            return Ok(());
+        }
+
+        match decode_packet(packet.clone()).map_err(|_| WireViolation::MalformedPacket)? {
+            Packet::Reply(reply) => self.check_reply(&reply),
+            Packet::Event { zxid, path, .. } => self.check_event(zxid, path),
+        }
+    }
+
+    fn open(&mut self, request: Bytes) -> Result<(), Malformed> {
+        let mut reader = Reader::new(request);
+        let xid = reader.int()?;
+        let kind = match OpCode::from_wire(reader.int()?) {
+            Some(OpCode::Ping) => RequestKind::Ping,
+            Some(OpCode::Auth | OpCode::Sasl) => RequestKind::Login,
+            Some(OpCode::SetWatches) => RequestKind::WatchList { has_all_kinds: false },
+            Some(OpCode::SetWatches2) => RequestKind::WatchList { has_all_kinds: true },
+            _ => RequestKind::Other,
+        };
+
+        let xid = if kind == RequestKind::Ping { PING_XID } else { xid };
+        self.open_requests.push_back(OpenRequest { xid, kind });
+        self.has_left_login |= kind != RequestKind::Login;
+
+        if kind.is_watch_list() {
+            let _relative_zxid = reader.long()?;
+            while !reader.is_empty() {
+                self.listed_paths.extend(reader.vector(Reader::text)?.unwrap_or_default());
+            }
+        }
+        Ok(())
+    }
+
+    fn check_reply(&mut self, &Reply { xid, zxid, .. }: &Reply) -> Result<(), WireViolation> {
+        let oldest = self.open_requests.front().map_or(xid, |request| request.xid);
+        let position = self.open_requests.iter().position(|request| request.xid == xid);
+        let Some(request) = position.and_then(|position| self.open_requests.remove(position)) else {
+            return Err(WireViolation::UnsolicitedReply { xid });
+        };
+
+        // Corral answers a ping ahead of its turn, and ZooKeeper a login.
+        let may_overtake = matches!(request.kind, RequestKind::Ping | RequestKind::Login) && zxid == 0;
+        if xid != oldest && !may_overtake {
+            return Err(WireViolation::ReplyOutOfOrder { xid, oldest });
+        }
+
+        if request.kind != RequestKind::Ping {
+            self.follows_login = request.kind == RequestKind::Login;
+        }
+        if request.kind == (RequestKind::WatchList { has_all_kinds: true }) {
+            self.may_have_late_watches = false;
+        }
+
+        let may_be_old = request.kind.is_watch_list();
+        self.check_zxid(zxid, may_be_old, || format!("the reply to {xid}"))
+    }
+
+    fn check_event(&mut self, zxid: i64, path: String) -> Result<(), WireViolation> {
+        if !self.has_left_login {
+            return Err(WireViolation::EventDuringLogin { path });
+        }
+
+        let may_be_old =
+            self.may_have_late_watches || (zxid < self.highest_zxid && self.may_be_missed_event(&path));
+        self.check_zxid(zxid, may_be_old, || format!("an event of {path}"))
+    }
+
+    /// The missed events of a list precede its reply, or follow the login that permits them.
+    fn may_be_missed_event(&self, path: &str) -> bool {
+        let has_open_list = self.open_requests.iter().any(|request| request.kind.is_watch_list());
+        let is_listed =
+            std::iter::once(path).chain(ancestors(path)).any(|path| self.listed_paths.contains(path));
+        is_listed && (has_open_list || self.follows_login)
+    }
+
+    fn check_zxid(
+        &mut self,
+        zxid: i64,
+        may_be_old: bool,
+        describe: impl FnOnce() -> String,
+    ) -> Result<(), WireViolation> {
+        let highest = self.highest_zxid;
+        if 0 < zxid && zxid < highest && !may_be_old {
+            return Err(WireViolation::ZxidWentBack {
+                packet: format!("{} with {zxid:#x}", describe()),
+                highest,
+            });
+        }
+        self.highest_zxid = highest.max(zxid);
+        Ok(())
+    }
+}
