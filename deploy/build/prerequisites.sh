@@ -79,6 +79,8 @@ for purpose in "$@"; do
             # For tests/packages/c-client.sh.
             need debian-archive-keyring test -e /usr/share/keyrings/debian-archive-keyring.gpg
             need libsasl2-dev test -e /usr/include/sasl/sasl.h
+            need libssl-dev test -e /usr/include/openssl/ssl.h
+            need libsasl2-modules compgen -G '/usr/lib/*/sasl2/libdigestmd5.so'
             need libsasl2-modules-gssapi-mit compgen -G '/usr/lib/*/sasl2/libgssapiv2.so'
             # pip compiles kazoo's binding.
             need libkrb5-dev command -v krb5-config

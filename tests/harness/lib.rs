@@ -37,6 +37,7 @@
 //! * **Late events.** A watch that was set just before the connection broke may repeat an event.
 
 mod build_once;
+mod c_client;
 pub mod certificates;
 mod clock;
 pub mod codes;
@@ -75,6 +76,7 @@ pub mod watches;
 pub mod wire;
 
 pub use build_once::build_once;
+pub use c_client::c_client_flags;
 pub use connection::{ConnectResponse, Connection, Packet};
 pub use ensemble::{Ensemble, accepts_sessions};
 pub use idle_sessions::IdleSessions;

@@ -1,17 +1,18 @@
 #!/usr/bin/env bash
-# Builds ZooKeeper's C client with Cyrus SASL once, and prints the directory with its library and
-# headers. Debian's binary package is built without SASL, so this takes Debian's source package.
+# Builds ZooKeeper's C client with OpenSSL and Cyrus SASL once, and prints the directory with its
+# library and headers. Debian's binary package has neither, so this takes Debian's source package.
 set -euo pipefail
 
 cache=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}
-folder=$cache/c-client-3.8
+folder=$cache/c-client-3.8-tls
+constructor=$(realpath "$(dirname "$0")/c-client-init.c")
 
 mkdir -p "$cache"
 # Prevent two tests from building at the same time.
 exec 9>"$folder.lock"
 flock 9
 if [ ! -d "$folder" ]; then
-    echo "building ZooKeeper's C client with SASL, once" >&2
+    echo "building ZooKeeper's C client with TLS and SASL, once" >&2
     work=$(mktemp -d "$cache/c-client.XXXXXX")
     trap 'rm -rf "$work"' EXIT
     cd "$work"
@@ -30,8 +31,8 @@ if [ ! -d "$folder" ]; then
         zookeeper-jute/src/main/resources/zookeeper.jute >&2
     printf '#define %s\n' 'PACKAGE_STRING "zookeeper C client 3.8"' \
         HAVE_{SYS_{SOCKET,TIME,UTSNAME}_H,NETINET_IN_H,ARPA_INET_H,NETDB_H,UNISTD_H,POLL,GETPWUID_R} >config.h
-    cc -c -w -DTHREADED -DHAVE_CYRUS_SASL_H -D_GNU_SOURCE -I. -I$client/include zookeeper.jute.c \
-        $client/src/{zookeeper,recordio,zk_log,zk_hashtable,addrvec,mt_adaptor,zk_sasl}.c \
+    cc -c -w -DTHREADED -DHAVE_CYRUS_SASL_H -DHAVE_OPENSSL_H -D_GNU_SOURCE -I. -I$client/{include,src} \
+        "$constructor" zookeeper.jute.c $client/src/{recordio,zk_log,zk_hashtable,addrvec,mt_adaptor,zk_sasl}.c \
         $client/src/hashtable/hashtable{,_itr}.c
     ar rcs result/libzookeeper.a ./*.o
     cp zookeeper.jute.h $client/include/*.h result
