@@ -57,6 +57,8 @@ pub struct EnsembleOptions {
     pub has_admin_server: bool,
     /// Whether each member has a [port for ClickHouse](crate::Ensemble::keeper_address).
     pub has_keeper_port: bool,
+    /// Whether each member has a [port for TLS](crate::Ensemble::secure_address).
+    pub has_secure_port: bool,
     /// Whether the members' wall clocks can be [shifted](crate::Ensemble::shift_clock).
     pub has_clock_shifts: bool,
 }
@@ -79,6 +81,7 @@ impl EnsembleOptions {
             sync_delay: Duration::ZERO,
             has_admin_server: false,
             has_keeper_port: false,
+            has_secure_port: false,
             has_clock_shifts: false,
         }
     }

@@ -1,6 +1,7 @@
 //! Reads and changes the `zoo.cfg` of a member. A change takes effect at the member's next start.
 
 use std::fs;
+use std::net::SocketAddr;
 
 use super::Ensemble;
 
@@ -44,9 +45,20 @@ impl Ensemble {
     ///
     /// # Panics
     /// If it has none.
-    pub fn keeper_address(&self, id: usize) -> std::net::SocketAddr {
-        let port =
-            self.config(id).lines().find_map(|line| line.strip_prefix("corral.keeperPort=")?.parse().ok());
-        (self.address(id).ip(), port.expect("the member has Keeper's port")).into()
+    pub fn keeper_address(&self, id: usize) -> SocketAddr {
+        self.configured_address(id, "corral.keeperPort=").expect("the member has Keeper's port")
+    }
+
+    /// The address of a member's `secureClientPort`.
+    ///
+    /// # Panics
+    /// If it has none.
+    pub fn secure_address(&self, id: usize) -> SocketAddr {
+        self.configured_address(id, "secureClientPort=").expect("the member has a port for TLS")
+    }
+
+    fn configured_address(&self, id: usize, prefix: &str) -> Option<SocketAddr> {
+        let port = self.config(id).lines().find_map(|line| line.strip_prefix(prefix)?.parse().ok())?;
+        Some((self.address(id).ip(), port).into())
     }
 }

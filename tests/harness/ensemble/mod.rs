@@ -136,6 +136,9 @@ impl Ensemble {
             if options.has_keeper_port {
                 writeln!(cfg, "corral.keeperPort={}", ports.take()?)?;
             }
+            if options.has_secure_port {
+                writeln!(cfg, "secureClientPort={}\nsecureClientPortAddress=127.0.0.1", ports.take()?)?;
+            }
             match member.admin {
                 Some(admin) => writeln!(cfg, "admin.serverPort={}", admin.port())?,
                 None => cfg.push_str("admin.enableServer=false\n"),

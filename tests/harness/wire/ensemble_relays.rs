@@ -1,0 +1,72 @@
+//! Puts a checking relay in front of each member of an ensemble.
+
+use std::net::SocketAddr;
+
+use super::{CheckingRelay, RelayTls};
+use crate::Ensemble;
+
+/// One [`CheckingRelay`] for each member. They outlast restarts of the members.
+#[derive(Debug)]
+pub struct EnsembleRelays {
+    /// In the order of the member ids.
+    relays: Vec<CheckingRelay>,
+    expects_sasl: bool,
+}
+
+impl EnsembleRelays {
+    /// Relays plain text to the members' client ports.
+    pub fn plain(ensemble: &Ensemble) -> Self {
+        Self {
+            relays: ensemble.addresses().into_iter().map(CheckingRelay::plain).collect(),
+            expects_sasl: false,
+        }
+    }
+
+    pub(super) fn tls_with_sasl(ensemble: &Ensemble, tls: &RelayTls) -> Self {
+        let relays = ensemble.ids().map(|id| CheckingRelay::tls(ensemble.secure_address(id), tls));
+        Self { relays: relays.collect(), expects_sasl: true }
+    }
+
+    /// Address at which a library reaches this member.
+    pub fn address(&self, id: usize) -> SocketAddr {
+        self.relays[id - 1].address()
+    }
+
+    /// Addresses of all relays, in the order of the member ids.
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.relays.iter().map(CheckingRelay::address).collect()
+    }
+
+    /// The addresses as a ZooKeeper connect string.
+    pub fn connect_string(&self) -> String {
+        let addresses: Vec<String> = self.addresses().iter().map(ToString::to_string).collect();
+        addresses.join(",")
+    }
+
+    /// Id of the member behind an address that a library has reported.
+    ///
+    /// # Panics
+    /// If no relay has this address.
+    #[track_caller]
+    pub fn member_at(&self, address: SocketAddr) -> usize {
+        let index = self.relays.iter().position(|relay| relay.address() == address);
+        index.unwrap_or_else(|| panic!("no relay listens on {address}")) + 1
+    }
+
+    /// Number of packets that the relays have checked.
+    pub fn packets(&self) -> usize {
+        self.relays.iter().map(|relay| relay.findings().packets).sum()
+    }
+
+    /// Asserts that a library has used the relays, and has logged in if it was set up for SASL. The
+    /// Java client continues without a login if its configuration is wrong.
+    ///
+    /// # Panics
+    /// If not.
+    #[track_caller]
+    pub fn assert_used(&self) {
+        assert!(self.packets() > 0, "no packet has passed the relays");
+        let has_login = self.relays.iter().any(|relay| relay.findings().sasl_logins > 0);
+        assert!(has_login || !self.expects_sasl, "no library has logged in by SASL");
+    }
+}
