@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{
     ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, Stream,
 };
 
+use super::relay_tls::provider;
 use super::{CheckingRelay, RelayTls};
 use crate::certificates::Certificates;
 use crate::ports::PortRange;
@@ -156,7 +156,7 @@ fn serve(listener: &TcpListener, certificates: &Certificates, request_bytes: usi
     let file = certificates.file("server.pem");
     let chain = vec![CertificateDer::from_pem_file(&file).unwrap()];
     let key = PrivateKeyDer::from_pem_file(&file).unwrap();
-    let config = ServerConfig::builder_with_provider(default_provider().into())
+    let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
@@ -181,7 +181,7 @@ fn serve(listener: &TcpListener, certificates: &Certificates, request_bytes: usi
 fn receive_records(relay: SocketAddr, certificates: &Certificates, requests: &[u8]) -> Vec<Vec<u8>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certificates.file("authority.pem")).unwrap()).unwrap();
-    let config = ClientConfig::builder_with_provider(default_provider().into())
+    let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots)

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use anyhow::Result;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -39,7 +39,7 @@ impl RelayTls {
     /// If a file is missing or malformed.
     pub fn new(certificates: &Certificates, client: &Path) -> Result<Self> {
         let (chain, key) = read_identity(&certificates.file("server.pem"))?;
-        let mut for_library = ServerConfig::builder_with_provider(default_provider().into())
+        let mut for_library = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(chain, key)?;
@@ -49,7 +49,7 @@ impl RelayTls {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(certificates.file("authority.pem"))?)?;
         let (chain, key) = read_identity(client)?;
-        let for_member = ClientConfig::builder_with_provider(default_provider().into())
+        let for_member = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)?;
@@ -70,6 +70,11 @@ impl RelayTls {
         let socket = RecordSplitter { socket, header: Vec::new(), body_left: 0, has_ended_record: false };
         TlsConnector::from(self.for_member.clone()).connect(member.into(), socket).await
     }
+}
+
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    #[expect(deprecated, reason = "the server uses this provider")]
+    Arc::new(ring::default_provider())
 }
 
 fn read_identity(file: &Path) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
