@@ -1,5 +1,9 @@
 /* Compiles the main file of ZooKeeper's C client unchanged, and adds one constructor. The library
  * has one for TLS and one for SASL, but the function that takes both is private. */
+
+/* The client logs the result of this function, which OpenSSL 3 has removed. */
+#define FIPS_mode() 0
+
 #include "zookeeper.c"
 
 zhandle_t *zookeeper_init_ssl_sasl(const char *hosts, watcher_fn watcher, int timeout_ms, const clientid_t *id,
