@@ -77,6 +77,9 @@ impl ClientSetup {
             ("CLIENT_CERTIFICATE", file("client.pem")),
             ("CLIENT_USER", USER.to_owned()),
             ("CLIENT_PASSWORD_FILE", file("password")),
+            // Otherwise kazoo and the C client parse all of the system's authorities for each
+            // connection.
+            ("SSL_CERT_FILE", file("authority.pem")),
         ]
     }
 

@@ -58,15 +58,20 @@ impl EnsembleRelays {
         self.relays.iter().map(|relay| relay.findings().packets).sum()
     }
 
-    /// Asserts that a library has used the relays, and has logged in if it was set up for SASL. The
-    /// Java client continues without a login if its configuration is wrong.
+    /// Whether a library has used the relays, and has logged in if it was set up for SASL. The Java
+    /// client continues without a login if its configuration is wrong.
+    pub fn is_used(&self) -> bool {
+        let has_login = self.relays.iter().any(|relay| relay.findings().sasl_logins > 0);
+        self.packets() > 0 && (has_login || !self.expects_sasl)
+    }
+
+    /// Asserts that the relays [are used](Self::is_used).
     ///
     /// # Panics
     /// If not.
     #[track_caller]
     pub fn assert_used(&self) {
-        assert!(self.packets() > 0, "no packet has passed the relays");
-        let has_login = self.relays.iter().any(|relay| relay.findings().sasl_logins > 0);
-        assert!(has_login || !self.expects_sasl, "no library has logged in by SASL");
+        let findings = Vec::from_iter(self.relays.iter().map(CheckingRelay::findings));
+        assert!(self.is_used(), "the relays have seen no packet, or no SASL login: {findings:?}");
     }
 }
