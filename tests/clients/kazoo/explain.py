@@ -34,7 +34,8 @@ SHORT, LONG = 10, 600
 
 def explain(verdict: str, *question: str, has: Callable[[Any], bool] = lambda _: True) -> Any:
     """Asks until the answer has this verdict, because records follow the replies to clients."""
-    command = [sys.argv[2], "explain", *question, "--json", "--server", HOSTS]
+    # HOSTS are relays, which only the libraries use.
+    command = [sys.argv[2], "explain", *question, "--json", "--server", os.environ["MEMBERS"]]
     answer: Any = None
 
     def is_expected() -> bool:
