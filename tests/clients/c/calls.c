@@ -1,4 +1,4 @@
-/* Tests synchronous calls. */
+/* Tests synchronous calls. Those for ACLs and logins are a part of their own. */
 #include "client.h"
 
 #include <stdio.h>
@@ -161,7 +161,8 @@ static void add_auth(const char *scheme, const char *secret) {
     puts(waited == 1 ? "  taken" : "  refused");
 }
 
-static void acls(void) {
+void acls(void) {
+    handle = connected(10000, NULL);
     create("/hers", "x", &ZOO_CREATOR_ALL_ACL, ZOO_PERSISTENT);
     add_auth("digest", "anna:secret");
     create("/hers", "x", &ZOO_CREATOR_ALL_ACL, ZOO_PERSISTENT);
@@ -195,7 +196,7 @@ static void acls(void) {
     get("/read-only");
     add_auth("no-such-scheme", "x");
     zookeeper_close(handle);
-    handle = hers;
+    zookeeper_close(hers);
 }
 
 void calls(void) {
@@ -248,7 +249,6 @@ void calls(void) {
     sync_with_leader("/two");
     sync_with_leader("/no-such");
     multis();
-    acls();
     children("/zookeeper");
     zookeeper_close(handle);
 

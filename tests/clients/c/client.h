@@ -5,7 +5,7 @@
 #ifndef CLIENT_H
 #define CLIENT_H
 
-#include <zookeeper/zookeeper.h>
+#include <zookeeper.h>
 
 /* Connect string of the ensemble. */
 extern const char *hosts;
@@ -41,5 +41,7 @@ void watches(void);
 void sessions(void);
 void failover(void);
 void types(void);
+void acls(void);
+void back_to_back(void);
 
 #endif

@@ -2,7 +2,7 @@
 #ifndef EVENTS_H
 #define EVENTS_H
 
-#include <zookeeper/zookeeper.h>
+#include <zookeeper.h>
 
 /* A watcher function. Its context is the name. Session events are ignored. */
 void note_event(zhandle_t *handle, int type, int state, const char *path, void *name);

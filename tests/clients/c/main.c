@@ -3,6 +3,7 @@
  * The output must equal the output with Apache ZooKeeper. A line that begins with "! " is a
  * request to the test. The program continues when it reads a line. */
 #include "client.h"
+#include "client_setup.h"
 
 #include <pthread.h>
 #include <stdarg.h>
@@ -26,7 +27,7 @@ void fail(const char *format, ...) {
 }
 
 zhandle_t *dial(watcher_fn watcher, int timeout_ms, const clientid_t *id, void *context) {
-    zhandle_t *handle = zookeeper_init(hosts, watcher, timeout_ms, id, context, 0);
+    zhandle_t *handle = create_handle(hosts, watcher, timeout_ms, id, context);
     if (handle == NULL) fail("cannot create a handle");
     return handle;
 }
@@ -106,6 +107,7 @@ int main(int count, char **arguments) {
         {"calls", calls},       {"asynchronous-calls", asynchronous_calls},
         {"watches", watches},   {"sessions", sessions},
         {"failover", failover}, {"types", types},
+        {"acls", acls},         {"back-to-back", back_to_back},
     };
     if (count != 3) fail("usage: %s HOST:PORT,... PART", arguments[0]);
     hosts = arguments[1];
