@@ -5,6 +5,8 @@
 kazoo's tests start ZooKeeper with `kazoo.testing.common`, which this plugin replaces. It asks the
 controlling test to start and stop members, and reports the result of each test. Both send JSON, one
 object on a line, over standard input and output. The output of pytest goes to standard error.
+
+If the controlling test has set up TLS with SASL, every `KazooClient` gets the options for that.
 """
 
 import json
@@ -13,8 +15,11 @@ import signal
 import sys
 import threading
 import types
+from typing import Any
 
 import pytest
+from client_setup import client_options, tls_options
+from kazoo.client import KazooClient
 
 # pytest redirects both streams later.
 _replies = os.fdopen(os.dup(0), "r")
@@ -151,6 +156,34 @@ class LockHolder:
 def show_each_release(request, monkeypatch):
     if request.node.nodeid.endswith(("::KazooLockTests::test_lock", "::KazooLockTests::test_rw_lock")):
         monkeypatch.setattr(request.cls, "active_thread", LockHolder(), raising=False)
+
+
+@pytest.fixture(autouse=True)
+def apply_client_setup(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    has_own_logins = "test_sasl.py::" in request.node.nodeid
+    initialize = KazooClient.__init__
+
+    def initialize_with_setup(client: KazooClient, *arguments: Any, **options: Any) -> None:
+        defaults = tls_options() if has_own_logins else client_options()
+        initialize(client, *arguments, **{**defaults, **options})
+
+    monkeypatch.setattr(KazooClient, "__init__", initialize_with_setup)
+
+
+@pytest.fixture(autouse=True)
+def finish_login_at_start(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """One test stops a member as soon as `start` has returned, which is before the login.
+
+    kazoo takes a connection that ends during the login for a wrong password, and gives up.
+    """
+    start = KazooClient.start
+
+    def start_and_log_in(client: KazooClient, *arguments: Any, **options: Any) -> None:
+        start(client, *arguments, **options)
+        client.exists("/")
+
+    if client_options() and request.node.nodeid.endswith("::test_update_host_list"):
+        monkeypatch.setattr(KazooClient, "start", start_and_log_in)
 
 
 def pytest_collection_modifyitems(items):
