@@ -1,4 +1,4 @@
-//! Installs the packages of PyPI that tests need: kazoo and axe-core.
+//! Installs the packages of PyPI that tests need: kazoo, aiozk and axe-core.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -8,16 +8,21 @@ use crate::{build_once, scratch_directory};
 /// Returns a Python with the pinned version of kazoo, in a virtual environment in the build
 /// directory.
 pub fn python_with_kazoo() -> PathBuf {
-    python_with("kazoo", &["requirements.txt", "requirements-kerberos.txt"])
+    python_with("kazoo", &["kazoo/requirements.txt", "kazoo/requirements-kerberos.txt"])
 }
 
 /// Returns a Python with the kazoo of Debian 12, which knows fewer error codes.
 pub fn python_with_old_kazoo() -> PathBuf {
-    python_with("old-kazoo", &["requirements-old.txt"])
+    python_with("old-kazoo", &["kazoo/requirements-old.txt"])
+}
+
+/// Returns a Python with the pinned version of aiozk.
+pub fn python_with_aiozk() -> PathBuf {
+    python_with("aiozk", &["faults/requirements-aiozk.txt"])
 }
 
 fn python_with(name: &str, requirements: &[&str]) -> PathBuf {
-    let folder = crate::tests_directory().join("clients/kazoo");
+    let folder = crate::tests_directory().join("clients");
     let requirements: Vec<PathBuf> = requirements.iter().map(|file| folder.join(file)).collect();
     let venv = scratch_directory().join(name);
     let python = venv.join("bin/python3");
@@ -29,7 +34,7 @@ fn python_with(name: &str, requirements: &[&str]) -> PathBuf {
         install.arg("--requirement").arg(file);
     }
     build_once(&venv, &requirements, &mut [&mut create, &mut install])
-        .expect("kazoo needs `make test-packages` and access to PyPI");
+        .unwrap_or_else(|error| panic!("{name} needs `make test-packages` and access to PyPI: {error:#}"));
     python
 }
 
