@@ -26,6 +26,8 @@ UNOPTIMIZED = --config .cargo/unoptimized.toml
 # Rust 1.95 can crash on its incremental cache, and no gate may depend on an earlier build.
 FIRST_PART = $(UNOPTIMIZED) --config profile.dev.package.consensus.incremental=false --package consensus --lib
 SECOND_PART = --workspace --exclude consensus --exclude tools
+# The test programs for the Rust client libraries are no part of the workspace.
+RUST_CLIENTS = --manifest-path tests/clients/faults/rust/Cargo.toml
 NEXTEST = $(UNDER_TEST) cargo nextest run --locked
 TOOL = CORRAL_BIN=$${CORRAL_BIN:-$(BUILT)} cargo run --locked --release -p tools --bin
 # Some targets also take their arguments under these names.
@@ -60,6 +62,7 @@ test-all: test test-rest ## also run the tests that need Java, Docker or root
 lint: fmt lint-scripts lint-workflows doc deny ## check formatting, lints, documentation and dependencies
 	@cargo clippy --locked --workspace --lib --bins --tests --benches -- -D warnings
 	@cargo clippy --locked --workspace --test '*' -- -D warnings
+	@cargo clippy --locked $(RUST_CLIENTS) --target-dir $(TARGET)/rust-clients -- -D warnings
 
 build: $(if $(PGO),profile) ## build the optimized server, target/release/corral (PGO=1 trains it first)
 	@$(NEED) build
@@ -267,6 +270,7 @@ clients: zookeeper
 
 fmt:
 	@cargo fmt --all --check
+	@cargo fmt $(RUST_CLIENTS) --check
 
 lint-workflows:
 	@tests/lint_workflows.sh
