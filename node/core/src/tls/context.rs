@@ -1,16 +1,16 @@
 //! Builds both sides of TLS from the present content of the stores.
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use node_config::{ClientAuth, TlsConfig};
 use openssl::x509::X509;
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig};
 
 use super::acceptor::Acceptor;
+use super::cipher_suites::crypto_provider;
 use super::expiry::Expiry;
 use super::key_store::{self, Identity};
 use super::revocation::RevocationLists;
@@ -34,7 +34,7 @@ impl TlsContext {
     /// # Errors
     /// An unreadable file, or protocols and cipher suites that exclude each other.
     pub(super) fn load(config: &TlsConfig) -> anyhow::Result<Self> {
-        let provider = Arc::new(crypto_provider(config)?);
+        let provider = Arc::new(crypto_provider(&config.cipher_suites)?);
         let versions = [config.tls12.then_some(&TLS12), config.tls13.then_some(&TLS13)];
         let versions: Vec<_> = versions.into_iter().flatten().collect();
         let server = ServerConfig::builder_with_provider(provider.clone())
@@ -83,23 +83,4 @@ impl TlsContext {
     pub(super) fn names(&self) -> CertificateNames {
         CertificateNames::of(&self.chain, self.trust())
     }
-}
-
-/// The enabled algorithms. For TLS 1.3, rustls prefixes the names of cipher suites with `TLS13_`,
-/// Java with `TLS_`.
-fn crypto_provider(config: &TlsConfig) -> anyhow::Result<CryptoProvider> {
-    #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but builds quickly")]
-    let mut provider = ring::default_provider();
-    if !config.cipher_suites.is_empty() {
-        let java_name = |suite: &rustls::SupportedCipherSuite| {
-            let name = suite.suite().as_str().unwrap_or_default();
-            name.strip_prefix("TLS13_").map_or_else(|| name.to_owned(), |rest| format!("TLS_{rest}"))
-        };
-        provider.cipher_suites.retain(|suite| config.cipher_suites.contains(&java_name(suite)));
-        if provider.cipher_suites.is_empty() {
-            let known: Vec<_> = ring::ALL_CIPHER_SUITES.iter().map(java_name).collect();
-            bail!("`ciphersuites` contains no supported cipher suite; supported are {}", known.join(", "));
-        }
-    }
-    Ok(provider)
 }

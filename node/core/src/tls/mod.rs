@@ -3,7 +3,8 @@
 //! The client port, the peer port and the AdminServer each have a `ReloadingTls` if they use TLS.
 //! `key_store` reads its files, in the formats of ZooKeeper's configuration, and `context` builds
 //! the `acceptor` and the [`Connector`] from them. `reload` replaces both when the files change,
-//! unless `self_check` finds a new defect. `expiry` warns before a certificate expires.
+//! unless `self_check` finds a new defect. `expiry` warns before a certificate expires, and
+//! `cipher_suites` selects the algorithms.
 //!
 //! rustls speaks the protocol and encrypts. OpenSSL validates chains (`trust`, `revocation`) and
 //! does the `signatures`, because rustls' own libraries refuse certificates that Java accepts.
@@ -20,6 +21,7 @@
 //! 4. `subject` formats the subject of the certificate, which becomes the client's `x509` identity.
 
 mod acceptor;
+mod cipher_suites;
 mod clients;
 mod connector;
 mod context;
