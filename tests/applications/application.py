@@ -11,6 +11,7 @@ import time
 import urllib.request
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -98,6 +99,10 @@ class Application(ABC):
     uncompared: ClassVar[tuple[str, ...]] = ()
     # Whether it connects to `corral.keeperPort` once Corral has replaced ZooKeeper.
     wants_keeper_port: ClassVar[bool] = False
+    # Whether it connects to `secureClientPort`, with the files of `Certificates(folder)`.
+    wants_tls: ClassVar[bool] = False
+    # Further lines of `zoo.cfg`, for both servers.
+    settings: ClassVar[str] = ""
 
     @abstractmethod
     def __init__(self, package: Path, folder: Path, connect_string: str) -> None: ...
@@ -130,13 +135,15 @@ class Application(ABC):
         return {}
 
 
-def http(port: int, path: str, body: object = None) -> Any:
-    """Sends a request to a node, and returns its JSON. A refusal is an `OSError`."""
+def http(port: int, path: str, body: object = None, headers: dict[str, str] | None = None) -> Any:
+    """Sends a request to a node, and returns its JSON, if any. A refusal is an `OSError`."""
     content = None if body is None else json.dumps(body).encode()
-    headers = {"Content-Type": "application/json"}
+    headers = {"Content-Type": "application/json"} | (headers or {})
     request = urllib.request.Request(f"http://127.0.0.1:{port}/{path}", content, headers)
     without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with without_proxy.open(request, timeout=REQUEST_SECONDS_MAX) as reply:
+        if reply.status == HTTPStatus.NO_CONTENT:
+            return None
         try:
             return json.load(reply)
         except json.JSONDecodeError as error:

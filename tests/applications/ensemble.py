@@ -3,7 +3,8 @@
 Most outcomes depend on whether a client is connected to the member that fails, and clients choose
 their member at random. So a rule of the firewall sends each new connection of the application to
 one member, whichever address the client has chosen. Open connections stay where they are. The same
-rule selects Corral's Keeper port, so an application keeps its configuration through the migration.
+rule selects the port for TLS or Corral's Keeper port, so an application keeps its configuration through
+the migration.
 """
 
 import os
@@ -13,6 +14,7 @@ import subprocess
 import threading
 from pathlib import Path
 
+from certificates import SECURE_PORT, Certificates
 from hosts import BRIDGE_ADDRESS, Host, create_bridge
 from members import CLIENT_PORT, Member, configure, wait_for_roles
 from waiting import WAIT_SECONDS_MAX, require, wait_until
@@ -40,11 +42,17 @@ STOP_SCRIPT = 'pid=$(cat "$1"); kill $pid; while [ -e /proc/$pid ]; do sleep 0.0
 class Ensemble:
     """Three hosts that run ZooKeeper until `switch_to` replaces it by Corral."""
 
-    def __init__(self, folder: Path, has_keeper_port: bool) -> None:
+    def __init__(self, folder: Path, settings: str, has_keeper_port: bool, has_tls: bool) -> None:
         create_bridge()
         self._folder = folder
-        self._port = CLIENT_PORT
-        settings = SETTINGS + (f"corral.keeperPort={KEEPER_PORT}\n" if has_keeper_port else "")
+        self._port = SECURE_PORT if has_tls else CLIENT_PORT
+        settings = SETTINGS + settings
+        if has_keeper_port:
+            settings += f"corral.keeperPort={KEEPER_PORT}\n"
+        if has_tls:
+            certificates = Certificates(folder)
+            certificates.create()
+            settings += certificates.server_settings()
         self._homes = [(Host(number), configure(number, folder, settings)) for number in (1, 2, 3)]
         self._members = [Member("zookeeper", *home) for home in self._homes]
         self.connect_string = ",".join(f"{host.address}:{CLIENT_PORT}" for host, _ in self._homes)

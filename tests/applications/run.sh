@@ -4,14 +4,22 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-deploy/build/prerequisites.sh java python network applications
-jars=$(tests/packages/jars.sh)
+deploy/build/prerequisites.sh java python members network applications
+original_jars=$(tests/packages/jars.sh)
 # Patroni's environment has the PostgreSQL client that its driver imports.
 python=$(tests/applications/install.sh patroni)/bin/python3
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
 mkdir -p "$target/applications"
 cc -shared -fPIC -O2 -o "$target/applications/disk_faults.so" tests/harness/disk_faults.c -ldl
+
+# The Netty jars that come with ZooKeeper lack classes for TLS, so Debian's take their place.
+jars=$target/applications/jars
+mkdir -p "$jars"
+find "$original_jars" -name '*.jar' ! -name 'netty-*' -exec ln -sf -t "$jars" {} +
+ln -sf -t "$jars" \
+    /usr/share/java/netty-{buffer,codec,common,handler,resolver,transport{,-native-epoll,-native-unix-common}}.jar
+
 root=()
 [ "$(id -u)" = 0 ] || root=(sudo)
 environment=(

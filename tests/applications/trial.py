@@ -42,7 +42,7 @@ class Trial:
     def __init__(self, name: str, server: str, folder: Path) -> None:
         self._server = server
         driver = APPLICATIONS[name]
-        self._ensemble = Ensemble(folder, driver.wants_keeper_port)
+        self._ensemble = Ensemble(folder, driver.settings, driver.wants_keeper_port, driver.wants_tls)
         leader = self._ensemble.roles()[0]
         self._ensemble.route_to(leader)
         package = Path(os.environ[f"{driver.package.upper()}_PACKAGE"])
