@@ -10,12 +10,16 @@ from .hive import Hive
 from .patroni import Patroni
 from .solr import Solr
 from .spark import Spark
+from .vault import Vault
+from .zuul import Zuul
 
 APPLICATIONS: dict[str, type[Application]] = {
     "solr": Solr,
     "flink": Flink,
     "spark": Spark,
     "patroni": Patroni,
+    "vault": Vault,
+    "zuul": Zuul,
     "hadoop": Hadoop,
     "hive": Hive,
     "clickhouse": ClickHouse,
