@@ -59,6 +59,7 @@ done
 for application in $(sed -nE 's/^    "(.*)": .*/\1/p' tests/applications/drivers/__init__.py); do
     step "$application" "$programs" "check-applications ONLY=$application"
 done
+step zuul-tests "$programs" "check-applications ONLY=zuul-tests"
 step soak "$programs"
 step fault-table "$programs" failover
 export TABLE="--jobs 6 --resume --output $results/fault-table-${keys[fault-table]}"
