@@ -8,6 +8,7 @@ use proto::request::SetWatches;
 use proto::{EventKind, Text, ZnodePath, Zxid};
 
 use super::delivered::{Coverage, DeliveredEvents, EventId};
+use super::listed_watch::ListedWatch;
 use super::recipient::{FoundEvent, Recipient};
 use super::replay::Replay;
 use super::watched_paths::add_since;
@@ -25,6 +26,8 @@ pub struct EventSearch<'a> {
     machine: &'a Machine,
     recipient: Recipient,
     delivered: &'a mut DeliveredEvents,
+    /// A list with a lower zxid is stale. `None` if the caller knows that its zxids are right.
+    current_from: Option<Zxid>,
     coverage: Coverage,
     /// The events of one-shot watches.
     found: Vec<FoundEvent>,
@@ -42,7 +45,22 @@ enum WatchFate {
 impl<'a> EventSearch<'a> {
     /// Begins a search for the events that are not `delivered`.
     pub fn new(machine: &'a Machine, recipient: Recipient, delivered: &'a mut DeliveredEvents) -> Self {
-        Self { machine, recipient, delivered, coverage: Coverage::default(), found: Vec::new() }
+        Self {
+            machine,
+            recipient,
+            delivered,
+            current_from: None,
+            coverage: Coverage::default(),
+            found: Vec::new(),
+        }
+    }
+
+    /// Checks the zxid of each list before it relies on it, because the lists come from a client.
+    /// A zxid below `current_from` is stale.
+    #[must_use]
+    pub const fn for_client_lists(mut self, current_from: Zxid) -> Self {
+        self.current_from = Some(current_from);
+        self
     }
 
     /// Adds the watches that a client lists (`docs/protocol.md`, "SetWatches"). Persistent watches
@@ -64,7 +82,7 @@ impl<'a> EventSearch<'a> {
                     }
                     // It is registered already, and receives its event live or has received it.
                     Ok(path) if self.delivered.is_waiting(kind, &path) => WatchFate::Settled,
-                    Ok(path) => self.add_one_shot(&path, kind, self.since(since).first_of(&path, kind)),
+                    Ok(path) => self.add_one_shot(&path, kind, self.first_of_listed(&path, kind, since)),
                 };
                 if fate == WatchFate::Waiting {
                     kind.list(&mut waiting).push(text.clone());
@@ -127,6 +145,12 @@ impl<'a> EventSearch<'a> {
         FirstEventSearch { tree: &self.machine.tree, history: &self.machine.history, since }
     }
 
+    fn first_of_listed(&self, path: &str, kind: WatchKind, since: Zxid) -> FirstEvent {
+        let Some(current_from) = self.current_from else { return self.since(since).first_of(path, kind) };
+        let session = self.recipient.session;
+        ListedWatch { machine: self.machine, session, path, kind, since }.first_event(current_from)
+    }
+
     /// Adds a replicated watch.
     fn add_armed(&mut self, path: &ZnodePath, watch: ArmedWatch, since: Zxid) -> WatchFate {
         if !watch.kind.is_one_shot() {
@@ -139,6 +163,8 @@ impl<'a> EventSearch<'a> {
             return WatchFate::Settled;
         }
 
+        // No reply that sets a watch has the zxid 0, so a client that names 0 does not track zxids.
+        let since = if since == Zxid::ZERO { watch.set_at } else { since };
         let first = self.since(since).first_of_replicated(path, &watch);
         self.add_one_shot(path, watch.kind, first)
     }

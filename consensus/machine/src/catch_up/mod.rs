@@ -13,12 +13,14 @@
 //! [`gap`]. Their events are inferred, and only from evidence: the zxids in the tree, and the
 //! deletions that the replicated watches remember.
 //!
+//! The zxid in a client's list of watches may be wrong, so [`listed_watch`] checks it first.
 //! A client may send its watches in several lists that overlap, so [`delivered`] records what the
 //! earlier replays of its connection cover. [`recipient`] applies the ACLs, as for live events.
 
 mod delivered;
 mod event_search;
 mod gap;
+mod listed_watch;
 mod recipient;
 mod replay;
 mod watched_paths;

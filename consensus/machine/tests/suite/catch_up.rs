@@ -191,6 +191,48 @@ fn replay_invents_nothing_and_reports_each_loss() {
     assert!(whole > 300 && lossy > 300 && inferred_deletions > 100, "{whole} {lossy} {inferred_deletions}");
 }
 
+/// The history covers the list's zxid in some seeds, and the watch is replicated in some.
+#[test]
+fn list_with_a_stale_zxid_invents_nothing_and_loses_no_more_than_zookeeper() {
+    let (mut fired, mut waiting) = (0, 0);
+    for seed in 0..4_000 {
+        let mut workload = RandomWorkload::new(seed);
+        workload.machine.set_history_limits(HistoryLimits { changes: 4 << (seed % 8), ..HISTORY_LIMITS });
+        (0..100).for_each(|_| workload.write());
+        workload.watch();
+        (0..workload.rng.random_range(0..60)).for_each(|_| workload.write());
+
+        let (path, kind, set_at) = workload.watches[0].clone();
+        let since = Zxid::new(workload.rng.random_range(0..set_at.get()) * (seed % 3).min(1));
+        let mut list = SetWatches { relative_zxid: since, ..SetWatches::default() };
+        kind.list(&mut list).push(path.as_str().into());
+        let events = CatchUp::of_client_list(&workload.machine, workload.recipient(), &list, set_at).events;
+
+        let exists = workload.machine.contains(&path);
+        let Some(event) = events.first() else {
+            // ZooKeeper too misses a znode that has come and gone.
+            let is_lost = workload.first_after(&path, kind, set_at).is_some();
+            assert!(!is_lost || kind == WatchKind::Exist && !exists, "seed {seed}: the event is lost");
+            waiting += 1;
+            continue;
+        };
+
+        let has_happened = |kind, after| {
+            !workload.events_since(after, &path, |it| it.path == path && it.kind == kind).is_empty()
+        };
+        let is_true = if matches!(event.kind, EventKind::Created | EventKind::Deleted) {
+            has_happened(event.kind, set_at)
+        } else {
+            let may_be_recreated =
+                has_happened(EventKind::Deleted, Zxid::ZERO) || since < workload.pruned_to();
+            has_happened(event.kind, since) || may_be_recreated
+        };
+        assert!(is_true, "seed {seed}: {event:?} is invented");
+        fired += 1;
+    }
+    assert!(fired > 500 && waiting > 500, "too little variety: {fired} fired, {waiting} waiting");
+}
+
 fn create(path: Text, acl: Acl) -> Write {
     let acl = Some(vec![acl]);
     Write::Create(Create { path, data: None, acl, flags: 0, ttl: None, container: false, with_stat: false })
@@ -396,14 +438,10 @@ impl RandomWorkload {
 
     fn check(&mut self, watches: &SetWatches, expected: &[Event]) {
         let CatchUp { events, waiting, .. } =
-            CatchUp::of_list(&self.machine, self.recipient(), watches, &mut DeliveredEvents::default());
+            CatchUp::of_client_list(&self.machine, self.recipient(), watches, watches.relative_zxid);
         self.events_missed += events.len();
         self.waiting += waiting.data.len() + waiting.exist.len() + waiting.child.len();
-        let pruned_to = self.machine.records().find_map(|record| match record {
-            machine::Record::Globals(globals) => Some(globals.pruned_to),
-            _ => None,
-        });
-        if Some(watches.relative_zxid) >= pruned_to {
+        if watches.relative_zxid >= self.pruned_to() {
             assert_eq!(events, expected, "{watches:?}");
             return;
         }
@@ -420,6 +458,15 @@ impl RandomWorkload {
                 }
             }
         }
+    }
+
+    /// The newest transaction that the history lacks.
+    fn pruned_to(&self) -> Zxid {
+        let pruned_to = self.machine.records().find_map(|record| match record {
+            machine::Record::Globals(globals) => Some(globals.pruned_to),
+            _ => None,
+        });
+        pruned_to.expect("the state has its globals")
     }
 
     /// All changes after `since` that match `wanted`, in order.

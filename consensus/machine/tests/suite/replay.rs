@@ -39,6 +39,18 @@ impl CatchUp {
         Self::run(machine, search.add_listed(list, Zxid::ZERO), search.finish())
     }
 
+    /// For a list whose zxid may be wrong, and is stale below `current_from`.
+    pub(crate) fn of_client_list(
+        machine: &Machine,
+        client: Recipient,
+        list: &SetWatches,
+        current_from: Zxid,
+    ) -> Self {
+        let mut delivered = DeliveredEvents::default();
+        let mut search = EventSearch::new(machine, client, &mut delivered).for_client_lists(current_from);
+        Self::run(machine, search.add_listed(list, Zxid::ZERO), search.finish())
+    }
+
     pub(crate) fn of_session(
         machine: &Machine,
         client: Recipient,

@@ -31,7 +31,7 @@
 //! > s1 list /a filter=1      Keeper's list; stats data, or details for neither
 //! > s1 keeperread get /a     Keeper's multiRead
 //! > s1 setwatches since=3    sends watch lists after a reconnect; data=/a,/b exist=/c child=/d
-//!                            persistent=/e recursive=/f
+//!                            persistent=/e recursive=/f. The zxid counts as right, as in `apply`
 //! > s1 setwatches more ...   sends another list over the same connection, which receives no event
 //!                            twice
 //! > s1 watch at=3 data=/a    reports watches that the client has set; attachment= number= seen=
