@@ -45,11 +45,9 @@ pub const CLOSES: Fraction = Fraction { sixths: ANSWERS.sixths + HOLDS.sixths };
 /// The silence by which a client has missed a ping, and its member tells each new leader so.
 pub const PING_MISSED: Fraction = Fraction { sixths: CLIENT_PINGS.sixths + 1 };
 
-/// The longest silence of a busy member towards a client.
-pub const KEEP_ALIVE: Fraction = Fraction { sixths: CLIENT_TRUSTS.sixths - 1 };
-
-/// The same while a ping waits. kazoo gives up when its next ping is due.
-pub const KEEP_ALIVE_AFTER_PING: Fraction = Fraction { sixths: CLIENT_PINGS.sixths - 1 };
+/// The longest silence of a busy member while a ping waits. kazoo gives up when its next ping is
+/// due.
+pub const PING_ANSWERED: Fraction = Fraction { sixths: CLIENT_PINGS.sixths - 1 };
 
 const _: () = {
     assert!(ANSWERS.sixths + CLIENT_TRUSTS.sixths <= WHOLE, "a client would trust an ended session");

@@ -1,6 +1,8 @@
 //! Answers the requests by which a connected client proves its identities: `auth` and `sasl`.
 //!
 //! [`crate::auth`] checks the credentials. This file applies the result to the connection.
+use std::ops::ControlFlow;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -13,6 +15,7 @@ use proto::{Code, Reply, Text};
 use super::client_state::ClientState;
 use crate::auth::{self, AuthError, ExpectedEnsemble, SaslAnswer, SaslExchange};
 use crate::context::ServerContext;
+use crate::session::mailbox::CloseReason;
 
 /// Random bytes in a SASL nonce.
 const NONCE_BYTES: usize = 24;
@@ -20,15 +23,13 @@ const NONCE_BYTES: usize = 24;
 /// Bytes of the Kerberos library's words in a log line. They quote names from the client's token.
 const DETAIL_BYTES_MAX: usize = 512;
 
-/// Gives the client the identities that the credentials of an `auth` request prove.
-///
-/// # Errors
-/// [`AuthError`] if the credentials give no identity.
+/// Gives the client the identities that the credentials of an `auth` request prove. Returns the
+/// result for its reply, or `Break` if the connection closes without one.
 pub(super) fn add_credentials(
     client: &mut ClientState,
     config: &AuthConfig,
     request: &Auth,
-) -> Result<(), AuthError> {
+) -> ControlFlow<CloseReason, Result<Reply, Code>> {
     let result = auth::authenticate(request, config, &mut client.identities);
     if let Some(expected) = auth::expects_ensemble(request, config) {
         let counts = &client.metrics.counts;
@@ -40,7 +41,23 @@ pub(super) fn add_credentials(
         counter.inc();
     }
     client.publish_identities(config);
-    result
+
+    ControlFlow::Continue(match result {
+        Ok(()) => Ok(Reply::Empty),
+        // An error would end the session in every library. ZooKeeper accepts a wrong password too,
+        // and the client notices at its next request that needs the identity.
+        Err(AuthError::BeyondLimit) => {
+            client.report_ignored_credentials();
+            Ok(Reply::Empty)
+        }
+        Err(AuthError::Rejected) => Err(Code::AuthFailed),
+        Err(AuthError::OtherEnsemble) => return ControlFlow::Break(CloseReason::WrongEnsemble),
+    })
+}
+
+/// Whether this is the reply to a failed login, after which the connection closes.
+pub(super) const fn is_failed_login(result: &Result<Reply, Code>) -> bool {
+    matches!(result, Err(Code::AuthFailed) | Ok(Reply::SaslFailed(_)))
 }
 
 /// The result of a SASL token; `None` if this member offers no SASL.

@@ -4,16 +4,17 @@ use std::sync::Arc;
 use consensus::LogLimiter;
 use machine::{Identities, Machine, WatchKind};
 use node_config::AuthConfig;
-use proto::request::WatcherType;
+use proto::request::{ConnectRequest, WatcherType};
 use proto::{Code, Id, SessionId, Text, Zxid};
 
 use super::catch_up::CatchUpState;
+use super::incoming::IncomingConnection;
 use crate::auth;
 use crate::context::ServerContext;
 use crate::metrics::Metrics;
 use crate::recorder::Recorder;
 use crate::recorder::connections::NoticeKind;
-use crate::session::mailbox::ConnectResponse;
+use crate::session::mailbox::{ConnectResponse, Mailbox};
 use crate::watch::{WatchReplicator, Watcher, kinds_of};
 
 /// A connected client, as requests and events see it.
@@ -49,16 +50,35 @@ pub(super) struct ClientState {
 }
 
 impl ClientState {
-    /// Creates the state of a client that has just received its connect response.
+    /// Creates the state of a client that receives its connect response, and adds the client to the
+    /// watch table.
     pub(super) fn new(
         context: &ServerContext,
+        incoming: &IncomingConnection,
+        request: &ConnectRequest,
         session: &ConnectResponse,
-        address: Text,
-        identities: Vec<Id>,
-        watcher: Watcher,
-        catch_up: CatchUpState,
-        limit_error: Code,
+        mailbox: &Arc<Mailbox>,
     ) -> Self {
+        let address = incoming.address();
+        let mut identities = auth::initial_identities(&context.config.auth);
+        identities.extend(incoming.identities.iter().cloned());
+        let watcher = context.watches.add_watcher(
+            session.session,
+            mailbox.clone(),
+            address.clone(),
+            Arc::from(&*identities),
+        );
+
+        // A read-only session has no replicated watches, so there is nothing to catch up with.
+        let has_reconnected = request.session != SessionId::NONE && !session.read_only;
+        if has_reconnected {
+            watcher.expect_late_watches(true);
+        }
+        let opened_at =
+            (request.session == SessionId::NONE).then(|| context.consensus.read(Machine::last_zxid));
+        let catch_up =
+            CatchUpState::new(has_reconnected, request.last_zxid, opened_at, context.config.infers_delivery);
+
         Self {
             session: session.session,
             address,
@@ -74,7 +94,7 @@ impl ClientState {
             catch_up,
             metrics: context.metrics.clone(),
             recorder: context.recorder.clone(),
-            limit_error,
+            limit_error: mailbox.limit_error,
             limit_log: context.client_limit_log.clone(),
             new_watches: Vec::new(),
             // The first watch checks the memory limit.

@@ -21,6 +21,8 @@ pub(super) enum ConnectionEnd {
     ClientDisconnected,
     #[error("no complete connect request within the time limit")]
     ConnectTimeout,
+    #[error("the log did not open or attach the session within the time limit")]
+    AttachTimeout,
     #[error("malformed connect request")]
     MalformedConnectRequest(#[from] Malformed),
     #[error(transparent)]

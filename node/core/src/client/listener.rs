@@ -20,9 +20,9 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use super::accept::IncomingConnection;
 use super::close::{ConnectionEnd, close_socket};
 use super::connection::Inbox;
+use super::incoming::IncomingConnection;
 use super::refusal_log::RefusalLog;
 use super::stream::{ClientStream, WordStream};
 use super::{accept, tls_handshake};
@@ -173,7 +173,7 @@ impl ClientListener {
 /// Counts the end of a connection, if its reason has a metric.
 fn count_end(metrics: &Metrics, end: &ConnectionEnd) {
     match end {
-        ConnectionEnd::ConnectTimeout => {
+        ConnectionEnd::ConnectTimeout | ConnectionEnd::AttachTimeout => {
             metrics.counts.sessionless_connections_expired.inc();
         }
         ConnectionEnd::ClosedByServer(CloseReason::AuthFailed) => {

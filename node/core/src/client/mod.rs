@@ -18,8 +18,8 @@
 //!    dialect of the protocol: ZooKeeper's, or that of the [`keeper_port`].
 //! 2. [`accept`] reads the connect request. [`handshake`] proposes to open or attach the session,
 //!    and waits until this member has applied that. If the log is slow, [`revalidation`] lets the
-//!    response go ahead. The connection now has a [`client_state`], with the identities and the
-//!    watches of its client.
+//!    response go ahead, and [`attach_wait`] answers what needs no log. The connection now
+//!    has a [`client_state`], with the identities and the watches of its client.
 //! 3. [`connection`] runs the loop. Each pass decodes the received frames into the pipeline, starts
 //!    the requests that the pipeline and the [`request_permits`] allow, and turns the mailbox into
 //!    frames. Then it waits for the socket, the mailbox or a deadline. It
@@ -51,6 +51,7 @@
 //! share one [`budget`](crate::budget) of memory and time.
 
 mod accept;
+mod attach_wait;
 mod authenticate;
 mod catch_up;
 mod client_state;
@@ -58,6 +59,7 @@ mod close;
 mod connection;
 mod delivery_ack;
 mod handshake;
+mod incoming;
 mod keeper_port;
 mod listener;
 mod own_requests;

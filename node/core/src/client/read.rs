@@ -9,11 +9,11 @@ use node_config::AuthConfig;
 use proto::request::{List, Read, WatcherType};
 use proto::{Code, Reply, Stat, Xid, Zxid};
 
-use super::authenticate::{add_credentials, continue_sasl};
+use super::authenticate::{add_credentials, continue_sasl, is_failed_login};
 use super::catch_up::{catch_up_after_login, catch_up_before_reply, restore_watches};
 use super::client_state::ClientState;
 use super::pipeline::{LocalRequest, RequestInfo};
-use crate::auth::{self, AuthError};
+use crate::auth;
 use crate::session::mailbox::{CloseReason, Delivery, Interleaved};
 use crate::stats::{self, ConnectionTraffic};
 use crate::watch::watch_of;
@@ -72,27 +72,8 @@ pub(super) fn answer(
         // missed after this zxid. So the reply must not overtake the event of an older transaction,
         // and is ordered like a read.
         LocalRequest::Ping => Ok(Reply::Empty),
-        LocalRequest::Auth(auth) => match add_credentials(client, config, &auth) {
-            Ok(()) => Ok(Reply::Empty),
-            // An error would end the session in every library. ZooKeeper accepts a wrong password
-            // too, and the client notices at its next request that needs the identity.
-            Err(AuthError::BeyondLimit) => {
-                client.report_ignored_credentials();
-                Ok(Reply::Empty)
-            }
-            Err(AuthError::Rejected) => {
-                outcome = ControlFlow::Break(CloseReason::AuthFailed);
-                Err(Code::AuthFailed)
-            }
-            Err(AuthError::OtherEnsemble) => return ControlFlow::Break(CloseReason::WrongEnsemble),
-        },
-        LocalRequest::Sasl(checked) => {
-            let answer = continue_sasl(client, config, *checked);
-            if matches!(answer, Reply::SaslFailed(_)) {
-                outcome = ControlFlow::Break(CloseReason::AuthFailed);
-            }
-            Ok(answer)
-        }
+        LocalRequest::Auth(auth) => add_credentials(client, config, &auth)?,
+        LocalRequest::Sasl(checked) => Ok(continue_sasl(client, config, *checked)),
         LocalRequest::SetWatches(watches) => {
             let zxid = restore_watches(machine, client, info.arrived.op, &watches, out)?;
             out.push(Delivery::ListReply { xid, zxid });
@@ -123,6 +104,10 @@ pub(super) fn answer(
             Err(code)
         }
     };
+
+    if is_failed_login(&result) {
+        outcome = ControlFlow::Break(CloseReason::AuthFailed);
+    }
 
     out.push(Delivery::Reply { xid, zxid, result });
     if is_login {

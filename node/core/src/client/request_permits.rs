@@ -85,7 +85,9 @@ impl RequestPermits {
         metrics: &Metrics,
         now: Instant,
     ) -> Result<bool, ConnectionEnd> {
-        let (Some(limit), Some(front)) = (self.throttle.limits.requests, pipeline.first_queued()) else {
+        // As in ZooKeeper, a login is exempt, because the permits may all wait for the disks.
+        let limit = self.throttle.limits.requests.filter(|_| !pipeline.logs_in_next());
+        let (Some(limit), Some(front)) = (limit, pipeline.first_queued()) else {
             self.clear_stall();
             return Ok(true);
         };

@@ -3,14 +3,14 @@
 //! A client waits only `session timeout / number of servers` for its connect response. If a commit
 //! takes longer, the client leaves each member before that one can answer, and never returns to its
 //! session. So the member asks the leader for a renewal, which needs no disk, and responds within
-//! the same [`lease`] as for any reply. Each ping gets a renewal too. The other requests wait for
-//! their own attach, which fences the older connections.
+//! the same [`lease`] as for any reply. [`attach_wait`](super::attach_wait) serves the client
+//! from then on.
 
 use std::time::Duration;
 
 use consensus::answer_time;
 use proto::request::ConnectRequest;
-use proto::{Attachment, SessionId, lease};
+use proto::{SessionId, lease};
 use tokio::time::{Instant, sleep};
 
 use super::handshake::{knows_password, negotiate_timeout, with_client_password};
@@ -25,18 +25,10 @@ const REQUESTS_PER_TIMEOUT: u32 = 128;
 pub(super) struct EarlyResponse {
     /// Has the attachment that the leader has renewed.
     pub(super) response: ConnectResponse,
-    /// The time of the response, or of the last reply to a ping.
-    pub(super) sent_at: Instant,
-    /// When the connection must close, unless its own attach is applied.
+    /// Until when the renewal allows the member to send.
+    pub(super) answers_until: Instant,
+    /// When the connection must close, unless it has another renewal or its own attach.
     pub(super) valid_until: Instant,
-}
-
-impl EarlyResponse {
-    /// Whether another attach lies between this response and the connection's `own` attach. The
-    /// client may then have gone on elsewhere, so its requests here must not start.
-    pub(super) fn is_overtaken(&self, own: Attachment) -> bool {
-        own > self.response.attachment.next()
-    }
 }
 
 /// Waits until the leader has renewed the session. Returns `None` for a new session, and never
@@ -64,13 +56,13 @@ pub(super) async fn revalidate(
         }
 
         // Members can have different limits, and the leader counts the timeout that the log has.
-        let sent_at = Instant::now();
-        if renewal.timeout >= timeout && sent_at < renewal.at + answer_time(timeout) {
+        let answers_until = renewal.at + answer_time(timeout);
+        if renewal.timeout >= timeout && Instant::now() < answers_until {
             let response = ConnectResponse { timeout_ms, attachment: renewal.attachment, ..session };
             return Some(EarlyResponse {
                 response: with_client_password(context, response),
-                sent_at,
-                valid_until: sent_at + lease::CLIENT_TRUSTS.of(timeout),
+                answers_until,
+                valid_until: Instant::now() + lease::CLIENT_TRUSTS.of(timeout),
             });
         }
     }

@@ -33,7 +33,12 @@ impl LateLogin {
     }
 
     /// Returns the events, missed or live, that only the client's new identities may see.
-    pub(super) fn replay(&mut self, machine: &Machine, mut recipient: Recipient) -> Option<Replay> {
+    pub(super) fn replay(
+        &mut self,
+        machine: &Machine,
+        mut recipient: Recipient,
+        current_from: Zxid,
+    ) -> Option<Replay> {
         if recipient.identities == self.identities {
             return None;
         }
@@ -41,7 +46,7 @@ impl LateLogin {
             Some(std::mem::replace(&mut self.identities, recipient.identities.clone()));
 
         let mut delivered = DeliveredEvents::default();
-        let mut search = EventSearch::new(machine, recipient, &mut delivered);
+        let mut search = EventSearch::new(machine, recipient, &mut delivered).for_client_lists(current_from);
         for (request, received) in &self.requests {
             search.add_listed(request, *received);
         }

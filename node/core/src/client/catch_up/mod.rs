@@ -78,6 +78,8 @@ pub(super) struct CatchUpState {
     phase: Phase,
     /// The last zxid that the client named in its connect request.
     client_zxid: Zxid,
+    /// A list of watches with a lower zxid is stale.
+    lists_current_from: Zxid,
     /// Whether the session's `received` zxid counts too.
     infers_delivery: bool,
     /// Late watches whose events are not sent yet. Their number is bounded by what earlier members
@@ -110,12 +112,19 @@ enum Phase {
 
 impl CatchUpState {
     /// Creates the state of a connection whose client has named `client_zxid` in its connect
-    /// request, and has sent nothing else.
-    pub(super) fn new(has_reconnected: bool, client_zxid: Zxid, infers_delivery: bool) -> Self {
+    /// request, and has sent nothing else. A new session has the zxid that it was `opened_at`.
+    pub(super) fn new(
+        has_reconnected: bool,
+        client_zxid: Zxid,
+        opened_at: Option<Zxid>,
+        infers_delivery: bool,
+    ) -> Self {
         Self {
             has_reconnected,
             phase: if has_reconnected { Phase::LoggingIn } else { Phase::Done },
             client_zxid,
+            // A list must not name 0, or less than its client has already named.
+            lists_current_from: opened_at.unwrap_or(client_zxid).max(Zxid::ZERO.next()),
             infers_delivery,
             late_watches: Vec::new(),
             listed_kinds: ListedKinds::None,
@@ -223,7 +232,8 @@ pub(super) fn catch_up_before_reply(machine: &Machine, client: &mut ClientState,
 /// Sends the events of listed watches that the client may see only since this login.
 pub(super) fn catch_up_after_login(machine: &Machine, client: &mut ClientState, out: &mut Vec<Delivery>) {
     if let Phase::Listing(_, late_login) = &mut client.catch_up.phase
-        && let Some(replay) = late_login.replay(machine, client.watcher.recipient())
+        && let Some(replay) =
+            late_login.replay(machine, client.watcher.recipient(), client.catch_up.lists_current_from)
     {
         out.extend(Delivery::missed_events(replay, Some(CatchUpCause::SetWatches)));
     }
@@ -306,7 +316,9 @@ fn search_listed_watches(
 ) -> Option<Delivery> {
     let ClientState { session, catch_up: state, watcher, watch_replicator, metrics, .. } = client;
     let client_zxid = state.client_zxid;
-    let mut search = EventSearch::new(machine, watcher.recipient(), state.delivered_to(watches));
+    let current_from = state.lists_current_from;
+    let mut search = EventSearch::new(machine, watcher.recipient(), state.delivered_to(watches))
+        .for_client_lists(current_from);
 
     let mut cause = CatchUpCause::SetWatches;
     if first_list.is_some() && machine.watch_count_of(*session) > 0 {

@@ -2,7 +2,7 @@
 //!
 //! Each pass compares all deadlines with its own clock. The driver's timer only causes a pass.
 
-use proto::{Reply, Xid};
+use proto::{Reply, Xid, Zxid};
 use tokio::time::Instant;
 
 use super::{Connection, Phase};
@@ -23,7 +23,7 @@ enum Deadline {
     Stall,
     /// The member holds the client back, and must keep its session alive.
     Touch,
-    /// The client waits for the member, and would soon give up.
+    /// A ping waits behind other requests, and its client would soon give up.
     KeepAlive,
     /// New watches have waited long enough to share an fsync.
     WatchUpdate,
@@ -82,8 +82,7 @@ impl Connection<'_> {
             (Deadline::Touch, _) => self.liveness.touch_at(),
             (Deadline::Throttle, _) => self.permits.retry_at().map(Instant::from_std),
             (Deadline::KeepAlive, _) => {
-                let due_at = self.keep_alive.due_at(self.pipeline.len() > 0, self.liveness.is_reading());
-                due_at.filter(|_| self.lease.is_valid() && self.outbox.is_all_sent())
+                self.keep_alive.due_at().filter(|_| self.lease.is_valid() && self.outbox.is_all_sent())
             }
         }
     }
@@ -139,9 +138,10 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Repeats the last zxid, because a newer one would promise events that are not sent yet.
+    /// The reply has no zxid. The present one would promise events that are not sent yet, and that
+    /// of the last reply may be older than an event that the client has received.
     fn send_early_ping_reply(&mut self) {
         self.keep_alive.answer_early();
-        self.outbox.push_reply(Xid::PING, self.delivery_ack.last_reply(), &Ok(Reply::Empty));
+        self.outbox.push_reply(Xid::PING, Zxid::ZERO, &Ok(Reply::Empty));
     }
 }

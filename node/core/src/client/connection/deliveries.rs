@@ -82,6 +82,7 @@ impl Connection<'_> {
         match delivery {
             Delivery::Events(events) => self.encode_events(events),
             Delivery::Reply { xid, zxid, result } => self.encode_reply(xid, zxid, &result),
+            Delivery::ListReply { .. } if self.answered_lists > 0 => self.answered_lists -= 1,
             Delivery::ListReply { xid, zxid } => {
                 self.encode_reply(xid, self.client.catch_up.zxid_of_list_reply(zxid), &Ok(Reply::Empty));
             }

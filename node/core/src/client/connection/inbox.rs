@@ -101,9 +101,14 @@ impl Inbox {
         true
     }
 
-    /// Takes the connect request. No real one is large, so it gets no turn.
-    pub(in crate::client) fn connect_request(&mut self, bytes_max: usize) -> Result<Next, InvalidLength> {
+    /// Takes the connect request, or another request before the attach. It gets no turn.
+    pub(in crate::client) fn handshake_request(&mut self, bytes_max: usize) -> Result<Next, InvalidLength> {
         self.next_frame(bytes_max, None)
+    }
+
+    /// The opcode of the first request that waits for the session, if its header has arrived.
+    pub(in crate::client) fn next_opcode(&self) -> Option<i32> {
+        opcode(self.buffer.get(..HEADER_BYTES)?)
     }
 
     /// The place of the first ping among the requests that wait for the session.
@@ -112,7 +117,7 @@ impl Inbox {
         loop {
             let header = self.buffer.get(start..start + HEADER_BYTES)?;
             let bytes = LENGTH_BYTES + frame::next_length(header)?;
-            if bytes == HEADER_BYTES && header.ends_with(&OpCode::Ping.to_wire().to_be_bytes()) {
+            if bytes == HEADER_BYTES && opcode(header) == Some(OpCode::Ping.to_wire()) {
                 return Some(start);
             }
             start += bytes;
@@ -250,7 +255,7 @@ impl Inbox {
 
     /// Releases the memory of all but the newest `unanswered` requests. Returns whether there were
     /// any.
-    pub(super) fn release_answered(&mut self, unanswered: usize, watch_bytes: usize) -> bool {
+    pub(in crate::client) fn release_answered(&mut self, unanswered: usize, watch_bytes: usize) -> bool {
         let answered = self.costs.len().saturating_sub(unanswered + usize::from(self.admitted.is_some()));
         self.cost -= self.costs.drain(..answered).sum::<usize>();
         self.watch_bytes = watch_bytes;
@@ -298,11 +303,17 @@ fn is_full(buffer: &BytesMut) -> bool {
     buffer.len() == buffer.capacity()
 }
 
+/// The operation in the header of a request.
+fn opcode(header: &[u8]) -> Option<i32> {
+    header.last_chunk().copied().map(i32::from_be_bytes)
+}
+
 /// The memory that a request of these `bytes` takes until it is answered.
 fn cost(header: &[u8], bytes: usize) -> usize {
-    let op = header.last_chunk().and_then(|op| OpCode::from_wire(i32::from_be_bytes(*op)));
-    let is_list =
-        matches!(op, Some(OpCode::Multi | OpCode::MultiRead | OpCode::SetWatches | OpCode::SetWatches2));
+    let is_list = matches!(
+        opcode(header).and_then(OpCode::from_wire),
+        Some(OpCode::Multi | OpCode::MultiRead | OpCode::SetWatches | OpCode::SetWatches2)
+    );
     REQUEST_BYTES + if is_list { LIST_FACTOR * bytes } else { bytes }
 }
 

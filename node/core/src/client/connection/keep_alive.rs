@@ -1,8 +1,13 @@
-//! Keeps a client from timing out while its replies wait for something that ZooKeeper does not
-//! have: a turn, a search that finds no events, or the attach after an early connect response.
+//! Answers a ping ahead of its turn, so that a waiting client does not time out.
 //!
-//! Only the reply to a ping may overtake the others. Some libraries disconnect at such a reply if
-//! they have sent no ping. So the member answers a waiting ping early, and drops its later reply.
+//! A ping is normally answered in order, so a client leaves a member at which its write is stuck.
+//! But some waits would be no shorter at another member: for a time slice or memory, for a search
+//! that finds no events, for a membership change, or for the attach after an early connect
+//! response. A ping that waits behind one of these is answered early, and its ordinary reply is
+//! dropped.
+//!
+//! The member never sends a reply without a ping, because libraries take it for the reply to
+//! another request, or fail the connection.
 
 use std::time::Duration;
 
@@ -17,28 +22,21 @@ pub(super) struct KeepAlive {
     answered_early: u32,
     /// When the socket last took data.
     sent_at: Instant,
-    /// Since when the connection has waited for a turn or for a search.
+    /// Since when the connection has been in one of the waits above.
     delayed_since: Option<Instant>,
-    /// Whether a long delay has ended, and the client has heard nothing since.
-    has_lost_time: bool,
-    /// Whether the present delay has caused an early reply.
-    is_repeating: bool,
-    /// The time of an early connect response, until the first ping reply.
-    early_response_at: Option<Instant>,
+    /// Whether the connect response was early, and no ping has been answered since the attach.
+    follows_early_response: bool,
 }
 
 impl KeepAlive {
-    pub(super) fn new(timeout: Duration, early_response_at: Option<Instant>, now: Instant) -> Self {
-        let sent_at = early_response_at.unwrap_or(now);
+    pub(super) const fn new(timeout: Duration, follows_early_response: bool, now: Instant) -> Self {
         Self {
             timeout,
             unanswered: 0,
             answered_early: 0,
-            sent_at,
+            sent_at: now,
             delayed_since: None,
-            has_lost_time: false,
-            is_repeating: false,
-            early_response_at,
+            follows_early_response,
         }
     }
 
@@ -49,73 +47,45 @@ impl KeepAlive {
     /// Records that the socket has taken data.
     pub(super) const fn sent(&mut self, now: Instant) {
         self.sent_at = now;
-        self.has_lost_time = false;
     }
 
-    /// Records whether the connection waits for a turn or for a search.
+    /// Records whether the connection is in a wait that justifies an early reply.
     pub(super) fn set_delayed(&mut self, is_delayed: bool, now: Instant) {
-        let has_ended_long_delay = !is_delayed && self.long_delay_from().is_some_and(|from| from <= now);
-        self.has_lost_time |= has_ended_long_delay;
-
         self.delayed_since = is_delayed.then(|| self.delayed_since.unwrap_or(now));
-        self.is_repeating &= is_delayed;
     }
 
-    /// When an early ping reply is due.
-    pub(super) fn due_at(&self, has_requests: bool, is_reading: bool) -> Option<Instant> {
-        // The first requests get the time that they have lost to the attach. That happens once, so
-        // a client still leaves a member at which its write is stuck.
-        match self.early_response_at {
-            Some(at) if self.unanswered > 0 => return Some(at),
-            Some(at) if at == self.sent_at && has_requests => return Some(at + self.silence_max(false)),
-            _ => {}
+    /// When the oldest ping is due for an early reply.
+    pub(super) fn due_at(&self) -> Option<Instant> {
+        if self.unanswered == 0 {
+            return None;
         }
 
-        // Pings behind a request that waits for memory stay unread. After its first early reply,
-        // the member assumes that there are some.
-        let has_ping = self.unanswered > 0 || (!is_reading && self.is_repeating);
-        let silent_at = self.sent_at + self.silence_max(has_ping);
-
-        // A turn may come just before that time, and its request must still pass the log.
-        if self.has_lost_time {
-            return Some(silent_at);
+        // The first requests get back the time that they have lost to the attach.
+        if self.follows_early_response {
+            return Some(self.sent_at);
         }
-        Some(self.long_delay_from()?.max(silent_at))
+
+        // Most delays end at once, and the ping then keeps its place.
+        let long_delay_at = self.delayed_since? + self.timeout / 8;
+        Some(long_delay_at.max(self.sent_at + lease::PING_ANSWERED.of(self.timeout)))
     }
 
-    /// Records an early ping reply.
+    /// Records the early reply that was due.
     pub(super) const fn answer_early(&mut self) {
-        self.is_repeating = true;
-        self.has_lost_time = false;
-        self.early_response_at = None;
-        if self.unanswered > 0 {
-            self.unanswered -= 1;
-            self.answered_early += 1;
-        }
+        self.follows_early_response = false;
+        self.unanswered -= 1;
+        self.answered_early += 1;
     }
 
     /// Returns whether the ordinary reply to the oldest ping is still to be sent.
     pub(super) const fn take_reply(&mut self) -> bool {
-        self.early_response_at = None;
+        self.follows_early_response = false;
         if self.answered_early > 0 {
             self.answered_early -= 1;
             return false;
         }
         self.unanswered = self.unanswered.saturating_sub(1);
         true
-    }
-
-    /// When the present delay begins to count. Most delays end at once, and must not cause a reply
-    /// after a quiet time.
-    fn long_delay_from(&self) -> Option<Instant> {
-        Some(self.delayed_since? + self.timeout / 8)
-    }
-
-    /// The silence of the member after which a ping reply is due. A client never pings while it
-    /// keeps sending other requests.
-    fn silence_max(&self, has_ping: bool) -> Duration {
-        let silence = if has_ping { lease::KEEP_ALIVE_AFTER_PING } else { lease::KEEP_ALIVE };
-        silence.of(self.timeout)
     }
 }
 
@@ -127,7 +97,7 @@ mod tests {
 
     #[test]
     fn each_ping_has_one_reply_even_if_that_comes_early() {
-        let mut pings = KeepAlive::new(TIMEOUT, None, Instant::now());
+        let mut pings = KeepAlive::new(TIMEOUT, false, Instant::now());
         pings.ping_received();
         pings.ping_received();
         pings.answer_early();
@@ -135,57 +105,29 @@ mod tests {
     }
 
     #[test]
-    fn unasked_reply_does_not_count_for_a_later_ping() {
-        let mut pings = KeepAlive::new(TIMEOUT, None, Instant::now());
-        pings.answer_early();
-        pings.ping_received();
-        assert!(pings.take_reply());
-    }
-
-    #[test]
-    fn pings_that_cannot_be_read_get_a_reply_within_a_third_of_the_timeout() {
+    fn no_reply_is_due_without_a_ping() {
         let now = Instant::now();
-        let mut pings = KeepAlive::new(TIMEOUT, None, now);
+        let mut pings = KeepAlive::new(TIMEOUT, true, now);
         pings.set_delayed(true, now);
-        assert_eq!(pings.due_at(false, false), Some(now + TIMEOUT / 2));
+        assert_eq!(pings.due_at(), None);
 
+        pings.ping_received();
+        assert_eq!(pings.due_at(), Some(now));
         pings.answer_early();
-        assert_eq!(pings.due_at(false, false), Some(now + TIMEOUT / 6));
-        assert_eq!(pings.due_at(false, true), Some(now + TIMEOUT / 2), "it would see a ping");
+        assert_eq!(pings.due_at(), None);
     }
 
     #[test]
     fn only_a_long_delay_causes_an_early_reply() {
-        for (delayed_at, has_ping, due_at) in [(0, true, 4), (0, false, 12), (8, true, 11), (20, false, 23)] {
+        for (delayed_at, due_at) in [(0, 4), (8, 11)] {
             let start = Instant::now();
             let at = |seconds| start + Duration::from_secs(seconds);
-            let mut pings = KeepAlive { unanswered: has_ping.into(), ..KeepAlive::new(TIMEOUT, None, start) };
-            assert_eq!(pings.due_at(true, true), None);
+            let mut pings = KeepAlive::new(TIMEOUT, false, start);
+            pings.ping_received();
+            assert_eq!(pings.due_at(), None, "a client must leave if its write is stuck");
 
             pings.set_delayed(true, at(delayed_at));
-            assert_eq!(pings.due_at(true, true), Some(at(due_at)));
-        }
-    }
-
-    #[test]
-    fn long_delay_causes_one_reply_even_after_its_end() {
-        for (turn_at, next_delay_at, due_at) in
-            [(11, None, Some(12)), (11, Some(11), Some(12)), (2, None, None), (2, Some(11), Some(14))]
-        {
-            let start = Instant::now();
-            let at = |seconds| start + Duration::from_secs(seconds);
-            let mut pings = KeepAlive::new(TIMEOUT, None, start);
-
-            pings.set_delayed(true, start);
-            pings.set_delayed(false, at(turn_at));
-            if let Some(next_delay_at) = next_delay_at {
-                pings.set_delayed(true, at(next_delay_at));
-            }
-            assert_eq!(pings.due_at(true, true), due_at.map(at));
-
-            pings.set_delayed(false, at(12));
-            pings.sent(at(12));
-            assert_eq!(pings.due_at(true, true), None, "a client must leave if its write is stuck");
+            assert_eq!(pings.due_at(), Some(at(due_at)));
         }
     }
 }

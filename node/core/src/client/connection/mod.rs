@@ -50,6 +50,7 @@ use liveness::Liveness;
 pub(super) use outbox::Outbox;
 use phase::Phase;
 use proto::request::Dialect;
+use proto::{Request, Xid};
 use requests::Intake;
 use tokio::time::Instant;
 use watch_updates::WatchUpdates;
@@ -71,16 +72,26 @@ pub(super) struct ConnectedClient {
     pub(super) session: ConnectResponse,
     /// When its connect request arrived.
     pub(super) arrived: Instant,
-    /// When the connect response was sent, if that was before the attach.
-    pub(super) responded_at: Option<Instant>,
+    /// Whether the connect response was sent before the attach.
+    pub(super) is_response_early: bool,
+    pub(super) answered_lists: Vec<AnsweredList>,
     pub(super) client: ClientState,
     pub(super) mailbox: Arc<Mailbox>,
     /// Deliveries taken from the mailbox after the connect response.
     pub(super) taken: VecDeque<Delivery>,
-    /// Holds the encoded connect response, unless that is sent already.
+    /// Holds the connect response or an early reply, unless that is sent already.
     pub(super) outbox: BytesMut,
     pub(super) traffic: ConnectionTraffic,
     pub(super) slot: ConnectionSlot,
+}
+
+/// A list of watches that was answered before the attach. Its missed events are still due.
+pub(super) struct AnsweredList {
+    pub(super) xid: Xid,
+    pub(super) op: i32,
+    /// The size of its frame.
+    pub(super) bytes: usize,
+    pub(super) request: Request,
 }
 
 /// A connection with a session.
@@ -94,6 +105,8 @@ pub(super) struct Connection<'a> {
     // The way of a request.
     inbox: Inbox,
     pipeline: Pipeline<stats::RequestInfo>,
+    /// How many of the first lists in the pipeline have their reply already.
+    answered_lists: usize,
     calls: Calls<'a>,
     /// Replies on their way to the mailbox. Empty between two passes.
     replies: Vec<Delivery>,
@@ -128,14 +141,28 @@ impl<'a> Connection<'a> {
         mut inbox: Inbox,
         now: Instant,
     ) -> Self {
-        let ConnectedClient { session, arrived, responded_at, client, mailbox, taken, outbox, traffic, slot } =
-            connected;
+        let ConnectedClient {
+            session,
+            arrived,
+            is_response_early,
+            answered_lists,
+            client,
+            mailbox,
+            taken,
+            outbox,
+            traffic,
+            slot,
+        } = connected;
         let timeout = session.timeout();
         let permits = RequestPermits::new(context.throttle.clone());
-        let pipeline = Pipeline::new(permits.large_threshold());
 
-        // The connect request is answered.
-        inbox.release_answered(0, 0);
+        let mut pipeline = Pipeline::new(permits.large_threshold());
+        for AnsweredList { xid, op, bytes, request } in answered_lists {
+            pipeline.push(xid, Ok(request), bytes, stats::RequestInfo { arrived: now.into_std(), op });
+        }
+
+        // The connect request and the early logins need their memory no longer.
+        inbox.release_answered(pipeline.len(), 0);
 
         Self {
             context,
@@ -143,6 +170,7 @@ impl<'a> Connection<'a> {
             session,
             phase: Phase::Serving,
             inbox,
+            answered_lists: pipeline.len(),
             pipeline: if session.read_only { pipeline.read_only() } else { pipeline },
             calls: Calls::default(),
             replies: Vec::new(),
@@ -154,7 +182,7 @@ impl<'a> Connection<'a> {
             waker: mailbox.waker(),
             liveness: Liveness::new(timeout, now),
             lease: SessionLease::new(timeout, arrived),
-            keep_alive: KeepAlive::new(timeout, responded_at, now),
+            keep_alive: KeepAlive::new(timeout, is_response_early, now),
             delivery_ack: DeliveryAck::new(now.into_std(), timeout, client.catch_up.client_zxid()),
             watch_updates: WatchUpdates::new(now),
             client,
@@ -286,7 +314,8 @@ impl<'a> Connection<'a> {
             || self.outbox.account.is_waiting()
             || self.log_share.is_waiting();
         let is_replaying = matches!(self.taken.front(), Some(Delivery::MissedEvents(_)));
-        self.keep_alive.set_delayed(waits_for_turn || is_replaying, now);
+        let is_delayed = waits_for_turn || is_replaying || self.pipeline.is_reconfig_started();
+        self.keep_alive.set_delayed(is_delayed, now);
     }
 
     fn publish_statistics(&mut self) {

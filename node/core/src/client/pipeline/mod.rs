@@ -1,12 +1,11 @@
 //! Orders the requests of one session: decides which may run now.
 //!
-//! Replies are sent in the order of requests (`docs/protocol.md`, "Reply order"):
+//! Replies are sent in the order of requests (`docs/protocol.md`, "Rules of the wire"):
 //! * A write may be proposed while earlier writes are in flight, because the log keeps their order.
 //! * Every other request reads this member's state. It waits until all requests before it are
 //!   answered, and later writes wait for it.
 //! * Writes need not wait for most of them, because apply can answer them: see [`interleaving`].
-//! * Requests after a `reconfig` wait for its reply, which comes later than its log entry. Only
-//!   pings are answered meanwhile, once the change has passed its checks.
+//! * Requests after a `reconfig` wait for its reply, which comes later than its log entry.
 //! * Requests after a write to quotas or a recursive removal wait for its reply too. Such a write
 //!   may walk a large subtree, and many of them in a row would block all other sessions.
 //!
@@ -77,8 +76,7 @@ struct WriteInFlight<N> {
 ///
 /// Invariants:
 /// * writes in flight and interleaved reads are older than queued requests;
-/// * a local request is taken only if all requests before it are answered. Pings are exempt
-///   while a membership change is in progress;
+/// * a local request is taken only if all requests before it are answered;
 /// * no request is accepted after a `closeSession` or a forbidden operation.
 #[derive(Debug)]
 pub(crate) struct Pipeline<N> {
@@ -157,6 +155,11 @@ impl<N: Copy> Pipeline<N> {
         matches!(kind, Some(RequestKind::Write(..) | RequestKind::Removal(..)))
     }
 
+    /// Returns whether the first queued request is an `auth` or a `sasl`.
+    pub(crate) fn logs_in_next(&self) -> bool {
+        self.queued.front().is_some_and(|queued| queued.kind.is_login())
+    }
+
     /// Returns the number of queued requests, which have not started.
     pub(crate) fn queued_count(&self) -> usize {
         self.queued.len()
@@ -221,14 +224,7 @@ impl<N: Copy> Pipeline<N> {
             self.large_bytes += bytes;
         }
 
-        let queued = QueuedRequest { info: RequestInfo { xid, arrived }, bytes, kind };
-        if self.reconfig_started && queued.is_ping() {
-            // During a membership change, a ping overtakes everything but earlier pings.
-            let pings = self.queued.iter().take_while(|queued| queued.is_ping()).count();
-            self.queued.insert(pings, queued);
-        } else {
-            self.queued.push_back(queued);
-        }
+        self.queued.push_back(QueuedRequest { info: RequestInfo { xid, arrived }, bytes, kind });
     }
 
     /// Decides how a request is served, and closes the pipeline if no request may follow it.
@@ -298,9 +294,6 @@ impl<N: Copy> Pipeline<N> {
             }
             RequestKind::Sync(_, Progress::Needed | Progress::InFlight)
             | RequestKind::Removal(_, _, Progress::InFlight) => None,
-            // Nothing else can be answered during a membership change, and a client that receives
-            // nothing disconnects.
-            RequestKind::Local(LocalRequest::Ping) if self.reconfig_started => Some(Step::AnswerLocal),
             RequestKind::Sync(_, Progress::Done)
             | RequestKind::Removal(_, _, Progress::Done)
             | RequestKind::Local(_) => is_idle.then_some(Step::AnswerLocal),
@@ -342,7 +335,6 @@ impl<N: Copy> Pipeline<N> {
     /// Takes the next local request, if it can be answered now. It counts as answered afterwards.
     pub(crate) fn take_local_request(&mut self) -> Option<(RequestInfo<N>, LocalRequest)> {
         let answerable = match &self.queued.front()?.kind {
-            RequestKind::Local(LocalRequest::Ping) if self.reconfig_started => true,
             RequestKind::Local(_)
             | RequestKind::Sync(_, Progress::Done)
             | RequestKind::Removal(_, _, Progress::Done) => self.is_idle(),
@@ -372,14 +364,14 @@ impl<N: Copy> Pipeline<N> {
         Some(info)
     }
 
-    /// Records that the `reconfig` in flight has passed its checks, and that all earlier writes are
-    /// answered. Until it completes, pings overtake all queued requests: clients recognize the
-    /// replies to pings by their xid.
-    pub(crate) fn reconfig_started(&mut self) {
+    /// Records that the `reconfig` in flight has passed its checks.
+    pub(crate) const fn reconfig_started(&mut self) {
         self.reconfig_started = self.blocking_write.is_some();
-        if self.reconfig_started {
-            self.queued.make_contiguous().sort_by_key(|queued| !queued.is_ping());
-        }
+    }
+
+    /// Returns whether all requests wait for a membership change, which may take a long time.
+    pub(crate) const fn is_reconfig_started(&self) -> bool {
+        self.reconfig_started
     }
 
     /// Returns the oldest write in flight.
@@ -399,9 +391,8 @@ impl<N: Copy> Pipeline<N> {
 
     /// Records the result of [`Step::CheckToken`].
     pub(crate) fn token_checked(&mut self, outcome: SaslOutcome) {
-        // Pings may have overtaken the token.
-        if let Some(queued) =
-            self.queued.iter_mut().find(|queued| matches!(queued.kind, RequestKind::Token(None)))
+        if let Some(queued) = self.queued.front_mut()
+            && matches!(queued.kind, RequestKind::Token(None))
         {
             queued.kind = RequestKind::Local(LocalRequest::Sasl(Box::new(outcome)));
         }

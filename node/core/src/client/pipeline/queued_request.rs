@@ -13,10 +13,6 @@ pub(super) struct QueuedRequest<N> {
 }
 
 impl<N> QueuedRequest<N> {
-    pub(super) const fn is_ping(&self) -> bool {
-        matches!(self.kind, RequestKind::Local(LocalRequest::Ping))
-    }
-
     pub(super) const fn is_close(&self) -> bool {
         matches!(self.kind, RequestKind::Write(OpCode::CloseSession, _))
     }

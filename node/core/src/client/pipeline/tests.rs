@@ -186,19 +186,17 @@ fn removal_waits_for_the_watch_of_an_interleaved_read() {
 }
 
 #[test]
-fn only_pings_are_answered_during_a_reconfig() {
+fn requests_keep_their_order_during_a_reconfig() {
     check(
-        "w m p +1 ~ p w p +2 +3",
+        "w m p +1 ~ w +2 +3",
         "w: propose 1 SetData
          m: propose 2 Reconfig
          p:
          +1: answered 1
-         ~: answer 3
-         p: answer 4
+         ~:
          w:
-         p: answer 6
-         +2: answered 2, propose 3 SetData
-         +3: answered 5",
+         +2: answered 2, answer 3, propose 3 SetData
+         +3: answered 4",
     );
 }
 
@@ -521,19 +519,6 @@ fn large_requests_count_until_they_are_answered() {
     assert_eq!(pipeline.large_bytes(), 100);
     assert!(pipeline.complete_write(Seq::new(1)).is_some());
     assert_eq!((pipeline.large_bytes(), pipeline.in_flight_count()), (0, 0));
-}
-
-#[test]
-fn pings_overtake_queued_requests_during_a_reconfig() {
-    check(
-        "m r p ~ p +1",
-        "m: propose 1 Reconfig
-         r:
-         p:
-         ~: answer 3
-         p: answer 4
-         +1: answered 1, answer 2",
-    );
 }
 
 #[test]
