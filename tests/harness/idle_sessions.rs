@@ -63,6 +63,8 @@ struct IdleSessionsState {
     expired: AtomicUsize,
     connections_lost: AtomicUsize,
     longest_disconnect: Mutex<Duration>,
+    /// Sessions whose task has panicked, as it does at a broken rule of the wire.
+    panicked: AtomicUsize,
 }
 
 impl IdleSessions {
@@ -91,6 +93,7 @@ impl IdleSessions {
             expired: AtomicUsize::new(0),
             connections_lost: AtomicUsize::new(0),
             longest_disconnect: Mutex::default(),
+            panicked: AtomicUsize::new(0),
         });
         for number in 0..options.sessions {
             let first = first[number % first.len()];
@@ -100,7 +103,14 @@ impl IdleSessions {
                 request: ConnectRequest::new(options.timeout_ms),
                 has_ephemeral: false,
             };
-            runtime.spawn(session.run(first));
+            let task = runtime.spawn(session.run(first));
+
+            let shared = shared.clone();
+            runtime.spawn(async move {
+                if task.await.is_err_and(|error| error.is_panic()) {
+                    shared.panicked.fetch_add(1, Ordering::SeqCst);
+                }
+            });
         }
         Self { runtime: Some(runtime), shared }
     }
@@ -152,6 +162,12 @@ impl Drop for IdleSessions {
             runtime.shutdown_background();
         }
         TOTAL_SESSIONS.fetch_sub(self.shared.options.sessions, Ordering::SeqCst);
+
+        let panicked = self.shared.panicked.load(Ordering::SeqCst);
+        assert!(
+            panicked == 0 || std::thread::panicking(),
+            "{panicked} idle sessions have panicked; see above"
+        );
     }
 }
 

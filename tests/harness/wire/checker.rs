@@ -84,8 +84,8 @@ pub struct WireChecker {
     highest_zxid: i64,
     /// The paths in all of the client's lists of watches.
     listed_paths: HashSet<Text>,
-    /// Whether the last reply, pings aside, has answered a login.
-    follows_login: bool,
+    /// Whether the last reply, pings aside, has answered a login, or a list ahead of its events.
+    may_precede_missed_events: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -190,7 +190,7 @@ impl WireChecker {
         }
 
         if request.kind != RequestKind::Ping {
-            self.follows_login = request.kind == RequestKind::Login;
+            self.may_precede_missed_events = zxid == 0;
         }
         if request.kind == (RequestKind::WatchList { has_all_kinds: true }) {
             self.may_have_late_watches = false;
@@ -210,12 +210,12 @@ impl WireChecker {
         self.check_zxid(zxid, may_be_old, || format!("an event of {path}"))
     }
 
-    /// The missed events of a list precede its reply, or follow the login that permits them.
+    /// The missed events of a list precede its reply, unless that is early or they need a login.
     fn may_be_missed_event(&self, path: &str) -> bool {
         let has_open_list = self.open_requests.iter().any(|request| request.kind.is_watch_list());
         let is_listed =
             std::iter::once(path).chain(ancestors(path)).any(|path| self.listed_paths.contains(path));
-        is_listed && (has_open_list || self.follows_login)
+        is_listed && (has_open_list || self.may_precede_missed_events)
     }
 
     fn check_zxid(

@@ -91,6 +91,7 @@ fn zxid_goes_back_only_for_a_list_and_its_missed_events() {
     for steps in [
         vec![Event("/a", -1), ping(), Reply(PING_XID, 0), read(2), Reply(2, 9)],
         vec![list("/a"), Event("/a/b", 5), Reply(-8, 1)],
+        vec![list("/a"), Reply(-8, 0), Event("/a", 5)],
         vec![list("/a"), Reply(-8, 1), login(), Reply(-4, 0), Event("/a", 5)],
     ] {
         assert_eq!(after_zxid_9(steps), Ok(()));

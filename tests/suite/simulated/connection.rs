@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 /// Opcode and xid of pings.
 const PING: i32 = 11;
-pub(crate) const PING_XID: i32 = -2;
+const PING_XID: i32 = -2;
 
 /// The connection has ended, or has delivered a malformed packet.
 #[derive(Clone, Copy, Debug)]

@@ -3,17 +3,21 @@
 use std::collections::BTreeMap;
 
 use checkers::watch_checker::history::{Change, ChangeKind, Observation, ReconnectBehavior, SessionLog};
-use checkers::watch_checker::paths::Paths;
 use proto::EventKind;
 
+use super::applied::AppliedChanges;
+
 /// Returns the first event without a change that its client could have missed. Inferred deletions
-/// count only for clients that have seen the zxid `promised_from`.
+/// count only for clients that have seen the newest feature level.
 pub(crate) fn first_invented(
-    paths: &Paths,
+    applied: &AppliedChanges,
     changes: &[Change],
     log: &SessionLog,
-    promised_from: i64,
+    has_stale_lists: bool,
 ) -> Option<String> {
+    let paths = applied.paths();
+    let promised_from = applied.newest_level_from.get().copied().unwrap_or(i64::MAX);
+
     let (mut seen, mut first_watch, mut one_shots) = (0, i64::MAX, BTreeMap::new());
     for observation in &log.observations {
         match *observation {
@@ -39,6 +43,20 @@ pub(crate) fn first_invented(
                     .iter()
                     .filter(causes)
                     .any(|it| if zxid > 0 { it.zxid == zxid } else { it.zxid > since });
+
+                // A stale list does not say since when a znode is watched, so any change counts. So
+                // does a creation, if the client may have watched a predecessor of the znode.
+                let may_be_recreated = applied.pruned_to(i64::MAX) > 0
+                    || changes.iter().any(|it| it.path == path && it.kind == ChangeKind::Deleted);
+                let is_comparison =
+                    zxid <= 0 && matches!(kind, EventKind::DataChanged | EventKind::ChildrenChanged);
+                if has_stale_lists
+                    && is_comparison
+                    && (may_be_recreated || changes.iter().any(|it| causes(&it)))
+                {
+                    continue;
+                }
+
                 if !is_true && (zxid > 0 || kind != EventKind::Deleted || seen >= promised_from) {
                     return Some(format!(
                         "{:#x}: event `{kind} {}` after {since:#x} is invented",

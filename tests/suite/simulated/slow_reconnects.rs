@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::simulation::{Bug, Configuration, Controls, SimContext, run_directed};
-use harness::connection::ConnectRequest;
+use harness::connection::{ConnectRequest, Reply};
 use harness::{ConnectResponse, Op, Packet};
 use tokio::time::{Instant, sleep};
 
@@ -232,18 +232,109 @@ fn only_the_first_pings_after_an_early_response_overtake_a_write() {
 }
 
 #[test]
-fn client_without_pings_outlasts_its_attach_and_its_first_write() {
+fn client_without_pings_receives_only_the_reply_to_its_write() {
     check(async |client| {
         let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
-        let write = Op::set_data("/", b"", -1);
-        connection.send(&write, Instant::now() + TIMEOUT).await.or(Err("connection lost"))?;
-        // The write alone takes less than the read timeout.
-        let (first, ()) = tokio::join!(next_is_ping(&mut connection), async {
+        let until = Instant::now() + TIMEOUT;
+        connection.send(&Op::set_data("/", b"", -1), until).await.or(Err("connection lost"))?;
+
+        // Together, the attach and the write take more than half of the timeout.
+        let (first, ()) = tokio::join!(connection.receive(until), async {
             sleep(Duration::from_millis(300)).await;
             client.controls.set_fsync_time(1_600);
         });
-        if first? && !next_is_ping(&mut connection).await? { Ok(()) } else { Err("not one ping reply") }
+        if matches!(first, Ok(Some(Packet::Reply(reply))) if reply.xid == 1) {
+            Ok(())
+        } else {
+            Err("no reply")
+        }
     });
+}
+
+#[test]
+fn logins_are_answered_during_a_stall_and_count_after_it() {
+    check(async |client| {
+        client.controls.set_disks_stalled(true);
+        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+
+        // The second login comes when the first renewal has run out.
+        for (credentials, pause) in [(b"anna:secret", TIMEOUT / 2), (b"bert:secret", Duration::ZERO)] {
+            call(&mut connection, &Op::auth("digest", credentials)).await?;
+            sleep(pause).await;
+        }
+
+        client.controls.set_fsync_time(1);
+        client.controls.set_disks_stalled(false);
+        let identities = call(&mut connection, &Op::who_am_i()).await?.identities();
+        let has_both = ["digest:anna", "digest:bert"].iter().all(|id| identities.iter().any(|it| it == id));
+        has_both.then_some(()).ok_or("an identity is missing")
+    });
+}
+
+#[test]
+fn login_during_a_stall_is_not_answered_by_a_member_that_is_cut_off() {
+    check(async |client| {
+        client.controls.set_disks_stalled(true);
+        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+        client.controls.isolate(&[1]);
+        sleep(TIMEOUT / 3).await;
+
+        let answered = call(&mut connection, &Op::auth("digest", b"anna:secret")).await;
+        if answered.is_ok() { Err("the client trusts a session that nobody has renewed") } else { Ok(()) }
+    });
+}
+
+#[test]
+fn list_is_answered_during_a_stall_and_its_events_follow_the_attach() {
+    check(async |client| {
+        client.controls.set_disks_stalled(true);
+        let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+
+        let awaiting = |path| Op::set_watches(0, [&[], &[path], &[]]);
+        for request in [awaiting("/never"), awaiting("/"), Op::ping()] {
+            let reply = call(&mut connection, &request).await?;
+            (reply.zxid == 0).then_some(()).ok_or("the reply promises events that are not sent")?;
+        }
+
+        client.controls.set_fsync_time(1);
+        client.controls.set_disks_stalled(false);
+        match connection.receive(Instant::now() + TIMEOUT / 2).await {
+            Ok(Some(Packet::Event { path, .. })) if path == "/" => {}
+            _ => return Err("the missed event is lost"),
+        }
+        call(&mut connection, &Op::exists("/", false)).await.map(drop)
+    });
+}
+
+#[test]
+fn client_that_waits_without_pings_keeps_its_connection_for_one_timeout_of_a_stall() {
+    let violation = |stall: Duration| {
+        let story = async move |client: &Client| {
+            client.controls.set_disks_stalled(true);
+            let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+            let until = Instant::now() + 3 * TIMEOUT;
+            connection.send(&Op::set_data("/", b"", -1), until).await.or(Err("connection lost"))?;
+
+            sleep(stall).await;
+            client.controls.set_fsync_time(1);
+            client.controls.set_disks_stalled(false);
+            connection.receive(until).await.ok().flatten().map(drop).ok_or("connection lost")
+        };
+        run(0, None, Configuration::Patient, story)
+    };
+
+    assert_eq!(violation(TIMEOUT), None);
+    assert!(violation(2 * TIMEOUT).is_some(), "a dead client would keep its session");
+}
+
+/// Sends a request, and waits for the next reply as long as a client does.
+async fn call(connection: &mut ClientConnection, op: &Op) -> Result<Reply, &'static str> {
+    let until = Instant::now() + TIMEOUT * 2 / 3;
+    connection.send(op, until).await.or(Err("connection lost"))?;
+    match connection.receive(until).await {
+        Ok(Some(Packet::Reply(reply))) if reply.err == 0 => Ok(reply),
+        _ => Err("no reply within the read timeout"),
+    }
 }
 
 /// Waits for a reply as long as a client does, and returns whether it is that of a ping.

@@ -1,5 +1,6 @@
 //! Runs simulated clients on simulated members, and checks the events that they received.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use checkers::watch_checker::check::check;
@@ -36,6 +37,7 @@ pub(crate) struct SessionWorkload {
     own_znodes: Vec<Vec<PathId>>,
     end: watch::Sender<i64>,
     drops_events: bool,
+    sessions_with_stale_lists: Arc<Mutex<BTreeSet<i64>>>,
     state: Arc<Mutex<State>>,
 }
 
@@ -67,6 +69,7 @@ impl SessionWorkload {
             own_znodes,
             end,
             drops_events,
+            sessions_with_stale_lists: Arc::default(),
             state: Arc::default(),
         }
     }
@@ -104,6 +107,7 @@ impl Workload for SessionWorkload {
             znodes: self.znodes.clone(),
             end: self.end.subscribe(),
             drops_events: self.drops_events,
+            sessions_with_stale_lists: self.sessions_with_stale_lists.clone(),
         });
         let clients = sim.rng().in_range(2..6);
         let mut state = self.state.lock().unwrap();
@@ -122,6 +126,7 @@ impl Workload for SessionWorkload {
         };
         let last = self.applied.changes().last().map_or(1, |last| last.zxid);
         let applied = self.applied.clone();
+        let sessions_with_stale_lists = self.sessions_with_stale_lists.clone();
         let faults_ended_at = Millis::try_from(sim.now()).unwrap();
         // Until now, members may have been frozen or partitioned without a crash.
         let freezes = FaultRecord { member: 0, is_kill: false, from: 0, until: faults_ended_at };
@@ -136,13 +141,17 @@ impl Workload for SessionWorkload {
                 }
             }
             history.changes = applied.changes();
-            let promised_from = applied.newest_level_from.get().copied().unwrap_or(i64::MAX);
             for log in &mut history.sessions {
-                if let Some(invented) = first_invented(applied.paths(), &history.changes, log, promised_from)
-                {
+                let has_stale_lists = sessions_with_stale_lists.lock().unwrap().contains(&log.session);
+                if let Some(invented) = first_invented(&applied, &history.changes, log, has_stale_lists) {
                     sim.report_violation(&invented);
                 }
-                if applied.has_left_history(&log.observations) {
+
+                if has_stale_lists {
+                    // As in ZooKeeper, such a list can fire a watch for a change that precedes it.
+                    sim.record("sessions with stale lists", &[]);
+                    log.observations.clear();
+                } else if applied.has_left_history(&log.observations) {
                     // Beyond the history, the complete sequence of events is not promised.
                     sim.record("sessions beyond the history", &[]);
                     log.observations.clear();

@@ -12,8 +12,10 @@ mod peers;
 mod required;
 mod sasl;
 mod slow_logins;
+mod stalled_disks;
 mod tls;
 mod tls_reconnect;
+mod tls_records;
 mod tunnel;
 
 use std::io::Write;

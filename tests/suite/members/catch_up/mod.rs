@@ -5,6 +5,7 @@
 mod beyond_history;
 mod delivery;
 mod permissions;
+mod stale_lists;
 mod streaming;
 mod watch_lists;
 

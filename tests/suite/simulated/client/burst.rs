@@ -83,6 +83,9 @@ impl Client {
                 self.context.sim.report_violation(&text);
                 return Err(self.disconnect());
             }
+            if matches!(request, Request::Ping) && super::is_early_reply(&reply) {
+                continue;
+            }
             self.check_reply(request, &reply);
             self.record_reply(request, &reply, acknowledged);
             // The client may rely on its watches from the reply to a write on, so it leaves there.

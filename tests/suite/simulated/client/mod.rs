@@ -5,8 +5,8 @@ mod burst_checker;
 mod request;
 mod subtree;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use checkers::watch_checker::history::{Millis, Observation, ReconnectBehavior, SessionLog, Watch};
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use self::burst::BurstState;
 use super::applied::{ABANDONED_TIMEOUT_MS, AppliedChanges};
-use super::connection::{ClientConnection, ConnectionLost, PING_XID};
+use super::connection::{ClientConnection, ConnectionLost};
 use super::members::Members;
 
 /// Error codes that a write may get because another client was faster.
@@ -49,6 +49,8 @@ pub(crate) struct ClientContext {
     pub(crate) end: tokio::sync::watch::Receiver<i64>,
     /// Whether clients drop one event in fifty, as a test of the checker.
     pub(crate) drops_events: bool,
+    /// The sessions that have listed their watches with a stale zxid.
+    pub(crate) sessions_with_stale_lists: Arc<Mutex<BTreeSet<i64>>>,
 }
 
 /// End of a session, or of the simulation.
@@ -81,8 +83,8 @@ pub(crate) struct Client {
     connection: Option<ClientConnection>,
     /// The member of that connection.
     member: u64,
-    /// Whether that connection has answered a ping.
-    has_ping_reply: bool,
+    /// The zxid that all its lists of watches name, if that is not the last one that it has seen.
+    stale_list_zxid: Option<i64>,
     /// Its watches, as far as it knows, with the zxid at which each was set.
     watches: BTreeMap<(PathId, Watch), (Watch, i64)>,
     /// Watches whose setting was not answered.
@@ -116,7 +118,7 @@ impl Client {
             last_zxid: 0,
             connection: None,
             member: 0,
-            has_ping_reply: false,
+            stale_list_zxid: None,
             watches: BTreeMap::new(),
             unconfirmed: Vec::new(),
             unconfirmed_removals: Vec::new(),
@@ -144,6 +146,7 @@ impl Client {
                 violations: Vec::new(),
             };
             self.log = new_log;
+            self.stale_list_zxid = self.draw_stale_list_zxid();
             (self.response, self.connection, self.is_closing) = (None, None, false);
             self.watches.clear();
             self.unconfirmed.clear();
@@ -164,6 +167,13 @@ impl Client {
                 return logs;
             }
         }
+    }
+
+    /// Some libraries name 0 in their lists of one-shot watches, or a zxid of an earlier session.
+    fn draw_stale_list_zxid(&self) -> Option<i64> {
+        let lists_one_shot_watches = self.log.reconnect_behavior == ReconnectBehavior::SetWatches;
+        let earlier = self.rng.in_range(0..self.last_zxid.cast_unsigned() + 1).cast_signed();
+        (lists_one_shot_watches && self.rng.chance(500)).then(|| self.rng.choose(&[0, earlier]))
     }
 
     async fn run_session(&mut self) -> End {
@@ -252,7 +262,6 @@ impl Client {
         self.response = Some(ConnectResponse { timeout_ms, ..response });
         self.connection = Some(connection);
         self.member = member;
-        self.has_ping_reply = false;
         let (last_zxid, at) = (self.last_zxid, self.now());
         self.log.observations.push(Observation::Connected {
             member: usize::try_from(member).unwrap(),
@@ -285,18 +294,15 @@ impl Client {
         Ok(SentRequest { xid, opcode: op.opcode, has_long_ended })
     }
 
-    /// Waits for the next reply, which must be the reply to this request. Only the first ping reply
-    /// of a connection may overtake it, and must then show no new zxid. The client leaves there.
+    /// Waits for the next reply, which must be the reply to this request. The client leaves if the
+    /// reply to a later ping overtakes it.
     async fn wait_for_reply(&mut self, sent: SentRequest, until: Instant) -> Result<Reply, ConnectionLost> {
         let SentRequest { xid, opcode, has_long_ended } = sent;
         self.last_operation = opcode;
-        let seen = self.last_zxid;
         loop {
             if let Some(reply) = self.receive(until).await? {
-                let is_first_ping =
-                    reply.xid == PING_XID && !std::mem::replace(&mut self.has_ping_reply, true);
-                let is_early_ping = reply.xid != xid && is_first_ping && reply.zxid == seen;
-                if reply.xid != xid && !is_early_ping {
+                let is_overtaken = reply.xid != xid && is_early_reply(&reply);
+                if reply.xid != xid && !is_overtaken {
                     self.log.violations.push(format!("received a reply to {} instead of {xid}", reply.xid));
                 }
                 if has_long_ended {
@@ -305,7 +311,7 @@ impl Client {
                     self.context.sim.report_violation(&text);
                 }
                 self.context.sim.acknowledge(reply.zxid.cast_unsigned());
-                return if is_early_ping { Err(self.disconnect()) } else { Ok(reply) };
+                return if is_overtaken { Err(self.disconnect()) } else { Ok(reply) };
             }
             if Instant::now() >= until {
                 return Err(self.disconnect());
@@ -320,6 +326,7 @@ impl Client {
         let at = self.now();
         match packet {
             None => Ok(None),
+            Some(Packet::Reply(reply)) if is_early_reply(&reply) => Ok(Some(reply)),
             Some(Packet::Reply(reply)) => {
                 self.last_zxid = self.last_zxid.max(reply.zxid);
                 self.log.observations.push(Observation::ReplyReceived {
@@ -535,8 +542,12 @@ impl Client {
         self.remove_fired_watches();
         let paths = self.context.applied.paths();
         let watches = self.watches.iter().map(|((path, _), (watch, _))| (*watch, paths.name(*path)));
-        let request = self.log.reconnect_behavior.request(self.last_zxid, watches);
+        let request =
+            self.log.reconnect_behavior.request(self.stale_list_zxid.unwrap_or(self.last_zxid), watches);
         if let Some(op) = request {
+            if self.stale_list_zxid.is_some() {
+                self.context.sessions_with_stale_lists.lock().unwrap().insert(self.log.session);
+            }
             let reply = self.call(&op).await?;
             if reply.err != 0 {
                 self.log.violations.push(format!("sending the watches failed: {reply:?}"));
@@ -563,4 +574,9 @@ impl Client {
         }
         Ok(())
     }
+}
+
+/// Whether the member has answered a ping or a list ahead of its turn. Such a reply shows no state.
+fn is_early_reply(reply: &Reply) -> bool {
+    reply.zxid == 0
 }

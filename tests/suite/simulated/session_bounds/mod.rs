@@ -18,6 +18,7 @@ use consensus::simulation::{
     run_directed, run_seed, run_seeds, selected_bug,
 };
 use faults::{Kind, RecurringFault};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::workload::SessionWorkload;
@@ -101,7 +102,8 @@ async fn simulate(sim: SimContext, controls: Controls, workload: Arc<SessionWork
             let must_stay = Some(member) != victim && fault.spares_connection(timeout);
             let timeout = timeout + 12 * controls.round_trip(member);
             let has_backlog = fault.kind == Kind::None && rng.chance(300);
-            tokio::spawn(clients.clone().live(member, timeout, must_stay, has_backlog));
+            let client = tokio::spawn(clients.clone().live(member, timeout, must_stay, has_backlog));
+            tokio::spawn(report_panic(sim.clone(), client));
         }
     }
     sleep(rng.millis(1_500..2_500)).await;
@@ -115,6 +117,12 @@ async fn simulate(sim: SimContext, controls: Controls, workload: Arc<SessionWork
     }
     if fault.kind == Kind::None && controls.leader() != leader {
         sim.report_violation("the leader has changed, although nothing has failed");
+    }
+}
+
+async fn report_panic(sim: SimContext, client: JoinHandle<()>) {
+    if let Err(error) = client.await {
+        sim.report_violation(&format!("a client panicked: {error}"));
     }
 }
 

@@ -1,0 +1,122 @@
+//! Tests that a list of watches causes only true events, whatever zxid it names.
+
+use harness::codes::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED};
+use harness::op::flags::PERSISTENT;
+use harness::watches::Watch;
+use harness::{Ensemble, Op};
+
+use super::{Client, create, start};
+
+const TIMEOUT_MS: i32 = 30_000;
+
+/// Who lists the watches.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Lister {
+    SameSession,
+    /// The same session, whose connect request names 0 too.
+    SameSessionWithoutZxid,
+    NewSession,
+}
+
+/// The znodes below `root` whose data and children are watched.
+const WATCHED: [&str; 4] = ["untouched", "written", "parent", "deleted"];
+
+/// The missing znodes that are awaited. `gone` has existed before the session.
+const AWAITED: [&str; 2] = ["gone", "created"];
+
+fn write(ensemble: &Ensemble, ops: &[Op]) -> i64 {
+    let mut writer = ensemble.open(1);
+    let replies = ops.iter().map(|op| writer.call(op)).inspect(|reply| assert_eq!(reply.err, 0));
+    replies.last().unwrap().zxid
+}
+
+/// Watches znodes below `root`, changes some while the client is away, and returns the events of
+/// the list. `zxid_of` chooses its zxid among 0, one from before the session, and one that another
+/// session has seen before the watched znodes existed.
+fn events_of_list(ensemble: &Ensemble, root: &str, lister: Lister, zxid_of: usize) -> Vec<(i32, String)> {
+    let path = |name: &str| format!("{root}/{name}");
+    let new = |name: &str| Op::create(&path(name), b"", PERSISTENT);
+    let before_session = write(ensemble, &[Op::create(root, b"", PERSISTENT)]);
+    write(ensemble, &[new("gone"), Op::delete(&path("gone"))]);
+
+    let mut client = Client::watching(ensemble, TIMEOUT_MS, &[]);
+    let of_other_session = write(ensemble, &[Op::set_data(root, b"", -1)]);
+    write(ensemble, &WATCHED.map(new));
+    let (watched, awaited) = (WATCHED.map(path), AWAITED.map(path));
+    for path in &watched {
+        client.call(&Watch::Data.set_request(path));
+        client.call(&Watch::Child.set_request(path));
+    }
+    for path in &awaited {
+        client.call(&Watch::Exists.set_request(path));
+    }
+    client.replicate_watches();
+
+    match lister {
+        Lister::SameSession => client.reconnect(ensemble),
+        Lister::SameSessionWithoutZxid => {
+            client.last_zxid = 0;
+            client.reconnect(ensemble);
+        }
+        Lister::NewSession => client = Client::watching(ensemble, TIMEOUT_MS, &[]),
+    }
+    let changes =
+        [Op::set_data(&path("written"), b"", -1), new("parent/child"), Op::delete(&path("deleted"))];
+    write(ensemble, &[&changes[..], &[new("created")]].concat());
+
+    let (watched, awaited) = (watched.each_ref().map(String::as_str), awaited.each_ref().map(String::as_str));
+    let list =
+        Op::set_watches([0, before_session, of_other_session][zxid_of], [&watched, &awaited, &watched]);
+    let (mut events, _) = client.connection.call_with_events(&list);
+    events.sort();
+
+    // The opposite error: the watches without an event must still wait.
+    write(ensemble, &[new("gone"), Op::set_data(&path("untouched"), b"", -1)]);
+    assert_eq!(client.ping(), [path("gone"), path("untouched")], "{lister:?}, zxid {zxid_of}");
+    events
+}
+
+#[test]
+fn list_with_a_stale_zxid_reports_exactly_the_true_changes() {
+    let ensemble = start("");
+    for lister in [Lister::SameSession, Lister::SameSessionWithoutZxid, Lister::NewSession] {
+        for zxid_of in 0..3 {
+            let root = format!("/{lister:?}-{zxid_of}");
+            let expected = [
+                (CREATED, "created"),
+                (DELETED, "deleted"),
+                (DATA_CHANGED, "written"),
+                (CHILDREN_CHANGED, "parent"),
+            ];
+            let expected = expected.map(|(kind, name)| (kind, format!("{root}/{name}")));
+
+            assert_eq!(events_of_list(&ensemble, &root, lister, zxid_of), expected);
+        }
+    }
+}
+
+#[test]
+fn recreated_znode_is_deleted_for_its_watcher_and_changed_for_a_new_session() {
+    let ensemble = start("");
+    create(&ensemble, &["/a"]);
+    let mut client = Client::watching(&ensemble, TIMEOUT_MS, &[(Watch::Data, "/a")]);
+    client.reconnect(&ensemble);
+    write(&ensemble, &[Op::delete("/a"), Op::create("/a", b"", PERSISTENT)]);
+
+    let list = Op::set_watches(0, [&["/a"], &[], &[]]);
+    assert_eq!(client.connection.call_with_events(&list).0, [(DELETED, "/a".to_owned())]);
+    assert_eq!(ensemble.open(1).call_with_events(&list).0, [(DATA_CHANGED, "/a".to_owned())]);
+}
+
+#[test]
+fn client_that_names_0_and_lists_nothing_keeps_its_watch() {
+    let ensemble = start("");
+    create(&ensemble, &["/a"]);
+    let mut client = Client::watching(&ensemble, TIMEOUT_MS, &[(Watch::Data, "/a")]);
+    client.last_zxid = 0;
+    client.reconnect(&ensemble);
+
+    assert_eq!(client.ping(), [""; 0], "the creation precedes the watch");
+    write(&ensemble, &[Op::set_data("/a", b"", -1)]);
+    assert_eq!(client.ping(), ["/a"]);
+}
