@@ -3,10 +3,11 @@
 //! The super user deletes everything but the reserved znodes, and brings these to equal versions.
 
 use harness::connection::{Connection, Reply};
+use harness::op::flags::PERSISTENT;
 use harness::{ConnectResponse, Op};
 use proto::Stat;
 
-use super::values::SUPER_USER;
+use super::values::{PATHS, SUPER_USER};
 
 /// The list of members. An ensemble has other data there than a single server, and rejects changes
 /// of it, so it is compared between single servers only.
@@ -40,6 +41,10 @@ impl SuperUser {
 
     /// Deletes all other znodes, and resets data and ACL of the reserved ones.
     pub(super) fn delete_all(&mut self) {
+        // Corral compares a stale list exactly as ZooKeeper does only at paths where a znode has
+        // been deleted. Without this, a sequence would depend on the sequences before it.
+        self.call_all(&PATHS.map(|path| Op::create(path, b"", PERSISTENT)));
+
         let mut level = vec!["/".to_owned()];
         let mut all = Vec::new();
         while !level.is_empty() {

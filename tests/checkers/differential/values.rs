@@ -22,7 +22,7 @@ const USERS: [(&str, &str); 3] = [
 ];
 
 /// Paths that are created and deleted.
-const PATHS: [&str; 12] =
+pub(super) const PATHS: [&str; 12] =
     ["/a", "/b", "/c", "/a/a", "/a/b", "/b/a", "/b/b", "/a/a/a", "/a/a/b", "/a/b/a", "/ab", "/a/a/a/a"];
 
 /// Paths that always exist.
