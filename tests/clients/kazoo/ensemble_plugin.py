@@ -172,7 +172,7 @@ def apply_client_setup(request: pytest.FixtureRequest, monkeypatch: pytest.Monke
 
 @pytest.fixture(autouse=True)
 def finish_login_at_start(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One test stops a member as soon as `start` has returned, which is before the login.
+    """Some tests stop a member as soon as `start` has returned, which is before the login.
 
     kazoo takes a connection that ends during the login for a wrong password, and gives up.
     """
@@ -182,7 +182,8 @@ def finish_login_at_start(request: pytest.FixtureRequest, monkeypatch: pytest.Mo
         start(client, *arguments, **options)
         client.exists("/")
 
-    if client_options() and request.node.nodeid.endswith("::test_update_host_list"):
+    stops_member = request.node.name.startswith(("test_update_host_list", "test_request_queuing_"))
+    if stops_member and client_options():
         monkeypatch.setattr(KazooClient, "start", start_and_log_in)
 
 
