@@ -136,7 +136,7 @@ async fn forward(
     let checker = Mutex::new(checker);
 
     let requests = async {
-        // The member may have sent packets before it closed, so an error here must not end `replies`.
+        // An error must not end `replies`, because the member may have answered before it closed.
         let _ended = copy(from_library, &mut to_member, |bytes| lock(&checker).sent(bytes)).await;
         let _closed = to_member.shutdown().await;
         Ok(())
