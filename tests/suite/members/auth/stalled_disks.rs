@@ -94,4 +94,8 @@ fn login_passes_the_request_throttle_while_writes_wait_for_the_disk() {
     });
 
     authenticate(&mut client, "bob", "bobsecret");
+
+    // The writer's end would have freed the permit too.
+    ensemble.set_disk_fault(1, None);
+    assert_eq!([writer.expect_reply().err, writer.expect_reply().err], [0, 0]);
 }
