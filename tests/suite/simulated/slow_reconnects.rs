@@ -327,6 +327,28 @@ fn client_that_waits_without_pings_keeps_its_connection_for_one_timeout_of_a_sta
     assert!(violation(2 * TIMEOUT).is_some(), "a dead client would keep its session");
 }
 
+#[test]
+fn client_without_pings_receives_the_reply_to_a_write_that_outlasts_its_timeout() {
+    let violation = |stall: Duration| {
+        let story = async move |client: &Client| {
+            client.controls.set_fsync_time(1);
+            let (mut connection, _) = client.attempt_at(0).await.ok_or("no response")?;
+            call(&mut connection, &Op::exists("/", false)).await?;
+
+            client.controls.set_disks_stalled(true);
+            let until = Instant::now() + 3 * TIMEOUT;
+            connection.send(&Op::set_data("/", b"", -1), until).await.or(Err("connection lost"))?;
+            sleep(stall).await;
+            client.controls.set_disks_stalled(false);
+            connection.receive(until).await.ok().flatten().map(drop).ok_or("connection lost")
+        };
+        run(0, None, Configuration::Patient, story)
+    };
+
+    assert_eq!(violation(TIMEOUT * 5 / 4), None);
+    assert!(violation(2 * TIMEOUT).is_some(), "a dead client would keep its connection");
+}
+
 /// Sends a request, and waits for the next reply as long as a client does.
 async fn call(connection: &mut ClientConnection, op: &Op) -> Result<Reply, &'static str> {
     let until = Instant::now() + TIMEOUT * 2 / 3;

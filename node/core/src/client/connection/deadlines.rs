@@ -23,6 +23,8 @@ enum Deadline {
     Stall,
     /// The member holds the client back, and must keep its session alive.
     Touch,
+    /// The client has waited for a write for half of its timeout, and sends no pings meanwhile.
+    SlowWrite,
     /// A ping waits behind other requests, and its client would soon give up.
     KeepAlive,
     /// New watches have waited long enough to share an fsync.
@@ -33,12 +35,13 @@ enum Deadline {
     Throttle,
 }
 
-const DEADLINES: [Deadline; 9] = [
+const DEADLINES: [Deadline; 10] = [
     Deadline::Lease,
     Deadline::Close,
     Deadline::Silence,
     Deadline::Stall,
     Deadline::Touch,
+    Deadline::SlowWrite,
     Deadline::KeepAlive,
     Deadline::WatchUpdate,
     Deadline::WriteHold,
@@ -80,6 +83,8 @@ impl Connection<'_> {
             (Deadline::Silence, _) => self.liveness.silent_at(),
             (Deadline::Stall, _) => self.liveness.stall_check_at(),
             (Deadline::Touch, _) => self.liveness.touch_at(),
+            (Deadline::SlowWrite, _) if self.pipeline.in_flight_count() == 0 => None,
+            (Deadline::SlowWrite, _) => self.liveness.slow_write_at(),
             (Deadline::Throttle, _) => self.permits.retry_at().map(Instant::from_std),
             (Deadline::KeepAlive, _) => {
                 self.keep_alive.due_at().filter(|_| self.lease.is_valid() && self.outbox.is_all_sent())
@@ -95,6 +100,10 @@ impl Connection<'_> {
             Deadline::Silence => return Err(ConnectionEnd::SessionTimeout),
             Deadline::Stall => self.check_stall(now)?,
             Deadline::Touch => self.touch(),
+            Deadline::SlowWrite => {
+                self.liveness.count_slow_write();
+                self.touch();
+            }
             Deadline::KeepAlive => self.send_early_ping_reply(),
             Deadline::WatchUpdate => self.replicate_due_watches(now),
             Deadline::WriteHold => self.release_log_share(now),

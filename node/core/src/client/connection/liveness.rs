@@ -9,6 +9,10 @@
 //! | yes | yes | bytes arrive, or the client reads steadily |
 //! | no | yes | the client reads |
 //! | no | no | none is needed |
+//!
+//! The crate `zookeeper` sends no ping while it waits for a reply. So a write that has waited for
+//! half of the timeout is one more sign of life. ZooKeeper allows such a client about as long,
+//! because it rounds each expiry up to a tick.
 
 use std::time::Duration;
 
@@ -33,6 +37,8 @@ pub(super) struct Liveness {
     timeout: Duration,
     /// When the client last counted as alive.
     touched_at: Instant,
+    /// Whether a slow write has counted as a sign of life since the client last sent anything.
+    has_counted_slow_write: bool,
     is_reading: bool,
     is_write_blocked: bool,
     /// Present while the member waits for the client to read, or to finish a request.
@@ -47,6 +53,7 @@ impl Liveness {
         Self {
             timeout,
             touched_at: now,
+            has_counted_slow_write: false,
             is_reading: false,
             is_write_blocked: false,
             transfer: None,
@@ -74,6 +81,7 @@ impl Liveness {
 
     /// Records bytes from the client.
     pub(super) const fn received(&mut self, bytes: usize, now: Instant) {
+        self.has_counted_slow_write = false;
         if let Some(transfer) = &mut self.transfer {
             transfer.add(bytes, now);
         }
@@ -110,6 +118,16 @@ impl Liveness {
     /// When the session is touched next, if the client waits only for the member.
     pub(super) fn touch_at(&self) -> Option<Instant> {
         (!self.is_reading && !self.is_write_blocked).then(|| self.touch_ages_at())
+    }
+
+    /// When a write that is still in flight counts as a sign of life.
+    pub(super) fn slow_write_at(&self) -> Option<Instant> {
+        (!self.has_counted_slow_write).then(|| self.touched_at + self.timeout / 2)
+    }
+
+    /// Records that it has. The client may be dead, so that happens only once.
+    pub(super) const fn count_slow_write(&mut self) {
+        self.has_counted_slow_write = true;
     }
 
     /// When the client has been silent for its session timeout.
@@ -164,6 +182,19 @@ mod tests {
             assert_eq!(liveness.silent_at().map(seconds), silent_after);
             assert_eq!(liveness.touch_at().map(seconds), touched_after);
         }
+    }
+
+    #[test]
+    fn slow_write_counts_once_for_each_silence() {
+        let now = Instant::now();
+        let mut liveness = Liveness::new(TIMEOUT, now);
+        assert_eq!(liveness.slow_write_at(), Some(now + TIMEOUT / 2));
+
+        liveness.count_slow_write();
+        assert_eq!(liveness.slow_write_at(), None, "a dead client would keep its session");
+
+        liveness.received(12, now);
+        assert!(liveness.slow_write_at().is_some());
     }
 
     #[test]
