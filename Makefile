@@ -199,6 +199,10 @@ compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and
 	@$(if $(STORMS),,$(TOOL) comparison -- $(ARGS))
 	@$(if $(ARGS),,$(TOOL) storms -- $(filter-out all,$(STORMS)))
 
+compare-tls: build zookeeper ## compare reads and writes over TLS with ZooKeeper 3.9.5: ten minutes (ARGS=another/corral)
+	@$(NEED) members
+	@$(TOOL) tls -- $(ARGS)
+
 failover: build ## measure the pause after a kill (ARGS="--times 50"), and the table of faults as root (TABLE="--rows fsync")
 	@$(if $(CORRAL_TEST_SERVER),$(MAKE) zookeeper)
 	@$(if $(TABLE),,$(TOOL) failover-gap -- $(ARGS))
