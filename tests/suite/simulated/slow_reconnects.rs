@@ -8,7 +8,7 @@ use harness::connection::{ConnectRequest, Reply};
 use harness::{ConnectResponse, Op, Packet};
 use tokio::time::{Instant, sleep};
 
-use crate::connection::ClientConnection;
+use crate::connection::{ClientConnection, ConnectionLost};
 use crate::workload::SessionWorkload;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -347,6 +347,44 @@ fn client_without_pings_receives_the_reply_to_a_write_that_outlasts_its_timeout(
 
     assert_eq!(violation(TIMEOUT * 5 / 4), None);
     assert!(violation(2 * TIMEOUT).is_some(), "a dead client would keep its connection");
+}
+
+#[test]
+fn client_is_served_again_although_each_fsync_outlasts_its_read_timeout() {
+    let story = async |client: &Client| {
+        // The attach of an abandoned attempt precedes that of the next one.
+        client.controls.set_fsync_time(2_200);
+        client.attempt_at(0).await.ok_or("no early response")?;
+
+        for _ in 0..3 {
+            let (mut connection, _) = client.attempt_at(0).await.ok_or("no early response")?;
+            if read_with_pings(&mut connection).await.is_ok() {
+                return Ok(());
+            }
+        }
+        Err("the client reconnects for as long as the disks are slow")
+    };
+    for seed in 0..harness::size(3, 20) {
+        assert_eq!(run(seed, None, Configuration::Patient, story), None, "seed {seed}");
+    }
+}
+
+/// Waits for the reply to a read as kazoo does, which leaves if a ping is unanswered at the next.
+async fn read_with_pings(connection: &mut ClientConnection) -> Result<(), ConnectionLost> {
+    connection.send(&Op::exists("/", false), Instant::now() + TIMEOUT).await?;
+    let mut has_open_ping = false;
+    loop {
+        let until = Instant::now() + TIMEOUT / 3;
+        match connection.receive(until).await? {
+            Some(Packet::Reply(reply)) if reply.xid > 0 => return Ok(()),
+            Some(_) => has_open_ping = false,
+            None if has_open_ping => return Err(ConnectionLost),
+            None => {
+                connection.send(&Op::ping(), until + TIMEOUT).await?;
+                has_open_ping = true;
+            }
+        }
+    }
 }
 
 /// Sends a request, and waits for the next reply as long as a client does.

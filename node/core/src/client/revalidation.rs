@@ -23,7 +23,7 @@ const REQUESTS_PER_TIMEOUT: u32 = 128;
 /// A connect response that may be sent before the connection's own attach is applied.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlyResponse {
-    /// Has the attachment that the leader has renewed.
+    /// Has the attachment that the leader has renewed first.
     pub(super) response: ConnectResponse,
     /// Until when the renewal allows the member to send.
     pub(super) answers_until: Instant,
@@ -51,14 +51,17 @@ pub(super) async fn revalidate(
         let Some(renewal) = context.consensus.renew_session(request.session).await else { continue };
 
         // The log has moved on. If this member does not follow, its client is better off elsewhere.
-        if previous.is_some_and(|previous| previous.response.attachment != renewal.attachment) {
-            return None;
+        // If it does, the client must stay: the attach of each further attempt would wait behind
+        // this one, and none would ever be answered in time.
+        let attachment = previous.map_or(renewal.attachment, |previous| previous.response.attachment);
+        if attachment != renewal.attachment && session.attachment < renewal.attachment {
+            continue;
         }
 
         // Members can have different limits, and the leader counts the timeout that the log has.
         let answers_until = renewal.at + answer_time(timeout);
         if renewal.timeout >= timeout && Instant::now() < answers_until {
-            let response = ConnectResponse { timeout_ms, attachment: renewal.attachment, ..session };
+            let response = ConnectResponse { timeout_ms, attachment, ..session };
             return Some(EarlyResponse {
                 response: with_client_password(context, response),
                 answers_until,
