@@ -120,3 +120,24 @@ fn client_that_names_0_and_lists_nothing_keeps_its_watch() {
     write(&ensemble, &[Op::set_data("/a", b"", -1)]);
     assert_eq!(client.ping(), ["/a"]);
 }
+
+#[test]
+fn persistent_watch_that_is_listed_with_0_receives_no_event_from_before_its_session() {
+    let ensemble = start("");
+    create(&ensemble, &["/a", "/a/old"]);
+    let list = Op::set_watches2(0, [&[], &[], &[], &[], &["/a"]]);
+
+    for (is_replicated, names_zxid, missed) in
+        [(true, true, "/a/1"), (true, false, "/a/2"), (false, true, "/a/3"), (false, false, "/a/4")]
+    {
+        let watches = is_replicated.then_some((Watch::Recursive, "/a"));
+        let mut client = Client::watching(&ensemble, TIMEOUT_MS, watches.as_slice());
+        client.last_zxid *= i64::from(names_zxid);
+        client.reconnect(&ensemble);
+        create(&ensemble, &[missed]);
+
+        let has_evidence = is_replicated || names_zxid;
+        assert_eq!(client.call(&list), has_evidence.then_some(missed).as_slice());
+    }
+    assert_eq!(Client::watching(&ensemble, TIMEOUT_MS, &[]).call(&list), [""; 0]);
+}

@@ -260,22 +260,22 @@ pub(super) fn restore_watches(
         client.watcher.expect_late_watches(false);
     }
 
-    let received = received_zxid(machine, client);
+    let list_start = received_zxid(machine, client).max(start_of_list(machine, client, watches));
     let first_list = match client.catch_up.phase {
         Phase::LoggingIn => Some(begin_list(machine, client, kinds, watches)),
         Phase::Listing(..) | Phase::Done => None,
     };
-    out.extend(search_listed_watches(machine, client, watches, received, first_list.as_ref()));
+    out.extend(search_listed_watches(machine, client, watches, list_start, first_list.as_ref()));
 
     // The list may continue, and a login may follow it.
     let phase = &mut client.catch_up.phase;
     if let Some(list) = first_list {
         let mut late_login = LateLogin::new(client.watcher.recipient().identities);
-        late_login.keep(watches, received);
+        late_login.keep(watches, list_start);
         *phase = Phase::Listing(Box::new(list), late_login);
     } else if let Phase::Listing(list, late_login) = phase {
         list.extend(kinds, watches);
-        late_login.keep(watches, received);
+        late_login.keep(watches, list_start);
     }
 
     send_events_of_late_watches(machine, client, out);
@@ -311,9 +311,10 @@ fn search_listed_watches(
     machine: &Machine,
     client: &mut ClientState,
     watches: &SetWatches,
-    received: Zxid,
+    list_start: Zxid,
     first_list: Option<&WatchList>,
 ) -> Option<Delivery> {
+    let received = received_zxid(machine, client);
     let ClientState { session, catch_up: state, watcher, watch_replicator, metrics, .. } = client;
     let client_zxid = state.client_zxid;
     let current_from = state.lists_current_from;
@@ -329,7 +330,7 @@ fn search_listed_watches(
     }
 
     // The request may contain watches that were never replicated, and their events may be older.
-    watcher.register_all(&search.add_listed(watches, received), |path, kind| {
+    watcher.register_all(&search.add_listed(watches, list_start), |path, kind| {
         metrics.watches.armed_of(kind).inc();
         watch_replicator.record(path, kind, machine.last_zxid(), true);
     });
@@ -360,6 +361,22 @@ fn received_zxid(machine: &Machine, client: &ClientState) -> Zxid {
         return Zxid::ZERO;
     }
     machine.session(client.session).map_or(Zxid::ZERO, |session| session.received)
+}
+
+/// Returns the zxid after which the persistent watches of a list have missed their events. A list
+/// that names 0 would otherwise receive the whole history, from before its session.
+fn start_of_list(machine: &Machine, client: &ClientState, watches: &SetWatches) -> Zxid {
+    let current_from = client.catch_up.lists_current_from;
+    if watches.relative_zxid != Zxid::ZERO {
+        return watches.relative_zxid;
+    }
+    if current_from > Zxid::ZERO.next() {
+        return current_from;
+    }
+
+    // The connect request has named no zxid either.
+    let persistent = machine.watches_of(client.session, None).filter(|(_, watch)| !watch.kind.is_one_shot());
+    persistent.map(|(_, watch)| watch.set_at).min().unwrap_or(machine.last_zxid())
 }
 
 /// Runs step 1: adds the replicated watches, except for those that `list` holds back.
