@@ -24,7 +24,11 @@ fn listeners_hear_of_true_deletions_only_and_idle_ones_stay_within_the_history()
     assert_eq!(ensemble.open(1).call(&Op::delete("/gone")).err, 0);
     for _ in 0..11 {
         churn(&ensemble, "/busy", 100);
+
+        // An optimized member could fill the whole history before it replicates the first ping.
+        let entries = ensemble.metric(1, ENTRIES);
         assert_eq!(idle.ping(), NONE);
+        wait::until("the progress was replicated", || (ensemble.metric(1, ENTRIES) > entries).then_some(()));
     }
     // The stat of this znode can no longer show that it had no earlier change.
     create(&ensemble, &["/quiet/child"]);
