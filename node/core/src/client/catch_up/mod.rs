@@ -13,9 +13,10 @@
 //!    arrive, but not before step 1. They begin at the zxid that the client had seen when it left.
 //!
 //! Many clients also list their watches in `setWatches` requests, as ZooKeeper expects it. The
-//! events of a list are due before its reply. A list that comes before all other requests replaces
-//! the replicated watches: see [`watch_list`]. Late watches that a list covers need no step of
-//! their own. [`DeliveredEvents`] prevents that an event is sent twice.
+//! events of a list are due before its reply, unless that was sent before the attach. A list that
+//! comes before all other requests replaces the replicated watches: see [`watch_list`]. Late
+//! watches that a list covers need no step of their own. [`DeliveredEvents`] prevents that an event
+//! is sent twice.
 //!
 //! Each step runs under one read lock on the replica: it puts the watches that remain into the
 //! watch table, and a [`Replay`](machine::Replay) up to the present zxid into the mailbox. So the
