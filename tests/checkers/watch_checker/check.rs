@@ -188,6 +188,9 @@ impl<'a> SessionCheck<'a> {
                 }
                 Observation::EventReceived { kind, path, .. } => self.event_received_without_zxid(kind, path),
                 Observation::InvalidEvent(ref text) => self.report(ViolationKind::Unexpected, None, text),
+                // A reply ahead of its turn shows no state.
+                Observation::ReplyReceived { zxid: 0, op, .. }
+                    if is_watch_list(op) || op == OpCode::Ping as i32 => {}
                 // This reply may repeat the zxid that the client has named, which ignores pings. A
                 // newer one would cost it the events for the rest of its list.
                 Observation::ReplyReceived { zxid, op, .. }

@@ -154,6 +154,16 @@ fn only_the_reply_to_a_watch_list_may_go_back_to_the_zxid_of_the_connect_request
 }
 
 #[test]
+fn list_that_is_answered_before_the_attach_may_have_the_zxid_0() {
+    history_with_resent_watches()
+        .reply(9)
+        .disconnect()
+        .connect(9)
+        .observe(Observation::ReplyReceived { zxid: 0, op: 101, at: 0 })
+        .check(0, NO_VIOLATIONS);
+}
+
+#[test]
 fn events_of_a_late_watch_list_may_follow_later_events() {
     let history = |wait| {
         let history = history_with_resent_watches().write(6, "/a/b").write(7, "/a").set_watch(
