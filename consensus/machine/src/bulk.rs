@@ -76,7 +76,8 @@ impl Machine {
         self.watches.count_of(session) + capped_sum(ephemerals)
     }
 
-    /// The znode, its ancestors, and the watches at all of them. `path` is not validated yet.
+    /// The znode, its ancestors, and the one-shot watches that it fires. `path` is not validated
+    /// yet.
     fn items_of_change(&self, path: &str) -> usize {
         // A change of a quota counts the znodes below the path that it limits.
         if path.starts_with(QUOTAS) {
@@ -89,8 +90,8 @@ impl Machine {
         if self.watches.is_empty() {
             return 1;
         }
-        let watched = std::iter::once(path).chain(path::ancestors(path));
-        watched.map(|path| 1 + self.watches.count_at(path)).sum()
+        let parent = path::ancestors(path).next();
+        1 + path::ancestors(path).count() + self.watches.waiting_for_change(path, parent)
     }
 }
 

@@ -53,10 +53,20 @@ impl Client {
 
     /// Sets watches that were answered at the zxid `seen`.
     pub(crate) fn watch(&mut self, paths: impl Iterator<Item = String>, seen: Zxid) -> Command {
+        self.watch_as(WatchKind::Data, paths, seen)
+    }
+
+    /// Does the same for any kind of watch.
+    pub(crate) fn watch_as(
+        &mut self,
+        kind: WatchKind,
+        paths: impl Iterator<Item = String>,
+        seen: Zxid,
+    ) -> Command {
         self.updates += 1;
         let watch = |path: String| {
             let path = ZnodePath::parse(&path).expect("the path is legal");
-            WatchChange { path, kind: WatchKind::Data, zxid: seen, is_set: true }
+            WatchChange { path, kind, zxid: seen, is_set: true }
         };
         let (session, attachment, changes) = (self.session, Attachment::new(1), paths.map(watch).collect());
         command(Action::UpdateWatches { session, attachment, number: self.updates, changes, seen })

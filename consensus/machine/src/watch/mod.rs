@@ -270,6 +270,13 @@ impl Watches {
         self.paths.get(path).map_or(0, |path_watches| path_watches.len())
     }
 
+    /// About how many watches a change at `path` fires. Persistent watches cost it nothing.
+    pub(crate) fn waiting_for_change(&self, path: &str, parent: Option<&str>) -> usize {
+        let own = self.paths.get(path).map_or(0, |own| own.waiting(Mode::Data) + own.waiting(Mode::Child));
+        let parent = parent.and_then(|parent| self.paths.get(parent));
+        own + parent.map_or(0, |parent| parent.waiting(Mode::Child))
+    }
+
     /// Tells whether no session has a watch.
     pub(crate) fn is_empty(&self) -> bool {
         self.paths.is_empty()

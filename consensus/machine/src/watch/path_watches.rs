@@ -42,8 +42,16 @@ pub(super) struct Chunks {
     /// The sessions that have watches here, and those of them that have ended.
     sessions: usize,
     ended: usize,
-    /// For each mode, whether a watch may have been set since a change last fired that mode.
-    may_wait: [bool; 4],
+    /// For data watches and for child watches.
+    waiting: [Waiting; 2],
+}
+
+/// The watches of one mode that were set since a change last fired that mode. Some may be gone.
+#[derive(Debug, Default)]
+struct Waiting {
+    count: usize,
+    /// The sessions of the first ones. The list is complete while there are fewer than chunks.
+    sessions: Vec<SessionId>,
 }
 
 impl Default for PathWatches {
@@ -58,6 +66,14 @@ impl PathWatches {
         match self {
             Self::Few(chunk) => chunk.len(),
             Self::Many(chunks) => chunks.len,
+        }
+    }
+
+    /// About how many watches a change visits that fires this one-shot mode.
+    pub(super) fn waiting(&self, mode: Mode) -> usize {
+        match self {
+            Self::Few(chunk) => chunk.iter().filter(|packed| packed.mode() == mode).count(),
+            Self::Many(chunks) => chunks.waiting[mode as usize].count.min(chunks.len),
         }
     }
 
@@ -80,7 +96,7 @@ impl PathWatches {
     /// Adds a watch. Returns the one of the same session and mode that it replaces.
     pub(super) fn insert(&mut self, packed: PackedWatch) -> Option<PackedWatch> {
         if let Self::Many(chunks) = self {
-            chunks.may_wait[packed.mode() as usize] = true;
+            chunks.add_waiting(packed);
         }
 
         let (_, chunk) = self.chunk_mut(packed.session());
@@ -171,15 +187,24 @@ impl PathWatches {
             }
         };
 
-        match self {
-            Self::Few(chunk) => fire_in(chunk),
-            // Watches that have fired stay for a while, and persistent ones for ever. A write must
-            // not visit them all for nothing.
-            Self::Many(chunks) if !modes.iter().any(|mode| chunks.may_wait[*mode as usize]) => {}
-            Self::Many(chunks) => {
-                chunks.by_last_session.values_mut().for_each(fire_in);
-                // No watch is as new as the event, so none of these modes is left waiting.
-                modes.iter().for_each(|mode| chunks.may_wait[*mode as usize] = false);
+        let chunks = match self {
+            Self::Few(chunk) => {
+                fire_in(chunk);
+                return fired;
+            }
+            Self::Many(chunks) => chunks,
+        };
+
+        // Watches that have fired stay for a while, and persistent ones for ever. A write must not
+        // visit them all for nothing. No watch is as new as the event, so none is left waiting.
+        for mode in modes {
+            let Waiting { count, sessions } = std::mem::take(&mut chunks.waiting[*mode as usize]);
+            if count > sessions.len() {
+                chunks.by_last_session.values_mut().for_each(&mut fire_in);
+                continue;
+            }
+            for session in sessions {
+                chunks.by_last_session.range_mut(session..).take(1).for_each(|(_, chunk)| fire_in(chunk));
             }
         }
         fired
@@ -210,7 +235,21 @@ impl Chunks {
     fn new(by_last_session: BTreeMap<SessionId, Chunk>) -> Self {
         let len = by_last_session.values().map(Chunk::len).sum();
         let sessions = by_last_session.values().flat_map(|chunk| by_session(chunk)).count();
-        Self { by_last_session, len, sessions, ended: 0, may_wait: [true; 4] }
+
+        let mut waiting = <[Waiting; 2]>::default();
+        for packed in by_last_session.values().flatten() {
+            waiting.get_mut(packed.mode() as usize).into_iter().for_each(|waiting| waiting.count += 1);
+        }
+        Self { by_last_session, len, sessions, ended: 0, waiting }
+    }
+
+    /// Records a new watch, if it is a one-shot watch.
+    fn add_waiting(&mut self, packed: PackedWatch) {
+        let Some(waiting) = self.waiting.get_mut(packed.mode() as usize) else { return };
+        if waiting.count < self.by_last_session.len() {
+            waiting.sessions.push(packed.session());
+        }
+        waiting.count += 1;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use machine::{Action, Command, Machine, RecordKey};
+use machine::{Action, Command, Machine, RecordKey, WatchKind};
 use proto::limits::{APPLY_BULK_ITEMS, APPLY_TRANSACTIONS_PER_LOCK_MAX};
 use proto::request::{Create, Write};
 use proto::{Attachment, SessionId, Version};
@@ -68,16 +68,33 @@ fn end_of_a_session_with_many_watches_is_bulk() {
 }
 
 #[test]
-fn watches_count_for_each_change_at_or_below_their_path() {
+fn one_shot_watches_count_for_each_change_that_may_fire_them() {
     let mut machine = Machine::new();
     let mut client = Client::open(&mut machine, 1);
     apply(&mut machine, &client.write(Write::Create(create("/hosts"))));
     create_ephemerals(&mut machine, &mut client, "/hosts", 2);
     add_watchers(&mut machine, "/hosts", APPLY_BULK_ITEMS / 2);
     assert!(!machine.is_bulk(&[client.write(set("/hosts"))]));
-    assert!(machine.is_bulk(&[client.write(set("/hosts")), client.write(set("/hosts/e0"))]));
-    assert!(machine.is_bulk(&[expiry(&client)]));
+    assert!(machine.is_bulk(&[client.write(set("/hosts")), client.write(set("/hosts"))]));
+    assert!(!machine.is_bulk(&[expiry(&client)]), "a data watch ignores children");
     assert!(!machine.is_bulk(&[client.write(set("/other")), client.write(set("/other"))]));
+}
+
+#[test]
+fn child_watches_make_a_write_bulk_and_persistent_ones_do_not() {
+    for (kind, is_bulk) in
+        [(WatchKind::Child, true), (WatchKind::Persistent, false), (WatchKind::Recursive, false)]
+    {
+        let mut machine = Machine::new();
+        for number in 0..=APPLY_BULK_ITEMS {
+            let mut watcher = Client::open(&mut machine, 100 + number as u64);
+            let seen = machine.last_zxid();
+            apply(&mut machine, &watcher.watch_as(kind, ["/".to_owned()].into_iter(), seen));
+        }
+
+        let write = Client::open(&mut machine, 1).write(Write::Create(create("/child")));
+        assert_eq!(machine.is_bulk(&[write]), is_bulk, "{kind:?}");
+    }
 }
 
 /// Among many watchers, the watches of an ended session are removed later.
