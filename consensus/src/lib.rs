@@ -31,6 +31,7 @@ mod status;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
@@ -149,6 +150,17 @@ impl Consensus {
         self.member.replica.read_blocking(read)
     }
 
+    /// Reads the replica as [`Self::read`] does, unless an apply is under way.
+    pub fn try_read<T>(&self, read: impl FnOnce(&Machine) -> T) -> Option<T> {
+        self.member.replica.try_read(read)
+    }
+
+    /// Returns false while a long apply is known to hold up [`Self::read`]. Then `waker` is woken
+    /// when it is worth asking again. A caller that waits in this way takes no thread.
+    pub fn is_readable(&self, waker: &Waker) -> bool {
+        self.member.replica.read_gate.is_open(waker)
+    }
+
     /// Waits until the replica meets `condition`, by an apply or by a snapshot. It may miss a state
     /// that does not last. `condition` must be short, because it blocks the writer.
     ///
@@ -225,6 +237,12 @@ impl Consensus {
     /// How long the members wait for a disk or a peer: `syncLimit`.
     pub fn patience(&self) -> Duration {
         self.member.election.timeouts.patience()
+    }
+
+    /// Records that a connection serves the session. Until [`Self::disconnected`], this member does
+    /// not let the session expire, so the connection must end when its client is silent.
+    pub fn connected(&self, session: SessionId, attachment: Attachment) {
+        self.member.session_touches.connected(session, attachment);
     }
 
     /// Records that a connection has ended. If this member fails later, the leader need not assume

@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 use machine::{Applied, Command, Machine, Record, RecordKey};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use proto::Zxid;
-use proto::limits::{APPLY_LOCK_HOLD_MAX, APPLY_LOCK_WAIT};
+use proto::limits::{APPLY_LOCK_HOLD_MAX, APPLY_LOCK_WAIT, CLIENT_LOCK_WAIT};
 use tokio::sync::Notify;
 
 use crate::runtime::beside_other_tasks;
+use crate::runtime::read_gate::ReadGate;
 
 /// Changed records, in order; `None` for removed ones.
 type Changes = Vec<(RecordKey, Option<Record>)>;
@@ -83,6 +84,7 @@ pub(crate) struct Replica {
     listener: Arc<dyn ApplyListener>,
     /// Notified once after each batch of commands, and after each snapshot.
     changed: Notify,
+    pub(crate) read_gate: ReadGate,
 }
 
 impl Replica {
@@ -92,7 +94,13 @@ impl Replica {
         hooks: Vec<Arc<dyn ApplyHook>>,
         listener: Arc<dyn ApplyListener>,
     ) -> Self {
-        Self { machine: RwLock::new(machine), hooks, listener, changed: Notify::new() }
+        Self {
+            machine: RwLock::new(machine),
+            hooks,
+            listener,
+            changed: Notify::new(),
+            read_gate: ReadGate::default(),
+        }
     }
 
     /// Reports a measurement to the listener.
@@ -105,14 +113,23 @@ impl Replica {
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
         match self.machine.try_read() {
             Some(machine) => read(&machine),
-            None => beside_other_tasks(|| self.read_blocking(read)),
+            None => beside_other_tasks(|| read(&self.machine.read())),
         }
     }
 
-    /// Reads the state for a client, and blocks the thread during an apply. The other tasks of that
-    /// thread would wait for the same lock, so a thread for each of them would gain nothing.
+    /// Reads the state for a client. It blocks the thread during a short apply, because that is
+    /// cheaper than a handover. During a long one, the other tasks of the thread go on.
     pub(crate) fn read_blocking<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
-        read(&self.machine.read())
+        let machine = self.machine.try_read_for(CLIENT_LOCK_WAIT).unwrap_or_else(|| {
+            let _waiting = self.read_gate.close();
+            beside_other_tasks(|| self.machine.read())
+        });
+        read(&machine)
+    }
+
+    /// Reads the state, unless that would have to wait.
+    pub(crate) fn try_read<T>(&self, read: impl FnOnce(&Machine) -> T) -> Option<T> {
+        self.machine.try_read().map(|machine| read(&machine))
     }
 
     /// Waits until the state meets `condition`, by an apply or by a snapshot. It may miss a state
@@ -225,7 +242,9 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
     use std::sync::mpsc;
+    use std::task::{Poll, Waker};
 
     use futures_util::FutureExt;
     use machine::{Action, EntryFlags, Operation};
@@ -329,6 +348,36 @@ mod tests {
 
         runtime.block_on(apply).unwrap();
         runtime.block_on(read).unwrap();
+    }
+
+    #[test]
+    fn clients_go_on_while_one_of_them_waits_for_a_long_apply() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let ((begun, has_begun), (release, is_released)) = (mpsc::channel(), mpsc::channel());
+        let listener = HeldApply { begun: begun.clone(), release: Mutex::new(is_released) };
+        let replica = Arc::new(Replica::new(Machine::new(), Vec::new(), Arc::new(listener)));
+
+        let writer = replica.clone();
+        let apply = std::thread::spawn(move || writer.apply(&[large_multi()], &mut Vec::new()));
+        has_begun.recv().unwrap();
+        let reader = replica.clone();
+        let read = runtime.spawn(async move {
+            begun.send(()).unwrap();
+            reader.read_blocking(|_| ());
+        });
+        has_begun.recv().unwrap();
+
+        // This task runs only if the reader has given up the only thread.
+        let other = runtime.spawn(async move {
+            assert!(!replica.read_gate.is_open(Waker::noop()));
+            release.send(()).unwrap();
+            poll_fn(|cx| if replica.read_gate.is_open(cx.waker()) { Poll::Ready(()) } else { Poll::Pending })
+                .await;
+        });
+
+        apply.join().unwrap();
+        runtime.block_on(read).unwrap();
+        runtime.block_on(other).unwrap();
     }
 
     #[test]

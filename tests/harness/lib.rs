@@ -54,6 +54,7 @@ pub mod load_check;
 pub mod local_ensemble;
 pub mod manual;
 mod options;
+pub mod persistent_watchers;
 pub mod ports;
 mod preload;
 mod probes;

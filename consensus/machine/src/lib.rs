@@ -69,7 +69,7 @@ use proto::{Attachment, ClusterId, Code, Permissions, Reply, SessionId, Text, Zn
 pub use acl::{ANY_SASL_USER, AclCheckCache, is_readable, memory_bytes as acl_bytes, permits};
 pub use apply::Machine;
 pub use catch_up::{
-    DeliveredEvents, EventId, EventSearch, ImportedDeletions, MissedEvent, Recipient, Replay, ReplayScope,
+    DeliveredEvents, EventId, EventSearch, ImportedDeletions, MissedEvent, Recipient, RecordedEvent, Replay,
 };
 pub use command::{
     Action, CLOCK_SET_BACK_MIN, Command, ConnectionId, Identities, Millis, Operation, PASSWORD_BYTES,

@@ -30,6 +30,9 @@ use crate::runtime::watch_channel;
 /// rarely contend for a lock.
 const SHARDS: usize = 64;
 
+/// Covers the rounding of the times in a report.
+const SILENCE_MARGIN: Duration = Duration::from_millis(5);
+
 /// The last sign of life of each session that is attached to this process, or is about to be.
 #[derive(Debug)]
 pub(crate) struct SessionTouches {
@@ -50,7 +53,16 @@ struct Touch {
     reported_in: Option<u64>,
     /// `None` if the session is not attached here.
     attached: Option<LocalAttachment>,
-    is_disconnected: bool,
+    connection: ConnectionState,
+}
+
+/// Whether a connection of this process serves the session. It only advances, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ConnectionState {
+    Attaching,
+    /// It reads the client's socket, and ends if it finds the client silent for its timeout.
+    Serving,
+    Ended,
 }
 
 /// What the log says about a session that is attached to this process.
@@ -62,11 +74,24 @@ struct LocalAttachment {
 
 impl Touch {
     const fn new(at: Instant, attached: Option<LocalAttachment>) -> Self {
-        Self { at, reported_in: None, attached, is_disconnected: false }
+        Self { at, reported_in: None, attached, connection: ConnectionState::Attaching }
     }
 
     fn attachment(&self) -> Option<Attachment> {
         self.attached.map(|attached| attached.attachment)
+    }
+
+    /// Keeps a report from showing a whole timeout of silence before the connection has found it.
+    /// On an overloaded member, the client's pings may only be unread.
+    fn postpone_silence(&mut self, now: Instant) {
+        if let Some(attached) = self.attached
+            && self.connection == ConnectionState::Serving
+            && let Some(oldest) = (now + SILENCE_MARGIN).checked_sub(attached.timeout)
+            && self.at < oldest
+        {
+            self.at = oldest;
+            self.reported_in = None;
+        }
     }
 
     /// Whether the leader of `term` must learn of this touch.
@@ -116,12 +141,21 @@ impl SessionTouches {
         touch.reported_in = None;
     }
 
+    /// Records that a connection reads the client's socket, until [`Self::disconnected`].
+    pub(crate) fn connected(&self, session: SessionId, attachment: Attachment) {
+        if let Some(touch) = self.shard(session).lock().get_mut(&session)
+            && touch.attachment() == Some(attachment)
+        {
+            touch.connection = ConnectionState::Serving;
+        }
+    }
+
     /// Records that the client can no longer be heard over this attachment.
     pub(crate) fn disconnected(&self, session: SessionId, attachment: Attachment) {
         if let Some(touch) = self.shard(session).lock().get_mut(&session)
             && touch.attachment() == Some(attachment)
         {
-            touch.is_disconnected = true;
+            touch.connection = ConnectionState::Ended;
             touch.reported_in = None;
         }
     }
@@ -131,6 +165,7 @@ impl SessionTouches {
         let mut taken = Vec::new();
         for shard in &self.shards {
             shard.lock().retain(|session, touch| {
+                touch.postpone_silence(now);
                 if touch.needs_report(term, now) {
                     touch.reported_in = Some(term);
                     taken.push((*session, *touch));
@@ -226,7 +261,10 @@ impl TouchSender {
                 .iter()
                 .map(|(_, touch)| touch.attachment().map_or(0, Attachment::get))
                 .collect(),
-            disconnected: touches.iter().map(|(_, touch)| touch.is_disconnected).collect(),
+            disconnected: touches
+                .iter()
+                .map(|(_, touch)| touch.connection == ConnectionState::Ended)
+                .collect(),
             low_disk: self.disk_space.is_low(),
             interval_ms: encode_millis(self.tracker.touch_interval()),
             term: Some(leadership.term),
@@ -337,6 +375,25 @@ mod tests {
         touches.touch(SESSION, now);
         assert!(matches!(touches.take(1, now)[..], [(SESSION, touch)] if touch.at == now + SECOND));
         assert!(touches.shard(SESSION).lock().is_empty(), "the session is attached elsewhere");
+    }
+
+    #[test]
+    fn silence_reaches_the_timeout_only_when_the_connection_has_ended() {
+        let (touches, at) = (SessionTouches::new(MemberId::new(1), 1), Instant::now());
+        let (attachment, timeout) = (Attachment::new(1), 10 * SECOND);
+        let attached = Some(LocalAttachment { attachment, timeout });
+        touches.shard(SESSION).lock().insert(SESSION, Touch::new(at, attached));
+        let reported_at = |second| touches.take(1, at + second * SECOND).first().map(|(_, touch)| touch.at);
+
+        assert_eq!(reported_at(0), Some(at));
+        assert_eq!(reported_at(11), None, "no connection would ever find this client silent");
+
+        touches.connected(SESSION, attachment);
+        let postponed = at + 2 * SECOND + SILENCE_MARGIN;
+        assert_eq!(reported_at(12), Some(postponed));
+
+        touches.disconnected(SESSION, attachment);
+        assert_eq!([reported_at(13), reported_at(14)], [Some(postponed), None]);
     }
 
     #[test]

@@ -3,8 +3,9 @@
 //! A member has three places for work. Raft and the background [`tasks`] run on a [`dedicated`]
 //! runtime, so that client load cannot delay a heartbeat. Work that waits for a disk goes to
 //! [`blocking`]. Long work on the whole state runs on [`low_priority`] threads. Work that must
-//! keep its place in a task, such as a long apply, runs [`beside_other_tasks`]. A [`work_clock`]
-//! shows other threads for how long work has been unfinished.
+//! keep its place in a task, such as a long apply, runs [`beside_other_tasks`], and a
+//! [`read_gate`] parks the tasks that wait for it. A [`work_clock`] shows other threads for how
+//! long work has been unfinished.
 //!
 //! In the simulation, all members share one thread, and a seed must repeat its run. So the crate
 //! spawns through [`spawn`], reads the wall [`clock`] here, and takes its [`watch_channel`] from
@@ -26,6 +27,7 @@ pub(crate) mod low_priority;
 pub(crate) mod metronome;
 mod private_dir;
 pub mod random;
+pub(crate) mod read_gate;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) mod rng;
 #[cfg(any(test, feature = "simulation"))]

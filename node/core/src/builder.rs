@@ -59,9 +59,8 @@ impl ServerBuilder {
         Self {
             watches: Arc::new(WatchManager::new(
                 config.consensus.state_bytes_max,
-                budget.events.clone(),
+                budget.event_queue_bytes,
                 metrics.clone(),
-                recorder.clone(),
                 imported_deletions::read(&config.consensus.data_dir),
             )),
             registry: Arc::new(Registry::new(config.member, config.consensus.boot)),
@@ -81,6 +80,7 @@ impl ServerBuilder {
         Arc::new(ApplyListener {
             watches: self.watches.clone(),
             registry: self.registry.clone(),
+            pinned_values: self.budget.pinned_values.clone(),
             recent_writers: self.recent_writers.clone(),
             full_disks: self.full_disks.clone(),
             audit: self.audit.clone(),
@@ -110,6 +110,7 @@ impl ServerBuilder {
         });
         let leadership = Arc::new(LeadershipMetrics::default());
         let measuring_leadership = leadership.clone().run(consensus.status(), metrics.clone());
+        consensus.read(|machine| self.watches.set_last_zxid(machine.last_zxid()));
         let shutdown = CancellationToken::new();
         let context = Arc::new(ServerContext {
             started: tokio::time::Instant::now(),
@@ -143,6 +144,7 @@ impl ServerBuilder {
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => {}
+                () = shared.watches.queues.wake_readers() => {}
                 () = shared.idle_listeners.run(&shared.consensus, shared.config.consensus.boot) => {}
                 // Both run until consensus stops.
                 _ = async { tokio::join!(monitoring, measuring_leadership) } => {}

@@ -84,6 +84,11 @@ pub struct ServerContext {
 }
 
 impl ServerContext {
+    /// The memory of all requests, replies and queued events that the member counts at present.
+    pub fn client_buffer_bytes(&self) -> usize {
+        self.budget.used() + self.watches.queues.bytes()
+    }
+
     /// Gives a new ensemble a moment to reach a level with this feature. Returns whether it has.
     pub(crate) async fn wait_for_feature(&self, feature: fn(FeatureLevel) -> bool) -> bool {
         let is_reached = || feature(self.consensus.read(Machine::feature_level));

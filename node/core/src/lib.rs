@@ -9,9 +9,9 @@
 //!    [`serving`] says whether this member may open its [`session`].
 //! 2. The connection reads a request when `throttle` and `budget` have room for it. It answers a
 //!    read from the local replica, and proposes a write to `consensus`.
-//! 3. `consensus` applies the write on each member, and calls `apply_listener`. That puts the
-//!    events of `watch` into the mailboxes of the sessions, and then the reply.
-//! 4. Each connection sends what its mailbox holds.
+//! 3. `consensus` applies the write on each member, and calls `apply_listener`. That lets `watch`
+//!    fire the watches, and then puts the reply into the mailbox of the session.
+//! 4. Each connection sends what its mailbox holds, and the `events` of its persistent watches.
 //!
 //! [`builder`] joins these parts into the [`context`] that all connections share. It opens no
 //! socket, so [`simulated`] builds the same member for simulations.
@@ -23,6 +23,7 @@ mod budget;
 pub mod builder;
 pub mod client;
 pub mod context;
+mod events;
 pub mod log_output;
 pub mod metrics;
 pub mod recorder;

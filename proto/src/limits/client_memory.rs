@@ -4,10 +4,11 @@ use std::time::Duration;
 
 // --- all connections of a member -----------------------------------------------------------------
 
-/// Bytes of each of the pools for replies and for events: `corral.memoryMaxMiB` divided by
-/// this. The pool for requests is twice as large.
-/// At the limit: a message beyond its connection's equal share waits for its turn. What apply
-/// delivers cannot wait, and may take as much again.
+/// Bytes of the pool for replies, and of the event queues: `corral.memoryMaxMiB` divided by this.
+/// The pools for requests and for uploads are twice as large.
+/// At the limit: a message beyond its connection's equal share waits for its turn. Replies that
+/// cannot wait may take as much again. The event queues drop their oldest events, and a watcher
+/// that still needs those reads them from the history.
 pub const CLIENT_POOL_DIVISOR: u64 = 16;
 
 /// Smallest result of [`CLIENT_POOL_DIVISOR`].
@@ -19,6 +20,10 @@ pub const CLIENT_POOL_BYTES_MAX: u64 = 128 << 20;
 /// The pool for replies divided by this is the number of sockets whose receive buffer may grow.
 /// At the limit: further clients that send much get [`CLIENT_RECEIVE_BUFFER_BYTES`].
 pub const POOL_BYTES_PER_WIDE_WINDOW: usize = 2 << 20;
+
+/// Time in which a large request may arrive in the spare memory of the pool for requests.
+/// On timeout: its rest takes a turn in the pool for uploads, behind other slow clients.
+pub const FAST_UPLOAD_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Time in which a client must send or receive [`CLIENT_PROGRESS_BYTES_MIN`] of an unfinished
 /// message. On timeout: its connection is stalled. If it holds more than its share of an exhausted
@@ -35,12 +40,9 @@ pub const CLIENT_PROGRESS_BYTES_MIN: usize = 32 << 10;
 /// little never waits for others. Above it: the rest counts in a pool.
 pub const CONNECTION_ALLOWANCE_BYTES: usize = 8 << 10;
 
-/// Watch events queued for one connection. The history has many more changes.
-/// At the limit: the client reads too slowly, and the server disconnects it.
-pub const MAILBOX_EVENTS_MAX: usize = 1 << 17;
-
 /// Bytes of replies and encoded events that wait until the socket takes them; a single larger
-/// message is allowed. At the limit: the server answers no further request of this client.
+/// message is allowed. At the limit: the server answers no further request of this client, unless
+/// the client may be blocked in a write of its own.
 pub const SEND_BUFFER_BYTES_MAX: usize = 128 << 10;
 
 /// Unsent bytes in a client's socket. The kernel would take 4 MiB, and counts them towards the

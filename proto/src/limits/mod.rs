@@ -293,6 +293,10 @@ pub const APPLY_LOCK_HOLD_MAX: Duration = Duration::from_millis(2);
 /// On timeout: as for [`APPLY_BULK_ITEMS`].
 pub const APPLY_LOCK_WAIT: Duration = Duration::from_millis(1);
 
+/// Time that a thread of the clients waits for an apply. On timeout: another thread takes over its
+/// connections, which read their sockets and answer pings until the apply has ended.
+pub const CLIENT_LOCK_WAIT: Duration = Duration::from_millis(10);
+
 /// Length of a path whose watches are counted for [`APPLY_BULK_ITEMS`], in bytes.
 /// Above it: a write to the path counts as exceeding that limit.
 pub const APPLY_BULK_PATH_BYTES: usize = 1_024;

@@ -26,9 +26,9 @@ pub const QUOTA_TEXT_BYTES_MAX: usize = 1_024;
 /// At the limit: the next such operation fails with `corral.limitError`, and the multi with it.
 pub const QUOTA_ZNODES_PER_MULTI_MAX: usize = 1 << 20;
 
-/// Znodes that the recursive removals of one transaction can delete. Their events fit into the
-/// mailbox of a recursive watch. At the limit: the removal fails with NotEmpty (-111), after which
-/// ClickHouse deletes the znodes in parts.
+/// Znodes that the recursive removals of one transaction can delete.
+/// At the limit: the removal fails with NotEmpty (-111), after which ClickHouse deletes the znodes
+/// in parts.
 pub const REMOVED_ZNODES_MAX: usize = 50_000;
 
 /// The sum over these znodes of what [`ANCESTOR_PATH_BYTES_MAX`] limits for one.

@@ -80,10 +80,6 @@ pub const CLOSE_CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(250);
 /// At the limit: it waits until its socket has taken them, and other connections have had a turn.
 pub const CATCH_UP_STEP_BYTES: usize = 30 << 10;
 
-/// Live events that wait in a mailbox behind missed ones.
-/// At the limit: the further events of the same watches are read from the history too.
-pub const CATCH_UP_LIVE_EVENTS_MAX: usize = 1_024;
-
 /// The history divided by this is how far the replicated progress of an idle listener may lag.
 /// At the limit: its member confirms that the listener has missed nothing.
 pub const IDLE_LISTENER_HISTORY_DIVISOR: u64 = 16;

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::fmt::Display;
-use std::io::ErrorKind;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -165,8 +164,7 @@ impl Client {
 
         if let Err(error) = transferred {
             self.scene.board().report.disconnects += 1;
-            let has_unread_pings = error.kind() == ErrorKind::TimedOut && self.waits_for_large_write();
-            if self.profile.keeps_connection(self.scene.settings.has_faults) && !has_unread_pings {
+            if self.profile.keeps_connection(self.scene.settings.has_faults) {
                 self.report(format!("has lost its connection: {error}"));
             }
             drop(link);
@@ -188,11 +186,6 @@ impl Client {
         self.check_last_data(link.heard_at);
         self.link = Some(link);
         Ok(())
-    }
-
-    /// A member that lacks memory leaves a large write unread, and the pings behind it too.
-    fn waits_for_large_write(&self) -> bool {
-        self.unanswered.iter().any(|(_, op)| op.body.len() >= self.scene.settings.value_bytes)
     }
 
     async fn connect(&mut self) -> Result<(), Expired> {

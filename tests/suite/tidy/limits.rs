@@ -23,7 +23,7 @@ const CONNECTION_KIB: u64 = 48;
 const TLS_CONNECTION_KIB: u64 = 100;
 
 /// The buffers of all connections together, as a multiple of the pool for replies.
-const CLIENT_POOLS: u64 = 7;
+const CLIENT_POOLS: u64 = 8;
 
 #[test]
 fn documentation_lists_every_limit_for_clients() {
@@ -69,7 +69,8 @@ fn connection_limits() -> String {
          send much are exempt until they close, or up to {wide_max} with a higher \
          [memory limit](production.md#memory-limit) \
          | the client waits, which slows large writes from another region |\n\
-         | unread events of a connection | {events} | the connection is closed |\n",
+         | unread events of persistent watches | those of the last {changes} changes, or {change_bytes} \
+         | the connection is closed |\n",
         credentials = size(limits::CREDENTIALS_BYTES_MAX as u64),
         identities = count(limits::IDENTITIES_MAX),
         identity_bytes = size(limits::IDENTITIES_BYTES_MAX as u64),
@@ -80,7 +81,8 @@ fn connection_limits() -> String {
         window = size(2 * limits::CLIENT_RECEIVE_BUFFER_BYTES as u64),
         wide_min = limits::CLIENT_POOL_BYTES_MIN as usize / limits::POOL_BYTES_PER_WIDE_WINDOW,
         wide_max = limits::CLIENT_POOL_BYTES_MAX as usize / limits::POOL_BYTES_PER_WIDE_WINDOW,
-        events = count(limits::MAILBOX_EVENTS_MAX),
+        changes = count(limits::HISTORY_CHANGES_MAX),
+        change_bytes = size(limits::HISTORY_BYTES_MAX),
     )
 }
 

@@ -8,6 +8,7 @@ use proto::{EventKind, ZnodePath, Zxid};
 
 use super::watched_paths::{WatchedPaths, add_since};
 use crate::command::WatchKind;
+use crate::history::{ChangePosition, History, StoredChange};
 
 /// Estimated memory of an entry besides its path.
 pub(super) const ENTRY_BYTES: usize = 64;
@@ -52,8 +53,35 @@ pub struct EventId {
 
 impl EventId {
     /// An id that lies between the events of `zxid` and all later ones.
-    pub(super) fn first_after(zxid: Zxid) -> Self {
+    pub fn first_after(zxid: Zxid) -> Self {
         Self { zxid: zxid.next(), ordinal: 0, kind: EventKind::Created }
+    }
+
+    /// The lowest id that a later event can have.
+    #[must_use]
+    pub const fn successor(self) -> Self {
+        match self.kind {
+            EventKind::ChildrenChanged => {
+                Self { ordinal: self.ordinal + 1, kind: EventKind::Created, ..self }
+            }
+            _ => Self { kind: EventKind::ChildrenChanged, ..self },
+        }
+    }
+
+    /// The id of the znode's own event, for the change at `position`. The id of the change right
+    /// before it saves a binary search.
+    pub(super) fn of_change(
+        history: &History,
+        position: ChangePosition,
+        change: &StoredChange,
+        previous: Option<Self>,
+    ) -> Self {
+        let ordinal = match previous {
+            Some(previous) if previous.zxid == change.zxid => previous.ordinal + 1,
+            Some(_) => 0,
+            None => history.ordinal(position),
+        };
+        Self { zxid: change.zxid, ordinal, kind: change.kind.event() }
     }
 }
 

@@ -16,16 +16,20 @@
 //! The zxid in a client's list of watches may be wrong, so [`listed_watch`] checks it first.
 //! A client may send its watches in several lists that overlap, so [`delivered`] records what the
 //! earlier replays of its connection cover. [`recipient`] applies the ACLs, as for live events.
+//!
+//! A connected client that falls behind needs no search. It reads the [`recorded_events`].
 
 mod delivered;
 mod event_search;
 mod gap;
 mod listed_watch;
 mod recipient;
+mod recorded_events;
 mod replay;
 mod watched_paths;
 
 pub use delivered::{DeliveredEvents, EventId};
 pub use event_search::EventSearch;
 pub use recipient::{ImportedDeletions, MissedEvent, Recipient};
-pub use replay::{Replay, ReplayScope};
+pub use recorded_events::RecordedEvent;
+pub use replay::Replay;

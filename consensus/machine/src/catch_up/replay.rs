@@ -48,7 +48,7 @@ pub struct Replay {
 
 /// The client of a replay, and its persistent watches.
 #[derive(Debug, PartialEq)]
-pub struct ReplayScope {
+struct ReplayScope {
     recipient: Recipient,
     coverage: Arc<Coverage>,
 }
@@ -58,13 +58,6 @@ pub struct ReplayScope {
 enum CursorStop {
     AtEnd,
     OutputFull,
-}
-
-impl ReplayScope {
-    /// Whether one of the watches receives this event.
-    pub fn covers(&self, event: EventId, path: &str) -> bool {
-        self.coverage.watches.covers(event.zxid, event.kind, path)
-    }
 }
 
 impl Replay {
@@ -88,7 +81,19 @@ impl Replay {
         let last = EventId { zxid, ordinal: u32::MAX, kind: EventKind::ChildrenChanged };
         let next = EventId::first_after(since.max(pruned_to));
         let scope = Arc::new(ReplayScope { recipient, coverage });
-        Self { earlier, found, roots, next, gap, ..Self::of_event(scope, last) }
+        Self {
+            scope,
+            earlier,
+            found,
+            roots,
+            next,
+            last,
+            gap,
+            overtaken: None,
+            possible_loss: None,
+            sent: BTreeSet::new(),
+            rewound: BTreeSet::new(),
+        }
     }
 
     /// The watched paths that may have missed changes. All recursive watches are among them,
@@ -103,32 +108,9 @@ impl Replay {
         roots.map(|(path, _)| path.clone()).collect()
     }
 
-    /// A replay of one event, for the watches of another replay.
-    pub fn of_event(scope: Arc<ReplayScope>, event: EventId) -> Self {
-        let roots = scope.coverage.watches.iter().take(FILTERED_ROOTS_MAX + 1);
-        Self {
-            roots: roots.map(|(path, _)| path.clone()).collect(),
-            scope,
-            earlier: Vec::new(),
-            found: VecDeque::new(),
-            next: event,
-            last: event,
-            gap: None,
-            overtaken: None,
-            possible_loss: None,
-            sent: BTreeSet::new(),
-            rewound: BTreeSet::new(),
-        }
-    }
-
-    /// Moves the end of a replay from [`Self::of_event`] to a later event.
-    pub const fn extend_to(&mut self, event: EventId) {
-        self.last = event;
-    }
-
-    /// Its client and its watches.
-    pub const fn scope(&self) -> &Arc<ReplayScope> {
-        &self.scope
+    /// The last transaction that it covers.
+    pub const fn until(&self) -> Zxid {
+        self.last.zxid
     }
 
     /// Leaves out events that the client has received in other ways, unless an older event of their
@@ -270,16 +252,7 @@ impl Replay {
                 continue;
             }
 
-            // Counting on from the previous change saves a binary search.
-            let ordinal = match previous {
-                Some(previous) if previous.zxid == change.zxid => previous.ordinal + 1,
-                Some(_) => 0,
-                None => history.ordinal(position),
-            };
-            let first = EventId { zxid: change.zxid, ordinal, kind: change.kind.event() };
-            if first > self.last {
-                break;
-            }
+            let first = EventId::of_change(history, position, change, previous);
 
             // The cursor moves first, so that the next step resumes here if the output is full.
             self.next = self.next.max(first);
@@ -308,8 +281,8 @@ impl Replay {
             return true;
         }
 
-        (self.next..=self.last).contains(&id)
-            && self.scope.covers(id, path)
+        self.next <= id
+            && self.scope.coverage.watches.covers(id.zxid, id.kind, path)
             && !self.earlier.iter().any(|earlier| earlier.contains(id, path))
     }
 

@@ -13,6 +13,7 @@ use machine::{Action, Applied, Command, Machine, Outcome};
 use proto::{Attachment, Code, Reply};
 
 use crate::audit::AuditLog;
+use crate::budget::PinnedValues;
 use crate::metrics::Metrics;
 use crate::recorder::Recorder;
 use crate::session::Registry;
@@ -30,6 +31,8 @@ pub(crate) struct ApplyListener {
     pub watches: Arc<WatchManager>,
     /// Connections of this member, and the sessions attached to them.
     pub registry: Arc<Registry>,
+    /// The values of the tree that unsent replies refer to.
+    pub(crate) pinned_values: Arc<PinnedValues>,
     /// Sessions that wrote recently.
     pub(crate) recent_writers: Arc<RecentWriters>,
     /// Learns whether the leader rejects writes for lack of disk space.
@@ -64,6 +67,8 @@ impl consensus::ApplyListener for ApplyListener {
 
         // Events precede the reply, because a client takes the zxid of a reply as seen.
         self.watches.trigger(applied.zxid, &applied.changes);
+        self.watches.set_last_zxid(machine.last_zxid());
+        self.pinned_values.count_replaced(applied.changes.iter().map(|change| change.path.as_str()));
         self.reply(machine, command, applied);
     }
 
@@ -75,6 +80,8 @@ impl consensus::ApplyListener for ApplyListener {
         self.recorder.replaced(new);
         // In the same order as after an apply: events first, then replies.
         self.watches.snapshot_installed(old, new);
+        self.watches.set_last_zxid(new.last_zxid());
+        self.pinned_values.count_all();
         self.registry.snapshot_installed(old, new);
     }
 }

@@ -6,6 +6,7 @@ use proto::request::{Create, Write};
 use proto::{Acl, MemberId, OpCode, Seq, SessionId, Text, Version, Zxid};
 
 use super::*;
+use crate::events::ReaderUpdate;
 use crate::session::ConnectionSlot;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
 
@@ -24,6 +25,7 @@ impl Fixture {
         let listener = ApplyListener {
             watches: Arc::default(),
             registry: Arc::new(Registry::new(ME, BOOT)),
+            pinned_values: Arc::default(),
             recent_writers: Arc::default(),
             full_disks: Arc::default(),
             recorder: Arc::default(),
@@ -159,6 +161,8 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
         watcher.register(&mut watches);
         assert_eq!(watches.len(), 1, "{path} {kind:?}");
     }
+    take(&mailbox);
+    let zxid_before = fixture.machine.last_zxid();
     let before = i64::try_from(fixture.machine.last_zxid().get()).unwrap();
     let missed = [
         set("/data"),
@@ -182,12 +186,14 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
         (before + 7, 1, "/parent/one"),
         (before + 7, 4, "/parent"),
     ];
+    let skip = ReaderUpdate::SkipTo(fixture.machine.last_zxid());
+    assert_eq!(deliveries[0], Delivery::ReaderUpdates(zxid_before, vec![skip]));
     assert_eq!(
-        events(&fixture.machine, &deliveries[0]),
+        events(&fixture.machine, &deliveries[1]),
         expected.map(|(zxid, kind, path)| (zxid, kind, path.to_owned()))
     );
     let next_seq = fixture.machine.session(session).unwrap().next_seq;
-    assert_eq!(deliveries[1..], [Delivery::SnapshotInstalled { next_seq }]);
+    assert_eq!(deliveries[2..], [Delivery::SnapshotInstalled { next_seq }]);
 
     // Triggered one-shot watches are gone, and the others remain.
     for write in [set("/data"), set("/again"), create("/short"), set("/quiet"), create("/never")] {
@@ -195,8 +201,8 @@ fn connected_clients_receive_events_that_a_snapshot_skipped() {
     }
     let (mut deliveries, _) = take(&mailbox);
     let [Delivery::Events(events)] = &mut deliveries[..] else { panic!("{deliveries:?}") };
-    assert!(events.pop().unwrap().ends_with(b"/quiet") && events.pop().unwrap().ends_with(b"/never"));
-    assert!(events.is_empty());
+    let [first, second] = events.make_contiguous() else { panic!("{events:?}") };
+    assert!(first.frame.ends_with(b"/quiet") && second.frame.ends_with(b"/never"));
     // `/parent` in both tables, and the children of `/quiet`.
     assert_eq!(fixture.listener.watches.len(), 3);
 }

@@ -6,7 +6,7 @@ use std::task::Waker;
 
 use tokio::time::Instant;
 
-use super::{Charge, Pool, Turn};
+use super::{Charge, Pool, Priority, Turn};
 
 /// Charges are rounded down to this, so that few requests write to the counter of all threads.
 const STEP_BYTES: usize = 2 << 10;
@@ -58,7 +58,7 @@ impl Account {
     /// Returns whether a message of about this size may exist now. If not, `waker` is woken when it
     /// is worth asking again.
     pub(crate) fn admit(&mut self, bytes: usize, waker: &Waker) -> bool {
-        self.pool().is_within_share(bytes) || self.turn.take(waker)
+        self.pool().is_within_share(bytes) || self.turn.take(Priority::Reply, waker)
     }
 
     /// Whether the buffer may take further bytes that it can do without. Any account may fill half
@@ -104,8 +104,8 @@ impl Account {
         self.exhausts_pool() && pool.queue.has_waiters() && pool.progress.lock().is_stalled(now)
     }
 
-    /// Whether a queue that cannot wait must be dropped instead of growing. It may hold as much as
-    /// is left of twice the limit, so the longest queues go first.
+    /// Whether a buffer that has grown without a turn must be dropped. It may hold as much as is
+    /// left of twice the limit, so the largest buffers go first.
     pub(crate) fn overdraws_pool(&self) -> bool {
         self.exhausts_pool() && self.held + self.pool().used() > 2 * self.pool().limit
     }

@@ -1,6 +1,7 @@
-//! Counts a value once, however many unsent replies refer to it.
+//! Counts a list or a value once, however many unsent replies refer to it.
 //!
-//! Such a value must count although it belongs to the tree, because a write may replace it there.
+//! It counts although the tree may hold it too, because nothing tells when that ends. The reply to
+//! a `getData` can do better: see [`pinned_values`](super::pinned_values).
 
 use std::sync::Arc;
 

@@ -141,6 +141,28 @@ fn shared_value_counts_once_and_until_its_last_reply_is_sent() {
 }
 
 #[test]
+fn pinned_value_counts_once_and_only_after_a_write_has_replaced_it() {
+    let budget = ClientBudget::default();
+    let (values, path) = (&budget.pinned_values, "/value".into());
+    let old: Vec<_> = (0..1_000).map(|_| values.pin(&path, MIB)).collect();
+    values.count_replaced(["/other"].into_iter());
+    assert_eq!(budget.used(), 0);
+
+    values.count_replaced(["/value"; 2].into_iter());
+    let new = values.pin(&path, 2 * MIB);
+    assert_eq!(budget.used(), MIB);
+    drop(old);
+    assert_eq!(budget.used(), 0);
+
+    values.count_all();
+    assert_eq!(budget.used(), 2 * MIB);
+    drop(new);
+    drop(values.pin(&path, MIB));
+    values.count_all();
+    assert_eq!(budget.used(), 0);
+}
+
+#[test]
 fn longest_queues_are_dropped_first() {
     let pool = pool();
     let queues = [15 * MIB, 3 * MIB, MIB].map(|shared| {
@@ -162,7 +184,7 @@ fn busy_connections_take_turns_and_a_modest_one_needs_none() {
     let threads = Arc::new(Pool::new(1, 0));
     let [mut first, mut second, mut modest] = [(); 3].map(|()| TimeSlice::new(&threads));
     let pass = |slice: &mut TimeSlice, has_backlog| {
-        let state = slice.begin_pass(Waker::noop());
+        let state = slice.begin_pass(Priority::Reply, Waker::noop());
         slice.end_pass(has_backlog);
         slice.spend(CONNECTION_TURN);
         state
@@ -177,6 +199,29 @@ fn busy_connections_take_turns_and_a_modest_one_needs_none() {
         assert_eq!([pass(&mut first, true), pass(&mut second, true)], expected);
         assert_eq!(pass(&mut modest, false), Slice::Running);
     }
+}
+
+#[test]
+fn connections_with_a_waiting_client_get_every_other_turn() {
+    use Priority::{Events, Reply};
+    let threads = Arc::new(Pool::new(1, 0));
+    let busy = Charge::new(&threads, 1);
+    let priorities = [vec![Events; 100], vec![Reply; 3]].concat();
+    let mut turns: Vec<_> = priorities.into_iter().map(|priority| (priority, Turn::new(&threads))).collect();
+    assert!(turns.iter_mut().all(|(priority, turn)| !turn.take(*priority, Waker::noop())));
+
+    // A request arrives while its connection waits.
+    let (priority, turn) = &mut turns[99];
+    *priority = Reply;
+    assert!(!turn.take(Reply, Waker::noop()));
+
+    drop(busy);
+    let order = std::iter::from_fn(|| {
+        let next = turns.iter_mut().position(|(priority, turn)| turn.take(*priority, Waker::noop()))?;
+        Some(turns.remove(next).0)
+    });
+    let expected = [Events, Reply, Events, Reply, Events, Reply, Events, Reply, Events, Events];
+    assert_eq!(order.take(10).collect::<Vec<_>>(), expected);
 }
 
 /// Proposes writes of this size until one must wait. Returns their number.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use proto::limits::CONNECTION_TURN;
 
-use super::{Charge, Pool, Turn};
+use super::{Charge, Pool, Priority, Turn};
 
 /// Whether a connection may work in this pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,14 +49,14 @@ impl TimeSlice {
     }
 
     /// Decides whether the connection may work in this pass.
-    pub(crate) fn begin_pass(&mut self, waker: &Waker) -> Slice {
+    pub(crate) fn begin_pass(&mut self, priority: Priority, waker: &Waker) -> Slice {
         if !self.has_backlog || self.state == Slice::Granted {
             self.used = Duration::ZERO;
         }
 
         self.state = if self.used < CONNECTION_TURN {
             Slice::Running
-        } else if self.turn.take(waker) {
+        } else if self.turn.take(priority, waker) {
             self.thread.set(1);
             Slice::Granted
         } else {

@@ -1,14 +1,32 @@
 //! Queues the connections that wait for an exhausted pool, in the order of their arrival.
+//!
+//! Each [`Priority`] has its own order, and the two take turns. So neither can starve the other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::task::Waker;
 
 use parking_lot::Mutex;
 
 use super::Pool;
+
+/// What a connection needs its turn for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Priority {
+    /// Its client waits for a reply.
+    Reply,
+    /// It has only events to send.
+    Events,
+}
+
+/// A place in the queue. Each round has one turn for each priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Ticket {
+    round: u64,
+    priority: Priority,
+}
 
 /// The place of one connection in the queue of a pool.
 ///
@@ -18,7 +36,7 @@ use super::Pool;
 #[derive(Debug)]
 pub(super) struct Turn {
     pool: Arc<Pool>,
-    ticket: Option<u64>,
+    ticket: Option<Ticket>,
     is_waiting: bool,
     /// Whether [`Self::take`] has failed since the last [`Self::end_pass`].
     has_asked: bool,
@@ -31,11 +49,14 @@ impl Turn {
 
     /// Returns whether the connection may take from the pool now. If not, `waker` is woken when it
     /// is worth asking again.
-    pub(super) fn take(&mut self, waker: &Waker) -> bool {
+    pub(super) fn take(&mut self, priority: Priority, waker: &Waker) -> bool {
+        if self.ticket.is_some_and(|ticket| priority < ticket.priority) {
+            self.leave_queue();
+            self.ticket = None;
+        }
+
         if self.pool.is_contended() {
-            let queue = &self.pool.queue;
-            let ticket = *self.ticket.get_or_insert_with(|| queue.next_ticket.fetch_add(1, Relaxed));
-            let is_first = queue.enter(ticket, waker);
+            let is_first = self.pool.queue.enter(&mut self.ticket, priority, waker);
             self.is_waiting = true;
 
             // The pool is checked after entering, so that a release in between finds the waker.
@@ -77,13 +98,21 @@ impl Drop for Turn {
     }
 }
 
-/// The waiters of one pool, by their tickets.
+/// The waiters of one pool.
 #[derive(Debug, Default)]
 pub(super) struct TurnQueue {
-    waiters: Mutex<BTreeMap<u64, Waker>>,
+    state: Mutex<QueueState>,
     /// Each read looks at this, and takes no lock for it.
     has_waiters: AtomicBool,
-    next_ticket: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct QueueState {
+    waiters: BTreeMap<Ticket, Waker>,
+    /// The round of the newest ticket of each priority.
+    last_rounds: [u64; 2],
+    /// The newest round that has reached the front of the queue.
+    present_round: u64,
 }
 
 impl TurnQueue {
@@ -92,24 +121,36 @@ impl TurnQueue {
     }
 
     pub(super) fn wake_first(&self) {
-        if let Some(first) = self.waiters.lock().values().next() {
+        if let Some(first) = self.state.lock().waiters.values().next() {
             first.wake_by_ref();
         }
     }
 
-    /// Puts the ticket into the queue unless it is there. Returns whether it is the first.
-    fn enter(&self, ticket: u64, waker: &Waker) -> bool {
-        let mut waiters = self.waiters.lock();
+    /// Puts the ticket, or a new one, into the queue. Returns whether it is the first.
+    fn enter(&self, ticket: &mut Option<Ticket>, priority: Priority, waker: &Waker) -> bool {
+        let QueueState { waiters, last_rounds, present_round } = &mut *self.state.lock();
+        let ticket = *ticket.get_or_insert_with(|| {
+            // A priority without waiters saves up no turns.
+            let last_round = &mut last_rounds[priority as usize];
+            *last_round = (*last_round).max(*present_round) + 1;
+            Ticket { round: *last_round, priority }
+        });
+
         waiters.entry(ticket).or_insert_with(|| waker.clone());
         self.has_waiters.store(true, Relaxed);
-        waiters.keys().next() == Some(&ticket)
+
+        let is_first = waiters.keys().next() == Some(&ticket);
+        if is_first {
+            *present_round = ticket.round.max(*present_round);
+        }
+        is_first
     }
 
-    fn leave(&self, ticket: u64) {
-        let mut waiters = self.waiters.lock();
-        waiters.remove(&ticket);
-        self.has_waiters.store(!waiters.is_empty(), Relaxed);
-        drop(waiters);
+    fn leave(&self, ticket: Ticket) {
+        let mut state = self.state.lock();
+        state.waiters.remove(&ticket);
+        self.has_waiters.store(!state.waiters.is_empty(), Relaxed);
+        drop(state);
 
         self.wake_first();
     }

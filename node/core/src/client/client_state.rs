@@ -62,7 +62,7 @@ impl ClientState {
         let address = incoming.address();
         let mut identities = auth::initial_identities(&context.config.auth);
         identities.extend(incoming.identities.iter().cloned());
-        let watcher = context.watches.add_watcher(
+        let mut watcher = context.watches.add_watcher(
             session.session,
             mailbox.clone(),
             address.clone(),

@@ -295,7 +295,7 @@ async fn dispatch(
         return Ok(());
     }
 
-    let inbox = Inbox::new(&context.budget.requests, &first);
+    let inbox = Inbox::new(&context.budget, &first);
     Err(accept::serve_client(context, stream, &incoming, inbox).await)
 }
 

@@ -6,9 +6,10 @@
 //! * The [`pipeline`] decides when a request may start. Writes follow each other into the log
 //!   without waiting, and a read waits until the requests before it are answered. If a write
 //!   follows it, the read is *interleaved*: apply answers it between the two writes.
-//! * The [`Mailbox`](crate::session::mailbox::Mailbox) holds all replies and events for the client.
-//!   The connection adds replies to reads, and [`crate::apply_listener`] adds events and replies to
-//!   writes. Both hold the replica's lock meanwhile, so the mailbox has the order of the log.
+//! * The [`Mailbox`](crate::session::mailbox::Mailbox) holds all replies for the client. The
+//!   connection adds replies to reads, and [`crate::apply_listener`] adds replies to writes and the
+//!   events of one-shot watches. Both hold the replica's lock meanwhile, so the mailbox has the
+//!   order of the log. The [events](crate::events) of persistent watches are merged in by zxid.
 //!
 //! # One connection
 //!
@@ -46,9 +47,9 @@
 //!
 //! The loop starts no request while the client does not read its replies, or while too many of its
 //! watches wait for replication. It stops reading the socket when the pipeline is full, so a
-//! backlog stays with its client. Only if the client may be blocked in a write does it read ahead.
-//! Events cannot be held back, so a mailbox that overflows closes the connection. All connections
-//! share one [`budget`](crate::budget) of memory and time.
+//! backlog stays with its client. Only if the client may be blocked in a write do its requests go
+//! on. The [events](crate::events) of persistent watches wait in their queues until the client
+//! reads. All connections share one [`budget`](crate::budget) of memory and time.
 
 mod accept;
 mod attach_wait;

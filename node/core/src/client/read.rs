@@ -3,6 +3,7 @@
 //! A read, its watch and its reply share one read lock on the replica, so no event is lost between
 //! them.
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use machine::{Machine, WatchKind};
 use node_config::AuthConfig;
@@ -14,9 +15,20 @@ use super::catch_up::{catch_up_after_login, catch_up_before_reply, restore_watch
 use super::client_state::ClientState;
 use super::pipeline::{LocalRequest, RequestInfo};
 use crate::auth;
+use crate::budget::PinnedValues;
+use crate::events::ReaderUpdate;
 use crate::session::mailbox::{CloseReason, Delivery, Interleaved};
 use crate::stats::{self, ConnectionTraffic};
 use crate::watch::watch_of;
+
+/// What [`answer`] needs to know of the member and the connection.
+#[derive(Clone, Copy)]
+pub(super) struct AnswerSettings<'a> {
+    pub(super) auth: &'a AuthConfig,
+    pub(super) pinned_values: &'a Arc<PinnedValues>,
+    /// From this size on, a reply refers to its value instead of copying it.
+    pub(super) pinned_bytes_min: usize,
+}
 
 /// Answers a request. The events that belong before the reply are queued first. Returns `Break`
 /// with the reason if the connection closes after the reply.
@@ -28,11 +40,12 @@ pub(super) fn answer(
     machine: &Machine,
     client: &mut ClientState,
     traffic: &mut ConnectionTraffic,
-    config: &AuthConfig,
+    settings: AnswerSettings<'_>,
     info: RequestInfo<stats::RequestInfo>,
     request: LocalRequest,
     out: &mut Vec<Delivery>,
 ) -> ControlFlow<CloseReason> {
+    let config = settings.auth;
     let is_login = matches!(request, LocalRequest::Auth(_) | LocalRequest::Sasl(_));
     let is_watch_list = matches!(request, LocalRequest::SetWatches(_));
     let needs_history = client.catch_up.is_due() || is_watch_list;
@@ -53,6 +66,7 @@ pub(super) fn answer(
     // An arm that returns `Break` closes the connection without a reply. An arm that sets `outcome`
     // closes it after the reply.
     let mut outcome = ControlFlow::Continue(());
+    let mut pin = None;
     let result = match request {
         LocalRequest::Read(read) => match (query(machine, client, traffic, &read), read) {
             // ZooKeeper sends a reply of any size, and Java's client then drops the connection.
@@ -63,6 +77,10 @@ pub(super) fn answer(
             (Err(Code::BadArguments), Read::KeeperMultiRead(_) | Read::List(_)) => {
                 client.report_large_read();
                 Err(Code::BadArguments)
+            }
+            (Ok(reply), Read::GetData { path, .. }) if reply.data_bytes() >= settings.pinned_bytes_min => {
+                pin = Some(settings.pinned_values.pin(&path, reply.data_bytes()));
+                Ok(reply)
             }
             (result, _) => result,
         },
@@ -109,8 +127,10 @@ pub(super) fn answer(
         outcome = ControlFlow::Break(CloseReason::AuthFailed);
     }
 
-    out.push(Delivery::Reply { xid, zxid, result });
+    out.push(Delivery::Reply { xid, zxid, result, pin });
     if is_login {
+        let identities = ReaderUpdate::Identities(Arc::from(&*client.identities));
+        out.push(Delivery::ReaderUpdates(machine.last_zxid(), vec![identities]));
         traffic.set_users(&client.identities);
         catch_up_after_login(machine, client, out);
     }

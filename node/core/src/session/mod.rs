@@ -1,7 +1,6 @@
 //! Maps sessions to the client connections of this member.
 
 pub mod drain;
-pub(crate) mod event_block;
 pub mod mailbox;
 mod read_only;
 mod registry;

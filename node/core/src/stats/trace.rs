@@ -11,7 +11,7 @@ use super::{Stats, TrafficTotals};
 use crate::recorder::Recorder;
 use crate::recorder::authors::user_names;
 use crate::recorder::connections::{
-    ConnectionRecord, Disconnect, DisconnectCause, Load, SampledRead, SentEvent, SessionLoad, path_hash,
+    ConnectionRecord, Disconnect, DisconnectCause, Load, SampledRead, SentEvent, SessionLoad,
 };
 use crate::recorder::series::Second;
 
@@ -117,14 +117,8 @@ impl ConnectionTraffic {
     }
 
     /// Records an encoded event.
-    pub fn event_encoded(&mut self, zxid: Zxid, kind: EventKind, path: &str, is_missed: bool) {
-        self.unpublished.events.push(SentEvent {
-            time: 0,
-            zxid,
-            path_hash: path_hash(path),
-            kind,
-            is_missed,
-        });
+    pub fn event_encoded(&mut self, zxid: Zxid, kind: EventKind, path_hash: u32, is_missed: bool) {
+        self.unpublished.events.push(SentEvent { time: 0, zxid, path_hash, kind, is_missed });
         self.has_unsent_events = true;
     }
 

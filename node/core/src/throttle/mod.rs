@@ -1,4 +1,6 @@
 //! Limits the connections and requests that this member accepts.
+//!
+//! [`budget`](crate::budget) has the overview of all overload control.
 
 pub(crate) mod connections;
 pub(crate) mod full_disks;

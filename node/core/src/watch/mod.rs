@@ -23,9 +23,10 @@
 //!    update, but the reply to the client's next write does.
 //! 3. Another client sets the data of `/a`. While the replica is still locked for that write,
 //!    [`crate::apply_listener`] calls [`WatchManager::trigger`].
-//! 4. The table names the connections that watch `/a`, or an ancestor recursively, and drops the
-//!    one-shot watches among them. The event is encoded once. It enters the mailbox of each of
-//!    these connections whose client may read the znode.
+//! 4. The event is encoded once. The table drops the one-shot watches of `/a`, and the event enters
+//!    the mailboxes of their connections. For persistent watches of `/a`, and recursive ones above
+//!    it, the event enters their [queues](crate::events). Each connection sends it if its client
+//!    may read the znode.
 //! 5. If the connection breaks before the event arrives, the replicated table still has the watch.
 //!    The member to which the client returns sends the event (`client/catch_up`).
 //!
@@ -45,7 +46,6 @@ pub mod imported_deletions;
 mod kinds;
 mod manager;
 mod pace;
-mod path_watchers;
 mod replicate;
 mod sent_events;
 mod table;

@@ -4,23 +4,36 @@
 //! reconnect. Their events are then computed from the history. Meanwhile the connection may have
 //! received the same events live: for another watch, or because the client has set the watch again.
 
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
 use machine::EventId;
 use proto::limits::SENT_EVENTS_REMEMBERED_MAX;
 
 /// The memory of the records of all connections.
 #[derive(Debug)]
 pub(super) struct SentEventsMemory {
-    pub(super) bytes: u64,
-    pub(super) bytes_max: u64,
+    bytes: AtomicU64,
+    bytes_max: u64,
 }
 
 impl Default for SentEventsMemory {
     fn default() -> Self {
-        Self { bytes: 0, bytes_max: u64::MAX }
+        Self::new(u64::MAX)
     }
 }
 
-/// The first events that have entered a mailbox, without a gap. The default remembers none.
+impl SentEventsMemory {
+    pub(super) const fn new(bytes_max: u64) -> Self {
+        Self { bytes: AtomicU64::new(0), bytes_max }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+}
+
+/// The first events that a connection has sent, without a gap. The default remembers none.
 #[derive(Debug, Default)]
 pub(super) struct SentEvents {
     events: Vec<EventId>,
@@ -29,20 +42,27 @@ pub(super) struct SentEvents {
 
 impl SentEvents {
     /// Empties the record, which stays empty unless `is_needed`.
-    pub(super) fn reset(&mut self, is_needed: bool, memory: &mut SentEventsMemory) {
-        memory.bytes -= self.bytes();
+    pub(super) fn reset(&mut self, is_needed: bool, memory: &SentEventsMemory) {
+        memory.bytes.fetch_sub(self.bytes(), Relaxed);
         *self = Self { events: Vec::new(), is_recording: is_needed };
     }
 
-    /// Adds as many of these events as the limits allow. The first events count most, because a
-    /// one-shot watch receives the first event after the reconnect.
-    pub(super) fn record(&mut self, events: &[EventId], memory: &mut SentEventsMemory) {
+    /// Adds an event if the limits allow it. The first events count most, because a one-shot watch
+    /// receives the first event after the reconnect.
+    pub(super) fn record(&mut self, event: EventId, memory: &SentEventsMemory) {
+        if !self.is_recording {
+            return;
+        }
+
         // The record must have no gap, so it does not resume when memory becomes free.
-        self.is_recording &= memory.bytes < memory.bytes_max;
+        let has_room = self.events.len() < self.events.capacity() || memory.bytes() < memory.bytes_max;
+        self.is_recording = has_room && self.events.len() < SENT_EVENTS_REMEMBERED_MAX;
         if self.is_recording {
-            memory.bytes -= self.bytes();
-            self.events.extend(events.iter().take(SENT_EVENTS_REMEMBERED_MAX - self.events.len()));
-            memory.bytes += self.bytes();
+            let bytes_before = self.bytes();
+            self.events.push(event);
+            if self.bytes() > bytes_before {
+                memory.bytes.fetch_add(self.bytes() - bytes_before, Relaxed);
+            }
         }
     }
 
@@ -70,24 +90,24 @@ mod tests {
     #[test]
     fn only_the_first_events_are_remembered_and_only_if_needed() {
         for (is_needed, remembered) in [(true, SENT_EVENTS_REMEMBERED_MAX), (false, 0)] {
-            let (mut sent, mut memory) = (SentEvents::default(), SentEventsMemory::default());
-            sent.reset(is_needed, &mut memory);
-            events().chunks(100).for_each(|chunk| sent.record(chunk, &mut memory));
+            let (mut sent, memory) = (SentEvents::default(), SentEventsMemory::default());
+            sent.reset(is_needed, &memory);
+            events().into_iter().for_each(|event| sent.record(event, &memory));
             assert_eq!(sent.to_vec(), events()[..remembered]);
         }
     }
 
     #[test]
     fn record_ends_for_good_when_all_records_have_used_their_memory() {
-        let mut memory = SentEventsMemory { bytes: 0, bytes_max: 1_000 };
+        let memory = SentEventsMemory::new(1_000);
         let [mut first, mut second] = [(); 2].map(|()| SentEvents::default());
         for sent in [&mut first, &mut second] {
-            sent.reset(true, &mut memory);
-            sent.record(&events()[..100], &mut memory);
+            sent.reset(true, &memory);
+            events()[..100].iter().for_each(|event| sent.record(*event, &memory));
         }
-        assert_eq!(memory.bytes, 1_600);
-        first.reset(false, &mut memory);
-        second.record(&events()[100..], &mut memory);
-        assert_eq!((memory.bytes, second.to_vec()), (0, Vec::new()));
+        assert_eq!(memory.bytes(), 1_024);
+        first.reset(false, &memory);
+        second.record(events()[100], &memory);
+        assert_eq!((memory.bytes(), second.to_vec()), (0, Vec::new()));
     }
 }

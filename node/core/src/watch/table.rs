@@ -1,14 +1,13 @@
 //! Indexes watches by path and by connection (`docs/protocol.md`, "Watches").
 //!
-//! As in the protocol, there are two tables, *data* and *child*. A one-shot watch is in one of
-//! them, a persistent watch in both, and a recursive watch in the data table only.
+//! A change fires the one-shot watches here. Persistent watches are only listed: their events pass
+//! through the [queues](crate::events).
 use std::sync::Arc;
 
 use consensus::random::Hashing;
 use machine::{IncrementalMap, WatchKind};
-use proto::path::ancestors;
 
-use super::path_watchers::{Modes, PathWatchers};
+use crate::events::WatcherSet;
 use crate::session::mailbox::WatcherId;
 
 /// A kind of watch. ZooKeeper's exist watches are data watches here.
@@ -38,59 +37,72 @@ impl From<WatchKind> for Kind {
 impl Kind {
     pub(super) const ALL: [Self; 4] = [Self::Data, Self::Child, Self::Persistent, Self::Recursive];
 
-    /// Returns the tables that contain this kind of watch, with its mode there.
-    const fn entries(self) -> &'static [(Side, Modes)] {
-        match self {
-            Self::Data => &[(Side::Data, Modes::ONCE)],
-            Self::Child => &[(Side::Child, Modes::ONCE)],
-            Self::Persistent => &[(Side::Data, Modes::PERSISTENT), (Side::Child, Modes::PERSISTENT)],
-            Self::Recursive => &[(Side::Data, Modes::RECURSIVE)],
-        }
+    const fn is_one_shot(self) -> bool {
+        matches!(self, Self::Data | Self::Child)
     }
 }
 
-/// One of the two tables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
-    /// Changes of a znode itself.
-    Data,
-    /// Changes of its children.
-    Child,
-}
-
+/// The connections that watch one path.
 #[derive(Debug, Default)]
 struct PathEntry {
-    data: PathWatchers,
-    child: PathWatchers,
+    data: WatcherSet,
+    child: WatcherSet,
+    /// Those with a persistent watch, and those with a recursive one. Few paths have any.
+    persistent: Option<Box<[WatcherSet; 2]>>,
 }
 
 impl PathEntry {
-    const fn side(&self, side: Side) -> &PathWatchers {
-        match side {
-            Side::Data => &self.data,
-            Side::Child => &self.child,
+    fn watchers(&self, kind: Kind) -> Option<&WatcherSet> {
+        match kind {
+            Kind::Data => Some(&self.data),
+            Kind::Child => Some(&self.child),
+            Kind::Persistent => Some(&self.persistent.as_ref()?[0]),
+            Kind::Recursive => Some(&self.persistent.as_ref()?[1]),
         }
     }
 
-    const fn side_mut(&mut self, side: Side) -> &mut PathWatchers {
-        match side {
-            Side::Data => &mut self.data,
-            Side::Child => &mut self.child,
+    fn watchers_mut(&mut self, kind: Kind) -> &mut WatcherSet {
+        match kind {
+            Kind::Data => &mut self.data,
+            Kind::Child => &mut self.child,
+            Kind::Persistent => &mut self.persistent.get_or_insert_default()[0],
+            Kind::Recursive => &mut self.persistent.get_or_insert_default()[1],
         }
     }
 
     fn has(&self, id: WatcherId, kind: Kind) -> bool {
-        kind.entries().iter().all(|&(side, mode)| self.side(side).get(id).has(mode))
+        self.watchers(kind).is_some_and(|watchers| watchers.contains(id))
     }
 
-    const fn is_empty(&self) -> bool {
-        self.data.is_empty() && self.child.is_empty()
+    /// In how many of ZooKeeper's two tables, for data and for children, the connection would be.
+    fn entries_of(&self, id: WatcherId) -> usize {
+        if self.has(id, Kind::Persistent) {
+            return 2;
+        }
+        usize::from(self.has(id, Kind::Data) || self.has(id, Kind::Recursive))
+            + usize::from(self.has(id, Kind::Child))
+    }
+
+    /// The estimated memory that its persistent watches take outside the table.
+    fn queue_bytes(&self) -> u64 {
+        let queues = self.persistent.iter().flat_map(|sets| sets.iter()).filter(|set| !set.is_empty());
+        queues.map(|set| QUEUE_BYTES + set.len() as u64 * SUBSCRIPTION_BYTES).sum()
+    }
+
+    fn is_empty(&self) -> bool {
+        Kind::ALL.into_iter().filter_map(|kind| self.watchers(kind)).all(WatcherSet::is_empty)
     }
 }
 
 /// Estimated bytes that a connection takes for a path that it watches: a slot among its paths, and
 /// one among the watchers of the path.
 const WATCH_BYTES: u64 = 44;
+
+/// Estimated bytes of an empty event queue.
+const QUEUE_BYTES: u64 = 160;
+
+/// Estimated further bytes of a persistent watch, in the reader of its connection.
+const SUBSCRIPTION_BYTES: u64 = 72;
 
 /// Estimated bytes of a watched path, however many connections watch it.
 fn path_bytes(path: &str) -> u64 {
@@ -111,7 +123,7 @@ struct WatchedPaths {
     /// The most that `bytes` has been.
     peak_bytes: u64,
     /// Whether it has ever had a persistent or recursive watch.
-    is_listener: bool,
+    has_subscribed: bool,
 }
 
 impl WatchedPaths {
@@ -139,28 +151,27 @@ impl WatchedPaths {
     }
 }
 
-/// Both tables.
+/// The watches of all connections.
 ///
 /// Invariants:
-/// * every entry has a mode, and every path in `nodes` has a watcher;
+/// * every path in `nodes` has a watcher;
 /// * a path is in `paths` of a connection exactly if the connection watches it;
-/// * `recursive` counts the recursive watches, `entries` the entries of both tables, and
-///   `bytes` the estimated memory of `nodes` and `paths`.
+/// * `entries` counts the watches as ZooKeeper does, and `bytes` their estimated memory.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     nodes: IncrementalMap<Arc<str>, PathEntry, Hashing>,
     paths: Vec<WatchedPaths>,
-    recursive: usize,
     entries: usize,
     bytes: u64,
 }
 
 impl Table {
-    /// Registers a watch. Returns whether it is new. A second registration has no effect.
-    pub(super) fn add(&mut self, id: WatcherId, path: &str, kind: Kind) -> bool {
+    /// Registers a watch, and returns the table's copy of its path. A second registration has no
+    /// effect, and returns `None`.
+    pub(super) fn add(&mut self, id: WatcherId, path: &str, kind: Kind) -> Option<Arc<str>> {
         let path = match self.nodes.get_key_value(path) {
             // The common case: clients read the same znodes with a watch again and again.
-            Some((_, node)) if node.has(id, kind) => return false,
+            Some((_, node)) if node.has(id, kind) => return None,
             Some((known, _)) => known.clone(),
             None => {
                 self.bytes += path_bytes(path);
@@ -169,21 +180,15 @@ impl Table {
         };
 
         let node = self.nodes.get_or_default(&path);
-        let mut is_new = false;
-        for &(side, mode) in kind.entries() {
-            let watchers = node.side_mut(side);
-            let modes = watchers.get(id);
-            is_new |= !modes.has(mode);
-            self.entries += usize::from(modes.is_empty());
-            self.recursive += usize::from(mode == Modes::RECURSIVE && !modes.has(mode));
-            watchers.set(id, modes.with(mode));
-        }
+        self.entries -= node.entries_of(id);
+        self.bytes -= node.queue_bytes();
+        node.watchers_mut(kind).insert(id);
+        self.entries += node.entries_of(id);
+        self.bytes += node.queue_bytes();
 
-        if is_new {
-            self.bytes += self.paths_mut(id).insert(path);
-            self.paths_mut(id).is_listener |= matches!(kind, Kind::Persistent | Kind::Recursive);
-        }
-        is_new
+        self.bytes += self.paths_mut(id).insert(path.clone());
+        self.paths_mut(id).has_subscribed |= !kind.is_one_shot();
+        Some(path)
     }
 
     fn paths_mut(&mut self, id: WatcherId) -> &mut WatchedPaths {
@@ -205,8 +210,8 @@ impl Table {
     }
 
     /// Returns whether a connection has ever had a persistent or recursive watch.
-    pub(super) fn is_listener(&self, id: WatcherId) -> bool {
-        self.paths.get(id as usize).is_some_and(|paths| paths.is_listener)
+    pub(super) fn has_subscribed(&self, id: WatcherId) -> bool {
+        self.paths.get(id as usize).is_some_and(|paths| paths.has_subscribed)
     }
 
     /// Returns all watches of a connection, in no particular order.
@@ -225,61 +230,53 @@ impl Table {
 
     /// Removes a watch. Returns whether it was registered.
     pub(super) fn remove(&mut self, id: WatcherId, path: &str, kind: Kind) -> bool {
-        let Some(node) = self.nodes.get_mut(path) else { return false };
-        let mut found = false;
-        for &(side, mode) in kind.entries() {
-            let watchers = node.side_mut(side);
-            let modes = watchers.get(id);
-            if modes.has(mode) {
-                found = true;
-                let left = modes.without(mode);
-                self.entries -= usize::from(left.is_empty());
-                self.recursive -= usize::from(mode == Modes::RECURSIVE);
-                watchers.set(id, left);
-            }
-        }
-
-        let was_last_on_path = found && node.data.get(id).is_empty() && node.child.get(id).is_empty();
-        if was_last_on_path {
+        let is_registered = self.has(id, path, kind);
+        if is_registered && self.remove_kinds(id, path, &[kind]) == 0 {
             self.bytes -= self.paths[id as usize].remove(path);
-            if node.is_empty() {
-                self.bytes -= path_bytes(path);
-                self.nodes.remove(path);
-            }
         }
-        found
+        is_registered
     }
 
-    /// Calls `fired` for every connection that watches the event at `path`, once for each matching
-    /// mode and ancestor: the caller sends each event only once. Removes one-shot watches.
-    pub(super) fn trigger(&mut self, side: Side, path: &str, mut fired: impl FnMut(WatcherId)) {
-        if let Some(node) = self.nodes.get_mut(path) {
-            let (this_side, other_side) = match side {
-                Side::Data => (&mut node.data, &node.child),
-                Side::Child => (&mut node.child, &node.data),
-            };
-            this_side.fire(|id, is_removed| {
-                fired(id);
-                if is_removed {
-                    self.entries -= 1;
-                    if other_side.get(id).is_empty() {
-                        self.bytes -= self.paths[id as usize].remove(path);
-                    }
-                }
-            });
-            if node.is_empty() {
-                self.bytes -= path_bytes(path);
-                self.nodes.remove(path);
+    /// Removes watches from `nodes`. Returns the entries that the connection has left at the path.
+    fn remove_kinds(&mut self, id: WatcherId, path: &str, kinds: &[Kind]) -> usize {
+        let Some(node) = self.nodes.get_mut(path) else { return 0 };
+        self.entries -= node.entries_of(id);
+        self.bytes -= node.queue_bytes();
+        for &kind in kinds {
+            if node.has(id, kind) {
+                node.watchers_mut(kind).remove(id);
+            }
+        }
+        let left = node.entries_of(id);
+        self.entries += left;
+        self.bytes += node.queue_bytes();
+
+        if node.is_empty() {
+            self.bytes -= path_bytes(path);
+            self.nodes.remove(path);
+        }
+        left
+    }
+
+    /// Removes the one-shot watches of this kind at `path`, and returns their connections.
+    pub(super) fn fire(&mut self, path: &str, kind: Kind) -> WatcherSet {
+        let Some(node) = self.nodes.get_mut(path) else { return WatcherSet::None };
+        let fired = std::mem::take(node.watchers_mut(kind));
+
+        for id in fired.iter() {
+            let is_still_in_table =
+                node.has(id, Kind::Persistent) || (kind == Kind::Data && node.has(id, Kind::Recursive));
+            self.entries -= usize::from(!is_still_in_table);
+            if node.entries_of(id) == 0 {
+                self.bytes -= self.paths[id as usize].remove(path);
             }
         }
 
-        if side == Side::Data && self.recursive > 0 {
-            for ancestor in ancestors(path) {
-                if let Some(node) = self.nodes.get(ancestor) {
-                    node.data.fire_recursive(&mut fired);
-                }
-            }
+        if node.is_empty() {
+            self.bytes -= path_bytes(path);
+            self.nodes.remove(path);
         }
+        fired
     }
 
     /// Takes the paths of a connection that is gone. The caller must pass each of them to
@@ -292,19 +289,10 @@ impl Table {
 
     /// Removes all watches of a connection on this path.
     pub(super) fn remove_all(&mut self, id: WatcherId, path: &str) {
-        let Some(node) = self.nodes.get_mut(path) else { return };
-        for side in [&mut node.data, &mut node.child] {
-            let modes = side.set(id, Modes::default());
-            self.entries -= usize::from(!modes.is_empty());
-            self.recursive -= usize::from(modes.has(Modes::RECURSIVE));
-        }
-        if node.is_empty() {
-            self.bytes -= path_bytes(path);
-            self.nodes.remove(path);
-        }
+        self.remove_kinds(id, path, &Kind::ALL);
     }
 
-    /// Returns the number of entries in both tables. A persistent watch counts twice, as in
+    /// Returns the number of watches. A persistent watch counts twice, as in
     /// ZooKeeper.
     pub(super) const fn len(&self) -> usize {
         self.entries
@@ -323,34 +311,25 @@ impl Table {
     #[cfg(test)]
     pub(super) fn assert_invariants(&self) {
         let mut entries = 0;
-        let mut recursive = 0;
         let mut pairs = 0;
+        let mut node_bytes = 0;
         for (path, node) in self.nodes.iter() {
             assert!(!node.is_empty(), "{path} has no watcher");
-            let mut ids = std::collections::HashSet::<WatcherId>::new();
-            for side in [&node.data, &node.child] {
-                for (id, modes) in side.iter() {
-                    assert!(!modes.is_empty(), "{id} watches {path} without a mode");
-                    assert!(
-                        self.paths[id as usize].all.contains_key(path),
-                        "{path} is missing from the paths of {id}"
-                    );
-                    entries += 1;
-                    recursive += usize::from(modes.has(Modes::RECURSIVE));
-                    ids.insert(id);
-                }
+            let sets = Kind::ALL.into_iter().filter_map(|kind| node.watchers(kind));
+            for id in sets.flat_map(WatcherSet::iter).collect::<std::collections::HashSet<_>>() {
+                let is_listed = self.paths[id as usize].all.contains_key(path);
+                assert!(is_listed, "{path} is missing from the paths of {id}");
+                entries += node.entries_of(id);
+                pairs += 1;
             }
-            pairs += ids.len();
+            node_bytes += path_bytes(path) + node.queue_bytes();
         }
 
         assert_eq!(pairs, self.paths.iter().map(|paths| paths.all.len()).sum::<usize>());
         let of_all = |paths: &WatchedPaths| paths.all.keys().map(|path| unshared_bytes(path)).sum::<u64>();
         assert!(self.paths.iter().all(|paths| paths.bytes == of_all(paths)));
         let watches = self.paths.iter().map(|paths| paths.all.len() as u64).sum::<u64>();
-        assert_eq!(
-            self.bytes,
-            watches * WATCH_BYTES + self.nodes.keys().map(|path| path_bytes(path)).sum::<u64>()
-        );
-        assert_eq!((entries, recursive), (self.entries, self.recursive));
+        assert_eq!(self.bytes, watches * WATCH_BYTES + node_bytes);
+        assert_eq!(entries, self.entries);
     }
 }

@@ -110,7 +110,7 @@ impl<'a> Report<'a> {
             feature_level,
             supported_feature_level: context.consensus.supported_feature_level(),
             drop_chance: context.throttle.drop_probability(),
-            client_buffer_bytes: context.budget.used(),
+            client_buffer_bytes: context.client_buffer_bytes(),
             backup_age_seconds: context.backup_age.seconds(),
             near_limits: context.consensus.read(|machine| machine.near_limits(config.clients.frame_bytes)),
             local_sessions: context.registry.read_only_sessions(),

@@ -3,6 +3,7 @@
 //! ZooKeeper sends no missed events to persistent watches, so these tests always run Corral.
 
 mod beyond_history;
+mod bursts;
 mod delivery;
 mod permissions;
 mod stale_lists;

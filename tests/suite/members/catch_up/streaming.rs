@@ -56,7 +56,7 @@ fn listener_receives_900_000_missed_events_although_it_disconnects_among_them() 
 }
 
 #[test]
-fn catch_up_joins_more_live_events_than_a_mailbox_holds() {
+fn live_events_wait_behind_a_long_catch_up() {
     let (ensemble, mut clients) = start_with_absent(1);
     let client = &mut clients[0];
     churn(&ensemble, "/busy", 300);
@@ -77,7 +77,11 @@ fn returning_listeners_take_no_memory_for_their_events() {
     churn(&ensemble, "/busy", 200);
     let before = ensemble.memory_mib(1);
     clients.iter_mut().for_each(send_list);
-    clients.iter_mut().for_each(|client| expect_thousands(client, 1));
+    for client in &mut clients {
+        // The reply to the list may come early, because the events wait for their turn.
+        let packets = std::iter::repeat_with(|| client.connection.receive().unwrap()).take(1_001);
+        assert!(packets.filter(|packet| matches!(packet, Packet::Event { .. })).count() >= 1_000);
+    }
 
     let grown = ensemble.memory_mib(1).saturating_sub(before);
     assert!(grown < 40, "{grown} MiB");

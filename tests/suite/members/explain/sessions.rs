@@ -43,13 +43,11 @@ fn each_end_of_a_session_has_its_verdict() {
 fn client_whose_bytes_the_member_has_not_read_is_not_called_silent() {
     let ensemble = start(1, &["corral.memoryMaxMiB=204"]);
     let (mut client, id, _) = open(&ensemble, 1, SHORT_MS);
-    let write = Op::set_data("/", &vec![7; 1_000_000], -1);
-    succeed(&mut client, std::slice::from_ref(&write));
+    succeed(&mut client, &[Op::set_data("/", &[7; 1_000], -1)]);
 
-    // It reads no reply, and sends more than the member can keep.
+    // It reads no reply, and asks for more than the member can keep.
     let mut stream = client.into_stream();
-    stream.write_all(&encode_request(1, &Op::get_data("/", false)).repeat(50)).unwrap();
-    let _blocked = stream.write_all(&encode_request(2, &write).repeat(50));
+    let _blocked = stream.write_all(&encode_request(1, &Op::get_data("/", false)).repeat(100_000));
 
     let answer = ensemble.wait_for_verdict(1, &["explain", "session", &id], "unread");
     assert_says(&answer, &["member 1 had not read"]);

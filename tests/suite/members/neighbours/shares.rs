@@ -15,7 +15,7 @@ const TIMEOUT_MS: i32 = 600_000;
 const VALUE_BYTES: usize = 1_000_000;
 
 #[test]
-fn slow_readers_of_large_values_delay_no_smaller_read_and_no_reconnect() {
+fn slow_readers_delay_a_large_read_only_with_replaced_values_and_never_a_smaller_one() {
     const READERS: usize = 20;
     let ensemble = start(1, "corral.memoryMaxMiB=204");
     let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
@@ -43,7 +43,14 @@ fn slow_readers_of_large_values_delay_no_smaller_read_and_no_reconnect() {
             });
         }
 
-        // Seventeen replies exhaust the pool.
+        ensemble.wait_for_metric_in(1, "response_bytes", (READERS * VALUE_BYTES) as i64..);
+        succeed(&mut client, [Op::get_data("/0", false)]);
+        ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", ..1 << 20);
+
+        // Now only the replies keep their values, and seventeen of them exhaust the pool.
+        let mut large_reader = ensemble.open(1);
+        succeed(&mut client, (0..READERS).map(|it| Op::set_data(&format!("/{it}"), &value, -1)));
+        large_reader.send(&Op::get_data("/0", false)).unwrap();
         let waiting = || ensemble.metric(1, "outstanding_requests");
         let is_exhausted = || ensemble.metric(1, "corral_client_buffer_bytes") >= 16 << 20;
         wait::until("a large reply waited", || (is_exhausted() && waiting() > 0).then_some(()));
@@ -56,17 +63,54 @@ fn slow_readers_of_large_values_delay_no_smaller_read_and_no_reconnect() {
 }
 
 #[test]
-fn client_with_one_thread_reads_and_writes_many_large_values() {
-    const VALUES: usize = 30;
-    let ensemble = start(1, "corral.memoryMaxMiB=2048");
-    let mut client = ensemble.open(1);
+fn slow_uploads_delay_no_fast_one() {
+    const WRITERS: usize = 50;
+    let ensemble = start(1, "corral.memoryMaxMiB=204");
     let write = Op::set_data("/", &vec![7; VALUE_BYTES], -1);
-    succeed(&mut client, [write.clone()]);
+    let frame = encode_request(1, &write);
+    let mut writers: Vec<_> =
+        (0..WRITERS).map(|_| Connection::open(ensemble.address(1), TIMEOUT_MS).0.into_stream()).collect();
+    let mut client = ensemble.open(1);
 
-    for request in [vec![Op::get_data("/", false); VALUES], vec![write; VALUES]].concat() {
-        client.send(&request).unwrap();
-    }
-    assert!((0..2 * VALUES).all(|_| client.expect_reply().err == 0));
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _done = wait::StopOnDrop(&is_done);
+        for writer in &mut writers {
+            let (frame, is_done) = (&frame, &is_done);
+            scope.spawn(move || {
+                for part in frame.chunks(5_000) {
+                    writer.write_all(part).expect("a steady writer keeps its connection");
+                    if !is_done.load(Ordering::Relaxed) {
+                        std::thread::sleep(Duration::from_millis(100));
+                    }
+                }
+                writer.read_exact(&mut [0; 20]).expect("each write is answered");
+            });
+        }
+
+        ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", 31 << 20..);
+        assert_eq!(client.call(&write).stat().version, 1, "it has waited for a slow write");
+        succeed(&mut client, [Op::multi(&vec![Op::set_data("/", b"", -1); 4_000])]);
+    });
+}
+
+#[test]
+fn clients_with_one_thread_read_and_write_many_large_values() {
+    const VALUES: usize = 20;
+    let ensemble = start(1, "corral.memoryMaxMiB=204");
+    let write = Op::set_data("/", &vec![7; VALUE_BYTES], -1);
+    succeed(&mut ensemble.open(1), [Op::create("/source", &vec![7; VALUE_BYTES], PERSISTENT)]);
+    let requests = [vec![Op::get_data("/source", false); VALUES], vec![write; VALUES]].concat();
+
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            let (mut client, requests) = (ensemble.open(1), &requests);
+            scope.spawn(move || {
+                assert!(requests.iter().all(|request| client.send(request).is_ok()));
+                assert!((0..2 * VALUES).all(|_| client.expect_reply().err == 0));
+            });
+        }
+    });
     wait::until("the memory was free again", || {
         (ensemble.metric(1, "corral_client_buffer_bytes") < 100_000).then_some(())
     });

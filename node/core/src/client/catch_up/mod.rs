@@ -13,8 +13,8 @@
 //!    arrive, but not before step 1. They begin at the zxid that the client had seen when it left.
 //!
 //! Many clients also list their watches in `setWatches` requests, as ZooKeeper expects it. The
-//! events of a list are due before its reply, unless that was sent before the attach. A list that
-//! comes before all other requests replaces the replicated watches: see [`watch_list`]. Late
+//! events of a list are due before its reply, unless that is sent early, with the zxid 0. A list
+//! that comes before all other requests replaces the replicated watches: see [`watch_list`]. Late
 //! watches that a list covers need no step of their own. [`DeliveredEvents`] prevents that an event
 //! is sent twice.
 //!
@@ -219,7 +219,7 @@ pub(super) fn catch_up_before_reply(machine: &Machine, client: &mut ClientState,
             let mut search =
                 EventSearch::new(machine, client.watcher.recipient(), &mut client.catch_up.delivered);
             add_known_watches(&mut search, &client.watcher, client_zxid, received, None);
-            out.extend(client.watcher.begin(search.finish(), CatchUpCause::Attach));
+            out.extend(Delivery::missed_events(search.finish(), CatchUpCause::Attach));
         }
         Phase::Listing(list, _) => {
             remove_unlisted_watches(machine, client, &list);
@@ -236,7 +236,7 @@ pub(super) fn catch_up_after_login(machine: &Machine, client: &mut ClientState, 
         && let Some(replay) =
             late_login.replay(machine, client.watcher.recipient(), client.catch_up.lists_current_from)
     {
-        out.extend(Delivery::missed_events(replay, Some(CatchUpCause::SetWatches)));
+        out.extend(Delivery::missed_events(replay, CatchUpCause::SetWatches));
     }
 }
 
@@ -335,7 +335,7 @@ fn search_listed_watches(
         metrics.watches.armed_of(kind).inc();
         watch_replicator.record(path, kind, machine.last_zxid(), true);
     });
-    watcher.begin(search.finish(), cause)
+    Delivery::missed_events(search.finish(), cause)
 }
 
 /// Returns whether the memory limit allows this list. A client whose list is refused loses its
@@ -433,7 +433,7 @@ fn send_events_of_late_watches(machine: &Machine, client: &mut ClientState, out:
         let mut search =
             EventSearch::new(machine, client.watcher.recipient(), state.delivered_to_old_watches());
         client.watcher.register_all(&search.add_late(&late), |_, _| {});
-        out.extend(client.watcher.begin(search.finish(), CatchUpCause::Late));
+        out.extend(Delivery::missed_events(search.finish(), CatchUpCause::Late));
     }
 }
 

@@ -17,7 +17,7 @@ enum Deadline {
     Lease,
     /// A closing connection drops what it has not sent.
     Close,
-    /// The client has sent nothing for its session timeout, although its socket is read.
+    /// The client has given no sign of life for its session timeout.
     Silence,
     /// The client has stopped within a message, and others may need its memory.
     Stall,
@@ -138,10 +138,8 @@ impl Connection<'_> {
             if has_given_up { account.exhausts_pool() } else { account.blocks_pool(now) }
         };
 
-        if must_yield(&self.inbox.account)
-            || must_yield(&self.outbox.account)
-            || self.mailbox.any_account(must_yield)
-        {
+        let accounts = [&self.inbox.account, &self.inbox.upload, &self.outbox.account];
+        if accounts.into_iter().any(must_yield) || self.mailbox.has_account(must_yield) {
             return Err(ConnectionEnd::ClosedByServer(CloseReason::Stalled));
         }
         Ok(())
@@ -151,6 +149,6 @@ impl Connection<'_> {
     /// of the last reply may be older than an event that the client has received.
     fn send_early_ping_reply(&mut self) {
         self.keep_alive.answer_early();
-        self.outbox.push_reply(Xid::PING, Zxid::ZERO, &Ok(Reply::Empty));
+        self.outbox.push_reply(Xid::PING, Zxid::ZERO, &Ok(Reply::Empty), None);
     }
 }

@@ -1,28 +1,26 @@
 //! Encodes the deliveries of the mailbox, and applies the notices among them.
-use proto::jute::reply::{read_event, read_zxid};
+use std::sync::Arc;
+
 use proto::request::Dialect;
 use proto::{Code, Reply, Xid, Zxid};
 use tokio::time::Instant;
 
 use super::Connection;
+use crate::budget::PinnedValue;
 use crate::client::catch_up::Due;
 use crate::client::close::ConnectionEnd;
 use crate::client::pipeline::LocalRequest;
 use crate::client::read::count_read;
-use crate::session::event_block::Events;
 use crate::session::mailbox::{CloseReason, Delivery};
 
-/// The length prefix of a frame.
-const LENGTH_BYTES: usize = 4;
-
 /// The outcome of an attempt to encode the next delivery.
-enum EncodeStep {
+pub(super) enum EncodeStep {
     /// The delivery is handled, as far as the outbox had space.
     Advanced,
     /// There is no delivery, or it must wait.
     Blocked,
-    /// A replay of missed events has taken one step, and continues in another pass.
-    ReplayUnfinished,
+    /// A search for events has taken one step, and continues in another pass.
+    Interrupted,
 }
 
 impl Connection<'_> {
@@ -36,7 +34,7 @@ impl Connection<'_> {
                 // A request may have waited for this delivery.
                 EncodeStep::Advanced => has_more_work = true,
                 EncodeStep::Blocked => break,
-                EncodeStep::ReplayUnfinished => return Ok(true),
+                EncodeStep::Interrupted => return Ok(true),
             }
 
             if self.taken.is_empty() {
@@ -48,8 +46,17 @@ impl Connection<'_> {
         Ok(has_more_work)
     }
 
-    /// Encodes the oldest delivery. What is left of it stays at the front of the queue.
+    /// Encodes the oldest delivery, or queued events that precede it. What is left of a delivery
+    /// stays at the front of the queue.
     fn encode_next(&mut self, now: Instant) -> Result<EncodeStep, ConnectionEnd> {
+        let Some(next) = self.taken.front() else { return self.encode_last_events() };
+        let is_replaying = matches!(next, Delivery::MissedEvents(missed) if missed.has_begun);
+        if let Some(place) = next.place()
+            && let Some(step) = self.encode_queued_events(place)?
+        {
+            return Ok(step);
+        }
+
         if self.must_hold_next() {
             // A closed connection does not wait: its client sees a connection loss.
             self.end_if_closing()?;
@@ -57,9 +64,13 @@ impl Connection<'_> {
         }
 
         // Missed events leave the history only as fast as the client reads them.
-        let is_replaying =
-            matches!(self.taken.front(), Some(Delivery::MissedEvents(missed)) if missed.has_begun);
-        if is_replaying && !self.outbox.is_all_sent() {
+        if is_replaying && !self.outbox.is_all_sent() && !self.outbox.is_elastic() {
+            return Ok(EncodeStep::Blocked);
+        }
+
+        let needs_replica =
+            matches!(self.taken.front(), Some(Delivery::MissedEvents(_) | Delivery::LateWatches(_)));
+        if needs_replica && !self.may_read_replica() {
             return Ok(EncodeStep::Blocked);
         }
 
@@ -69,7 +80,7 @@ impl Connection<'_> {
                 let is_finished = self.replay(&mut missed)?;
                 if !is_finished {
                     self.taken.push_front(Delivery::MissedEvents(missed));
-                    return Ok(EncodeStep::ReplayUnfinished);
+                    return Ok(EncodeStep::Interrupted);
                 }
             }
             Some(delivery) => self.encode_delivery(delivery, now)?,
@@ -77,21 +88,64 @@ impl Connection<'_> {
         Ok(EncodeStep::Advanced)
     }
 
+    /// Encodes queued events that follow all deliveries.
+    fn encode_last_events(&mut self) -> Result<EncodeStep, ConnectionEnd> {
+        // A blocked client gains nothing from events that hold up no request. A closed mailbox
+        // drops deliveries, and later events must not pass that gap.
+        if self.outbox.is_elastic() || self.phase.is_closing() {
+            return Ok(EncodeStep::Blocked);
+        }
+
+        if let Some(end) = self.end_of_events
+            && let Some(step) = self.encode_queued_events(end)?
+        {
+            return Ok(step);
+        }
+
+        // A cursor that is left belongs to a newer event, for which nobody else wakes the task.
+        Ok(if self.reader.has_cursors() { EncodeStep::Advanced } else { EncodeStep::Blocked })
+    }
+
+    /// Answers the next list of watches ahead of its missed events, which wait for a turn. Some
+    /// libraries send no request before this reply, and only a request shows that their client is
+    /// waiting. The reply has no zxid, so it promises no event.
+    pub(super) fn answer_list_early(&mut self) {
+        let replies = self.taken.iter().filter(|delivery| delivery.is_reply());
+        let mut lists = replies.map_while(|reply| match reply {
+            Delivery::ListReply { xid, .. } => Some(*xid),
+            _ => None,
+        });
+
+        if let Some(xid) = lists.nth(self.answered_lists) {
+            self.answered_lists += 1;
+            self.push_reply(xid, Zxid::ZERO, &Ok(Reply::Empty), None);
+        }
+    }
+
     /// Encodes a message, or applies a notice.
     fn encode_delivery(&mut self, delivery: Delivery, now: Instant) -> Result<(), ConnectionEnd> {
         match delivery {
-            Delivery::Events(events) => self.encode_events(events),
-            Delivery::Reply { xid, zxid, result } => self.encode_reply(xid, zxid, &result),
+            Delivery::Events(mut events) => {
+                self.encode_one_shot_events(&mut events);
+                if !events.is_empty() {
+                    self.taken.push_front(Delivery::Events(events));
+                }
+            }
+            Delivery::ReaderUpdates(_, updates) => updates.into_iter().for_each(|it| self.reader.update(it)),
+            Delivery::Reply { xid: Xid::PING, result: Ok(Reply::Empty), .. } => self.encode_ping_reply(),
+            Delivery::Reply { xid, zxid, result, pin } => self.encode_reply(xid, zxid, &result, pin),
             Delivery::ListReply { .. } if self.answered_lists > 0 => self.answered_lists -= 1,
             Delivery::ListReply { xid, zxid } => {
-                self.encode_reply(xid, self.client.catch_up.zxid_of_list_reply(zxid), &Ok(Reply::Empty));
+                self.push_reply(xid, self.client.catch_up.zxid_of_list_reply(zxid), &Ok(Reply::Empty), None);
             }
             Delivery::WriteReply { seq, zxid, result } => {
                 // The log keeps the order of a session's writes. After a bug there, the client must
                 // not receive the wrong reply.
                 let info = self.pipeline.complete_write(seq).ok_or(ConnectionEnd::ReplyOutOfOrder)?;
                 self.traffic.request_answered(info.xid, info.arrived, zxid, now.into_std());
-                self.encode_reply(info.xid, zxid, &result);
+                let had_large_message = self.outbox.has_large_message();
+                self.encode_reply(info.xid, zxid, &result, None);
+                self.has_large_write_reply |= !had_large_message && self.outbox.has_large_message();
             }
             Delivery::InterleavedReply { zxid, result } => {
                 let (info, request) = self.pipeline.complete_read().ok_or(ConnectionEnd::ReplyOutOfOrder)?;
@@ -100,9 +154,12 @@ impl Connection<'_> {
                     count_read(read, &result, &mut self.traffic);
                 }
 
-                let xid = if request == LocalRequest::Ping { Xid::PING } else { info.xid };
                 self.traffic.request_answered(info.xid, info.arrived, zxid, now.into_std());
-                self.encode_reply(xid, zxid, &result);
+                if request == LocalRequest::Ping {
+                    self.encode_ping_reply();
+                } else {
+                    self.encode_reply(info.xid, zxid, &result, None);
+                }
             }
             Delivery::ReconfigStarted => self.pipeline.reconfig_started(),
             Delivery::LateWatches(watches) => {
@@ -130,18 +187,45 @@ impl Connection<'_> {
         Ok(())
     }
 
-    fn encode_reply(&mut self, xid: Xid, zxid: Zxid, result: &Result<Reply, Code>) {
+    /// A ping is answered without the replica's lock, so events of a later transaction may precede
+    /// its reply. The reply has the zxid that the events have reached.
+    fn encode_ping_reply(&mut self) {
         // A ping that was answered early gets no second reply.
+        if !self.keep_alive.take_reply() {
+            return;
+        }
+
+        let zxid = self.reader.complete_zxid().unwrap_or(Zxid::ZERO);
+        self.push_reply(Xid::PING, zxid, &Ok(Reply::Empty), None);
+        self.confirm_idleness();
+    }
+
+    /// Encodes an ordinary reply.
+    fn encode_reply(
+        &mut self,
+        xid: Xid,
+        zxid: Zxid,
+        result: &Result<Reply, Code>,
+        pin: Option<Arc<PinnedValue>>,
+    ) {
+        // A rejected ping may have been answered early.
         if xid == Xid::PING && !self.keep_alive.take_reply() {
             return;
         }
 
-        self.delivery_ack.reply_encoded(zxid);
-        if xid == Xid::PING {
-            self.confirm_idleness();
-        }
+        self.awaited_replies = self.awaited_replies.saturating_sub(1);
+        self.push_reply(xid, zxid, result, pin);
+    }
 
-        let bytes = self.outbox.push_reply(xid, zxid, result);
+    fn push_reply(
+        &mut self,
+        xid: Xid,
+        zxid: Zxid,
+        result: &Result<Reply, Code>,
+        pin: Option<Arc<PinnedValue>>,
+    ) {
+        self.delivery_ack.reply_encoded(zxid);
+        let bytes = self.outbox.push_reply(xid, zxid, result, pin);
         self.traffic.reply_sent(xid, bytes);
         if result.is_err() {
             self.traffic.error_sent();
@@ -153,39 +237,17 @@ impl Connection<'_> {
         }
     }
 
-    /// Encodes live events until the outbox is full, and puts the rest back.
-    fn encode_events(&mut self, mut events: Events) {
-        self.delivery_ack.event_encoded();
-        while self.outbox.space() > 0
-            && let Some(frame) = events.pop()
-        {
-            self.outbox.push_frame(frame);
-            self.traffic.events_sent(1, frame.len());
-
-            let body = frame.get(LENGTH_BYTES..).unwrap_or_default();
-            if let Some(zxid) = read_zxid(body)
-                && let Some((kind, path)) = read_event(body)
-            {
-                let is_missed = false;
-                self.traffic.event_encoded(zxid, kind, path, is_missed);
-            }
-
-            // The client takes the zxid of a reply as seen, and would not ask for this event again.
-            // Only a read-only session may have seen more than this member.
-            debug_assert!(
-                self.session.read_only || read_zxid(body) > Some(self.delivery_ack.last_reply()),
-                "an event follows a reply that shows its change"
-            );
-        }
-        if !events.is_empty() {
-            self.taken.push_front(Delivery::Events(events));
-        }
-    }
-
     /// Takes the deliveries, the notices and the close of the mailbox. Returns whether that has
     /// released a request.
     pub(super) fn take_deliveries(&mut self, now: Instant) -> bool {
+        // The order matters. Each delivery that precedes this end is in the mailbox by now, and
+        // each event that precedes a delivery is queued when the cursors are collected.
+        let end_of_events = self.reader.end_of_queues();
         let (closed, notices) = self.mailbox.take_with_notices(&mut self.taken);
+        self.reader.collect_cursors();
+
+        self.end_of_events = end_of_events;
+
         if let Some(reason) = closed {
             self.phase.close(reason, now);
         }

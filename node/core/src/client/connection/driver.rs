@@ -34,6 +34,7 @@ pub(in crate::client) async fn serve(
 
     // After a slow attach, the response waits until this is confirmed.
     connection.touch();
+    connection.context.consensus.connected(connection.client.session, connection.session.attachment);
 
     let mut driver = Driver {
         timer: pin!(sleep_until(connection.next_deadline())),
@@ -51,7 +52,9 @@ pub(in crate::client) async fn serve(
             // The runtime now looks at the sockets, and runs the tasks that they wake.
             Ok(SliceGranted) => yield_now().await,
             // After a pause of this process, timers can fire before the sockets are reported.
-            Err(ConnectionEnd::SessionTimeout) if driver.stream.has_unread_bytes() => {
+            Err(ConnectionEnd::SessionTimeout)
+                if driver.connection.liveness.is_reading() && driver.stream.has_unread_bytes() =>
+            {
                 driver.connection.touch();
             }
             Err(end) => break end,
@@ -130,7 +133,7 @@ impl<S: ClientStream> Driver<'_, '_, S> {
             self.receive_window.decide(socket, &connection.context.budget.wide_windows)?;
         }
 
-        let read = pin!(stream.read_buf(connection.inbox.read_buffer())).poll(cx)?;
+        let read = pin!(stream.read_buf(&mut connection.inbox.buffer)).poll(cx)?;
         match read {
             Poll::Pending => connection.inbox.record_drained(),
             Poll::Ready(0) => return Err(ConnectionEnd::ClientDisconnected),

@@ -1,18 +1,20 @@
 //! Buffers what a client sends, and counts its requests in the budget until they are answered.
 //!
-//! A frame is *admitted* when its header has arrived, and before it gets memory. So a client that
-//! has begun a frame can always finish it, and frames that wait take only the kernel's memory.
+//! A large frame arrives in spare memory of the pool for requests, which grows with the bytes that
+//! are there. If that memory runs out, or the client is slow, the frame takes a turn in the pool
+//! for uploads, and gets room for all its bytes. So a client that has begun a frame can always
+//! finish it, and a fast client does not wait for slow ones. A complete frame then takes its turn
+//! in the pool for requests.
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::{Bytes, BytesMut};
 use proto::OpCode;
 use proto::jute::frame::{self, InvalidLength};
-use proto::limits::{CONNECTION_ALLOWANCE_BYTES, SOCKET_READ_BYTES_MAX};
+use proto::limits::{CONNECTION_ALLOWANCE_BYTES, FAST_UPLOAD_TIMEOUT, SOCKET_READ_BYTES_MAX};
+use tokio::time::Instant;
 
-use super::read_ahead::ReadAhead;
-use crate::budget::{Account, Charge, Pool};
+use crate::budget::{Account, Charge, ClientBudget};
 
 /// Size of the buffer of a client that sends little. An idle connection keeps this much.
 const SMALL_READ_BYTES: usize = 1 << 10;
@@ -22,6 +24,9 @@ const SPARE_BYTES_MIN: usize = SMALL_READ_BYTES / 4;
 
 /// From reads of this size on, the kernel may enlarge the socket's receive buffer.
 const LARGE_READ_BYTES: usize = 16 << 10;
+
+/// A buffer that a large frame has filled grows by this factor.
+const GROWTH_FACTOR: usize = 4;
 
 /// Bytes of the length of a frame.
 const LENGTH_BYTES: usize = 4;
@@ -51,59 +56,61 @@ pub(in crate::client) enum Next {
 pub(in crate::client) struct Inbox {
     /// The socket may be read into it after [`Self::make_room`].
     pub(in crate::client) buffer: BytesMut,
-    /// The bytes that follow those of the buffer.
-    ahead: ReadAhead,
     was_filled: bool,
+    /// Counts the buffer and the unanswered requests.
     pub(super) account: Account,
-    /// Size of the buffer's allocation; 0 if that has only one frame, whose cost covers it.
+    /// Counts the buffer instead, while that is reserved for one frame.
+    pub(super) upload: Account,
+    /// Size of the buffer's allocation, as far as it counts in `account`.
     allocated: usize,
     /// The size that the next buffer should have.
     read_bytes: usize,
-    /// The cost of each unanswered request, oldest first. An admitted frame is the last.
+    /// The cost of each unanswered request, oldest first.
     costs: VecDeque<usize>,
     /// Their sum.
     cost: usize,
-    /// The bytes of the first frame in the buffer, if it is admitted.
-    admitted: Option<usize>,
+    /// The first frame in the buffer, while it is incomplete.
+    arriving: Option<ArrivingFrame>,
     /// Memory of the watches that answered requests have set, until they are replicated.
     watch_bytes: usize,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct ArrivingFrame {
+    bytes: usize,
+    began: Instant,
+}
+
 impl Inbox {
     /// Creates the inbox of a connection that began with these bytes.
-    pub(in crate::client) fn new(pool: &Arc<Pool>, first: &[u8]) -> Self {
+    pub(in crate::client) fn new(budget: &ClientBudget, first: &[u8]) -> Self {
         Self {
             buffer: first.into(),
-            ahead: ReadAhead::default(),
             was_filled: false,
-            account: Account::new(pool),
+            account: Account::new(&budget.requests),
+            upload: Account::new(&budget.uploads),
             allocated: first.len(),
             read_bytes: SMALL_READ_BYTES,
             costs: VecDeque::new(),
             cost: 0,
-            admitted: None,
+            arriving: None,
             watch_bytes: 0,
         }
     }
 
     /// Takes the next request. If no other is unanswered, it waits for its turn.
-    pub(super) fn next_request(&mut self, bytes_max: usize, waker: &Waker) -> Result<Next, InvalidLength> {
-        self.next_frame(bytes_max, self.costs.is_empty().then_some(waker))
-    }
-
-    /// Continues an incomplete frame with bytes that were read ahead. Returns false without any.
-    pub(super) fn refill(&mut self) -> bool {
-        if self.ahead.is_empty() || !self.make_room() {
-            return false;
-        }
-        self.ahead.fill(&mut self.buffer);
-        self.update_account();
-        true
+    pub(super) fn next_request(
+        &mut self,
+        bytes_max: usize,
+        waker: &Waker,
+        now: Instant,
+    ) -> Result<Next, InvalidLength> {
+        self.next_frame(bytes_max, self.costs.is_empty().then_some(waker), now)
     }
 
     /// Takes the connect request, or another request before the attach. It gets no turn.
     pub(in crate::client) fn handshake_request(&mut self, bytes_max: usize) -> Result<Next, InvalidLength> {
-        self.next_frame(bytes_max, None)
+        self.next_frame(bytes_max, None, Instant::now())
     }
 
     /// The opcode of the first request that waits for the session, if its header has arrived.
@@ -131,23 +138,31 @@ impl Inbox {
     }
 
     /// Without a `waker`, the frame gets only memory that nobody else needs.
-    fn next_frame(&mut self, bytes_max: usize, waker: Option<&Waker>) -> Result<Next, InvalidLength> {
-        if self.admitted.is_none()
-            && let Some(length) = frame::next_length(&self.buffer).filter(|length| *length <= bytes_max)
-        {
+    fn next_frame(
+        &mut self,
+        bytes_max: usize,
+        waker: Option<&Waker>,
+        now: Instant,
+    ) -> Result<Next, InvalidLength> {
+        if let Some(length) = frame::next_length(&self.buffer).filter(|length| *length <= bytes_max) {
             let bytes = LENGTH_BYTES + length;
-            let Some(header) = self.buffer.get(..bytes.min(HEADER_BYTES)) else {
-                return Ok(Next::Incomplete);
-            };
-            let cost = cost(header, bytes);
+            if self.buffer.len() < bytes {
+                let frame = *self.arriving.get_or_insert(ArrivingFrame { bytes, began: now });
+                let has_room = self.make_room_for(frame, waker, now);
+                return Ok(if has_room { Next::Incomplete } else { Next::HeldBack });
+            }
+            self.arriving = None;
+
+            let cost = cost(&self.buffer[..bytes.min(HEADER_BYTES)], bytes);
             if !self.ask_budget(cost, waker) {
                 return Ok(Next::HeldBack);
             }
-            self.admit(bytes, cost);
+            self.costs.push_back(cost);
+            self.cost += cost;
+            self.update_account();
         }
 
         let Some(frame) = frame::take(&mut self.buffer, bytes_max)? else { return Ok(Next::Incomplete) };
-        self.admitted = None;
         if self.buffer.capacity() == 0 {
             // An empty buffer would still keep the allocation of this frame.
             self.reallocate(0);
@@ -167,34 +182,44 @@ impl Inbox {
         }
     }
 
-    /// Counts the next frame, and makes the buffer large enough for all its `bytes`.
-    fn admit(&mut self, bytes: usize, cost: usize) {
-        self.admitted = Some(bytes);
-        self.costs.push_back(cost);
-        self.cost += cost;
-
-        if self.buffer.capacity() < bytes {
-            if bytes < self.read_bytes && self.may_allocate(self.read_bytes) {
-                self.reallocate(self.read_bytes);
-            } else {
-                self.move_to(BytesMut::with_capacity(bytes));
-                self.allocated = 0;
-            }
+    /// Returns whether the buffer has room for more of an incomplete frame.
+    fn make_room_for(&mut self, frame: ArrivingFrame, waker: Option<&Waker>, now: Instant) -> bool {
+        let (len, capacity) = (self.buffer.len(), self.buffer.capacity());
+        if capacity >= frame.bytes || (capacity >= SOCKET_READ_BYTES_MAX && capacity > len) {
+            return true;
         }
+
+        // A small frame shares its buffer with the next ones.
+        let wanted = frame.bytes.min(SOCKET_READ_BYTES_MAX.max(GROWTH_FACTOR * len)).max(self.read_bytes);
+        let is_slow = waker.is_some() && now - frame.began >= FAST_UPLOAD_TIMEOUT;
+        if !is_slow && self.may_allocate(wanted) {
+            self.reallocate(wanted);
+            return true;
+        }
+
+        let is_small = self.cost + frame.bytes <= CONNECTION_ALLOWANCE_BYTES;
+        if !is_small && !waker.is_some_and(|waker| self.upload.admit(frame.bytes, waker)) {
+            return false;
+        }
+        self.reallocate(frame.bytes);
+        self.allocated = 0;
         self.update_account();
+        self.upload.set(frame.bytes);
+        true
     }
 
-    /// Whether a frame has its memory, and has not arrived completely.
+    /// Whether a frame has begun to arrive, and is not complete.
     pub(super) fn is_within_frame(&self) -> bool {
-        self.admitted.is_some_and(|bytes| self.buffer.len() < bytes)
+        self.arriving.is_some_and(|frame| self.buffer.len() < frame.bytes)
     }
 
     /// Returns whether the buffer has room for a read. It always has room after
     /// [`Next::Incomplete`].
     pub(in crate::client) fn make_room(&mut self) -> bool {
         let len = self.buffer.len();
-        if self.is_within_frame() || self.buffer.capacity() - len >= SPARE_BYTES_MIN {
-            return true;
+        let has_own_rules = self.is_within_frame() || self.upload.held() > 0;
+        if has_own_rules || self.buffer.capacity() - len >= SPARE_BYTES_MIN {
+            return self.buffer.capacity() > len;
         }
 
         let wanted = self.read_bytes.max(2 * len);
@@ -206,28 +231,6 @@ impl Inbox {
         self.buffer.capacity() > len
     }
 
-    /// Returns whether the socket may be read although no further request can be decoded.
-    pub(super) fn make_room_ahead(&mut self, is_write_blocked: bool) -> bool {
-        if !is_write_blocked && !self.ahead.owes_chunk() {
-            return false;
-        }
-        if !is_full(self.read_buffer()) {
-            return true;
-        }
-
-        let has_room = self.account.may_grow(SOCKET_READ_BYTES_MAX);
-        if has_room {
-            self.ahead.add_chunk();
-            self.update_account();
-        }
-        has_room
-    }
-
-    /// The buffer that takes the next read.
-    pub(super) fn read_buffer(&mut self) -> &mut BytesMut {
-        self.ahead.last_chunk().unwrap_or(&mut self.buffer)
-    }
-
     /// Whether the last read has filled its buffer, so that the client has probably sent more.
     pub(super) const fn was_filled(&self) -> bool {
         self.was_filled
@@ -235,7 +238,7 @@ impl Inbox {
 
     /// Whether the client sends a large frame, or many small ones at once.
     pub(super) fn expects_much(&self) -> bool {
-        self.admitted.unwrap_or(0).max(self.read_bytes) >= LARGE_READ_BYTES
+        self.arriving.map_or(0, |frame| frame.bytes).max(self.read_bytes) >= LARGE_READ_BYTES
     }
 
     /// Records that the socket has nothing more.
@@ -245,7 +248,7 @@ impl Inbox {
 
     /// Records a read of the socket.
     pub(super) fn record_read(&mut self, bytes: usize) {
-        self.was_filled = is_full(self.read_buffer());
+        self.was_filled = self.buffer.len() == self.buffer.capacity();
         if self.was_filled {
             self.read_bytes = SOCKET_READ_BYTES_MAX.min(4 * self.read_bytes);
         } else if bytes < SPARE_BYTES_MIN {
@@ -256,13 +259,13 @@ impl Inbox {
     /// Releases the memory of all but the newest `unanswered` requests. Returns whether there were
     /// any.
     pub(in crate::client) fn release_answered(&mut self, unanswered: usize, watch_bytes: usize) -> bool {
-        let answered = self.costs.len().saturating_sub(unanswered + usize::from(self.admitted.is_some()));
+        let answered = self.costs.len().saturating_sub(unanswered);
         self.cost -= self.costs.drain(..answered).sum::<usize>();
         self.watch_bytes = watch_bytes;
         self.update_account();
 
         // Requests refer to the buffer, so it cannot be freed before they are answered.
-        let is_idle = self.costs.is_empty() && self.buffer.len() < HEADER_BYTES;
+        let is_idle = self.costs.is_empty() && self.arriving.is_none() && self.buffer.len() < HEADER_BYTES;
         if is_idle && (self.allocated > self.read_bytes || !self.account.may_grow(0)) {
             self.reallocate(SMALL_READ_BYTES);
             self.costs = VecDeque::new();
@@ -271,11 +274,10 @@ impl Inbox {
     }
 
     /// Empties the inbox. Its requests and watches count until the result is dropped.
-    pub(super) fn take_charge(&mut self) -> Charge {
-        let incomplete = if self.admitted.is_some() { self.costs.pop_back().unwrap_or(0) } else { 0 };
-        let bytes = self.cost - incomplete + self.watch_bytes;
-        *self = Self::new(self.account.pool(), &[]);
-        Charge::new(self.account.pool(), bytes)
+    pub(super) fn take_charge(&mut self, budget: &ClientBudget) -> Charge {
+        let bytes = self.cost + self.watch_bytes;
+        *self = Self::new(budget, &[]);
+        Charge::new(&budget.requests, bytes)
     }
 
     fn may_allocate(&self, bytes: usize) -> bool {
@@ -284,23 +286,18 @@ impl Inbox {
 
     /// `BytesMut::reserve` may keep or double an old allocation, and does not tell its size.
     fn reallocate(&mut self, bytes: usize) {
-        self.move_to(BytesMut::with_capacity(bytes));
+        let mut buffer = BytesMut::with_capacity(bytes);
+        buffer.extend_from_slice(&self.buffer);
+        self.buffer = buffer;
+
         self.allocated = bytes;
+        self.upload.set(0);
         self.update_account();
     }
 
-    fn move_to(&mut self, mut buffer: BytesMut) {
-        buffer.extend_from_slice(&self.buffer);
-        self.buffer = buffer;
-    }
-
     fn update_account(&mut self) {
-        self.account.set(self.allocated + self.ahead.bytes() + self.cost + self.watch_bytes);
+        self.account.set(self.allocated + self.cost + self.watch_bytes);
     }
-}
-
-fn is_full(buffer: &BytesMut) -> bool {
-    buffer.len() == buffer.capacity()
 }
 
 /// The operation in the header of a request.
@@ -320,10 +317,43 @@ fn cost(header: &[u8], bytes: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::ClientBudget;
 
     const POOL_BYTES: usize = 256 << 10;
     const FRAME_BYTES_MAX: usize = 1 << 16;
+
+    /// Lets a client send until `sent` bytes of a write of `bytes` have arrived or it must wait.
+    fn upload(inbox: &mut Inbox, bytes: usize, sent: usize, now: Instant) -> Next {
+        let mut request = BytesMut::new();
+        frame::put(&mut request, |out| out.resize(bytes, 0));
+        loop {
+            let next = inbox.next_request(bytes, Waker::noop(), now).unwrap();
+            if next != Next::Incomplete || inbox.buffer.len() >= sent {
+                return next;
+            }
+            assert!(inbox.make_room());
+            let end = inbox.buffer.capacity().min(sent);
+            inbox.buffer.extend_from_slice(&request[inbox.buffer.len()..end]);
+        }
+    }
+
+    #[test]
+    fn slow_uploads_wait_for_each_other_and_a_fast_one_for_none() {
+        const BYTES: usize = 900_000;
+        let (budget, start) = (ClientBudget::with_pool_bytes(16 << 20), Instant::now());
+        let later = start + FAST_UPLOAD_TIMEOUT;
+        let mut slow: Vec<_> = (0..100).map(|_| Inbox::new(&budget, &[])).collect();
+        assert!(slow.iter_mut().all(|inbox| upload(inbox, BYTES, 10_000, start) == Next::Incomplete));
+        assert!(budget.used() <= 100 * SOCKET_READ_BYTES_MAX, "the rest has not arrived");
+
+        let waiting = slow.iter_mut().map(|inbox| upload(inbox, BYTES, 100_000, later));
+        assert!(waiting.filter(|next| *next == Next::HeldBack).count() > 50);
+        assert!(matches!(upload(&mut Inbox::new(&budget, &[]), BYTES, BYTES, later), Next::Frame(_)));
+
+        for mut inbox in slow {
+            assert!(matches!(upload(&mut inbox, BYTES, BYTES, later), Next::Frame(_)));
+        }
+        assert_eq!(budget.used(), 0);
+    }
 
     /// Twenty clients send frames of all sizes in random pieces, and are answered at random.
     #[test]
@@ -338,21 +368,26 @@ mod tests {
                     .collect();
                 let mut stream = BytesMut::new();
                 frames.iter().for_each(|body| frame::put(&mut stream, |out| out.extend_from_slice(body)));
-                clients.push((Inbox::new(&budget.requests, &[]), stream, frames, 0));
+                clients.push((Inbox::new(&budget, &[]), stream, frames, 0));
             }
+            let mut now = Instant::now();
             for _ in 0..100_000 {
+                now += FAST_UPLOAD_TIMEOUT / 100;
                 let (inbox, stream, frames, unanswered) = &mut clients[random.usize(..20)];
-                let reads = match inbox.next_request(FRAME_BYTES_MAX, Waker::noop()).unwrap() {
+                let reads = match inbox.next_request(FRAME_BYTES_MAX, Waker::noop(), now).unwrap() {
                     Next::Frame(frame) => {
                         assert_eq!(frame, frames.pop_front().unwrap(), "seed {seed}");
                         *unanswered += 1;
                         false
                     }
-                    Next::Incomplete => !inbox.refill() && inbox.make_room(),
-                    Next::HeldBack => inbox.make_room_ahead(random.bool()),
+                    Next::Incomplete => {
+                        assert!(inbox.make_room(), "seed {seed}");
+                        true
+                    }
+                    Next::HeldBack => false,
                 };
                 if reads {
-                    let buffer = inbox.read_buffer();
+                    let buffer = &mut inbox.buffer;
                     let room = buffer.capacity() - buffer.len();
                     assert!(room > 0, "seed {seed}");
                     let bytes = room.min(stream.len()).min(1 << random.u8(..18));
@@ -362,7 +397,8 @@ mod tests {
                 *unanswered -= usize::from(*unanswered > 0 && random.u8(..4) == 0);
                 inbox.release_answered(*unanswered, 0);
                 inbox.account.end_pass();
-                assert!(budget.used() <= 3 * POOL_BYTES + FRAME_BYTES_MAX, "seed {seed}");
+                inbox.upload.end_pass();
+                assert!(budget.used() <= 6 * POOL_BYTES + FRAME_BYTES_MAX, "seed {seed}");
             }
             assert!(
                 clients.iter().all(|(_, _, frames, _)| frames.is_empty()),

@@ -1,10 +1,10 @@
 //! Answers a ping ahead of its turn, so that a waiting client does not time out.
 //!
 //! A ping is normally answered in order, so a client leaves a member at which its write is stuck.
-//! But some waits would be no shorter at another member: for a time slice or memory, for a search
-//! that finds no events, for a membership change, or for the attach after an early connect
-//! response. A ping that waits behind one of these is answered early, and its ordinary reply is
-//! dropped.
+//! But some waits would be no shorter at another member: for a time slice or memory, for a long
+//! apply, for a search that finds no events, for a membership change, or for the attach after an
+//! early connect response. A ping that waits behind one of these is answered early, and its
+//! ordinary reply is dropped.
 //!
 //! The member never sends a reply without a ping, because libraries take it for the reply to
 //! another request, or fail the connection.

@@ -10,6 +10,9 @@
 //! | no | yes | the client reads |
 //! | no | no | none is needed |
 //!
+//! Only this verdict ends the session of a connected client. However late the connection gets to
+//! its socket, the member reports no whole timeout of silence before that.
+//!
 //! The crate `zookeeper` sends no ping while it waits for a reply. So a write that has waited for
 //! half of the timeout is one more sign of life. ZooKeeper allows such a client about as long,
 //! because it rounds each expiry up to a tick.
@@ -132,7 +135,7 @@ impl Liveness {
 
     /// When the client has been silent for its session timeout.
     pub(super) fn silent_at(&self) -> Option<Instant> {
-        self.is_reading.then(|| self.touched_at + self.timeout)
+        (self.is_reading || self.is_write_blocked).then(|| self.touched_at + self.timeout)
     }
 
     /// Whether bytes that pass now show a slow link, and not a burst of the kernel.
@@ -167,11 +170,11 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(8);
 
     #[test]
-    fn client_is_silent_only_if_the_member_reads() {
+    fn client_is_silent_only_if_the_member_waits_for_it() {
         for (is_reading, is_blocked, silent_after, touched_after) in [
             (true, false, Some(8), None),
             (true, true, Some(8), None),
-            (false, true, None, None),
+            (false, true, Some(8), None),
             (false, false, None, Some(1)),
         ] {
             let now = Instant::now();

@@ -12,13 +12,16 @@
 //! * [`phase`] says how far the connection is from its end.
 //! * [`deadlines`] has everything that happens because time has passed.
 //! * [`requests`] decodes and starts requests, as far as their [`admission`] allows.
-//! * [`deliveries`] encodes the mailbox, and [`replay`] the missed events in it.
+//! * [`deliveries`] encodes the mailbox, and [`replay`] the missed events in it. [`live_events`]
+//!   merges the events of persistent watches into that order.
 //! * [`tls_records`] gives each packet of the outbox its own records, if the client uses TLS.
 //! * [`liveness`] decides whether the client lives, and [`keep_alive`] shows the client that its
-//!   member does. Everything but such an early ping reply has the order of the mailbox.
+//!   member does. Everything but an early reply has the order of the mailbox.
 //!
 //! Only starting and encoding need a [time slice](crate::budget). So a connection with a backlog
-//! hears its client and ends on time, however many others have a backlog too.
+//! hears its client and ends on time, however many others have a backlog too. Nor does a long apply
+//! stop it: the steps that need the replica are left out until the apply has ended, and a ping is
+//! not among them.
 
 mod admission;
 mod calls;
@@ -27,10 +30,10 @@ mod deliveries;
 mod driver;
 mod inbox;
 mod keep_alive;
+mod live_events;
 mod liveness;
 mod outbox;
 mod phase;
-mod read_ahead;
 mod receive_window;
 mod replay;
 mod requests;
@@ -47,6 +50,7 @@ pub(super) use driver::serve;
 pub(super) use inbox::{Inbox, Next};
 use keep_alive::KeepAlive;
 use liveness::Liveness;
+use machine::EventId;
 pub(super) use outbox::Outbox;
 use phase::Phase;
 use proto::request::Dialect;
@@ -61,8 +65,9 @@ use super::delivery_ack::DeliveryAck;
 use super::pipeline::Pipeline;
 use super::request_permits::RequestPermits;
 use super::session_lease::SessionLease;
-use crate::budget::{LogShare, Slice, TimeSlice};
+use crate::budget::{LogShare, Priority, Slice, TimeSlice};
 use crate::context::ServerContext;
+use crate::events::EventReader;
 use crate::session::ConnectionSlot;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
 use crate::stats::{self, ConnectionTraffic};
@@ -105,7 +110,7 @@ pub(super) struct Connection<'a> {
     // The way of a request.
     inbox: Inbox,
     pipeline: Pipeline<stats::RequestInfo>,
-    /// How many of the first lists in the pipeline have their reply already.
+    /// How many of the first lists of watches have had their reply ahead of their events.
     answered_lists: usize,
     calls: Calls<'a>,
     /// Replies on their way to the mailbox. Empty between two passes.
@@ -114,11 +119,22 @@ pub(super) struct Connection<'a> {
     /// Deliveries taken from the mailbox and not encoded yet.
     taken: VecDeque<Delivery>,
     outbox: Outbox,
+    /// Requests other than pings and lists of watches whose replies are not encoded yet.
+    awaited_replies: usize,
+    /// Whether the outbox holds a large reply to a write.
+    has_large_write_reply: bool,
+
+    // The events of persistent watches.
+    reader: EventReader,
+    /// Where the event queues ended just before the mailbox was last taken.
+    end_of_events: Option<EventId>,
 
     // What it shares with other connections.
     time_slice: TimeSlice,
     log_share: LogShare,
     permits: RequestPermits,
+    /// Whether this pass has left out a step because of a long apply.
+    waits_for_replica: bool,
     /// Causes another pass.
     waker: Waker,
 
@@ -176,6 +192,15 @@ impl<'a> Connection<'a> {
             replies: Vec::new(),
             taken,
             outbox: Outbox::new(&context.budget.replies, outbox),
+            awaited_replies: 0,
+            has_large_write_reply: false,
+            reader: EventReader::new(
+                context.watches.queues.clone(),
+                Arc::from(&*client.identities),
+                mailbox.waker(),
+            ),
+            end_of_events: None,
+            waits_for_replica: false,
             time_slice: TimeSlice::new(&context.budget.threads),
             log_share: LogShare::new(&context.budget.log, context.throttle.limits.outstanding),
             permits,
@@ -199,21 +224,28 @@ impl<'a> Connection<'a> {
 
         let intake = self.decode_requests(now)?;
         let waited_for_watches = self.waits_for_watches();
+        self.waits_for_replica = false;
 
         let mut has_more_work = false;
-        if self.time_slice.begin_pass(&self.waker) == Slice::Running {
-            self.outbox.begin_pass();
+        let priority = if self.awaited_replies > 0 { Priority::Reply } else { Priority::Events };
+        if self.time_slice.begin_pass(priority, &self.waker) == Slice::Running {
+            let is_held_back = matches!(intake, Intake::PipelineFull | Intake::NeedsMemory);
+            self.outbox.begin_pass(is_held_back && self.liveness.is_write_blocked());
             has_more_work |= !waited_for_watches && self.start_requests(now)?;
             has_more_work |= self.encode(now)?;
         } else {
-            // Only to learn of a close.
+            // Only to learn of a close, and of the requests behind a list of watches.
             self.take_deliveries(now);
+            if self.time_slice.state() == Slice::Queued && priority == Priority::Events {
+                self.answer_list_early();
+            }
         }
         self.advance_phase(now)?;
 
         self.replicate_due_watches(now);
         self.publish_statistics();
         let has_freed_memory = self.release_shares(now);
+        self.check_replaced_values()?;
         self.plan_io(intake, now);
 
         let may_decode_more = match intake {
@@ -227,7 +259,7 @@ impl<'a> Connection<'a> {
     /// The socket has added `bytes` to the inbox.
     fn on_read(&mut self, bytes: usize, now: Instant) {
         if self.liveness.is_slow(now) {
-            self.inbox.account.transferred_slowly(bytes, now);
+            self.inbox.upload.transferred_slowly(bytes, now);
         }
         self.inbox.record_read(bytes);
         self.liveness.received(bytes, now);
@@ -264,6 +296,12 @@ impl<'a> Connection<'a> {
         }
     }
 
+    /// Returns false during a long apply. The task is woken when that has ended.
+    fn may_read_replica(&mut self) -> bool {
+        self.waits_for_replica = self.waits_for_replica || !self.context.consensus.is_readable(&self.waker);
+        !self.waits_for_replica
+    }
+
     /// Keeps the session alive.
     fn touch(&mut self) {
         if !self.session.read_only {
@@ -279,8 +317,9 @@ impl<'a> Connection<'a> {
 
     /// Gives back what the connection no longer needs. Returns whether a request has freed memory.
     fn release_shares(&mut self, now: Instant) -> bool {
+        let has_unencoded = !self.taken.is_empty() || self.reader.has_cursors();
         let has_backlog =
-            self.pipeline.queued_count() > 0 || !self.taken.is_empty() || self.outbox.has_large_message();
+            self.pipeline.queued_count() > 0 || has_unencoded || self.outbox.has_large_message();
         self.time_slice.end_pass(has_backlog || !self.inbox.buffer.is_empty());
 
         self.release_log_share(now);
@@ -291,10 +330,21 @@ impl<'a> Connection<'a> {
         self.outbox.update_account(self.pipeline.interleaved_reply_bytes());
         self.outbox.account.end_pass();
         self.inbox.account.end_pass();
+        self.inbox.upload.end_pass();
 
         // The reply to a multi takes no turn, so its request counts until it is sent.
-        let unanswered = self.pipeline.len() + usize::from(self.outbox.has_large_message());
+        self.has_large_write_reply &= self.outbox.has_large_message();
+        let unanswered = self.pipeline.len() + usize::from(self.has_large_write_reply);
         self.inbox.release_answered(unanswered, self.client.watch_replicator.memory_bytes())
+    }
+
+    /// Ends the connection of a slow client if writes have left too many values to unsent replies.
+    fn check_replaced_values(&self) -> Result<(), ConnectionEnd> {
+        let is_slow = self.liveness.is_write_blocked();
+        if is_slow && self.outbox.account.overdraws_pool() && self.outbox.has_replaced_value() {
+            return Err(ConnectionEnd::ClosedByServer(CloseReason::SlowReader));
+        }
+        Ok(())
     }
 
     /// Decides whether the next pass reads the socket, and notes who waits for whom.
@@ -302,18 +352,18 @@ impl<'a> Connection<'a> {
         let waits_for_slice = self.time_slice.state() != Slice::Running;
         // A ping never fills the buffer. Reading more than that is work like any other.
         let postpones_read = waits_for_slice && self.inbox.was_filled();
-        let is_reading = match intake {
-            _ if self.phase != Phase::Serving || postpones_read => false,
-            Intake::NeedsData => self.inbox.make_room(),
-            _ => self.inbox.make_room_ahead(self.liveness.is_write_blocked()),
-        };
+        let wants_data = self.phase == Phase::Serving && intake == Intake::NeedsData && !postpones_read;
+        let is_reading = wants_data && self.inbox.make_room();
         self.liveness.set_reading(is_reading, self.inbox.is_within_frame(), now);
 
         let waits_for_turn = waits_for_slice
+            || self.waits_for_replica
             || self.inbox.account.is_waiting()
+            || self.inbox.upload.is_waiting()
             || self.outbox.account.is_waiting()
             || self.log_share.is_waiting();
-        let is_replaying = matches!(self.taken.front(), Some(Delivery::MissedEvents(_)));
+        let is_replaying =
+            self.reader.has_cursors() || matches!(self.taken.front(), Some(Delivery::MissedEvents(_)));
         let is_delayed = waits_for_turn || is_replaying || self.pipeline.is_reconfig_started();
         self.keep_alive.set_delayed(is_delayed, now);
     }

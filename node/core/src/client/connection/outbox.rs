@@ -1,7 +1,12 @@
 //! Holds encoded messages until the socket takes them.
 //!
 //! Small messages are copied into one buffer, so that many share a system call. A large message
-//! stays in chunks that refer to the tree, and nothing is added behind it until it is sent.
+//! stays in chunks that refer to the tree. Normally nothing is added behind it until it is sent.
+//!
+//! But a client with one thread, such as kazoo, reads only after its own write has ended. If the
+//! member waited for it to read, both would wait for ever. So while such a client may be blocked,
+//! the outbox is *elastic*: it takes further replies as long as the pool has spare memory. Their
+//! values are only references, so that is far more than the client could have sent.
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -9,9 +14,9 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 use proto::jute::chunked_reply::{self, ChunkedFrame};
 use proto::limits::{CONNECTION_ALLOWANCE_BYTES, SEND_BUFFER_BYTES_MAX};
-use proto::{Code, Reply, Xid, Zxid, jute};
+use proto::{Code, EventKind, Reply, Xid, Zxid, jute};
 
-use crate::budget::{Account, Pool, SharedCharge};
+use crate::budget::{Account, PinnedValue, Pool, SharedCharge};
 
 /// The bytes that a connection may encode without any room in the pool. A buffer doubles as it
 /// grows, and must stay within the allowance.
@@ -20,28 +25,52 @@ pub(super) const SMALL_SEND_BYTES: usize = CONNECTION_ALLOWANCE_BYTES / 2;
 /// Estimated memory of a chunk besides its bytes.
 const CHUNK_BYTES: usize = 2 * size_of::<Bytes>();
 
+/// Estimated memory of a large message besides its chunks.
+const MESSAGE_BYTES: usize = 256;
+
+/// Shorter values are copied even into an elastic outbox, because a reference takes as much memory.
+const PINNED_BYTES_MIN: usize = 1 << 10;
+
 /// The unsent bytes of one connection.
 #[derive(Debug)]
 pub(in crate::client) struct Outbox {
     pub(super) account: Account,
+    /// They precede the buffer, oldest first.
+    large: VecDeque<LargeMessage>,
+    /// Their sums.
+    large_bytes: MessageBytes,
     buffer: BytesMut,
     /// The bytes of the buffer that the socket has taken.
     sent: usize,
-    /// It follows the buffer.
-    large: Option<LargeMessage>,
-    /// The bytes after which nothing is added.
+    /// The bytes after which nothing is added, unless the outbox is elastic.
     bytes_max: usize,
+    /// What an elastic outbox may still add in this pass.
+    elastic_bytes: usize,
     /// Whether the stream may still buffer bytes that it has taken.
     pub(super) needs_flush: bool,
 }
 
+/// A large message, behind the small ones that were unsent when it was added.
 #[derive(Debug)]
 struct LargeMessage {
     chunks: VecDeque<Bytes>,
-    unsent_bytes: usize,
     own_bytes: usize,
     shared_bytes: usize,
-    _shared: SharedCharge,
+    shared: SharedData,
+}
+
+/// Counts what a large message shares with the tree or with other messages.
+#[derive(Debug)]
+enum SharedData {
+    Pinned(Arc<PinnedValue>),
+    Counted { _charge: SharedCharge },
+}
+
+#[derive(Debug, Default)]
+struct MessageBytes {
+    unsent: usize,
+    own: usize,
+    shared: usize,
 }
 
 impl Outbox {
@@ -49,22 +78,40 @@ impl Outbox {
     pub(super) fn new(pool: &Arc<Pool>, buffer: BytesMut) -> Self {
         Self {
             account: Account::new(pool),
+            large: VecDeque::new(),
+            large_bytes: MessageBytes::default(),
             buffer,
             sent: 0,
-            large: None,
             bytes_max: SMALL_SEND_BYTES,
+            elastic_bytes: 0,
             needs_flush: false,
         }
     }
 
     /// The bytes that may still be added; the last message may exceed them.
     pub(in crate::client) fn space(&self) -> usize {
-        if self.large.is_some() { 0 } else { self.bytes_max.saturating_sub(self.buffer.len()) }
+        let bytes_max = if self.large.is_empty() { self.bytes_max } else { 0 };
+        bytes_max.max(self.elastic_bytes).saturating_sub(self.buffer.len())
+    }
+
+    /// Whether it takes more than usual in this pass, because the client may be blocked.
+    pub(super) const fn is_elastic(&self) -> bool {
+        self.elastic_bytes > 0
     }
 
     /// Whether a large message is not completely sent.
-    pub(super) const fn has_large_message(&self) -> bool {
-        self.large.is_some()
+    pub(super) fn has_large_message(&self) -> bool {
+        !self.large.is_empty()
+    }
+
+    /// Whether it keeps a value that the tree no longer has.
+    pub(super) fn has_replaced_value(&self) -> bool {
+        self.large.iter().any(|large| matches!(&large.shared, SharedData::Pinned(pin) if pin.is_replaced()))
+    }
+
+    /// The size from which the value of a reply should be pinned, and not copied.
+    pub(super) const fn pinned_bytes_min(&self) -> usize {
+        if self.is_elastic() { PINNED_BYTES_MIN } else { self.bytes_max / 2 }
     }
 
     /// Adds a reply, and returns its bytes.
@@ -73,42 +120,50 @@ impl Outbox {
         xid: Xid,
         zxid: Zxid,
         result: &Result<Reply, Code>,
+        pin: Option<Arc<PinnedValue>>,
     ) -> usize {
         let before = self.remaining();
         match result {
-            Ok(reply) if self.is_large(reply.estimated_bytes()) => {
-                self.push_large(chunked_reply::encode(xid, zxid, reply));
+            Ok(reply) if pin.is_some() || self.is_large(reply.estimated_bytes()) => {
+                self.push_large(chunked_reply::encode(xid, zxid, reply), pin);
             }
             _ => jute::reply::write_reply(&mut self.buffer, xid, zxid, result),
         }
         self.remaining() - before
     }
 
-    /// Adds the frame of a live event.
+    /// Adds the frame of an event.
     pub(in crate::client) fn push_frame(&mut self, frame: &Bytes) {
         if self.is_large(frame.len()) {
-            self.push_large(ChunkedFrame { chunks: [frame.clone()].into(), shared: vec![frame.clone()] });
+            self.push_large(
+                ChunkedFrame { chunks: [frame.clone()].into(), shared: vec![frame.clone()] },
+                None,
+            );
         } else {
             self.buffer.extend_from_slice(frame);
         }
     }
 
-    /// Adds a missed event.
-    pub(in crate::client) fn push_event(&mut self, event: machine::MissedEvent<'_>) {
-        jute::reply::write_event(&mut self.buffer, event.id.map(|id| id.zxid), event.kind, event.path);
+    /// Adds an event from the history, and returns its bytes.
+    pub(in crate::client) fn push_event(&mut self, zxid: Option<Zxid>, kind: EventKind, path: &str) -> usize {
+        let before = self.buffer.len();
+        jute::reply::write_event(&mut self.buffer, zxid, kind, path);
+        self.buffer.len() - before
     }
 
     /// Chooses the [`Self::space`] for the next pass, by the room in the pool.
-    pub(super) fn begin_pass(&mut self) {
+    pub(super) fn begin_pass(&mut self, may_client_be_blocked: bool) {
         let has_room = self.account.may_grow(SEND_BUFFER_BYTES_MAX);
         self.bytes_max = if has_room { SEND_BUFFER_BYTES_MAX } else { SMALL_SEND_BYTES };
+
+        let is_elastic = may_client_be_blocked && self.account.may_grow(self.bytes_max);
+        self.elastic_bytes = if is_elastic { self.buffer.len() + self.bytes_max } else { 0 };
     }
 
     /// Counts its memory in the pool, together with that of replies which apply will add.
     pub(super) fn update_account(&mut self, expected_bytes: usize) {
-        let large_bytes = self.large.as_ref().map_or(0, |large| large.own_bytes);
-        let shared_bytes = self.large.as_ref().map_or(0, |large| large.shared_bytes);
-        self.account.set_with_shared(self.buffer.capacity() + large_bytes + expected_bytes, shared_bytes);
+        let own_bytes = self.buffer.capacity() + self.large_bytes.own + expected_bytes;
+        self.account.set_with_shared(own_bytes, self.large_bytes.shared);
     }
 
     /// Whether the socket has accepted all encoded data.
@@ -125,28 +180,47 @@ impl Outbox {
         bytes > self.bytes_max / 2
     }
 
-    fn push_large(&mut self, ChunkedFrame { chunks, shared }: ChunkedFrame) {
-        debug_assert!(self.large.is_none(), "the caller has checked the space");
-        let unsent_bytes = chunks.iter().map(Bytes::len).sum();
+    fn push_large(
+        &mut self,
+        ChunkedFrame { mut chunks, shared }: ChunkedFrame,
+        pin: Option<Arc<PinnedValue>>,
+    ) {
+        let frame_bytes: usize = chunks.iter().map(Bytes::len).sum();
         let shared_bytes: usize = shared.iter().map(Bytes::len).sum();
-        let own_bytes = unsent_bytes - shared_bytes + chunks.len() * CHUNK_BYTES;
-        let _shared = SharedCharge::new(self.account.pool(), shared);
-        self.large = Some(LargeMessage { chunks, unsent_bytes, own_bytes, shared_bytes, _shared });
+        let mut own_bytes = MESSAGE_BYTES + frame_bytes - shared_bytes + chunks.len() * CHUNK_BYTES;
+
+        let counted_bytes = if pin.is_some() { own_bytes } else { own_bytes + shared_bytes };
+        self.elastic_bytes = self.elastic_bytes.saturating_sub(self.buffer.len() + counted_bytes);
+        self.large_bytes.unsent += self.buffer.len() - self.sent + frame_bytes;
+
+        if self.sent < self.buffer.len() {
+            own_bytes += self.buffer.capacity();
+            let small = std::mem::take(&mut self.buffer).freeze();
+            chunks.push_front(small.slice(std::mem::take(&mut self.sent)..));
+        }
+
+        let shared = match pin {
+            Some(pin) => SharedData::Pinned(pin),
+            None => SharedData::Counted { _charge: SharedCharge::new(self.account.pool(), shared) },
+        };
+        self.large_bytes.own += own_bytes;
+        self.large_bytes.shared += shared_bytes;
+        self.large.push_back(LargeMessage { chunks, own_bytes, shared_bytes, shared });
     }
 
     fn slices(&self) -> impl Iterator<Item = &[u8]> {
         let small = Some(&self.buffer[self.sent..]).filter(|unsent| !unsent.is_empty());
-        small.into_iter().chain(self.large.iter().flat_map(|large| &large.chunks).map(|chunk| &**chunk))
+        self.large.iter().flat_map(|large| &large.chunks).map(|chunk| &**chunk).chain(small)
     }
 }
 
 impl Buf for Outbox {
     fn remaining(&self) -> usize {
-        self.buffer.len() - self.sent + self.large.as_ref().map_or(0, |large| large.unsent_bytes)
+        self.large_bytes.unsent + self.buffer.len() - self.sent
     }
 
     fn chunk(&self) -> &[u8] {
-        self.slices().next().unwrap_or_default()
+        self.large.front().map_or(&self.buffer[self.sent..], |large| &large.chunks[0])
     }
 
     fn chunks_vectored<'a>(&'a self, slots: &mut [IoSlice<'a>]) -> usize {
@@ -158,26 +232,31 @@ impl Buf for Outbox {
         filled
     }
 
-    fn advance(&mut self, mut bytes: usize) {
-        let of_buffer = bytes.min(self.buffer.len() - self.sent);
-        self.sent += of_buffer;
-        bytes -= of_buffer;
+    fn advance(&mut self, bytes: usize) {
+        let mut of_large = bytes.min(self.large_bytes.unsent);
+        self.large_bytes.unsent -= of_large;
+        self.sent += bytes - of_large;
+
+        while let Some(large) = self.large.front_mut() {
+            while let Some(chunk) = large.chunks.pop_front_if(|chunk| chunk.len() <= of_large) {
+                of_large -= chunk.len();
+            }
+            if let Some(chunk) = large.chunks.front_mut() {
+                return chunk.advance(of_large);
+            }
+
+            self.large_bytes.own -= large.own_bytes;
+            self.large_bytes.shared -= large.shared_bytes;
+            self.large.pop_front();
+        }
+
         if self.sent == self.buffer.len() {
             self.sent = 0;
+            self.large = VecDeque::new();
             self.buffer.clear();
             if self.buffer.capacity() > CONNECTION_ALLOWANCE_BYTES {
                 self.buffer = BytesMut::new();
             }
-        }
-
-        let Some(large) = &mut self.large else { return };
-        large.unsent_bytes -= bytes;
-        while let Some(chunk) = large.chunks.pop_front_if(|chunk| chunk.len() <= bytes) {
-            bytes -= chunk.len();
-        }
-        match large.chunks.front_mut() {
-            Some(chunk) => chunk.advance(bytes),
-            None => self.large = None,
         }
     }
 }
@@ -208,10 +287,11 @@ mod tests {
         let mut outbox = Outbox::new(&budget.replies, BytesMut::new());
         let mut expected = BytesMut::new();
         for xid in (0..5_000).map(Xid::new) {
+            outbox.begin_pass(random.u8(..4) == 0);
             if outbox.space() > 0 {
                 let reply = any_reply(&mut random);
                 jute::reply::write_reply(&mut expected, xid, Zxid::ZERO, &reply);
-                outbox.push_reply(xid, Zxid::ZERO, &reply);
+                outbox.push_reply(xid, Zxid::ZERO, &reply, None);
             }
             assert!(Vec::from_iter(outbox.slices()).concat() == expected, "at reply {xid}");
             let sent = outbox.remaining().min(1 << random.u8(..18));

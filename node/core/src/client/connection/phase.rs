@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::Connection;
 use crate::budget::TimeSlice;
 use crate::client::close::ConnectionEnd;
-use crate::session::mailbox::CloseReason;
+use crate::session::mailbox::{CloseReason, Delivery};
 
 /// How far a connection is from its end. It never returns to an earlier phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,7 +118,7 @@ impl Connection<'_> {
         // continues.
         self.replicate_all_watches();
         self.publish_pending_changes(0);
-        self.context.consensus.keep_until_applied(self.inbox.take_charge());
+        self.context.consensus.keep_until_applied(self.inbox.take_charge(&self.context.budget));
     }
 
     /// The zxid up to which the client confirms its events, if it answers the member's close.
@@ -138,6 +138,9 @@ impl Connection<'_> {
         let zxid = self.context.consensus.read(|machine| {
             // A mailbox that was closed earlier has dropped events.
             let zxid = self.mailbox.is_open().then(|| machine.last_zxid());
+
+            // The queued events up to this zxid precede the close.
+            self.mailbox.extend([Delivery::ReaderUpdates(machine.last_zxid(), Vec::new())]);
             self.mailbox.close(reason);
             zxid
         });

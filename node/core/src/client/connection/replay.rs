@@ -1,6 +1,5 @@
 //! Streams missed events from the history, as fast as the client reads them.
 
-use bytes::Buf;
 use machine::{Machine, MissedEvent};
 use proto::Zxid;
 use proto::limits::CONNECTION_TURN;
@@ -25,7 +24,7 @@ impl Connection<'_> {
             .read(|machine| self.step(machine, missed, bytes))
             .map_err(ConnectionEnd::ClosedByServer)?;
 
-        // Listeners return in crowds, so even their first slices would add up to a pause.
+        // Watchers return by the thousand, so even their first slices would add up to a pause.
         let is_finished = missed.replay.is_finished();
         if !is_finished {
             self.time_slice.spend(CONNECTION_TURN);
@@ -49,14 +48,12 @@ impl Connection<'_> {
 
         let Self { client, outbox, traffic, .. } = self;
         let is_first_step = !std::mem::replace(&mut missed.has_begun, true);
-        if is_first_step && missed.cause == Some(CatchUpCause::Late) {
+        if is_first_step && missed.cause == CatchUpCause::Late {
             // Other watches, or the same ones set again, have fired since the reconnect.
             missed.replay.skip(client.watcher.sent_events());
         }
 
-        let bytes_before = outbox.remaining();
-        let mut count = 0;
-        let mut ids = Vec::new();
+        let (mut count, mut sent_bytes) = (0, 0);
         missed.replay.step(machine, bytes.min(outbox.space()), &mut |event: MissedEvent<'_>| {
             let zxid = event.id.map_or(Zxid::ZERO, |id| id.zxid);
             if event.is_withheld {
@@ -65,21 +62,21 @@ impl Connection<'_> {
                     .recorder
                     .notice(client.session, NoticeKind::Withheld { zxid, path_hash: path_hash(event.path) });
             } else {
-                outbox.push_event(event);
-                traffic.event_encoded(zxid, event.kind, event.path, missed.cause.is_some());
-                ids.extend(event.id);
+                let is_missed = true;
+                sent_bytes += outbox.push_event(event.id.map(|id| id.zxid), event.kind, event.path);
+                traffic.event_encoded(zxid, event.kind, path_hash(event.path), is_missed);
+                if let Some(id) = event.id {
+                    client.watcher.record_sent(id);
+                }
                 count += 1;
             }
         });
 
         if count > 0 {
-            traffic.events_sent(count, outbox.remaining() - bytes_before);
+            traffic.events_sent(count, sent_bytes);
             self.delivery_ack.event_encoded();
         }
-        if let Some(cause) = missed.cause {
-            client.watcher.record_sent(&ids);
-            client.metrics.watches.replayed(cause).inc_by(count as u64);
-        }
+        client.metrics.watches.replayed(missed.cause).inc_by(count as u64);
 
         if let Some((since, until)) = missed.replay.possible_loss()
             && missed.replay.is_finished()

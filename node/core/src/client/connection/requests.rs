@@ -7,7 +7,7 @@ use machine::Machine;
 use proto::jute::{Malformed, frame, request};
 use proto::limits::{CHILDREN_PER_LOCK_MAX, READS_PER_LOCK_MAX};
 use proto::request::{Dialect, WatcherType};
-use proto::{Code, OpCode, Seq, Text};
+use proto::{Code, OpCode, Reply, Request, Seq, Text, Xid};
 use tokio::time::Instant;
 
 use super::admission::admit_reply;
@@ -17,7 +17,7 @@ use crate::client::catch_up::{Due, catch_up};
 use crate::client::close::ConnectionEnd;
 use crate::client::own_requests;
 use crate::client::pipeline::{LocalRequest, Step};
-use crate::client::read::{answer, interleaved};
+use crate::client::read::{AnswerSettings, answer, interleaved};
 use crate::context::ServerContext;
 use crate::recorder::series::WriteStage;
 use crate::session::mailbox::{Delivery, WaitingReads};
@@ -69,9 +69,8 @@ impl Connection<'_> {
             if let Some(bytes) = frame::next_length(&self.inbox.buffer) {
                 self.permits.acquire_large(bytes, &self.context.metrics)?;
             }
-            let frame = match self.inbox.next_request(frame_bytes_max, &self.waker)? {
+            let frame = match self.inbox.next_request(frame_bytes_max, &self.waker, now)? {
                 Next::Frame(frame) => frame,
-                Next::Incomplete if self.inbox.refill() => continue,
                 Next::Incomplete => return Ok(Intake::NeedsData),
                 Next::HeldBack => return Ok(Intake::NeedsMemory),
             };
@@ -82,8 +81,11 @@ impl Connection<'_> {
                 request::read_header(frame).map_err(|Malformed| ConnectionEnd::MalformedHeader)?;
             let request = own_requests::read_body(self.context, self.dialect, op, body);
             self.permits.large_request_received();
-            if op == OpCode::Ping.to_wire() {
-                self.keep_alive.ping_received();
+            match request {
+                Ok(Request::Ping) => self.keep_alive.ping_received(),
+                // After a failover, all watchers send these, so they tell nobody apart.
+                Ok(Request::SetWatches(_)) => {}
+                _ => self.awaited_replies += 1,
             }
             self.pipeline.push(xid, request, bytes, stats::RequestInfo { arrived: now.into_std(), op });
 
@@ -113,6 +115,13 @@ impl Connection<'_> {
             if self.client.must_authenticate {
                 self.pipeline.reject_unauthenticated(Code::SessionClosedRequireSaslAuth);
             }
+            if self.answer_ping(now) {
+                continue;
+            }
+            if self.pipeline.queued_count() == 0 || !self.may_read_replica() {
+                break;
+            }
+
             if self.context.full_disks.rejects() {
                 self.reject_new_data();
             }
@@ -155,6 +164,20 @@ impl Connection<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// Answers the next request without the replica's lock, if it is a ping that waits for nothing.
+    fn answer_ping(&mut self, now: Instant) -> bool {
+        let is_ping = matches!(self.pipeline.first_local(), Some(LocalRequest::Ping));
+        if !is_ping || self.client.catch_up.is_due() || self.outbox.space() <= self.mailbox.reply_bytes() {
+            return false;
+        }
+        let Some((info, _)) = self.pipeline.take_local_request() else { return false };
+
+        let zxid = self.context.watches.last_zxid();
+        self.traffic.request_answered(info.xid, info.arrived, zxid, now.into_std());
+        self.mailbox.extend([Delivery::Reply { xid: Xid::PING, zxid, result: Ok(Reply::Empty), pin: None }]);
+        true
     }
 
     /// Leaves the reads before the next write to apply. Returns whether that write may start now.
@@ -221,6 +244,11 @@ impl Connection<'_> {
             return false;
         }
 
+        let settings = AnswerSettings {
+            auth: &context.config.auth,
+            pinned_values: &context.budget.pinned_values,
+            pinned_bytes_min: outbox.pinned_bytes_min(),
+        };
         let mut may_go_on = true;
         let mut reply_bytes = 0;
         let mut measured = 0;
@@ -248,8 +276,7 @@ impl Connection<'_> {
                 let Some((info, request)) = pipeline.take_local_request() else { break };
                 let is_long = request.is_expensive();
                 traffic.request_answered(info.xid, info.arrived, machine.last_zxid(), now.into_std());
-                let auth = &context.config.auth;
-                let outcome = answer(machine, client, traffic, auth, info, request, replies);
+                let outcome = answer(machine, client, traffic, settings, info, request, replies);
                 reply_bytes += replies.iter().skip(measured).map(Delivery::estimated_bytes).sum::<usize>();
                 measured = replies.len();
 

@@ -45,20 +45,22 @@ impl Connection<'_> {
     /// history moves on too far. Only a client that pings needs this, because the others take the
     /// zxids of their replies.
     pub(super) fn confirm_idleness(&mut self) {
-        if self.session.read_only || self.delivery_ack.has_unconfirmed_events() {
+        if self.session.read_only
+            || !self.reader.has_subscribed()
+            || self.delivery_ack.has_unconfirmed_events()
+        {
             return;
         }
 
+        // A ping waits for no apply. The next one tries again.
         let session = self.client.session;
         let zxid = self.delivery_ack.last_reply();
-        let (is_due, level) = self.context.consensus.read(|machine| {
+        let due_at_level = self.context.consensus.try_read(|machine| {
             let due_at = machine.confirmation_due_at().min(zxid);
             let is_due = machine.session(session).is_some_and(|session| session.received < due_at);
-            (is_due, machine.feature_level())
+            is_due.then(|| machine.feature_level())
         });
-        if !is_due || !self.client.watcher.is_listener() {
-            return;
-        }
+        let Some(level) = due_at_level.flatten() else { return };
 
         if level.has_event_confirmations() {
             self.context.idle_listeners.add(session, zxid);

@@ -24,7 +24,7 @@ pub enum CloseReason {
     /// The client sent a request before it authenticated.
     #[error("client must authenticate before it sends requests")]
     AuthRequired,
-    /// The client does not read, and its mailbox is full.
+    /// The client reads too slowly, and its unsent replies exceed the memory limit.
     #[error("client reads too slowly: its outgoing queue is full")]
     SlowReader,
     /// The client holds memory that others need, and makes no progress.

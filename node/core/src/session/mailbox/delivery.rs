@@ -1,23 +1,28 @@
 //! Defines what a mailbox carries to its connection.
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
-use machine::{Replay, WatchKind};
+use machine::{EventId, Replay, WatchKind};
 use proto::request::{Read, SetWatches, WatcherType};
 use proto::{Attachment, Code, Reply, Seq, SessionId, Text, Xid, Zxid};
 
 use super::MissedEvents;
+use crate::budget::PinnedValue;
+use crate::events::{Event, ReaderUpdate};
 use crate::metrics::CatchUpCause;
-use crate::session::event_block::Events;
 
 /// A message to the client, or a notice to the connection's own task.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Debug, PartialEq)]
 pub enum Delivery {
     /// The session was opened or attached.
     Connected(ConnectResponse),
     /// The connect request named a session that does not exist, or a wrong password.
     ConnectRejected,
-    /// Watch events. All connections that receive an event share its frame.
-    Events(Events),
+    /// Events of one-shot watches; at least one.
+    Events(VecDeque<Arc<Event>>),
+    /// The events of persistent watches up to this zxid are due, and then these updates apply.
+    ReaderUpdates(Zxid, Vec<ReaderUpdate>),
     /// The events that a client has missed.
     MissedEvents(Box<MissedEvents>),
     /// The reply to a list of watches.
@@ -35,6 +40,8 @@ pub enum Delivery {
         zxid: Zxid,
         /// The result of the request.
         result: Result<Reply, Code>,
+        /// Present if the result is a value that the tree holds too.
+        pin: Option<Arc<PinnedValue>>,
     },
     /// The reply to a write. The request pipeline knows its xid.
     WriteReply {
@@ -77,8 +84,33 @@ impl Delivery {
         }
     }
 
+    /// Whether it answers a request.
+    pub(crate) const fn is_reply(&self) -> bool {
+        matches!(
+            self,
+            Self::ListReply { .. }
+                | Self::Reply { .. }
+                | Self::WriteReply { .. }
+                | Self::InterleavedReply { .. }
+        )
+    }
+
+    /// The place before which the events of persistent watches precede this delivery.
+    pub(crate) fn place(&self) -> Option<EventId> {
+        match self {
+            Self::Events(events) => events.front().map(|event| event.id),
+            Self::MissedEvents(missed) => Some(EventId::first_after(missed.replay.until())),
+            Self::ReaderUpdates(zxid, _)
+            | Self::ListReply { zxid, .. }
+            | Self::Reply { zxid, .. }
+            | Self::WriteReply { zxid, .. }
+            | Self::InterleavedReply { zxid, .. } => Some(EventId::first_after(*zxid)),
+            _ => None,
+        }
+    }
+
     /// Packs a replay. Returns `None` if it certainly has no events.
-    pub(crate) fn missed_events(replay: Replay, cause: Option<CatchUpCause>) -> Option<Self> {
+    pub(crate) fn missed_events(replay: Replay, cause: CatchUpCause) -> Option<Self> {
         (!replay.is_finished())
             .then(|| Self::MissedEvents(Box::new(MissedEvents { replay, cause, has_begun: false })))
     }

@@ -8,8 +8,7 @@ use crate::metrics::CatchUpCause;
 #[derive(Clone, Debug, PartialEq)]
 pub struct MissedEvents {
     pub(crate) replay: Replay,
-    /// `None` for live events that wait behind missed ones.
-    pub(crate) cause: Option<CatchUpCause>,
+    pub(crate) cause: CatchUpCause,
     /// Whether the connection has taken a step.
     pub(crate) has_begun: bool,
 }
@@ -18,6 +17,6 @@ impl MissedEvents {
     /// Whether the client was connected when the events happened. It then expects no gap, and does
     /// not read its znodes again as after a reconnect.
     pub(crate) const fn are_live(&self) -> bool {
-        matches!(self.cause, None | Some(CatchUpCause::Snapshot))
+        matches!(self.cause, CatchUpCause::Snapshot)
     }
 }

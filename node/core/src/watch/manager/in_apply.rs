@@ -37,7 +37,7 @@ impl WatcherInApply<'_> {
         }
 
         self.manager.metrics.watches.armed_of(kind).inc();
-        if state.table.add(self.waiting.watcher, path, kind.into()) {
+        if self.manager.edit(&mut state, self.waiting.watcher, |watches| watches.add(path, kind)) {
             self.mailbox.notify(WatchNotice::Set(path.clone(), kind, self.zxid));
         }
         true
@@ -58,7 +58,8 @@ impl WatcherInApply<'_> {
     /// Removes the connection's watches of these kinds, and tells the connection.
     fn remove(&self, state: &mut State, path: &Text, kinds: &[WatchKind]) {
         for &kind in kinds {
-            let is_removed = state.remove(self.waiting.watcher, path, kind);
+            let is_removed =
+                self.manager.edit(state, self.waiting.watcher, |watches| watches.remove(path, kind));
             // After a reconnect, the earlier member may still replicate a watch that is not here.
             if is_removed || self.waiting.has_reconnected {
                 self.mailbox.notify(WatchNotice::Removed(path.clone(), kind, self.zxid));

@@ -47,7 +47,7 @@ impl WatchManager {
     /// Whether all watches, and those of this connection, are below `factor` times their limits.
     fn is_within_limit(&self, state: &State, id: WatcherId, factor: u64) -> bool {
         let Some(max) = self.bytes_max.map(|max| max * factor) else { return true };
-        let all = state.table.estimated_bytes() + state.sent_memory.bytes;
+        let all = state.table.estimated_bytes() + self.sent_memory.bytes();
         let own = state.table.bytes_of(id);
         all < max && own < max / CONNECTION_WATCHES_DIVISOR
     }

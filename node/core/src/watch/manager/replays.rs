@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use machine::{DeliveredEvents, EventSearch, ImportedDeletions, Machine, Recipient, Replay, WatchKind};
+use machine::{DeliveredEvents, EventSearch, ImportedDeletions, Machine, Recipient, WatchKind};
 use proto::Text;
 use proto::request::SetWatches;
 
 use super::{State, WatchManager, Watcher, WatcherState};
+use crate::events::ReaderUpdate;
 use crate::metrics::CatchUpCause;
 use crate::session::mailbox::{Delivery, WatcherId};
 use crate::watch::table::{Kind, Table};
@@ -36,7 +37,12 @@ impl WatchManager {
                 }
             }
 
-            if let Some(delivery) = watcher.begin(search.finish(), CatchUpCause::Snapshot) {
+            // A reader that has fallen behind must not find the same events in the history again.
+            if table.has_subscribed(id) {
+                let skip = vec![ReaderUpdate::SkipTo(new.last_zxid())];
+                watcher.mailbox.push(Delivery::ReaderUpdates(old.last_zxid(), skip));
+            }
+            if let Some(delivery) = Delivery::missed_events(search.finish(), CatchUpCause::Snapshot) {
                 watcher.mailbox.push(delivery);
             }
         }
@@ -46,18 +52,7 @@ impl WatchManager {
 impl Watcher {
     /// Describes the client for a search of its missed events.
     pub(crate) fn recipient(&self) -> Recipient {
-        self.with_state(|watcher, _| watcher.recipient(&self.manager.imported))
-            .expect("it stays until the drop")
-    }
-
-    /// Returns the delivery for a replay whose watches are registered.
-    pub(crate) fn begin(&self, replay: Replay, cause: CatchUpCause) -> Option<Delivery> {
-        self.with_state(|watcher, _| watcher.begin(replay, cause))?
-    }
-
-    /// Returns whether the connection has ever had a persistent or recursive watch.
-    pub(crate) fn is_listener(&self) -> bool {
-        self.manager.state.lock().table.is_listener(self.id)
+        self.with_state(|watcher| watcher.recipient(&self.manager.imported))
     }
 }
 
@@ -70,14 +65,6 @@ impl WatcherState {
             identities_before: None,
             imported: imported.clone(),
         }
-    }
-
-    fn begin(&mut self, replay: Replay, cause: CatchUpCause) -> Option<Delivery> {
-        // The first replay has all replicated watches, and later ones have only the rest.
-        if self.replaying.strong_count() == 0 {
-            self.replaying = Arc::downgrade(replay.scope());
-        }
-        Delivery::missed_events(replay, Some(cause))
     }
 }
 

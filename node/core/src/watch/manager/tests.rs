@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 
-use proto::{ArcSlice, ZnodePath};
+use machine::{Change, ChangeKind};
+use proto::{Acl, ArcSlice, EventKind, Permissions, ZnodePath};
 
 use super::*;
-use crate::session::mailbox::Delivery;
+use crate::events::{Event, EventReader, QueuedEvents};
 
 struct Fixture {
     watches: Arc<WatchManager>,
-    connections: BTreeMap<String, (Arc<Mailbox>, Watcher)>,
+    connections: BTreeMap<String, (Arc<Mailbox>, Watcher, EventReader)>,
     zxid: Zxid,
 }
 
@@ -25,7 +26,8 @@ impl Fixture {
             let mailbox = Arc::new(Mailbox::default());
             let watcher =
                 watches.add_watcher(SessionId::NONE, mailbox.clone(), "10.0.0.1".into(), Arc::from([]));
-            (mailbox, watcher)
+            let reader = EventReader::new(watches.queues.clone(), Arc::from([]), mailbox.waker());
+            (mailbox, watcher, reader)
         });
         &entry.1
     }
@@ -50,7 +52,6 @@ impl Fixture {
             [name, "remove", kind, path] => {
                 output = format!(" {}", !self.watcher(name).find(path, watcher_type(kind), true).is_empty());
             }
-            [name, "proves", id] => self.watcher(name).set_identities(Arc::from([Id::new("digest", id)])),
             [name, "leaves"] => drop(self.connections.remove(name)),
             ["count"] => output = format!(" {}", self.watches.len()),
             [verb, path] => self.change(verb, path, None),
@@ -58,14 +59,10 @@ impl Fixture {
             _ => panic!("unknown command {line:?}"),
         }
         self.watches.state.lock().table.assert_invariants();
-        for (name, (mailbox, _)) in &self.connections {
-            let mut taken = VecDeque::new();
-            mailbox.take(&mut taken);
-            for delivery in taken {
-                let Delivery::Events(mut events) = delivery else { panic!("only events are delivered here") };
-                while let Some(frame) = events.pop() {
-                    write!(output, " {name}!{}", describe(frame)).unwrap();
-                }
+        for (name, (mailbox, _, reader)) in &mut self.connections {
+            for event in receive(mailbox, reader) {
+                let restriction = if event.acl.is_some() { "+acl" } else { "" };
+                write!(output, " {name}!{}{restriction}", describe(&event.frame)).unwrap();
             }
         }
         output
@@ -88,7 +85,34 @@ impl Fixture {
         self.zxid = self.zxid.next();
         let change = Change { path: ZnodePath::parse(path).unwrap(), kind, acl, parent_acl: open };
         self.watches.trigger(self.zxid, &[change]);
+        self.watches.set_last_zxid(self.zxid);
     }
+}
+
+/// The events of one transaction, from the mailbox and from the queues.
+fn receive(mailbox: &Mailbox, reader: &mut EventReader) -> Vec<Arc<Event>> {
+    let (mut taken, mut events) = (VecDeque::new(), Vec::new());
+    mailbox.take(&mut taken);
+    for delivery in taken {
+        match delivery {
+            Delivery::Events(one_shot) => events.extend(one_shot),
+            Delivery::ReaderUpdates(zxid, updates) => {
+                reader.advance_to(EventId::first_after(zxid));
+                updates.into_iter().for_each(|update| reader.update(update));
+            }
+            other => panic!("{other:?} instead of an event"),
+        }
+    }
+
+    while let Some(end) = reader.end_of_queues()
+        && let QueuedEvents::Some(batch) = reader.next_before(end)
+    {
+        events.extend_from_slice(batch.events());
+        batch.events().iter().for_each(|event| reader.advance_to(event.id.successor()));
+    }
+    events.sort_by_key(|event| event.id);
+    events.dedup();
+    events
 }
 
 fn watcher_type(name: &str) -> WatcherType {
@@ -308,15 +332,13 @@ fn closed_connection_leaves_no_watches() {
 }
 
 #[test]
-fn watch_without_read_permission_is_removed_without_event() {
+fn event_carries_the_acl_of_its_own_znode() {
     check(
         "a data /x
-         b data /x
-         b proves alice:hash
-         create /x alice:hash -> b!created(/x)@0x1
-         count -> 0
+         b recursive /
+         create /x alice:hash -> a!created(/x)@0x1+acl b!created(/x)@0x1+acl
          a child /
-         delete /x alice:hash -> a!children-changed(/)@0x2",
+         delete /x alice:hash -> a!children-changed(/)@0x2 b!deleted(/x)@0x2+acl",
     );
 }
 
@@ -342,7 +364,7 @@ fn watchers_share_one_encoded_event() {
             let mut taken = VecDeque::new();
             mailbox.take(&mut taken);
             match taken.pop_front() {
-                Some(Delivery::Events(mut events)) => events.pop().unwrap().as_ptr(),
+                Some(Delivery::Events(events)) => events[0].frame.as_ptr(),
                 other => panic!("{other:?} instead of an event"),
             }
         })
@@ -368,13 +390,8 @@ fn watches_are_removed_in_several_steps() {
 #[test]
 fn watches_stay_within_the_memory_limit() {
     // 64 KiB for all connections, and half of it for one. Each watch takes 128 bytes plus its path.
-    let watches = Arc::new(WatchManager::new(
-        Some(256 << 10),
-        Arc::default(),
-        Arc::default(),
-        Arc::default(),
-        ImportedDeletions::default(),
-    ));
+    let watches =
+        Arc::new(WatchManager::new(Some(256 << 10), 0, Arc::default(), ImportedDeletions::default()));
     let add_watcher =
         || watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));
     let path = |watcher: &Watcher, n: usize| format!("/{}{n:01022}", watcher.id);
@@ -406,18 +423,14 @@ fn watches_stay_within_the_memory_limit() {
 #[test]
 fn records_of_sent_events_count_in_the_memory_limit() {
     // 64 KiB for watches, and a quarter of that for the records.
-    let watches = Arc::new(WatchManager::new(
-        Some(256 << 10),
-        Arc::default(),
-        Arc::default(),
-        Arc::default(),
-        ImportedDeletions::default(),
-    ));
+    let watches =
+        Arc::new(WatchManager::new(Some(256 << 10), 0, Arc::default(), ImportedDeletions::default()));
     let events = [EventId { zxid: Zxid::new(1), ordinal: 0, kind: EventKind::Created }; 512];
     let watchers = [(); 3].map(|()| {
-        let watcher = watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));
+        let mut watcher =
+            watches.add_watcher(SessionId::NONE, Arc::default(), "10.0.0.1".into(), Arc::from([]));
         watcher.expect_late_watches(true);
-        watcher.record_sent(&events);
+        events.into_iter().for_each(|event| watcher.record_sent(event));
         watcher
     });
     assert_eq!(watchers.each_ref().map(|watcher| watcher.sent_events().len()), [512, 512, 0]);
@@ -427,5 +440,5 @@ fn records_of_sent_events_count_in_the_memory_limit() {
     };
     assert_eq!([&watchers[0], &watchers[1]].map(is_below_limit), [true, false]);
     drop(watchers);
-    assert_eq!(watches.state.lock().sent_memory.bytes, 0);
+    assert_eq!(watches.sent_memory.bytes(), 0);
 }

@@ -1,0 +1,170 @@
+//! Sends the events that happen while the client is connected, each once and in order.
+//!
+//! Those of one-shot watches come from the mailbox. Those of persistent watches come from the
+//! [event queues](crate::events), or from the history if the client has fallen behind them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use machine::{AclCheckCache, EventId, Identities, RecordedEvent, permits};
+use proto::limits::CONNECTION_TURN;
+use proto::{Acl, ArcSlice, Id, Permissions, Zxid};
+
+use super::deliveries::EncodeStep;
+use super::{Connection, Outbox};
+use crate::client::client_state::ClientState;
+use crate::client::close::ConnectionEnd;
+use crate::events::{BeyondHistory, Event, EventReader, QueuedEvents};
+use crate::recorder::connections::{NoticeKind, path_hash};
+use crate::session::mailbox::CloseReason;
+use crate::stats::ConnectionTraffic;
+
+impl Connection<'_> {
+    /// Encodes some events of persistent watches that precede `end`. Returns `None` if none is
+    /// left.
+    pub(super) fn encode_queued_events(&mut self, end: EventId) -> Result<Option<EncodeStep>, ConnectionEnd> {
+        let batch = match self.reader.next_before(end) {
+            QueuedEvents::None => {
+                self.reader.advance_to(end);
+                return Ok(None);
+            }
+            QueuedEvents::Dropped => return self.encode_from_history(end).map(Some),
+            QueuedEvents::Some(batch) => batch,
+        };
+
+        let (reader, mut sender) = self.event_sender();
+        for event in batch.events() {
+            if sender.outbox.space() == 0 {
+                break;
+            }
+            sender.send(event);
+            reader.advance_to(event.id.successor());
+        }
+
+        // Withheld events do not fill the outbox, and yet the pass must end.
+        let counts = sender.counts;
+        self.count_events(counts);
+        Ok(Some(if counts.withheld > 0 { EncodeStep::Interrupted } else { EncodeStep::Advanced }))
+    }
+
+    /// Encodes events of one-shot watches, up to the first that a persistent watch may precede.
+    pub(super) fn encode_one_shot_events(&mut self, events: &mut VecDeque<Arc<Event>>) {
+        let (reader, mut sender) = self.event_sender();
+        while let Some(event) = events.pop_front() {
+            if !reader.has_passed(event.id) {
+                sender.send(&event);
+                reader.advance_to(event.id.successor());
+            }
+            if reader.has_cursors() || sender.outbox.space() == 0 {
+                break;
+            }
+        }
+
+        let counts = sender.counts;
+        self.count_events(counts);
+    }
+
+    /// Takes one step in the history.
+    fn encode_from_history(&mut self, end: EventId) -> Result<EncodeStep, ConnectionEnd> {
+        if !self.may_read_replica() {
+            return Ok(EncodeStep::Blocked);
+        }
+
+        let context = self.context;
+        let bytes = context.budget.replay_step_bytes.min(self.outbox.space());
+        let (reader, mut sender) = self.event_sender();
+        let result = context.consensus.read(|machine| {
+            if !machine.has_history() {
+                return Err(CloseReason::NoHistory);
+            }
+            let read = reader.read_history(machine, end, bytes, |event| sender.send_recorded(event));
+            read.map_err(|BeyondHistory| CloseReason::BeyondHistory)
+        });
+
+        let counts = sender.counts;
+        self.count_events(counts);
+        self.time_slice.spend(CONNECTION_TURN);
+        result.map(|()| EncodeStep::Interrupted).map_err(ConnectionEnd::ClosedByServer)
+    }
+
+    fn event_sender(&mut self) -> (&mut EventReader, EventSender<'_>) {
+        let sender = EventSender {
+            // Only a read-only session may have seen more than this member.
+            last_reply: if self.session.read_only { Zxid::ZERO } else { self.delivery_ack.last_reply() },
+            identities: self.reader.identities(),
+            client: &mut self.client,
+            outbox: &mut self.outbox,
+            traffic: &mut self.traffic,
+            acl_checks: AclCheckCache::default(),
+            counts: EventCounts::default(),
+        };
+        (&mut self.reader, sender)
+    }
+
+    fn count_events(&mut self, counts: EventCounts) {
+        if counts.sent > 0 {
+            self.traffic.events_sent(counts.sent, counts.bytes);
+            self.delivery_ack.event_encoded();
+            self.context.metrics.watches.events_fired.inc_by(counts.sent as u64);
+        }
+    }
+}
+
+/// Adds consecutive events to the outbox, if the client may read their znodes.
+struct EventSender<'a> {
+    client: &'a mut ClientState,
+    outbox: &'a mut Outbox,
+    traffic: &'a mut ConnectionTraffic,
+    /// Those that the client had when the events happened.
+    identities: Arc<[Id]>,
+    acl_checks: AclCheckCache<()>,
+    last_reply: Zxid,
+    counts: EventCounts,
+}
+
+#[derive(Clone, Copy, Default)]
+struct EventCounts {
+    sent: usize,
+    /// The bytes of their frames.
+    bytes: usize,
+    withheld: usize,
+}
+
+impl EventSender<'_> {
+    fn send(&mut self, event: &Event) {
+        if self.admit(event.id, event.acl.as_ref(), event.path_hash) {
+            self.outbox.push_frame(&event.frame);
+            self.counts.bytes += event.frame.len();
+        }
+    }
+
+    fn send_recorded(&mut self, RecordedEvent { id, path, acl }: RecordedEvent<'_>) {
+        if self.admit(id, acl, path_hash(path)) {
+            self.counts.bytes += self.outbox.push_event(Some(id.zxid), id.kind, path);
+        }
+    }
+
+    /// Returns whether the client may receive an event, and records the decision.
+    fn admit(&mut self, id: EventId, acl: Option<&ArcSlice<Acl>>, path_hash: u32) -> bool {
+        // The client takes the zxid of a reply as seen, and would not ask for this event again.
+        debug_assert!(id.zxid > self.last_reply, "an event follows a reply that shows its change");
+
+        let identities = Identities { address: &self.client.address, authenticated: &self.identities };
+        let may_read = acl.is_none_or(|acl| {
+            self.acl_checks.get_or_check(acl, (), || permits(acl, identities, Permissions::READ))
+        });
+        if !may_read {
+            self.client
+                .recorder
+                .notice(self.client.session, NoticeKind::Withheld { zxid: id.zxid, path_hash });
+            self.counts.withheld += 1;
+            return false;
+        }
+
+        let is_missed = false;
+        self.traffic.event_encoded(id.zxid, id.kind, path_hash, is_missed);
+        self.client.watcher.record_sent(id);
+        self.counts.sent += 1;
+        true
+    }
+}

@@ -1,0 +1,267 @@
+//! Merges the queues of one connection's persistent watches into one order, without repetitions.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::Waker;
+
+use consensus::random::Hashing;
+use hashbrown::HashMap;
+use machine::{EventId, Machine, RecordedEvent};
+use proto::jute::reply::EVENT_BYTES;
+use proto::path::ancestors;
+use proto::{EventKind, Id, Zxid};
+
+use super::dispatcher::{Cursor, NewCursors, ReaderId};
+use super::queues::{Chunk, Found};
+use super::{Event, EventQueues, Subscription, WatchedPath};
+
+/// The work of reading an event that no watch covers, as bytes of a step in the history.
+const SKIPPED_EVENT_COST: usize = 8;
+
+/// A cursor at this place is read next.
+const BEFORE_ALL_EVENTS: EventId = EventId { zxid: Zxid::ZERO, ordinal: 0, kind: EventKind::Created };
+
+/// The history has dropped the next events of a reader.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct BeyondHistory;
+
+/// A change that takes effect between two transactions.
+#[derive(Debug, PartialEq)]
+pub enum ReaderUpdate {
+    /// The client has set a persistent watch.
+    Subscribe(Subscription),
+    /// The client has removed a persistent watch.
+    Unsubscribe(WatchedPath),
+    /// The client has logged in, and has these identities now.
+    Identities(Arc<[Id]>),
+    /// A snapshot has skipped the transactions up to this one. A replay sends their events.
+    SkipTo(Zxid),
+}
+
+/// The next events of a reader.
+pub(crate) enum QueuedEvents {
+    /// There are none before the given place.
+    None,
+    /// These are next.
+    Some(EventBatch),
+    /// The queues have dropped them, so they must be read from the history.
+    Dropped,
+}
+
+/// Consecutive events of one queue.
+pub(crate) struct EventBatch {
+    chunk: Arc<Chunk>,
+    range: Range<usize>,
+}
+
+impl EventBatch {
+    pub(crate) fn events(&self) -> &[Arc<Event>] {
+        &self.chunk.events[self.range.clone()]
+    }
+}
+
+/// The place of one connection in the order of all events.
+///
+/// Invariant: each subscribed queue has a cursor here, or on its way here, or the reader is idle
+/// in it.
+#[derive(Debug)]
+pub(crate) struct EventReader {
+    /// All events before this place are sent.
+    next: EventId,
+    /// The identities of the client at that place.
+    identities: Arc<[Id]>,
+    /// `None` until the client sets a persistent watch.
+    watches: Option<Box<PersistentWatches>>,
+    queues: Arc<EventQueues>,
+    waker: Waker,
+}
+
+#[derive(Debug)]
+struct PersistentWatches {
+    id: ReaderId,
+    /// Those of persistent watches, and those of recursive ones.
+    subscriptions: [HashMap<Arc<str>, Subscription, Hashing>; 2],
+    cursors: BinaryHeap<Reverse<Cursor>>,
+    new_cursors: Arc<NewCursors>,
+}
+
+impl EventReader {
+    /// Creates the reader of a connection without watches, whose task `waker` wakes.
+    pub(crate) fn new(queues: Arc<EventQueues>, identities: Arc<[Id]>, waker: Waker) -> Self {
+        Self { next: EventId::first_after(Zxid::ZERO), identities, watches: None, queues, waker }
+    }
+
+    /// The identities that decide whether the client may receive its next event.
+    pub(crate) fn identities(&self) -> Arc<[Id]> {
+        self.identities.clone()
+    }
+
+    /// Whether the connection has ever had a persistent watch.
+    pub(crate) const fn has_subscribed(&self) -> bool {
+        self.watches.is_some()
+    }
+
+    /// Whether some queue may have events to read.
+    pub(crate) fn has_cursors(&self) -> bool {
+        self.watches.as_ref().is_some_and(|watches| !watches.cursors.is_empty())
+    }
+
+    /// Whether the reader has passed this event. An event may reach it through several watches.
+    pub(crate) fn has_passed(&self, id: EventId) -> bool {
+        id < self.next
+    }
+
+    /// The transaction up to which it has passed all events, if it has passed no later one.
+    pub(crate) fn complete_zxid(&self) -> Option<Zxid> {
+        let previous = Zxid::new(self.next.zxid.get() - 1);
+        (self.next == EventId::first_after(previous)).then_some(previous)
+    }
+
+    /// Records that all events before `end` are sent.
+    pub(crate) fn advance_to(&mut self, end: EventId) {
+        self.next = self.next.max(end);
+    }
+
+    /// Applies an update. All events before it must have been sent.
+    pub(crate) fn update(&mut self, update: ReaderUpdate) {
+        match update {
+            ReaderUpdate::Subscribe(mut subscription) => {
+                let watches = self.watches.get_or_insert_with(|| {
+                    let (id, new_cursors) = self.queues.dispatcher.add_reader(self.waker.clone());
+                    let (subscriptions, cursors) = Default::default();
+                    Box::new(PersistentWatches { id, subscriptions, cursors, new_cursors })
+                });
+
+                let watched = subscription.watched.clone();
+                subscription.reader = Some(watches.id);
+                watches.subscriptions_of(&watched).insert(watched.path.clone(), subscription);
+                watches.cursors.push(Reverse(Cursor { first: BEFORE_ALL_EVENTS, watched }));
+            }
+            ReaderUpdate::Unsubscribe(watched) => {
+                if let Some(watches) = &mut self.watches {
+                    watches.subscriptions_of(&watched).remove(&watched.path);
+                }
+            }
+            ReaderUpdate::Identities(identities) => self.identities = identities,
+            ReaderUpdate::SkipTo(zxid) => self.advance_to(EventId::first_after(zxid)),
+        }
+    }
+
+    /// Collects the cursors for all events that are queued by now.
+    pub(crate) fn collect_cursors(&mut self) {
+        let Some(watches) = &mut self.watches else { return };
+        self.queues.dispatcher.distribute();
+        let new_cursors = std::mem::take(&mut *watches.new_cursors.cursors.lock());
+        watches.cursors.extend(new_cursors.into_iter().map(Reverse));
+    }
+
+    /// The place after the newest queued event, unless the reader has nothing to read.
+    pub(crate) fn end_of_queues(&mut self) -> Option<EventId> {
+        self.collect_cursors();
+        self.has_cursors().then(|| self.queues.end())
+    }
+
+    /// Returns the next events before `end`, which must have been applied before the last
+    /// [`Self::collect_cursors`]. The caller advances the reader past those that it sends.
+    pub(crate) fn next_before(&mut self, end: EventId) -> QueuedEvents {
+        let Some(watches) = &mut self.watches else { return QueuedEvents::None };
+
+        while let Some(Cursor { first, watched }) = watches.take_cursor_before(end) {
+            let chunk = match self.queues.find(&watched, watches.id, self.next) {
+                Found::End => continue,
+                Found::Chunk(chunk) => chunk,
+                Found::Dropped => {
+                    let first = first.max(self.next);
+                    watches.cursors.push(Reverse(Cursor { first, watched }));
+                    if first >= end {
+                        continue;
+                    }
+                    // No queue has an earlier event, so the history need not reach further back.
+                    self.next = first;
+                    return QueuedEvents::Dropped;
+                }
+            };
+
+            // The batch ends where another queue may have an event. If both have the same one, it
+            // is sent from here.
+            let other = watches.cursors.peek().map(|Reverse(other)| other.first.successor());
+            let position = |place| chunk.events.partition_point(|event| event.id < place);
+            let range = position(self.next)..position(other.map_or(end, |other| other.min(end)));
+
+            watches.cursors.push(Reverse(Cursor { first: chunk.events[range.start].id, watched }));
+            if !range.is_empty() {
+                return QueuedEvents::Some(EventBatch { chunk, range });
+            }
+        }
+        QueuedEvents::None
+    }
+
+    /// Passes the next events before `end` from the history to `send`. Their frames take about
+    /// `bytes`, or fewer if the search for them is as much work.
+    pub(crate) fn read_history(
+        &mut self,
+        machine: &Machine,
+        end: EventId,
+        mut bytes: usize,
+        mut send: impl FnMut(RecordedEvent<'_>),
+    ) -> Result<(), BeyondHistory> {
+        let Some(watches) = &self.watches else { return Ok(()) };
+        let mut roots = watches.subscriptions.iter().flat_map(|paths| paths.keys()).map(|path| &**path);
+        let events = machine.events_from(self.next, &mut roots).ok_or(BeyondHistory)?;
+
+        for event in events.take_while(|event| event.id < end) {
+            if bytes == 0 {
+                self.next = event.id;
+                return Ok(());
+            }
+
+            let mut cost = SKIPPED_EVENT_COST;
+            if watches.cover(event.id.kind, event.path) {
+                cost = EVENT_BYTES + event.path.len();
+                send(event);
+            }
+            bytes = bytes.saturating_sub(cost);
+        }
+
+        self.advance_to(end);
+        Ok(())
+    }
+}
+
+impl PersistentWatches {
+    fn subscriptions_of(&mut self, watched: &WatchedPath) -> &mut HashMap<Arc<str>, Subscription, Hashing> {
+        &mut self.subscriptions[usize::from(watched.is_recursive)]
+    }
+
+    /// Takes the first cursor, if it lies before `end`. A removed watch can leave a cursor behind,
+    /// which is dropped here.
+    fn take_cursor_before(&mut self, end: EventId) -> Option<Cursor> {
+        while self.cursors.peek()?.0.first < end {
+            let Reverse(cursor) = self.cursors.pop()?;
+            let is_repeated = self.cursors.peek().is_some_and(|Reverse(next)| *next == cursor);
+            if !is_repeated && self.subscriptions_of(&cursor.watched).contains_key(&cursor.watched.path) {
+                return Some(cursor);
+            }
+        }
+        None
+    }
+
+    /// Whether one of the watches receives this event.
+    fn cover(&self, kind: EventKind, path: &str) -> bool {
+        let [persistent, recursive] = &self.subscriptions;
+        let mut roots = std::iter::once(path).chain(ancestors(path));
+        persistent.contains_key(path)
+            || (kind != EventKind::ChildrenChanged && roots.any(|root| recursive.contains_key(root)))
+    }
+}
+
+impl Drop for EventReader {
+    fn drop(&mut self) {
+        // The subscriptions end first, so that the next reader with this id is idle nowhere.
+        if let Some(id) = self.watches.take().map(|watches| watches.id) {
+            self.queues.dispatcher.remove_reader(id);
+        }
+    }
+}

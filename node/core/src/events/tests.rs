@@ -1,0 +1,251 @@
+//! Tests that readers get exactly their events at any pace, and what that costs.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Wake, Waker};
+
+use machine::{
+    Action, Command, ConnectionId, EntryFlags, EventId, HistoryLimits, Machine, Operation, Outcome,
+};
+use proto::path::is_within;
+use proto::request::{Create, Write};
+use proto::{Acl, Attachment, EventKind, MemberId, OpCode, Seq, SessionId, Text, Version, Zxid};
+
+use super::*;
+
+const PATHS: [&str; 5] = ["/a", "/a/b", "/a/b/c", "/a/d", "/e"];
+
+/// A state machine whose changes enter the queues.
+struct Member {
+    machine: Machine,
+    queues: Arc<EventQueues>,
+    session: SessionId,
+    seq: u64,
+}
+
+impl Member {
+    fn new(queue_bytes: usize) -> Self {
+        let mut machine = Machine::new();
+        let connection = ConnectionId { member: MemberId::new(1), boot: 1, number: 1 };
+        let open = Action::Open { connection, password: [0; 16], timeout_ms: 1, address: Text::from("::1") };
+        let Outcome::Opened { session, .. } = machine.apply(&command(open)).outcome else {
+            panic!("no session")
+        };
+        Self { machine, queues: Arc::new(EventQueues::new(queue_bytes)), session, seq: 0 }
+    }
+
+    /// Applies a write, and returns its events.
+    fn write(&mut self, write: Write) -> Vec<(EventId, String)> {
+        self.seq += 1;
+        let applied = self.machine.apply(&command(Action::Write {
+            session: self.session,
+            attachment: Attachment::new(1),
+            seq: Seq::new(self.seq),
+            identities: Vec::new(),
+            operation: Operation { op: OpCode::Multi, write: Some(write) },
+        }));
+
+        let mut events = Vec::new();
+        for (ordinal, change) in (0..).zip(&applied.changes) {
+            let id = EventId { zxid: applied.zxid, ordinal, kind: change.kind.event() };
+            events.push((id, change.path.to_string()));
+            if id.kind != EventKind::DataChanged {
+                let parent = change.path.parent().unwrap().to_owned();
+                events.push((EventId { kind: EventKind::ChildrenChanged, ..id }, parent));
+            }
+        }
+        for (id, path) in &events {
+            self.queues.append(id.kind, path, || Arc::new(Event::new(*id, path, None)));
+        }
+        events
+    }
+}
+
+fn command(action: Action) -> Command {
+    Command { time: 0, flags: EntryFlags::default(), action }
+}
+
+fn set(path: &str) -> Write {
+    Write::SetData { path: path.into(), data: None, version: Version::ANY }
+}
+
+fn any_write(random: &mut fastrand::Rng) -> Write {
+    let path = Text::from(PATHS[random.usize(..PATHS.len())]);
+    let acl = Some(vec![Acl::open()]);
+    match random.u8(..7) {
+        0 | 1 => Write::Create(Create {
+            path,
+            data: None,
+            acl,
+            flags: 0,
+            ttl: None,
+            container: false,
+            with_stat: false,
+        }),
+        2 => Write::Delete { path, version: Version::ANY },
+        3 => Write::Multi(vec![set(&path), set("/"), set(&path)]),
+        _ => set(&path),
+    }
+}
+
+#[derive(Default)]
+struct WakeCount(AtomicUsize);
+
+impl Wake for WakeCount {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// A connection, and what its client should receive.
+struct Client {
+    reader: EventReader,
+    mailbox: VecDeque<(Zxid, ReaderUpdate)>,
+    watches: BTreeSet<WatchedPath>,
+    expected: VecDeque<EventId>,
+    history_steps: usize,
+}
+
+impl Client {
+    fn new(member: &Member, waker: Waker) -> Self {
+        let reader = EventReader::new(member.queues.clone(), Arc::from([]), waker);
+        let (mailbox, watches, expected) = Default::default();
+        Self { reader, mailbox, watches, expected, history_steps: 0 }
+    }
+
+    /// Sets a watch, or removes it if the client has it.
+    fn toggle(&mut self, member: &Member, path: &str, is_recursive: bool) {
+        let watched = WatchedPath { path: path.into(), is_recursive };
+        let update = if self.watches.remove(&watched) {
+            ReaderUpdate::Unsubscribe(watched)
+        } else {
+            self.watches.insert(watched.clone());
+            ReaderUpdate::Subscribe(member.queues.subscribe(watched))
+        };
+        self.mailbox.push_back((member.machine.last_zxid(), update));
+    }
+
+    fn expect(&mut self, events: &[(EventId, String)]) {
+        for (id, path) in events {
+            let covers = |watched: &WatchedPath| match watched.is_recursive {
+                true => id.kind != EventKind::ChildrenChanged && is_within(path, &watched.path),
+                false => *watched.path == **path,
+            };
+            self.expected.extend(self.watches.iter().any(covers).then_some(id));
+        }
+    }
+
+    /// Receives about this many events, or takes an update. Returns false if nothing is left.
+    fn step(&mut self, member: &Member, count: usize) -> Result<bool, BeyondHistory> {
+        let end_of_queues = self.reader.end_of_queues();
+        let next_update = self.mailbox.front().map(|(zxid, _)| EventId::first_after(*zxid));
+        let Some(end) = next_update.or(end_of_queues) else { return Ok(false) };
+
+        let mut receive = |id| assert_eq!(Some(id), self.expected.pop_front());
+        match self.reader.next_before(end) {
+            QueuedEvents::Some(batch) => {
+                for event in batch.events().iter().take(count) {
+                    receive(event.id);
+                    self.reader.advance_to(event.id.successor());
+                }
+            }
+            QueuedEvents::Dropped => {
+                self.history_steps += 1;
+                self.reader.read_history(&member.machine, end, count * 40, |event| receive(event.id))?;
+            }
+            QueuedEvents::None => {
+                self.reader.advance_to(end);
+                self.mailbox.pop_front().into_iter().for_each(|(_, update)| self.reader.update(update));
+            }
+        }
+        Ok(true)
+    }
+
+    fn read_all(&mut self, member: &Member) -> Result<(), BeyondHistory> {
+        while self.step(member, 1_000)? {}
+        assert_eq!(self.expected, []);
+        Ok(())
+    }
+}
+
+fn watcher_of_root(member: &Member, waker: Waker) -> Client {
+    let mut client = Client::new(member, waker);
+    client.toggle(member, "/", true);
+    client.read_all(member).unwrap();
+    client
+}
+
+#[test]
+fn readers_of_any_pace_get_each_event_of_their_watches_once_and_in_order() {
+    for (seed, queue_bytes) in (0..30).zip([0, 2_000, 1 << 20].into_iter().cycle()) {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut member = Member::new(queue_bytes);
+        let mut clients = [1, 3, 40].map(|slowness| (slowness, Client::new(&member, Waker::noop().clone())));
+
+        for _ in 0..2_000 {
+            let events = member.write(any_write(&mut random));
+            assert!(member.queues.bytes() <= queue_bytes, "seed {seed}");
+
+            for (slowness, client) in &mut clients {
+                client.expect(&events);
+                match random.u16(..500) {
+                    0 => *client = Client::new(&member, Waker::noop().clone()),
+                    1..20 => client.toggle(&member, PATHS[random.usize(..PATHS.len())], random.bool()),
+                    _ => {}
+                }
+                while random.u8(..=*slowness) == 0 && client.step(&member, random.usize(1..9)).unwrap() {}
+            }
+        }
+
+        clients.iter_mut().for_each(|(_, client)| client.read_all(&member).unwrap());
+        assert_eq!(member.queues.bytes(), 0, "seed {seed}: all events are read");
+        let uses_history = clients.iter().any(|(_, client)| client.history_steps > 0);
+        assert!(!uses_history || queue_bytes < 1 << 20, "seed {seed}");
+    }
+}
+
+#[test]
+fn reader_fails_beyond_the_history_and_not_before() {
+    for (unread, expected) in [(100, Ok(())), (101, Err(BeyondHistory))] {
+        let mut member = Member::new(0);
+        member.machine.set_history_limits(HistoryLimits { changes: 100, ..HistoryLimits::default() });
+        let mut client = Client::new(&member, Waker::noop().clone());
+        client.toggle(&member, "/zookeeper/quota", false);
+        client.read_all(&member).unwrap();
+
+        // These concern no watch, so the reader has not fallen behind.
+        (0..1_000).for_each(|_| drop(member.write(set("/"))));
+        (0..unread).for_each(|_| client.expect(&member.write(set("/zookeeper/quota"))));
+        assert_eq!(client.read_all(&member), expected, "{unread} events");
+    }
+}
+
+#[test]
+fn apply_wakes_nobody_and_the_dispatcher_wakes_each_reader_once() {
+    let mut member = Member::new(1 << 20);
+    let wakes = Arc::new(WakeCount::default());
+    let _clients: Vec<_> = (0..100).map(|_| watcher_of_root(&member, wakes.clone().into())).collect();
+
+    member.write(set("/"));
+    let bytes_of_one = member.queues.bytes();
+    member.write(set("/"));
+    assert!(member.queues.bytes() <= 2 * bytes_of_one && bytes_of_one < 500, "{bytes_of_one} bytes");
+    assert_eq!(wakes.0.load(Ordering::Relaxed), 0);
+
+    for (has_more, woken) in [(true, 60), (false, 100), (false, 100)] {
+        assert_eq!((member.queues.dispatcher.wake(60), wakes.0.load(Ordering::Relaxed)), (has_more, woken));
+    }
+}
+
+#[test]
+fn queue_keeps_its_events_until_the_slowest_reader_has_read_them_or_is_gone() {
+    let mut member = Member::new(1 << 20);
+    let [mut fast, slow] = [(); 2].map(|()| watcher_of_root(&member, Waker::noop().clone()));
+    fast.expect(&member.write(set("/")));
+    fast.read_all(&member).unwrap();
+
+    assert!(member.queues.bytes() > 0);
+    drop(slow);
+    assert_eq!(member.queues.bytes(), 0);
+}

@@ -1,0 +1,135 @@
+//! Tests that persistent watchers get all events of a burst, and hold up nobody.
+
+use std::time::Duration;
+
+use harness::op::flags::{EPHEMERAL, PERSISTENT};
+use harness::persistent_watchers::PersistentWatchers;
+use harness::tree::pipeline;
+use harness::watches::Watch;
+use harness::{Connection, Ensemble, EnsembleOptions, Op, Packet, ServerKind, wait};
+
+use super::{Client, churn, create, list, start};
+
+const TIMEOUT_MS: i32 = 600_000;
+const CLOSED: &str = "corral_slow_clients_closed";
+const BUSY: [(Watch, &str); 1] = [(Watch::Recursive, "/busy")];
+
+/// A member whose event queues hold 16 MiB.
+fn start_small() -> Ensemble {
+    let ensemble =
+        start(&format!("maxSessionTimeout={TIMEOUT_MS}\nmaxClientCnxns=0\ncorral.memoryMaxMiB=204"));
+    create(&ensemble, &["/busy"]);
+    ensemble
+}
+
+/// Receives packets up to the next reply. Returns the number of events before it.
+fn events_before_reply(connection: &mut Connection) -> usize {
+    let packets = std::iter::repeat_with(|| connection.receive().unwrap());
+    packets.take_while(|packet| matches!(packet, Packet::Event { .. })).count()
+}
+
+#[test]
+fn watchers_of_a_follower_get_all_events_of_a_burst_and_of_the_end_of_a_large_session() {
+    let count = harness::size(100, 1_000);
+    let options = EnsembleOptions { server: ServerKind::Corral, ..EnsembleOptions::members(3) };
+    let ensemble = Ensemble::start(&options.with_slow_elections().with_config_line("maxClientCnxns=0"));
+    let mut owner = ensemble.open(ensemble.wait_for_leader());
+    let follower = [ensemble.address(ensemble.follower())];
+    let watchers = PersistentWatchers::start(count, &follower, "/", Duration::from_secs(10));
+
+    let paths: Vec<_> = (0..5_000).map(|number| format!("/{number:08}")).collect();
+    let creates: Vec<_> = paths.iter().map(|path| Op::create(path, b"", EPHEMERAL)).collect();
+    for some in creates.chunks(500) {
+        assert!(pipeline(&mut owner, some).unwrap().iter().all(|reply| reply.err == 0));
+    }
+    owner.call(&Op::close_session());
+
+    let created_and_deleted = [&paths[..], &paths].concat();
+    wait::until("each watcher had its events", || {
+        let report = watchers.report(&created_and_deleted);
+        assert_eq!(report.disconnected, 0, "{report:?}");
+        (report.complete == count).then_some(())
+    });
+}
+
+#[test]
+fn paused_watcher_continues_from_the_history_and_then_from_its_queue() {
+    let ensemble = start_small();
+    let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
+    churn(&ensemble, "/busy", 300);
+    ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", 15 << 20..17 << 20);
+
+    client.connection.send(&Op::exists("/busy", false)).unwrap();
+    assert_eq!(events_before_reply(&mut client.connection), 300_000);
+    ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", ..100_000);
+    ensemble.wait_for_metric(1, CLOSED, 0);
+}
+
+#[test]
+fn paused_watcher_is_disconnected_and_counted_beyond_the_history() {
+    let ensemble = start_small();
+    let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
+    churn(&ensemble, "/busy", 1_400);
+
+    let mut zxids = Vec::new();
+    while let Ok(Packet::Event { zxid, .. }) = client.connection.receive() {
+        zxids.push(zxid);
+    }
+    assert!(zxids.windows(2).all(|pair| pair[1] - pair[0] <= 1), "an event was skipped");
+    assert!((1..400_000).contains(&zxids.len()), "{} events", zxids.len());
+    ensemble.wait_for_metric(1, CLOSED, 1);
+    ensemble.wait_for_line(1, &["fallen too far behind"]);
+}
+
+#[test]
+fn late_event_follows_the_acl_and_the_identities_of_its_own_moment() {
+    // With the longer backlog, the events come from the history.
+    for thousands in [30, 200] {
+        let ensemble = start_small();
+        let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
+        let mut owner = ensemble.open(1);
+        owner.call(&Op::auth("digest", b"alice:secret"));
+        churn(&ensemble, "/busy", thousands);
+
+        owner.call(&Op::create("/busy/open", b"", PERSISTENT));
+        assert_eq!(owner.call(&Op::set_acl("/busy/open", 31, "auth", "")).err, 0);
+        assert_eq!(owner.call(&Op::set_data("/busy/open", b"", -1)).err, 0);
+        assert_eq!(owner.call(&Op::set_acl("/busy/open", 31, "world", "anyone")).err, 0);
+        churn(&ensemble, "/busy", thousands);
+
+        // The login comes too late for the change of the data, so only the creation is reported.
+        client.connection.send(&Op::auth("digest", b"alice:secret")).unwrap();
+        client.connection.send(&Op::ping()).unwrap();
+        let events: usize = (0..2).map(|_| events_before_reply(&mut client.connection)).sum();
+        assert_eq!(events, 2 * thousands * 1_000 + 1);
+    }
+}
+
+#[test]
+fn returning_client_that_reads_passes_those_that_only_watch() {
+    const OTHERS: usize = 40;
+    const THOUSANDS: usize = 20;
+    let ensemble = start_small();
+    let mut clients: Vec<_> = (0..=OTHERS).map(|_| Client::watching(&ensemble, TIMEOUT_MS, &BUSY)).collect();
+    clients.iter_mut().for_each(|client| client.reconnect(&ensemble));
+    churn(&ensemble, "/busy", THOUSANDS);
+    let mut holder = clients.pop().unwrap();
+    let sent_before = ensemble.metric(1, "packets_sent");
+
+    let sent = std::thread::scope(|scope| {
+        for mut client in clients {
+            client.connection.send(&list(&client, &BUSY)).unwrap();
+            let bytes = THOUSANDS as u64 * 1_000 * 37;
+            let stream = client.connection.into_stream();
+            scope.spawn(move || std::io::copy(&mut std::io::Read::take(stream, bytes), &mut std::io::sink()));
+        }
+
+        // Like some libraries, it sends its request only after the reply to its list.
+        holder.connection.send(&list(&holder, &BUSY)).unwrap();
+        let early = events_before_reply(&mut holder.connection);
+        holder.connection.send(&Op::exists("/busy", false)).unwrap();
+        assert_eq!(early + events_before_reply(&mut holder.connection), THOUSANDS * 1_000);
+        ensemble.metric(1, "packets_sent") - sent_before
+    });
+    assert!((sent as usize) < OTHERS * THOUSANDS * 1_000 * 3 / 4, "it has waited for {sent} packets");
+}
