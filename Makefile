@@ -191,7 +191,7 @@ fuzz: ## fuzz all decoders of external input: 10 minutes each (FUZZ=60 DECODERS=
 ##@ Measurements
 
 bench: ## benchmark single functions, and count system calls (ARGS="restore --sample-count 50")
-	@cargo bench --locked -p proto -p machine -p consensus --bench '*' -- $(ARGS)
+	@cargo bench --locked -p proto -p machine -p consensus -p node_core --bench '*' -- $(ARGS)
 	@$(if $(ARGS),,$(MAKE) system-calls)
 
 compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and etcd: two hours (ARGS="--rows set-32 --turns 1", ARGS=--store or STORMS=all)
@@ -202,6 +202,10 @@ compare: build zookeeper ## compare the optimized build with ZooKeeper 3.9.5 and
 compare-tls: build zookeeper ## compare reads and writes over TLS with ZooKeeper 3.9.5: ten minutes (ARGS=another/corral)
 	@$(NEED) members
 	@$(TOOL) tls -- $(ARGS)
+
+compare-watchers: build zookeeper ## take 10,000 watchers through bursts, beside ZooKeeper 3.9.5: 15 minutes (ARGS="corral leader creates")
+	@$(NEED) members
+	@$(TOOL) watchers -- $(ARGS)
 
 failover: build ## measure the pause after a kill (ARGS="--times 50"), and the table of faults as root (TABLE="--rows fsync")
 	@$(if $(CORRAL_TEST_SERVER),$(MAKE) zookeeper)
