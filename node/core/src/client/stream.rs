@@ -33,6 +33,11 @@ pub trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {
         false
     }
 
+    /// Whether the stream is known to have room for a write.
+    fn is_writable(&self) -> bool {
+        false
+    }
+
     /// Returns the socket that carries the stream, if there is one.
     fn socket(&mut self) -> Option<&mut TcpStream> {
         None
@@ -57,13 +62,20 @@ impl ClientStream for TcpStream {
     /// Asks the kernel. A read would not do: after a short read, tokio makes no system call until
     /// its event loop has reported the socket again.
     fn is_closed_by_client(&self) -> bool {
-        let mut socket = [PollFd::new(self, PollFlags::RDHUP)];
-        poll(&mut socket, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+        is_ready(self, PollFlags::RDHUP)
+    }
+
+    fn is_writable(&self) -> bool {
+        is_ready(self, PollFlags::OUT)
     }
 
     fn socket(&mut self) -> Option<&mut TcpStream> {
         Some(self)
     }
+}
+
+fn is_ready(socket: &TcpStream, condition: PollFlags) -> bool {
+    poll(&mut [PollFd::new(socket, condition)], Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
 }
 
 impl ClientStream for TlsStream<TcpStream> {
@@ -75,6 +87,10 @@ impl ClientStream for TlsStream<TcpStream> {
 
     fn is_closed_by_client(&self) -> bool {
         self.get_ref().0.is_closed_by_client()
+    }
+
+    fn is_writable(&self) -> bool {
+        self.get_ref().0.is_writable()
     }
 
     fn socket(&mut self) -> Option<&mut TcpStream> {

@@ -52,11 +52,7 @@ pub(in crate::client) async fn serve(
             // The runtime now looks at the sockets, and runs the tasks that they wake.
             Ok(SliceGranted) => yield_now().await,
             // After a pause of this process, timers can fire before the sockets are reported.
-            Err(ConnectionEnd::SessionTimeout)
-                if driver.connection.liveness.is_reading() && driver.stream.has_unread_bytes() =>
-            {
-                driver.connection.touch();
-            }
+            Err(ConnectionEnd::SessionTimeout) if driver.has_sign_of_life() => driver.connection.touch(),
             Err(end) => break end,
         }
     };
@@ -110,6 +106,15 @@ impl<S: ClientStream> Driver<'_, '_, S> {
                 self.last_pass_at = None;
                 ready!(self.poll_timer(cx));
             }
+        }
+    }
+
+    /// Whether the socket shows that the client has done what the member is waiting for.
+    fn has_sign_of_life(&self) -> bool {
+        if self.connection.liveness.is_reading() {
+            self.stream.has_unread_bytes()
+        } else {
+            self.stream.is_writable()
         }
     }
 

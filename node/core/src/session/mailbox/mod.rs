@@ -97,7 +97,14 @@ impl Mailbox {
 
     /// Enqueues one delivery and wakes the connection.
     pub fn push(&self, delivery: Delivery) {
-        self.push_and_unlock(self.state.lock(), |state| state.push_or_overflow(delivery));
+        self.push_all([delivery]);
+    }
+
+    /// Enqueues deliveries with no other between them, and wakes the connection.
+    pub(crate) fn push_all(&self, deliveries: impl IntoIterator<Item = Delivery>) {
+        self.push_and_unlock(self.state.lock(), |state| {
+            deliveries.into_iter().for_each(|delivery| state.push_or_overflow(delivery));
+        });
     }
 
     /// Enqueues the reply to a write. Returns the reads that the caller must answer next.

@@ -38,13 +38,12 @@ impl WatchManager {
             }
 
             // A reader that has fallen behind must not find the same events in the history again.
-            if table.has_subscribed(id) {
-                let skip = vec![ReaderUpdate::SkipTo(new.last_zxid())];
-                watcher.mailbox.push(Delivery::ReaderUpdates(old.last_zxid(), skip));
-            }
-            if let Some(delivery) = Delivery::missed_events(search.finish(), CatchUpCause::Snapshot) {
-                watcher.mailbox.push(delivery);
-            }
+            let skip =
+                || Delivery::ReaderUpdates(old.last_zxid(), vec![ReaderUpdate::SkipTo(new.last_zxid())]);
+            let missed = Delivery::missed_events(search.finish(), CatchUpCause::Snapshot);
+
+            // The reply to a ping between the two would promise the missed events too early.
+            watcher.mailbox.push_all(table.has_subscribed(id).then(skip).into_iter().chain(missed));
         }
     }
 }
