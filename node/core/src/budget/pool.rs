@@ -61,6 +61,11 @@ impl Pool {
         self.used() >= self.limit
     }
 
+    /// Whether what takes no turn has used up as much again as the limit.
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.used() >= 2 * self.limit
+    }
+
     /// Whether a message beyond its share would have to queue.
     pub(crate) fn is_contended(&self) -> bool {
         self.queue.has_waiters() || self.is_exhausted()
@@ -83,7 +88,8 @@ impl Pool {
 
     pub(super) fn release(&self, bytes: usize) {
         let before = self.used.fetch_sub(bytes, SeqCst);
-        if before >= self.limit && before - bytes < self.limit {
+        let falls_below = |level| before >= level && before - bytes < level;
+        if falls_below(self.limit) || falls_below(2 * self.limit) {
             self.queue.wake_first();
         }
     }

@@ -45,11 +45,11 @@
 //!
 //! # Backpressure
 //!
-//! The loop starts no request while the client does not read its replies, or while too many of its
-//! watches wait for replication. It stops reading the socket when the pipeline is full, so a
-//! backlog stays with its client. Only if the client may be blocked in a write do its requests go
-//! on. The [events](crate::events) of persistent watches wait in their queues until the client
-//! reads. All connections share one [`budget`](crate::budget) of memory and time.
+//! The loop answers no read while the client does not take its replies, unless the client may be
+//! blocked in a write to its socket. It starts no request while too many of the client's watches
+//! wait for replication. It stops reading the socket when the pipeline is full, so a backlog stays
+//! with its client. The [events](crate::events) of persistent watches wait in their queues until
+//! the client reads. All connections share one [`budget`](crate::budget) of memory and time.
 
 mod accept;
 mod attach_wait;

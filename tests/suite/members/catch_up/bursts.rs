@@ -1,5 +1,7 @@
 //! Tests that persistent watchers get all events of a burst, and hold up nobody.
 
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
@@ -53,6 +55,35 @@ fn watchers_of_a_follower_get_all_events_of_a_burst_and_of_the_end_of_a_large_se
 }
 
 #[test]
+fn pings_are_answered_while_a_read_waits_for_the_end_of_a_large_session() {
+    let ensemble = start(&format!("maxSessionTimeout={TIMEOUT_MS}"));
+    let [mut owner, mut reader, mut pinger] =
+        [(); 3].map(|()| Connection::open(ensemble.address(1), TIMEOUT_MS).0);
+    let creates: Vec<_> =
+        (0..200_000).map(|number| Op::create(&format!("/{number}"), b"", EPHEMERAL)).collect();
+    assert!(creates.chunks(2_000).all(|some| owner.call(&Op::multi(some)).multi_errors()[0] == 0));
+
+    let (pings, is_done) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let pings_beside_last_read = std::thread::scope(|scope| {
+        let _done = wait::StopOnDrop(&is_done);
+        scope.spawn(|| {
+            while !is_done.load(Relaxed) && pinger.call(&Op::ping()).err == 0 {
+                pings.fetch_add(1, Relaxed);
+            }
+        });
+
+        owner.send(&Op::close_session()).unwrap();
+        loop {
+            let before = pings.load(Relaxed);
+            if reader.call(&Op::exists("/0", false)).err != 0 {
+                break pings.load(Relaxed) - before;
+            }
+        }
+    });
+    assert!(pings_beside_last_read >= 10, "{pings_beside_last_read} pings");
+}
+
+#[test]
 fn paused_watcher_continues_from_the_history_and_then_from_its_queue() {
     let ensemble = start_small();
     let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
@@ -103,6 +134,28 @@ fn late_event_follows_the_acl_and_the_identities_of_its_own_moment() {
         let events: usize = (0..2).map(|_| events_before_reply(&mut client.connection)).sum();
         assert_eq!(events, 2 * thousands * 1_000 + 1);
     }
+}
+
+#[test]
+fn login_and_write_take_effect_behind_unread_events() {
+    let ensemble = start_small();
+    let mut client = Client::watching(&ensemble, TIMEOUT_MS, &BUSY);
+    client.call(&Op::create("/lock", b"", EPHEMERAL));
+    let (mut owner, login) = (ensemble.open(1), Op::auth("digest", b"alice:secret"));
+    owner.call(&login);
+    assert_eq!(owner.call(&Op::set_acl("/busy", 31, "auth", "")).err, 0);
+    create(&ensemble, &["/open"]);
+    client.call(&Op::add_watch("/open", 1));
+    churn(&ensemble, "/open", 50);
+
+    for request in [Op::ping(), login, Op::delete("/lock")] {
+        client.connection.send(&request).unwrap();
+    }
+    wait::until("the lock was free", || (owner.call(&Op::exists("/lock", false)).err != 0).then_some(()));
+    owner.call(&Op::set_data("/busy", b"", -1));
+
+    assert_eq!([(); 3].map(|()| events_before_reply(&mut client.connection)), [50_000, 0, 0]);
+    assert_eq!(client.ping(), ["/busy"]);
 }
 
 #[test]

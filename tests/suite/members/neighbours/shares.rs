@@ -15,7 +15,7 @@ const TIMEOUT_MS: i32 = 600_000;
 const VALUE_BYTES: usize = 1_000_000;
 
 #[test]
-fn slow_readers_delay_a_large_read_only_with_replaced_values_and_never_a_smaller_one() {
+fn slow_readers_of_large_values_delay_no_other_read_and_no_reconnect() {
     const READERS: usize = 20;
     let ensemble = start(1, "corral.memoryMaxMiB=204");
     let (mut client, session) = Connection::open(ensemble.address(1), TIMEOUT_MS);
@@ -48,17 +48,12 @@ fn slow_readers_delay_a_large_read_only_with_replaced_values_and_never_a_smaller
         ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", ..1 << 20);
 
         // Now only the replies keep their values, and seventeen of them exhaust the pool.
-        let mut large_reader = ensemble.open(1);
         succeed(&mut client, (0..READERS).map(|it| Op::set_data(&format!("/{it}"), &value, -1)));
-        large_reader.send(&Op::get_data("/0", false)).unwrap();
-        let waiting = || ensemble.metric(1, "outstanding_requests");
-        let is_exhausted = || ensemble.metric(1, "corral_client_buffer_bytes") >= 16 << 20;
-        wait::until("a large reply waited", || (is_exhausted() && waiting() > 0).then_some(()));
-        succeed(&mut client, [Op::get_data("/config", false)]);
+        succeed(&mut client, [Op::get_data("/config", false), Op::get_data("/0", false)]);
         let (mut returned, _) =
             Connection::connect(ensemble.address(1), &ConnectRequest::resume(&session, 0));
         succeed(&mut returned, [Op::ping()]);
-        assert!(waiting() > 0, "the small requests have waited for the large replies");
+        ensemble.wait_for_metric_in(1, "corral_client_buffer_bytes", (READERS * VALUE_BYTES) as i64..);
     });
 }
 

@@ -7,10 +7,10 @@ use proto::OpCode;
 use proto::limits::{
     CONNECTION_ALLOWANCE_BYTES, ENDING_ITEMS_MAX, MULTI_COST_FACTOR, WRITES_IN_FLIGHT_BYTES_MAX,
 };
+use proto::request::Read;
 use tokio::time::Instant;
 
-use super::Connection;
-use crate::budget::Account;
+use super::{Connection, Outbox};
 use crate::client::catch_up::Due;
 use crate::client::client_state::ClientState;
 use crate::client::pipeline::LocalRequest;
@@ -80,15 +80,25 @@ pub(super) fn admit_reply(
     machine: &Machine,
     client: &ClientState,
     request: Option<&LocalRequest>,
-    account: &mut Account,
+    outbox: &mut Outbox,
     waker: &Waker,
 ) -> bool {
+    let pinned_bytes_min = outbox.pinned_bytes_min();
+    let account = &mut outbox.account;
     if !account.pool().is_contended() {
         return true;
     }
 
     let bytes = match request {
         Some(LocalRequest::Read(read)) => match machine.estimate_reply(read, client.session) {
+            // The value takes no memory until it is replaced, and a slow client is closed then.
+            bytes
+                if matches!(read, Read::GetData { .. })
+                    && bytes >= pinned_bytes_min
+                    && !account.pool().is_overdrawn() =>
+            {
+                0
+            }
             // The estimate assumes short names, so only the reply itself shows that it is small.
             bytes if account.pool().is_within_share(bytes) => {
                 let reply = machine.read(read, client.session, client.as_identities());

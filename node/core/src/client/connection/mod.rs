@@ -245,7 +245,7 @@ impl<'a> Connection<'a> {
         self.replicate_due_watches(now);
         self.publish_statistics();
         let has_freed_memory = self.release_shares(now);
-        self.check_replaced_values()?;
+        self.check_replaced_values(now)?;
         self.plan_io(intake, now);
 
         let may_decode_more = match intake {
@@ -339,8 +339,8 @@ impl<'a> Connection<'a> {
     }
 
     /// Ends the connection of a slow client if writes have left too many values to unsent replies.
-    fn check_replaced_values(&self) -> Result<(), ConnectionEnd> {
-        let is_slow = self.liveness.is_write_blocked();
+    fn check_replaced_values(&self, now: Instant) -> Result<(), ConnectionEnd> {
+        let is_slow = self.liveness.is_write_blocked() && self.liveness.is_slow(now);
         if is_slow && self.outbox.account.overdraws_pool() && self.outbox.has_replaced_value() {
             return Err(ConnectionEnd::ClosedByServer(CloseReason::SlowReader));
         }

@@ -105,8 +105,7 @@ impl Connection<'_> {
     /// Starts the requests that the pipeline allows, with at most one read lock on the replica.
     /// Returns whether more may be allowed.
     pub(super) fn start_requests(&mut self, now: Instant) -> Result<bool, ConnectionEnd> {
-        // Backpressure: a client that does not read its replies gets no further ones.
-        if self.phase.is_closing() || !self.lease.is_valid() || self.outbox.space() == 0 {
+        if self.phase.is_closing() || !self.lease.is_valid() {
             return Ok(false);
         }
 
@@ -166,10 +165,22 @@ impl Connection<'_> {
         Ok(false)
     }
 
+    /// The bytes for which local requests may be answered; the last reply may exceed them.
+    ///
+    /// A client that does not read its replies gets no further ones. But it may only be behind with
+    /// its events, so its writes and logins still take effect, and a ping does not hold them up.
+    fn reply_space(&self) -> usize {
+        let unencoded = self.mailbox.reply_bytes();
+        let is_urgent =
+            self.pipeline.logs_in_next() || matches!(self.pipeline.first_local(), Some(LocalRequest::Ping));
+        let has_room_for_one = is_urgent && unencoded < SMALL_SEND_BYTES;
+        self.outbox.space().saturating_sub(unencoded).max(usize::from(has_room_for_one))
+    }
+
     /// Answers the next request without the replica's lock, if it is a ping that waits for nothing.
     fn answer_ping(&mut self, now: Instant) -> bool {
         let is_ping = matches!(self.pipeline.first_local(), Some(LocalRequest::Ping));
-        if !is_ping || self.client.catch_up.is_due() || self.outbox.space() <= self.mailbox.reply_bytes() {
+        if !is_ping || self.client.catch_up.is_due() || self.reply_space() == 0 {
             return false;
         }
         let Some((info, _)) = self.pipeline.take_local_request() else { return false };
@@ -238,8 +249,8 @@ impl Connection<'_> {
     /// Answers requests until their replies fill the outbox. Returns false if the next one must
     /// wait for the socket or for its turn.
     fn answer_local_requests(&mut self, now: Instant) -> bool {
+        let space = self.reply_space();
         let Self { context, client, pipeline, mailbox, outbox, replies, traffic, calls, waker, .. } = self;
-        let space = outbox.space().saturating_sub(mailbox.reply_bytes());
         if space == 0 {
             return false;
         }
@@ -267,7 +278,7 @@ impl Connection<'_> {
                     break;
                 }
 
-                may_go_on = admit_reply(machine, client, pipeline.first_local(), &mut outbox.account, waker);
+                may_go_on = admit_reply(machine, client, pipeline.first_local(), outbox, waker);
                 if !may_go_on {
                     break;
                 }
