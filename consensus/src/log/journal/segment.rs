@@ -23,10 +23,11 @@ pub(super) const HEADER_SIZE: usize = 8 + 4 + 4;
 const SEGMENT: &str = "journal-";
 const SPARE: &str = "spare-";
 
-/// Bytes of one write of zeros: one page. Linux caches a file in units as large as the writes that
-/// created it (large folios). Each later frame makes its whole unit dirty, and the I/O statistics
-/// of the process count all of that as written.
-const FILL_WRITE_BYTES: usize = 4 << 10;
+/// Bytes of one write of zeros. Linux caches a file in units as large as the writes that created
+/// it (large folios), and each later write and sync of a frame visits all blocks of its unit. The
+/// I/O statistics of the process count the whole unit, although only the changed blocks are
+/// written. Smaller units would correct that figure, but cost more CPU time.
+const FILL_WRITE_BYTES: usize = 64 << 10;
 
 /// A file with frames.
 #[derive(Debug)]
