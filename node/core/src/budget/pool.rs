@@ -61,9 +61,10 @@ impl Pool {
         self.used() >= self.limit
     }
 
-    /// Whether what takes no turn has used up as much again as the limit.
-    pub(crate) fn is_overdrawn(&self) -> bool {
-        self.used() >= 2 * self.limit
+    /// Whether a reply may pin a value without a turn. That needs no memory until the value is
+    /// replaced. But such values must not keep the pool exhausted for a message that waits.
+    pub(crate) fn admits_pinned_value(&self) -> bool {
+        !self.queue.has_waiters() && self.used() < 2 * self.limit
     }
 
     /// Whether a message beyond its share would have to queue.
@@ -88,8 +89,7 @@ impl Pool {
 
     pub(super) fn release(&self, bytes: usize) {
         let before = self.used.fetch_sub(bytes, SeqCst);
-        let falls_below = |level| before >= level && before - bytes < level;
-        if falls_below(self.limit) || falls_below(2 * self.limit) {
+        if before >= self.limit && before - bytes < self.limit {
             self.queue.wake_first();
         }
     }

@@ -91,11 +91,10 @@ pub(super) fn admit_reply(
 
     let bytes = match request {
         Some(LocalRequest::Read(read)) => match machine.estimate_reply(read, client.session) {
-            // The value takes no memory until it is replaced, and a slow client is closed then.
             bytes
                 if matches!(read, Read::GetData { .. })
                     && bytes >= pinned_bytes_min
-                    && !account.pool().is_overdrawn() =>
+                    && account.pool().admits_pinned_value() =>
             {
                 0
             }
