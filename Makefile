@@ -203,7 +203,7 @@ compare-tls: build zookeeper ## compare reads and writes over TLS with ZooKeeper
 	@$(NEED) members
 	@$(TOOL) tls -- $(ARGS)
 
-compare-watchers: build zookeeper ## take 10,000 watchers through bursts, beside ZooKeeper 3.9.5: 15 minutes (ARGS="corral leader creates")
+compare-watchers: build zookeeper ## take 10,000 watchers through bursts, beside ZooKeeper 3.9.5: 12 minutes (ARGS="corral leader creates")
 	@$(NEED) members
 	@$(TOOL) watchers -- $(ARGS)
 
