@@ -1,5 +1,7 @@
 //! Creates the data of a member of a new ensemble from records that arrive over time.
 
+use std::path::PathBuf;
+
 use machine::{Record, RecordKey};
 use proto::ClusterId;
 
@@ -38,6 +40,11 @@ impl NewMember {
     /// A [`Fault`] of the disk.
     pub fn write(&self, changes: &[(RecordKey, Option<Record>)]) -> Result<(), Fault> {
         self.draft.write(changes)
+    }
+
+    /// The directory that becomes that of the state. Files that the caller adds move with it.
+    pub fn state_dir(&self) -> PathBuf {
+        self.dirs.new_state()
     }
 
     /// Writes all records so far to disk, so that [`Self::finish`] has little left to do.

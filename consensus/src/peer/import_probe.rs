@@ -1,6 +1,7 @@
 //! Lets members that wait to import ZooKeeper's files find out which of them has the newest.
 
 use std::collections::BTreeMap;
+use std::error::Error as _;
 
 use futures_util::future::join_all;
 use proto::limits::PEER_REPLY_TIMEOUT;
@@ -19,14 +20,16 @@ use crate::Fault;
 use crate::runtime::tasks::Tasks;
 
 /// What a member that waits to import learns about a voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImportPeer {
     /// It waits too, with files that reach this far.
     Waiting(ImportPosition),
     /// It runs without any data.
     Empty,
-    /// It has the data of an ensemble that lists the asking member.
+    /// It has the data of an ensemble that the asking member can join.
     Member(ClusterId),
+    /// It has answered, but the import cannot go on with it, for this reason.
+    Unusable(String),
 }
 
 impl ClusterProbe {
@@ -49,7 +52,7 @@ impl ClusterProbe {
         Ok(result)
     }
 
-    /// Asks the other voters. Leaves out those that are silent, or have other data.
+    /// Asks the other voters. Leaves out those that are silent.
     pub async fn ask_imports(&self) -> BTreeMap<MemberId, ImportPeer> {
         let others = self.config.members.keys().filter(|id| **id != self.config.member);
         let answers = others.map(|id| async { Some((*id, self.ask_import(*id).await?)) });
@@ -62,19 +65,31 @@ impl ClusterProbe {
 
         match reply.map(Response::into_inner) {
             Ok(position) if position.member == peer.get() => Some(ImportPeer::Waiting(position)),
-            Err(status) if status.code() == Code::Unimplemented => self.ask_started_member(peer).await,
-            _ => None,
+            Ok(position) => {
+                Some(ImportPeer::Unusable(format!("member {} is at its address", position.member)))
+            }
+            Err(status) if status.code() == Code::Unimplemented => Some(self.ask_started_member(peer).await),
+            // An error of the transport has a cause. An answer has only a message.
+            Err(status) if status.source().is_some() => None,
+            Err(status) => Some(ImportPeer::Unusable(status.message().to_owned())),
         }
     }
 
-    async fn ask_started_member(&self, peer: MemberId) -> Option<ImportPeer> {
-        let disk = ask_disk(&self.config, &self.network, peer).await?;
-        let lists_this_member = disk.members.contains(&self.config.member.get());
+    async fn ask_started_member(&self, peer: MemberId) -> ImportPeer {
+        let unusable = |reason: &str| ImportPeer::Unusable(reason.to_owned());
+        let Some(disk) = ask_disk(&self.config, &self.network, peer).await else {
+            return unusable("the server at its address does not describe its data, and may have another id");
+        };
+
+        // As in ZooKeeper, an observer needs a server line only in its own file.
+        let is_observer = self.config.observers.contains_key(&self.config.member);
+        let may_join = is_observer || disk.members.contains(&self.config.member.get());
 
         match (disk.has_data(), disk.cluster) {
-            (false, None) => Some(ImportPeer::Empty),
-            (true, Some(cluster)) if lists_this_member => Some(ImportPeer::Member(cluster)),
-            _ => None,
+            (false, None) => ImportPeer::Empty,
+            (false, Some(_)) => unusable("it has joined an ensemble, and waits for the data of its leader"),
+            (true, Some(cluster)) if may_join => ImportPeer::Member(cluster),
+            (true, _) => unusable("it has the data of an ensemble that does not list this member"),
         }
     }
 }

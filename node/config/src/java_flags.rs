@@ -8,7 +8,7 @@ use super::host::HostEnvironment;
 use super::properties::{JAVA_VARIABLES, Property, parse_java_flag, parse_java_flags};
 use super::settings::{Note, NoteKind, Settings};
 use super::shell_file::{self, Statement, UNKNOWN, Variables};
-use super::{keys, read_error};
+use super::{java_monitoring, keys, read_error};
 
 /// Scripts beside `zoo.cfg`, in the order in which they are read. The first one is Debian's.
 const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
@@ -38,6 +38,8 @@ pub(super) const AUTOCREATE_DISABLE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
 pub(super) struct JavaFlags {
     pub(super) properties: Vec<Property>,
     pub(super) notes: Vec<Note>,
+    /// The notes about JMX and Java agents. They are among `notes` too.
+    pub(super) monitoring: Vec<Note>,
     /// The environment as the scripts leave it.
     variables: Variables,
 }
@@ -89,6 +91,8 @@ impl JavaFlags {
             flags.properties.extend(parse_java_flags(value, name));
         }
         flags.name_unread_variables(&variables);
+        flags.monitoring = java_monitoring::review(&variables, &[]);
+        flags.notes.extend(flags.monitoring.clone());
         Ok(Self { variables, ..flags })
     }
 
@@ -97,7 +101,9 @@ impl JavaFlags {
         let [first, second, last] = JAVA_VARIABLES
             .map(|name| variables.get(name).map(|flags| parse_java_flags(flags, name)).unwrap_or_default());
         let given = arguments.iter().filter_map(|word| parse_java_flag(word, SettingLocation::Unspecified));
-        Self { properties: [first, second, given.collect(), last].concat(), notes: Vec::new(), variables }
+        let properties = [first, second, given.collect(), last].concat();
+        let monitoring = java_monitoring::review(&variables, arguments);
+        Self { properties, notes: monitoring.clone(), monitoring, variables }
     }
 
     /// Warns of flags that other start scripts may pass to Java, such as Kafka's `EXTRA_ARGS`.

@@ -28,6 +28,7 @@ mod error;
 mod host;
 mod jaas;
 mod java_flags;
+mod java_monitoring;
 mod kerberos;
 mod keys;
 mod listen_address;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::java_flags::JavaFlags;
 use super::properties::{self, Property};
 use super::security::tls;
-use super::settings::Settings;
+use super::settings::{Note, Settings};
 use super::spelling::{LenientSetting, fault_of_flag, fault_of_line, is_bare_flag};
 use super::{
     ClientAuth, Config, ConfigError, HostEnvironment, Secret, ServerLine, TlsConfig, jaas, keys, read_error,
@@ -100,6 +100,11 @@ impl ZooKeeperConfig {
     /// Replaces the flags from the scripts by those of the server's running process.
     pub fn set_process(&mut self, variables: BTreeMap<String, String>, arguments: &[&str]) {
         self.flags = JavaFlags::of_process(variables, arguments);
+    }
+
+    /// Warnings about the server's settings for JMX and Java agents.
+    pub fn java_monitoring(&self) -> &[Note] {
+        &self.flags.monitoring
     }
 
     /// The settings that ZooKeeper reads, without prefix.

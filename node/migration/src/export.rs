@@ -24,6 +24,9 @@ const OWN_SNAPSHOT: &str = "export";
 /// Describes the export from which a `version-2` has begun. ZooKeeper ignores the file.
 const INSTALLED: &str = "from-corral";
 
+/// Has the last zxid of that export, in decimal. `corral export` writes it too.
+const EXPORTED_ZXID: &str = "from-corral-zxid";
+
 /// Writes the folder `version-2` in `parent`, and prints what ZooKeeper needs for it.
 ///
 /// # Errors
@@ -73,6 +76,12 @@ pub(super) fn delete_own(control: &Control) -> io::Result<()> {
 /// The export with which the data of this server has begun. It may have served since.
 pub(super) fn installed(server: &ZooKeeperConfig) -> Option<Export> {
     serde_json::from_slice(&fs::read(server.data_dir.join(FOLDER).join(INSTALLED)).ok()?).ok()
+}
+
+/// The zxid up to which the `version-2` in `data_dir` has its data from Corral, or zero.
+pub(super) fn installed_zxid(data_dir: &Path) -> Zxid {
+    let text = fs::read_to_string(data_dir.join(FOLDER).join(EXPORTED_ZXID)).unwrap_or_default();
+    text.parse().map_or(Zxid::ZERO, Zxid::new)
 }
 
 /// Checks that this host has the data of this server, and that this user can replace it by a state
@@ -146,7 +155,8 @@ fn write_draft(
     write(&snapshot)?;
     snapshot.sync_all()?;
     let epoch = (zxid >> 32).to_string();
-    let files = [("currentEpoch", epoch.as_str()), ("acceptedEpoch", &epoch)];
+    let files =
+        [("currentEpoch", epoch.as_str()), ("acceptedEpoch", &epoch), (EXPORTED_ZXID, &zxid.to_string())];
     for (name, text) in files.into_iter().chain(description.map(|text| (INSTALLED, text))) {
         let mut file = File::create(draft.join(name))?;
         file.write_all(text.as_bytes())?;

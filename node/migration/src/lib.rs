@@ -30,7 +30,8 @@
 //! The way back uses the same parts: the members retire (`retirement`) and [`export`] their state,
 //! and a majority promises not to serve again. Then the agents give the newest export to
 //! ZooKeeper's servers. [`import`] converts the files of stopped servers instead of following.
-//! [`finish`] ends the way back, and frees the member from ZooKeeper's package.
+//! [`finish`] ends the way back, and frees the member from ZooKeeper's package. If ZooKeeper has
+//! served from its old files in between, `seen_data` keeps the member from starting.
 
 pub mod agent;
 mod control;
@@ -46,10 +47,12 @@ mod record;
 mod report;
 mod retirement;
 mod review;
+mod seen_data;
 mod start;
 mod supervision;
 
 pub use report::{Report, Request};
+pub use seen_data::record_present_files;
 pub use start::{Prepared, Source, prepare};
 pub use supervision::Supervision;
 

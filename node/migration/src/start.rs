@@ -11,7 +11,7 @@ use super::control::Control;
 use super::follow::{self, OldEnsemble};
 use super::record::MigrationRecord;
 use super::report::{Phase, Report};
-use super::{Print, Supervision, export, import, retirement};
+use super::{Print, Supervision, export, import, retirement, seen_data};
 
 /// The ensemble that a member without data follows.
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +72,7 @@ pub fn prepare(
     let control = Control::of(config);
     let has_foreign_data = control.data.exist() && !control.has_begun();
     if from.is_none() && (has_foreign_data || !control.folder.exists()) {
+        seen_data::check(config)?;
         return import::deferred::complete(config, runtime, print);
     }
     ensure!(
@@ -95,6 +96,7 @@ pub fn prepare(
         Ok(Prepared::Serve { supervision: Some(Box::new(supervision)), in_memory: in_memory.map(Box::new) })
     };
     if !will_follow && !record.is_retired {
+        seen_data::check(config)?;
         return serve(None);
     }
     if record.discards_data {

@@ -199,6 +199,8 @@ async fn serve(
     };
 
     container::advice::log_usage();
+    // Even a member that is stopped at once must have the record.
+    tokio::task::block_in_place(|| node_migration::record_present_files(&consensus));
     let pid_files = PidFile::create_all(&consensus.data_dir, pid_file);
     last_data_dir(zoo_cfg).inspect(|last| last.record(&consensus.data_dir));
     let cause = tokio::select! {

@@ -135,7 +135,7 @@ impl Mirror {
         let internal = self.descendants("/zookeeper").filter(|(path, _)| path.as_str() != CONFIG);
         let internal = internal.flat_map(|(_, znode)| [znode.mzxid.to_wire(), znode.aversion.into()]);
         let facts = sessions.chain(internal).map(i64::cast_unsigned);
-        let facts = facts.chain([self.digest, feature_level.number().into()]);
+        let facts = facts.chain([self.digest.utf8(), feature_level.number().into()]);
         let mix = |hash: u64, fact: u64| (hash.rotate_left(23) ^ fact).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let epoch = epoch.max(self.last_zxid().get() >> 32);
         ClusterId::new((epoch << 32 | facts.fold(1, mix) >> 32).max(1))

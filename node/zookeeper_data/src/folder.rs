@@ -113,7 +113,7 @@ fn replay<R: Read>(
 }
 
 /// The files with this prefix and a zxid in their name, oldest first.
-fn list(folder: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>> {
+pub(crate) fn list(folder: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>> {
     let entries = fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let numbered = |file: PathBuf| {
         let digits = file
@@ -131,7 +131,7 @@ fn list(folder: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>> {
 }
 
 /// A single server has no such file, and epoch 0.
-fn read_epoch(file: &Path) -> Result<u64> {
+pub(crate) fn read_epoch(file: &Path) -> Result<u64> {
     let epoch = match fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Some(0),
         text => text.with_context(|| format!("cannot read {}", file.display()))?.trim().parse::<u32>().ok(),

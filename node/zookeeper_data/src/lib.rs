@@ -2,6 +2,7 @@
 //!
 //! Both sources begin with a snapshot and continue with transactions, and both fill a [`Mirror`].
 //! [`convert`] turns that into the records of Corral, and [`export`] goes the other way.
+//! [`later_writes`] finds out whether a server has taken writes since its data was converted.
 
 mod compression;
 mod config_znode;
@@ -9,6 +10,7 @@ pub mod convert;
 pub mod export;
 pub mod folder;
 mod input;
+pub mod later_writes;
 pub mod learner;
 pub mod log;
 mod mirror;

@@ -36,6 +36,8 @@ pub struct Txn {
     pub(crate) time: i64,
     /// Empty if the request has failed.
     pub(crate) effects: Vec<Effect>,
+    /// Whether the server has deleted a container or a TTL znode by itself.
+    pub(crate) is_cleanup: bool,
     /// The digest of the tree afterwards, from ZooKeeper 3.6 on.
     pub(crate) digest: Option<u64>,
 }
@@ -75,12 +77,25 @@ impl Txn {
         let input = &mut Input::new(entry);
         let (session, _xid) = (SessionId::from_wire(input.long()?), input.int()?);
         let (zxid, time) = (input.zxid()?, input.long()?);
-        let effects = match input.int()? {
+        let kind = input.int()?;
+        let effects = match kind {
             MULTI => multi(input, session)?,
             kind => Vec::from_iter(effect(kind, input, session)?),
         };
         let digest = digest(input.rest()).filter(|_| !effects.is_empty());
-        Ok(Self { session, zxid, time, effects, digest })
+        Ok(Self { session, zxid, time, effects, is_cleanup: kind == DELETE_CONTAINER, digest })
+    }
+
+    /// The first znode that a client has changed. The end of a session does not count.
+    pub(crate) fn written_path(&self) -> Option<&ZnodePath> {
+        let mut effects = self.effects.iter().filter(|_| !self.is_cleanup);
+        effects.find_map(|effect| match effect {
+            Effect::Create { path, .. }
+            | Effect::Delete(path)
+            | Effect::SetData { path, .. }
+            | Effect::SetAcl { path, .. } => Some(path),
+            Effect::Reconfig(_) | Effect::OpenSession { .. } | Effect::CloseSession(_) => None,
+        })
     }
 
     /// The new server lines, if this is a reconfiguration.

@@ -6,13 +6,15 @@ use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use consensus::offline::NewMember;
+use consensus::offline::{DataDirs, NewMember};
 use machine::{Machine, MachineDraft};
 use node_config::ListenAddress;
 use node_core::imported_deletions;
 use node_server::server::Server;
 use parking_lot::Mutex;
 use proto::ClusterId;
+use zookeeper_data::convert::epoch_of;
+use zookeeper_data::later_writes::end_of_epoch;
 
 use super::attempt::Attempt;
 use super::follower::{Follower, Progress};
@@ -24,6 +26,7 @@ use super::{inspection, takeover_search};
 use crate::record::{Consent, MigrationRecord, Origin};
 use crate::report::{Phase, Report, Request};
 use crate::review::{FindingKind, describe, feature_level, review_state};
+use crate::seen_data;
 use crate::start::Process;
 
 /// Pause between two steps, and between two barriers while the member is armed.
@@ -262,6 +265,8 @@ impl Supervisor<'_> {
         let state = if let Outcome::Join(cluster) = *outcome {
             process.update(|record| record.set_origin(Origin { cluster: cluster.get(), zxid: None, at }))?;
             member.join(cluster)?;
+            let seen = end_of_epoch(epoch_of(cluster).max(progress.epoch));
+            seen_data::record(&DataDirs::of(&process.config.consensus).state, seen)?;
             (process.print)(&format!("joined      the ensemble {cluster}, whose leader sends the data"));
             None
         } else {
@@ -272,6 +277,8 @@ impl Supervisor<'_> {
             draft.write(changes);
             let (cluster, zxid) = (globals.cluster.map_or(0, ClusterId::get), Some(mirror.last_zxid().get()));
             process.update(|record| record.set_origin(Origin { cluster, zxid, at }))?;
+            // The leader's log may end with proposals that it has never committed.
+            seen_data::record(&member.state_dir(), end_of_epoch(connection.epoch))?;
             member.finish(globals.cluster)?;
             (process.print)(&format!(
                 "taken over  {}. Never start ZooKeeper with its old data",

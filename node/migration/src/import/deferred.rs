@@ -24,10 +24,12 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
+use zookeeper_data::convert::epoch_of;
 use zookeeper_data::folder::ServerData;
+use zookeeper_data::later_writes::end_of_epoch;
 
 use super::Import;
-use crate::{Prepared, Print};
+use crate::{Prepared, Print, seen_data};
 
 /// Pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -106,6 +108,9 @@ fn take(role: Role, import: &Import<'_>, data: ServerData, config: &Config) -> R
             let deletions = data.mirror.deletions(data.mirror.last_zxid());
             imported_deletions::write(&config.consensus.data_dir, &deletions)?;
             member.join(cluster)?;
+            // Another server's files may reach further than this member's, within that epoch.
+            let seen = end_of_epoch(epoch_of(cluster)).max(data.mirror.last_zxid());
+            seen_data::record(&DataDirs::of(&config.consensus).state, seen)?;
 
             (import.print)(&format!("joined      the ensemble {cluster}, whose leader sends the data"));
             Ok(())
@@ -124,9 +129,11 @@ enum Role {
 }
 
 /// Why a member has no role yet.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Obstacle {
     Silent(Vec<u64>),
+    /// This voter has answered, but is of no use for this reason.
+    Unusable(u64, String),
     NewerFiles,
     /// Only these voters have files.
     Minority(Vec<u64>),
@@ -153,19 +160,26 @@ impl Comparison {
     async fn wait_for_role(&self, probe: &ClusterProbe) -> Result<Role> {
         let log_limiter = LogLimiter::default();
         loop {
-            match self.decide(&probe.ask_imports().await) {
+            let obstacle = match self.decide(&probe.ask_imports().await) {
                 Ok(role) => return Ok(role),
-                Err(Obstacle::Minority(ids)) => bail!(
+                Err(obstacle) => obstacle,
+            };
+
+            match &obstacle {
+                Obstacle::Minority(ids) => bail!(
                     "acknowledged writes may be missing: of the voters {:?}, only {ids:?} have files of ZooKeeper. \
                      Give the others their files, or run `corral import --accept-data-loss`",
                     self.voters
                 ),
-                Err(Obstacle::Silent(voters)) if log_limiter.allows(&voters) => tracing::info!(
+                Obstacle::Silent(voters) if log_limiter.allows(&obstacle) => tracing::info!(
                     ?voters,
                     "the import waits for these voters, which may have newer files: run `corral import` for each, \
                      and start it. A voter without files of ZooKeeper must start empty"
                 ),
-                Err(_) => {}
+                Obstacle::Unusable(voter, reason) if log_limiter.allows(&obstacle) => {
+                    tracing::info!(voter, reason, "the import waits for this voter, although it answers");
+                }
+                _ => {}
             }
             sleep(PAUSE).await;
         }
@@ -174,11 +188,13 @@ impl Comparison {
     fn decide(&self, peers: &BTreeMap<MemberId, ImportPeer>) -> Result<Role, Obstacle> {
         let own = self.own;
         let mut positions = Vec::from_iter(self.voters.contains(&own.member).then_some(own));
-        for peer in peers.values() {
-            match *peer {
-                ImportPeer::Member(cluster) => return Ok(Role::Joiner(cluster)),
-                ImportPeer::Waiting(position) => positions.push(position),
+        let mut unusable = None;
+        for (id, peer) in peers {
+            match peer {
+                ImportPeer::Member(cluster) => return Ok(Role::Joiner(*cluster)),
+                ImportPeer::Waiting(position) => positions.push(*position),
                 ImportPeer::Empty => {}
+                ImportPeer::Unusable(reason) => unusable = Some(Obstacle::Unusable(id.get(), reason.clone())),
             }
         }
 
@@ -187,7 +203,9 @@ impl Comparison {
         let newest = positions.iter().max_by_key(|it| (it.current_epoch, it.last_zxid, it.member));
         let is_majority = 2 * positions.len() > self.voters.len();
 
-        if !silent.is_empty() {
+        if let Some(unusable) = unusable {
+            Err(unusable)
+        } else if !silent.is_empty() {
             Err(Obstacle::Silent(silent))
         } else if newest != Some(&own) {
             Err(Obstacle::NewerFiles)
@@ -203,7 +221,7 @@ impl Comparison {
 
 #[cfg(test)]
 mod tests {
-    use ImportPeer::{Empty, Member, Waiting};
+    use ImportPeer::{Empty, Member, Unusable, Waiting};
 
     use super::*;
 
@@ -225,6 +243,7 @@ mod tests {
             (waiting(1, 4, 70), waiting(3, 4, 70), Err(Obstacle::NewerFiles)),
             (waiting(1, 4, 69), None, Err(Obstacle::Silent(vec![3]))),
             (Some(Empty), Some(Empty), Err(Obstacle::Minority(vec![2]))),
+            (waiting(1, 4, 69), Some(Unusable("why".into())), Err(Obstacle::Unusable(3, "why".into()))),
             (None, Some(Member(cluster)), Ok(Role::Joiner(cluster))),
         ] {
             let answers = [(1, first), (3, third)].into_iter();

@@ -17,12 +17,12 @@ use node_core::imported_deletions;
 use zookeeper_data::folder::{self, FOLDER, ServerData};
 
 use self::deferred::Consent;
-use super::Print;
 use super::old_servers::running_at;
 use super::review::{
     check_digest, describe, feature_level, review_files, review_settings, review_start, review_state,
     special_quorum_key,
 };
+use super::{Print, seen_data};
 
 /// Records that are written at a time.
 const RECORDS_PER_WRITE: usize = 10_000;
@@ -51,6 +51,9 @@ impl Import<'_> {
     /// The files are damaged or may lack acknowledged writes, or the member has data.
     pub fn run(&self, new: &Config) -> Result<()> {
         let dirs = DataDirs::of(&new.consensus);
+        if !self.is_rehearsal {
+            seen_data::check(new)?;
+        }
         ensure!(
             self.is_rehearsal || !dirs.exist(),
             "member {} has data already, so it needs no import. Only to give up all its writes and return to \
@@ -131,6 +134,7 @@ impl Import<'_> {
             member.write(some)?;
         }
         imported_deletions::write(&new.consensus.data_dir, &mirror.deletions(globals.last_zxid))?;
+        seen_data::record(&member.state_dir(), mirror.last_zxid())?;
         member.finish(globals.cluster)?;
         (self.print)(&format!("imported    {}", describe(&mirror)));
         let ensemble = globals.cluster.context("the state has no cluster id")?;

@@ -211,7 +211,12 @@ pub(super) fn review_files(old: &ZooKeeperConfig, new: &Config) -> Vec<Finding> 
              with the switch",
         )
     });
+    let monitoring = old
+        .java_monitoring()
+        .iter()
+        .map(|note| FindingKind::Note.with(format!("`{}`: {}", note.key, note.text)));
     spellings
+        .chain(monitoring)
         .chain(passwords)
         .chain(new.tls.iter().flat_map(|tls| tls::review_tls(&settings, tls, host)))
         .collect()
@@ -241,6 +246,11 @@ pub(super) fn special_quorum_key<'a>(
 /// Fails if the tree is known to differ from ZooKeeper's.
 pub(super) fn check_digest(mirror: &Mirror, is_ignored: bool) -> Result<()> {
     match mirror.verification() {
+        Verification::DiffersSince(zxid) if !is_ignored && mirror.depends_on_charset() => bail!(
+            "the tree differs from ZooKeeper's digest since {zxid}. Some names of znodes are not ASCII, so the \
+             likely cause is that its servers use another charset than UTF-8, ASCII or ISO 8859-1. Otherwise \
+             data is missing. --ignore-digest accepts both"
+        ),
         Verification::DiffersSince(zxid) if !is_ignored => bail!(
             "the tree differs from ZooKeeper's digest since {zxid}: data is missing, or its servers \
              differ from each other. --ignore-digest accepts this"

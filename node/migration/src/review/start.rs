@@ -34,6 +34,12 @@ pub(crate) fn review_start(new: &Config, old_ports: &[u16]) -> Vec<Finding> {
              from Corral's file",
         ));
     }
+    if new.admin.as_ref().is_some_and(|admin| !admin.serves_other_hosts) {
+        findings.push(Note.with(
+            "the AdminServer answers other hosts only `ruok`: if monitors call it from there, set \
+             `admin.serverAddress=0.0.0.0`",
+        ));
+    }
     if new.auth.sasl.as_ref().is_some_and(|sasl| sasl.kerberos.is_some()) {
         findings.push(Note.with(
             "the clients' tickets cannot be seen: one that has passed a middle realm needs `[capaths]` in the \

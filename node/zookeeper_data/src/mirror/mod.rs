@@ -4,6 +4,7 @@
 //! Replay still gives the exact state: each effect assigns absolute values and ignores a missing
 //! znode. A create or delete removes a whole subtree, whose creation then follows again.
 mod deletions;
+mod digest;
 #[cfg(test)]
 pub(crate) mod tests;
 mod znode;
@@ -17,6 +18,7 @@ use proto::{Acl, ArcSlice, SessionId, ZnodePath, Zxid};
 
 use crate::txn::{Effect, Txn};
 use deletions::RecentDeletions;
+use digest::TreeDigest;
 pub(crate) use znode::Znode;
 
 /// The state of a ZooKeeper server.
@@ -33,7 +35,7 @@ pub struct Mirror {
     pub(crate) owned: BTreeSet<(i64, ZnodePath)>,
     /// The records that have changed since they were last converted.
     pub(crate) changed: BTreeSet<RecordKey>,
-    pub(crate) digest: u64,
+    pub(crate) digest: TreeDigest,
     acls: HashSet<ArcSlice<Acl>>,
     last_zxid: Zxid,
     verification: Verification,
@@ -79,7 +81,12 @@ impl Mirror {
 
     /// Whether both have different trees after the same transaction.
     pub fn contradicts(&self, other: &Self) -> bool {
-        self.last_zxid == other.last_zxid && self.digest != other.digest
+        self.last_zxid == other.last_zxid && self.digest.utf8() != other.digest.utf8()
+    }
+
+    /// Whether ZooKeeper's digest depends on its charset, because a name is not ASCII.
+    pub fn depends_on_charset(&self) -> bool {
+        self.digest.depends_on_encoding()
     }
 
     /// The numbers of znodes and of sessions.
@@ -107,7 +114,7 @@ impl Mirror {
         }
         self.last_zxid = zxid;
         self.verification = match (txn.digest, self.verification) {
-            (Some(digest), _) if digest == self.digest => Verification::EqualAt(zxid),
+            (Some(digest), _) if self.digest.matches(digest) => Verification::EqualAt(zxid),
             (None, known) | (_, known @ Verification::DiffersSince(_)) => known,
             (Some(_), _) => Verification::DiffersSince(zxid),
         };
@@ -168,7 +175,7 @@ impl Mirror {
 
     /// Adds a znode. Its parent must exist, and its path must be free.
     pub(crate) fn insert(&mut self, path: ZnodePath, znode: Znode) {
-        self.digest = self.digest.wrapping_add(znode.digest(&path));
+        self.digest.add(&path, &znode);
         if znode.owner != 0 {
             self.owned.insert((znode.owner, path.clone()));
         }
@@ -179,9 +186,9 @@ impl Mirror {
     /// Changes a znode, if it exists.
     pub(crate) fn update(&mut self, path: &str, change: impl FnOnce(&mut Znode)) {
         let Some(znode) = self.znodes.get_mut(path) else { return };
-        self.digest = self.digest.wrapping_sub(znode.digest(path));
+        self.digest.remove(path, znode);
         change(znode);
-        self.digest = self.digest.wrapping_add(znode.digest(path));
+        self.digest.add(path, znode);
         self.changed.extend(ZnodePath::parse(path).map(RecordKey::Znode));
     }
 
@@ -202,7 +209,7 @@ impl Mirror {
         let paths: Vec<_> = self.descendants(root).map(|(path, _)| path).chain([root]).cloned().collect();
         for path in paths {
             let Some(znode) = self.znodes.remove(&path) else { continue };
-            self.digest = self.digest.wrapping_sub(znode.digest(&path));
+            self.digest.remove(&path, &znode);
             self.owned.remove(&(znode.owner, path.clone()));
             self.changed.insert(RecordKey::Znode(path));
         }

@@ -8,7 +8,7 @@ pub(crate) const SESSION: SessionId = SessionId::from_wire(-7);
 
 pub(crate) fn next_txn(mirror: &Mirror, effects: Vec<Effect>) -> Txn {
     let zxid = mirror.last_zxid.next();
-    Txn { session: SESSION, zxid, time: zxid.to_wire(), effects, digest: None }
+    Txn { session: SESSION, zxid, time: zxid.to_wire(), effects, is_cleanup: false, digest: None }
 }
 
 /// All paths of the tests, each after its parent.
@@ -63,7 +63,7 @@ fn replay_over_a_fuzzy_snapshot_gives_the_exact_state() {
                 }
             }
             server.last_zxid = multi.zxid;
-            log.push(Txn { digest: Some(server.digest), ..multi });
+            log.push(Txn { digest: Some(server.digest.utf8()), ..multi });
         }
         log.iter().for_each(|txn| copy.apply(txn).unwrap());
         assert_eq!((&copy.znodes, &copy.owned), (&server.znodes, &server.owned), "seed {seed}");
@@ -74,10 +74,28 @@ fn replay_over_a_fuzzy_snapshot_gives_the_exact_state() {
 #[test]
 fn first_transaction_with_another_digest_is_reported() {
     let mut mirror = Mirror::initial();
-    for digest in [Some(mirror.digest), None, Some(1), None, Some(2)] {
+    for digest in [Some(mirror.digest.utf8()), None, Some(1), None, Some(2)] {
         mirror.apply(&Txn { digest, ..next_txn(&mirror, Vec::new()) }).unwrap();
     }
     assert_eq!(mirror.verification, Verification::DiffersSince(Zxid::new(3)));
+}
+
+#[test]
+fn digest_is_equal_in_each_usual_charset_of_the_server() {
+    let znode = Znode::new(None, [Acl::open()].into(), 0, Zxid::ZERO, 0);
+    let encodings: [(&[u8], bool); 4] =
+        [("/ü订".as_bytes(), true), (b"/??", true), (b"/\xfc?", true), (b"/\xa8\xb9\xb6\xa9", false)];
+
+    for (encoded, is_equal) in encodings {
+        let mut mirror = Mirror::initial();
+        let digest = Some(mirror.digest.utf8() + znode.digest(encoded));
+        assert!(!mirror.depends_on_charset());
+
+        mirror.insert(ZnodePath::parse("/ü订").unwrap(), znode.clone());
+        mirror.apply(&Txn { digest, ..next_txn(&mirror, Vec::new()) }).unwrap();
+        assert_eq!(mirror.verification == Verification::EqualAt(Zxid::new(1)), is_equal, "{encoded:?}");
+        assert!(mirror.depends_on_charset());
+    }
 }
 
 #[test]

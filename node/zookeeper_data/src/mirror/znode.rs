@@ -45,14 +45,10 @@ impl Znode {
         }
     }
 
-    /// Covers path, data and stat, but not the ACL. Each server writes below `/zookeeper` by
-    /// itself, so those znodes do not count.
-    pub(super) fn digest(&self, path: &str) -> u64 {
-        if path.starts_with("/zookeeper/") {
-            return 0;
-        }
+    /// Covers the encoded path, data and stat, but not the ACL.
+    pub(super) fn digest(&self, path: &[u8]) -> u64 {
         let mut crc = crc32fast::Hasher::new();
-        crc.update(path.trim_end_matches('/').as_bytes());
+        crc.update(path);
         crc.update(self.data.as_deref().unwrap_or_default());
         crc.update([self.czxid, self.mzxid, self.pzxid].map(|zxid| zxid.get().to_be_bytes()).as_flattened());
         crc.update([self.ctime, self.mtime].map(i64::to_be_bytes).as_flattened());

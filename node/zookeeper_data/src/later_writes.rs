@@ -1,0 +1,146 @@
+//! Finds the writes of clients that follow a given zxid in the files of a server.
+//!
+//! New files alone prove nothing. A server writes a snapshot at each start, and then ends the
+//! sessions whose clients have left. That deletes their ephemeral znodes, and later the empty
+//! containers. None of this is data that anybody would miss.
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use proto::{ZnodePath, Zxid};
+
+use crate::folder::{FOLDER, list, read_epoch};
+use crate::{log, snapshot};
+
+/// A write of a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LaterWrite {
+    /// The file that shows it.
+    pub file: PathBuf,
+    /// The changed znode, or the parent of a deleted one.
+    pub path: ZnodePath,
+    /// The zxid of the write.
+    pub zxid: Zxid,
+}
+
+/// The logs and snapshots of a server, each with the zxid in its name, oldest first.
+#[derive(Debug)]
+pub struct ServerFiles {
+    data_folder: PathBuf,
+    logs: Vec<(Zxid, PathBuf)>,
+    snapshots: Vec<(Zxid, PathBuf)>,
+}
+
+impl ServerFiles {
+    /// Lists the files. A folder that does not exist has none.
+    ///
+    /// # Errors
+    /// A folder cannot be read.
+    pub fn list(data_dir: &Path, log_dir: &Path) -> Result<Self> {
+        // ZooKeeper may have had another `dataLogDir` than this member.
+        let folders = BTreeSet::from([data_dir.join(FOLDER), log_dir.join(FOLDER)]);
+        let list_all = |prefix| {
+            let mut files = Vec::new();
+            for folder in folders.iter().filter(|folder| folder.is_dir()) {
+                files.extend(list(folder, prefix)?);
+            }
+            files.sort();
+            anyhow::Ok(files)
+        };
+
+        Ok(Self {
+            data_folder: data_dir.join(FOLDER),
+            logs: list_all("log.")?,
+            snapshots: list_all("snapshot.")?,
+        })
+    }
+
+    /// A zxid that no transaction in these files exceeds, and each later one does.
+    ///
+    /// # Errors
+    /// A file cannot be read.
+    pub fn last_zxid(&self) -> Result<Zxid> {
+        // An ensemble begins a new epoch whenever it starts.
+        let epoch = read_epoch(&self.data_folder.join("acceptedEpoch"))?;
+        let named =
+            self.logs.iter().chain(&self.snapshots).map(|(zxid, _)| *zxid).max().unwrap_or(Zxid::ZERO);
+        if epoch > 0 && named <= end_of_epoch(epoch) && self.logs.len() + self.snapshots.len() > 0 {
+            return Ok(end_of_epoch(epoch));
+        }
+
+        let mut last = self.snapshots.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        for (_, file) in self.logs_after(last) {
+            read_log(file, |txn| last = last.max(txn.zxid))?;
+        }
+        Ok(last)
+    }
+
+    /// The files that may contain a write after `zxid`.
+    pub fn after(&self, zxid: Zxid) -> impl Iterator<Item = &Path> {
+        self.logs_after(zxid).iter().chain(self.snapshots_after(zxid)).map(|(_, file)| file.as_path())
+    }
+
+    /// Returns a write after `zxid`, if there is one.
+    ///
+    /// # Errors
+    /// No such write was found, but a log is damaged or unreadable.
+    pub fn find_write_after(&self, zxid: Zxid) -> Result<Option<LaterWrite>> {
+        let mut logged = BTreeSet::new();
+        let mut unreadable = Ok(());
+        for (_, file) in self.logs_after(zxid) {
+            let mut found = None;
+            let read = read_log(file, |txn| {
+                if txn.zxid > zxid && found.is_none() {
+                    logged.insert(txn.zxid);
+                    found = txn.written_path().map(|path| (path.clone(), txn.zxid));
+                }
+            });
+            if let Some((path, zxid)) = found {
+                return Ok(Some(LaterWrite { file: file.clone(), path, zxid }));
+            }
+            unreadable = unreadable.and(read);
+        }
+
+        // The logs lack what a leader has sent as a snapshot, and what `zkCleanup.sh` has deleted.
+        // A damaged newest snapshot is normal after a crash.
+        let newest = self.snapshots_after(zxid).iter().rev().find_map(|(named, file)| {
+            Some((snapshot::read(BufReader::new(File::open(file).ok()?), *named).ok()?.0, file))
+        });
+        let found = newest.and_then(|(tree, file)| {
+            // Each server writes below `/zookeeper` by itself.
+            let mut znodes = tree.znodes.iter().filter(|(path, _)| !path.starts_with("/zookeeper/"));
+            znodes.find_map(|(path, znode)| {
+                let is_unexplained = |change: &Zxid| *change > zxid && !logged.contains(change);
+                let change = [znode.mzxid, znode.pzxid].into_iter().find(is_unexplained)?;
+                Some(LaterWrite { file: file.clone(), path: path.clone(), zxid: change })
+            })
+        });
+        if found.is_some() { Ok(found) } else { unreadable.map(|()| None) }
+    }
+
+    /// The name of a log has its first zxid, so the last one that begins earlier counts too.
+    fn logs_after(&self, zxid: Zxid) -> &[(Zxid, PathBuf)] {
+        &self.logs[self.logs.iter().rposition(|(first, _)| *first <= zxid).unwrap_or(0)..]
+    }
+
+    fn snapshots_after(&self, zxid: Zxid) -> &[(Zxid, PathBuf)] {
+        &self.snapshots[self.snapshots.partition_point(|(named, _)| *named <= zxid)..]
+    }
+}
+
+/// The highest zxid of an epoch.
+pub fn end_of_epoch(epoch: u64) -> Zxid {
+    Zxid::new(epoch << 32 | u64::from(u32::MAX))
+}
+
+fn read_log(file: &Path, mut each: impl FnMut(crate::Txn)) -> Result<()> {
+    let read = fs::read(file).map_err(Into::into).and_then(|bytes| {
+        log::read(&bytes, |txn| {
+            each(txn);
+            Ok(())
+        })
+    });
+    read.map(drop).with_context(|| format!("cannot read {}", file.display()))
+}
