@@ -239,6 +239,12 @@ impl Consensus {
         self.member.election.timeouts.patience()
     }
 
+    /// For how long a client may stay connected without a confirmation from a leader, however long
+    /// its session timeout is.
+    pub fn confirmation_timeout(&self) -> Duration {
+        self.member.expiry.confirmation_timeout()
+    }
+
     /// Records that a connection serves the session. Until [`Self::disconnected`], this member does
     /// not let the session expire, so the connection must end when its client is silent.
     pub fn connected(&self, session: SessionId, attachment: Attachment) {

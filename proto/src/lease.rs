@@ -9,6 +9,9 @@
 //! ├──── sends ──────┼── holds ───┼─────────────────────────────────┼─ the session may expire ─▶
 //!                   ├─────────────── CLIENT_TRUSTS ────────────────┤
 //! ```
+//!
+//! With a long timeout, the member holds and closes sooner, so that its client moves within
+//! `syncLimit`.
 
 use std::time::Duration;
 

@@ -75,12 +75,16 @@ impl Forwarder {
             return self.propose_locally().await;
         }
 
-        let Some(mut peer) = self.peers.proposal_client(leader) else {
+        let Some((mut peer, keep_alive)) = self.peers.proposal_client(leader) else {
             return format!("member {leader} has no usable address");
         };
-        match peer.forward(self.pending.clone().stream()).await {
-            Ok(_) => "the leader closed the stream".to_owned(),
-            Err(status) => status.to_string(),
+        tokio::select! {
+            biased;
+            ended = peer.forward(self.pending.clone().stream()) => match ended {
+                Ok(_) => "the leader closed the stream".to_owned(),
+                Err(status) => status.to_string(),
+            },
+            () = keep_alive.wait_for_silence() => "the leader does not answer".to_owned(),
         }
     }
 

@@ -10,9 +10,10 @@ use crate::raft::convert::{decode_age, encode_millis};
 
 /// Returns when a session ends whose client was last heard at `heard_at`.
 ///
-/// The session's clock stands still in each gap of the service. A gap of half the timeout closes
-/// the connection, so the clock then starts again, for the client to find a member. It does so once
-/// in each silence, or recurring gaps would keep the locks of a dead client for ever.
+/// The session's clock stands still in each gap of the service. After a gap of half the timeout the
+/// clock starts again, because the client has lost its connection and may have backed off for as
+/// long. It does so once in each silence, or recurring gaps would keep the locks of a dead client
+/// for ever.
 pub(super) fn expires_at(heard_at: Instant, timeout: Duration, gaps: &[Range<Instant>]) -> Instant {
     let mut end = heard_at + timeout;
     let mut has_restarted = false;
@@ -23,8 +24,8 @@ pub(super) fn expires_at(heard_at: Instant, timeout: Duration, gaps: &[Range<Ins
             break;
         }
 
-        let closes_connection = gap.end - gap.start >= lease::CLOSES.of(timeout);
-        if closes_connection && !has_restarted {
+        let is_long = gap.end - gap.start >= lease::CLOSES.of(timeout);
+        if is_long && !has_restarted {
             end = gap.end + timeout;
             has_restarted = true;
         } else {

@@ -3,8 +3,8 @@
 //! # The order of a start
 //!
 //! 1. The member gets a tokio runtime of its own, opens log and state, and checks that they belong
-//!    together ([`first_id`], [`resources`]). If the state is ahead of the log, the
-//!    log is brought in line.
+//!    together ([`first_id`], [`resources`]). If the state is ahead of the log, the log and its
+//!    vote are brought in line ([`reconcile`]).
 //! 2. The hooks that follow each apply are created, because Raft may apply entries while it starts.
 //! 3. Raft starts, with the election timer and the compaction of the log ([`raft_node`]). Before
 //!    the first call, the member finds the [`edited_addresses`] in its file.
@@ -32,6 +32,7 @@
 
 mod admission;
 mod announce;
+mod cleanup_guard;
 mod edited_addresses;
 mod first_id;
 mod follower_duties;
@@ -40,6 +41,7 @@ mod missing_leader;
 mod other_histories;
 mod peer_port;
 mod raft_node;
+mod reconcile;
 pub(crate) mod resources;
 mod shutdown;
 
@@ -214,7 +216,7 @@ async fn build(
     resources: Resources,
     runtime: DedicatedRuntime,
 ) -> Result<Member, Fault> {
-    resources.reconcile().await?;
+    reconcile::reconcile(&resources.log, &resources.progress).await?;
     let network = resources.network.clone();
     let close = resources.close.clone();
     let last_at_open = resources.log.last();
@@ -243,7 +245,7 @@ async fn build(
         .await?;
     let (sequencer, expiry, feature_level_raise) =
         leader_duties.start(&config, &tasks, &node, listener.clone());
-    start_status(&config, &tasks, &node, last_at_open, &status_sender);
+    start_status(&config, &tasks, &node, pending.clone(), last_at_open, &status_sender);
 
     let touch_sender = TouchSender {
         touches: session_touches.clone(),
@@ -338,6 +340,7 @@ fn start_status(
     config: &Config,
     tasks: &Tasks,
     node: &RaftNode,
+    pending: Arc<PendingProposals>,
     last_at_open: Option<LogId>,
     sender: &watch_channel::Sender<Status>,
 ) {
@@ -349,6 +352,7 @@ fn start_status(
         period: config.timeouts.election_max / 2,
         // A shorter limit would pass between two checks.
         sync_limit: config.sync_limit.max(config.timeouts.election_max),
+        oldest_proposal_age: Box::new(move || pending.oldest_age()),
         election: node.election.clone(),
         log: node.log.clone(),
         addresses: node.addresses.clone(),

@@ -30,18 +30,6 @@ pub(crate) struct Resources {
     pub(crate) close: CloseFuture,
 }
 
-impl Resources {
-    /// Brings the log in line with the state, which may be ahead of it, and finds the cluster id.
-    pub(super) async fn reconcile(&self) -> Result<(), Fault> {
-        let failed = |error| Fault::disk("read the log", error);
-        let applied = self.progress.applied;
-        if let Some(applied) = applied {
-            self.log.restart_after_state(applied).await.map_err(failed)?;
-        }
-        self.log.find_cluster_id(applied).await.map_err(failed)
-    }
-}
-
 /// Closes log and state. The first caller to await it does the work. It must complete before the
 /// process exits, in every case, because RocksDB aborts otherwise.
 pub(crate) type CloseFuture = Shared<BoxFuture<'static, ()>>;
@@ -125,6 +113,13 @@ pub(crate) fn open(
     } else {
         // The log first, because a state without a log means that the log is lost.
         (Ok(open_log()?), open_state())
+    };
+
+    let log = match (log, &state) {
+        (Err(damage @ Fault::Damaged(_)), Ok((_, _, position))) => {
+            log_link::handle_damaged_log(config, &dirs, position.applied, damage).and_then(|()| open_log())
+        }
+        (log, _) => log,
     };
 
     // If only one of them has opened, it must be closed again.

@@ -25,6 +25,11 @@ pub(super) trait Disk: Send + 'static {
     /// Waits until [`append`](Self::append) can begin at once.
     fn wait_until_ready(&self) {}
 
+    /// Writes the files again that another program has deleted while they were open.
+    fn restore_deleted_files(&mut self) -> Result<(), Fault> {
+        Ok(())
+    }
+
     /// Frees the disk space of purged entries.
     fn free(&mut self) -> Result<(), Fault>;
 }
@@ -45,6 +50,11 @@ pub(super) trait EntryReader: Send + Sync + 'static {
     /// Reads `range`. A missing entry is a fault. Stops once `bytes_max` is reached, but returns at
     /// least one entry.
     fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Fault>;
+
+    /// Whether [`Disk::restore_deleted_files`] has anything to do. Waits for the disk.
+    fn has_deleted_files(&self) -> bool {
+        false
+    }
 }
 
 /// Limits of a log in memory and on disk.

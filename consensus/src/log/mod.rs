@@ -29,7 +29,7 @@
 //! [`open`] locks the directory and checks that the log belongs to this member. [`recovery`] then
 //! reads and verifies all entries, so damage stops the member before it votes. While the disk is
 //! full, the thread waits. After any other failed write or sync it fails all later jobs, because
-//! the data on disk is undefined.
+//! the data on disk is undefined. If segments were deleted, [`salvage()`] keeps the others.
 //!
 //! [`offline`] reads or creates the log of a stopped member. The simulation runs the same store and
 //! collects the same batches, and `simulated` takes the place of the journal ([`disk`]).
@@ -43,6 +43,7 @@ mod offline;
 mod open;
 mod record;
 mod recovery;
+mod salvage;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) mod simulated;
 mod size;
@@ -54,6 +55,7 @@ pub use bench_log::BenchLog;
 pub(crate) use offline::{InitialLog, LogSummary, OfflineLog, create};
 pub(crate) use open::Log;
 pub(crate) use record::size as entry_size;
+pub(crate) use salvage::{Salvaged, salvage};
 pub(crate) use store::{CheckedLog, LogStart, LogStore, LogView};
 
 #[cfg(test)]

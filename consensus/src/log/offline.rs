@@ -9,7 +9,7 @@ use proto::{ClusterId, MemberId};
 use super::disk::{Disk, LogLimits, initial_records};
 use super::journal::Journal;
 use super::keys;
-use super::open::{format_error, has_journal, open_journal, unmarked_log};
+use super::open::{format_error, has_journal, open_journal};
 use super::recovery;
 use super::recovery::{LogContents, LogReader, next_index};
 use crate::Fault;
@@ -39,10 +39,7 @@ impl OfflineLog {
     /// A [`Fault`] if it is too damaged to be opened, or has another format.
     pub(crate) fn open(dir: &Path) -> Result<Self, Fault> {
         let directory = dir.display();
-        if !has_journal(dir)? {
-            if Journal::exists_in(dir).is_ok_and(|exists| exists) {
-                return Err(unmarked_log(dir));
-            }
+        if !has_journal(dir)? && !Journal::exists_in(dir).is_ok_and(|exists| exists) {
             return Err(Fault::Other(format!("there is no log in {directory}")));
         }
         let journal = Journal::open_to_read(dir)?;

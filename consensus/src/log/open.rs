@@ -32,7 +32,9 @@ pub(crate) struct Log {
 impl Log {
     /// Whether `dir` holds a log, even a damaged one.
     pub(crate) fn exists_in(dir: &Path) -> bool {
-        dir.join(CURRENT).exists() || Journal::exists_in(dir).is_ok_and(|exists| exists)
+        let has_other_format = has_journal(dir).is_err() && dir.join(CURRENT).exists();
+        let has_segments = Journal::exists_in(dir).is_ok_and(|exists| exists);
+        has_other_format || has_segments || Journal::missing_newest_segment(dir).is_some()
     }
 
     /// Opens the log in `dir` or creates one, and reads all of it. The log keeps at most
@@ -107,10 +109,8 @@ pub(super) fn open_journal(
     let failed = |error| Fault::disk(format!("open the log in {}", dir.display()), error);
     // Before anything else, so that two processes do not create a log in the same directory.
     let lock = journal::lock(dir)?;
+    // A lost mark does no harm, because the segments name their format too.
     if !has_journal(dir)? {
-        if Journal::exists_in(dir).map_err(failed)? {
-            return Err(unmarked_log(dir));
-        }
         mark_journal(dir).map_err(failed)?;
     }
 
@@ -183,6 +183,11 @@ fn check_owner(writer: &mut JournalWriter, dir: &Path, member: MemberId) -> Resu
         }
         (Some(format), _) if format != keys::FORMAT => Err(format_error(dir, format)),
         (Some(_), Some(owner)) if owner == member.get() => Ok(()),
+        // Only a standalone server without `myid` has the id 0.
+        (Some(_), Some(owner)) if member.get() == 0 => Err(Fault::Other(format!(
+            "the log in {directory} is that of member {owner}, but `dataDir` has no `myid` with that id. If \
+             this is member {owner}, write {owner} into that file"
+        ))),
         (Some(_), Some(owner)) => Err(Fault::Other(format!(
             "the log in {directory} is that of member {owner}, and this is member {member}. With the log of \
              another member it could lose acknowledged writes: give it its own directory or its own id"
@@ -191,7 +196,7 @@ fn check_owner(writer: &mut JournalWriter, dir: &Path, member: MemberId) -> Resu
     }
 }
 
-pub(super) fn unmarked_log(dir: &Path) -> Fault {
+fn unmarked_log(dir: &Path) -> Fault {
     Fault::Damaged(format!(
         "the log in {} names neither its format nor its member. {RECOVERY_HINT}",
         dir.display()

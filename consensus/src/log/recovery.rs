@@ -49,7 +49,7 @@ pub(super) struct LogContents {
 /// Reads the whole log once, and keeps up to `memory` bytes of it in memory. This finds damage
 /// before the member votes, not when a follower needs the entry.
 pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fault> {
-    let purged = decode_metadata::<state::Position>(log, &keys::PURGED_KEY)?.map(convert::decode_log_id);
+    let purged = purge_point(log)?;
     let (cache, fingerprints) = check_sequence(purged, log.entries(next_index(purged)), memory)?;
     let committed =
         decode_metadata::<state::Position>(log, &keys::COMMITTED_KEY)?.map(convert::decode_log_id);
@@ -73,6 +73,11 @@ pub(super) fn load(log: &dyn LogReader, memory: usize) -> Result<LogContents, Fa
         cache,
         fingerprints,
     })
+}
+
+/// The last entry that was purged.
+pub(super) fn purge_point(log: &dyn LogReader) -> Result<Option<LogId>, Fault> {
+    Ok(decode_metadata::<state::Position>(log, &keys::PURGED_KEY)?.map(convert::decode_log_id))
 }
 
 /// Reads all entries after `purged`, and checks that they have no gap and that no log id decreases.

@@ -320,7 +320,7 @@ fn log_with_a_gap_is_refused() {
     let fault = open_error(dir.path());
     assert_eq!(write_error, fault, "the write reports the same error");
     assert!(fault.starts_with("the log has a gap: entry 10 is missing, the next one is 12. "), "{fault}");
-    assert!(fault.ends_with("start it again: it receives a snapshot"), "{fault}");
+    assert!(fault.contains("start it again: it receives a snapshot"), "{fault}");
 }
 
 #[test]

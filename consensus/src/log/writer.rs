@@ -58,6 +58,7 @@ pub(super) enum LogJob {
     Purge {
         upto: LogId,
     },
+    RestoreDeletedFiles,
     /// Ends the thread. `committed` is written and synced.
     Stop {
         committed: Option<LogId>,
@@ -120,6 +121,7 @@ pub(super) struct PendingWrite {
     appended: Option<Ticket>,
     sync: bool,
     purged: bool,
+    restores_files: bool,
     pub(super) stop: bool,
     running: Option<RunningWork>,
 }
@@ -264,7 +266,9 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
                 pending.sync = true;
                 pending.purged = true;
             }
+            LogJob::RestoreDeletedFiles => pending.restores_files = true,
             LogJob::Stop { committed } => {
+                pending.restores_files = true;
                 pending.set_committed(committed);
                 pending.sync = true;
                 pending.stop = true;
@@ -275,7 +279,8 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
     /// Writes the jobs and notifies their callers.
     pub(super) fn write(&mut self, pending: PendingWrite) -> Result<(), Fault> {
         let may_overlap = pending.may_overlap();
-        let PendingWrite { batch, waiters, appended, sync, purged, entries, running, .. } = pending;
+        let PendingWrite { batch, waiters, appended, sync, purged, restores_files, entries, running, .. } =
+            pending;
         let started = Instant::now();
         let progress = self.progress.clone();
         let done = move |result: &Result<(), Fault>| {
@@ -296,7 +301,8 @@ impl<D: Disk, S: WriteProgress + Clone> LogWriter<D, S> {
         if may_overlap {
             return self.disk.append(batch, done);
         }
-        complete(self.disk.write(batch, sync), done)?;
+        let restored = if restores_files { self.disk.restore_deleted_files() } else { Ok(()) };
+        complete(restored.and_then(|()| self.disk.write(batch, sync)), done)?;
 
         // The purge point is durable now, so the files before it can go.
         if purged {
@@ -330,6 +336,7 @@ impl LogJob {
             | Self::SaveFileEdits(_)
             | Self::Truncate { .. }
             | Self::Purge { .. }
+            | Self::RestoreDeletedFiles
             | Self::Stop { .. } => {}
         }
     }

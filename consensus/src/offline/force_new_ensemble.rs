@@ -15,7 +15,8 @@ use super::draft_lock::DraftLock;
 use super::inspect::LogPosition;
 use super::restore::check_room_above;
 use crate::log::{self, InitialLog, Log, LogSummary, OfflineLog};
-use crate::raft::types::{Batch, LogId, Membership, StoredMembership, Vote, term_of};
+use crate::raft::invariants::lowest_term;
+use crate::raft::types::{Batch, LogId, Membership, StoredMembership, Vote};
 use crate::state::{self, AppliedPosition};
 use crate::{Config, Fault, entry};
 
@@ -167,9 +168,7 @@ pub(super) fn load(dirs: &DataDirs) -> Result<LoadedSurvivor, Fault> {
         znodes: stats.znodes,
         sessions: stats.sessions,
     };
-    // The vote is lost with the log, and the next term must follow that of the last entry.
-    let term = summary.vote.map_or(0, |vote| vote.leader_id.term).max(term_of(Some(last)));
-    Ok(LoadedSurvivor { survivor, machine, last, term })
+    Ok(LoadedSurvivor { survivor, machine, last, term: lowest_term(summary.vote, Some(last)) })
 }
 
 /// Applies the entries that follow the state, committed or not. Only the membership in `progress`

@@ -9,8 +9,9 @@ use std::path::Path;
 
 use tracing::warn;
 
-use crate::log::{self, InitialLog};
+use crate::log::{self, InitialLog, Salvaged};
 use crate::offline::DataDirs;
+use crate::raft::types::LogId;
 use crate::{Config, Fault, durable};
 
 /// In the log folder: a random number. It moves with the folder.
@@ -28,11 +29,11 @@ pub(crate) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(),
     let log = dirs.log.display();
     let previous = previous_path(dirs)?;
 
-    if dirs.state.join(COMPLETE_FILE).exists() {
+    if is_state_complete(dirs) {
         warn!(%log, previous, "the log is missing; continuing with the state, which is complete after a clean stop");
         return Ok(());
     }
-    if config.members.len() + config.observers.len() > 1 {
+    if has_other_members(config) {
         warn!(%log, previous, "the log is missing; this member has no vote until the others have filled it");
         return log::create(&dirs.log, &InitialLog { member: dirs.member, cluster: None, after: None });
     }
@@ -41,6 +42,44 @@ pub(crate) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(),
          {previous}: correct `dataLogDir`, mount its disk, or move that folder here. If it is lost, run \
          `corral recover --force-new-ensemble`"
     )))
+}
+
+/// Makes a log usable that could not be opened because of `damage`, if the cause is a missing
+/// segment. If the state at `applied` cannot replace that segment, the whole log counts as missing.
+///
+/// # Errors
+/// `damage` if it has another cause, and the errors of [`handle_missing_log`].
+pub(crate) fn handle_damaged_log(
+    config: &Config,
+    dirs: &DataDirs,
+    applied: Option<LogId>,
+    damage: Fault,
+) -> Result<(), Fault> {
+    let missing = match log::salvage(&dirs.log, applied)? {
+        Salvaged::NothingMissing => return Err(damage),
+        Salvaged::Purged => return Ok(()),
+        Salvaged::Lost(missing) => missing,
+    };
+
+    if !is_state_complete(dirs) && !has_other_members(config) {
+        return Err(Fault::Damaged(format!(
+            "{missing} is missing, and may have had acknowledged writes. Put that file back. If it is lost, \
+             move {} away, and run `corral recover --force-new-ensemble`",
+            dirs.log.display()
+        )));
+    }
+
+    let moved_to = DataDirs::move_aside(&dirs.log)?.unwrap_or_default();
+    warn!(missing, moved_to = %moved_to.display(), "a segment of the log was deleted; the log is moved aside");
+    handle_missing_log(config, dirs)
+}
+
+fn is_state_complete(dirs: &DataDirs) -> bool {
+    dirs.state.join(COMPLETE_FILE).exists()
+}
+
+fn has_other_members(config: &Config) -> bool {
+    config.members.len() + config.observers.len() > 1
 }
 
 /// Records that the open log and state belong together. The link is durable on return.

@@ -56,6 +56,12 @@ pub enum NotInSync {
     /// This member has a new log, and counts for no majority yet.
     #[error("this member is recovering its vote")]
     NoVote,
+    /// The writes of this member's clients do not reach the log.
+    #[error(
+        "a write of this member's clients has not been committed within syncLimit. Check that large packets \
+         pass between the members"
+    )]
+    StuckProposal,
     /// This member lacks committed entries.
     #[error("this member is catching up")]
     Behind,
@@ -155,6 +161,9 @@ impl SyncCheck {
         }
         if !status.recovered {
             return Err(NotInSync::Behind);
+        }
+        if status.has_stuck_proposal {
+            return Err(NotInSync::StuckProposal);
         }
 
         match timeout(ANSWER_WAIT_MAX, read_index.wait()).await {

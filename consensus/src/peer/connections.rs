@@ -1,7 +1,6 @@
 //! Keeps the connections to the other members.
 
 use std::collections::{BTreeMap, HashMap};
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +31,7 @@ use crate::peer::heartbeat_stream::HeartbeatStream;
 use crate::peer::heartbeats::HeartbeatTimes;
 use crate::peer::history_check::HistoryCheck;
 use crate::peer::identity::{CallIdentity, MemberIdentity};
+use crate::peer::keep_alive::StreamKeepAlive;
 use crate::peer::log_holds::LogHolds;
 use crate::peer::receive_snapshot::SnapshotSlot;
 use crate::peer::reopen::ReopeningConnection;
@@ -60,7 +60,7 @@ struct PeersInner {
     /// The connections to each member, with the machine that they lead to.
     connections: Mutex<HashMap<MemberId, (Destination, MemberConnections)>>,
     /// The connections for proposals, likewise.
-    proposal_connections: Mutex<HashMap<MemberId, (Destination, IdentifiedChannel)>>,
+    proposal_connections: Mutex<HashMap<MemberId, (Destination, ReopeningConnection)>>,
     /// The member's own runtime, which serves the connections, whichever thread opens them.
     runtime: Handle,
     log_limiter: LogLimiter<MemberId>,
@@ -82,18 +82,18 @@ struct Destination {
 }
 
 /// The connections to one member. Each is opened on first use and reopened after a failure, or
-/// when it has led to the wrong party. The name is resolved each time, because a member may move,
+/// when the peer no longer answers. The name is resolved each time, because a member may move,
 /// and may not have a DNS entry yet when this one starts.
 #[derive(Clone, Debug)]
 struct MemberConnections {
     /// Heartbeats, votes and queries: short and urgent.
-    urgent: IdentifiedChannel,
+    urgent: ReopeningConnection,
     /// A call on the urgent connection.
     heartbeats: HeartbeatStream,
     /// Log entries from the leader to a follower.
-    log: IdentifiedChannel,
+    log: ReopeningConnection,
     /// Snapshots: large and not urgent.
-    snapshot: IdentifiedChannel,
+    snapshot: ReopeningConnection,
 }
 
 impl Peers {
@@ -248,75 +248,96 @@ impl Peers {
     }
 
     /// A client for queries about the ensemble. `None` if the member's address is unknown.
+    ///
+    /// This and all other clients stay on one connection, so take a new client for each attempt.
     pub(crate) fn ensemble_client(&self, peer: MemberId) -> Option<EnsembleClient<IdentifiedChannel>> {
-        self.connections(peer).map(|connections| new_ensemble_client(connections.urgent))
+        self.urgent_channel(peer).map(new_ensemble_client)
     }
 
     /// The same on the connection for snapshots, where a large answer delays no heartbeat.
     pub(crate) fn bulk_client(&self, peer: MemberId) -> Option<EnsembleClient<IdentifiedChannel>> {
-        self.connections(peer).map(|connections| new_ensemble_client(connections.snapshot))
+        Some(new_ensemble_client(self.identify(peer, self.connections(peer)?.snapshot.channel())))
     }
 
     /// Whether a member answers at this address, `host:port`.
     pub(crate) async fn answers_at(self, peer: MemberId, address: String) -> bool {
-        let Some(mut client) = self.connect(peer, &address).map(new_ensemble_client) else { return false };
+        let Some(channel) = self.shared.network.connect(peer, &address) else { return false };
+        let mut client = new_ensemble_client(self.identify(peer, channel));
         matches!(timeout(PEER_REPLY_TIMEOUT, client.standing(StandingRequest {})).await, Ok(Ok(_)))
     }
 
     /// A client for the calls that need no cluster id. `None` if the member's address is unknown.
     pub(crate) fn recovery_client(&self, peer: MemberId) -> Option<RecollectionClient<IdentifiedChannel>> {
-        self.connections(peer).map(|connections| RecollectionClient::new(connections.urgent))
+        self.urgent_channel(peer).map(RecollectionClient::new)
     }
 
     /// A client for proposals. It has a connection of its own, which belongs to the runtime of the
     /// first caller. `None` if the member's address is unknown.
-    pub(crate) fn proposal_client(&self, peer: MemberId) -> Option<EnsembleClient<IdentifiedChannel>> {
-        let make = |address: &str| self.connect(peer, address);
-        self.get_or_connect(&self.shared.proposal_connections, peer, make).map(new_ensemble_client)
+    pub(crate) fn proposal_client(
+        &self,
+        peer: MemberId,
+    ) -> Option<(EnsembleClient<IdentifiedChannel>, StreamKeepAlive)> {
+        let open = |address: &str| self.open(peer, address);
+        let connection = self.get_or_connect(&self.shared.proposal_connections, peer, open)?;
+        let (channel, keep_alive) = self.stream_channel(peer, &connection);
+        Some((new_ensemble_client(channel), keep_alive))
     }
 
     /// A client for votes and heartbeats.
     pub(crate) fn urgent_client(&self, peer: MemberId) -> Option<RaftClient<IdentifiedChannel>> {
-        self.connections(peer).map(|connections| new_raft_client(connections.urgent))
+        self.urgent_channel(peer).map(new_raft_client)
     }
 
-    /// A client for log entries, with a future that resolves when the member's address changes.
+    /// A client for log entries.
     pub(super) fn log_client(
         &self,
         peer: MemberId,
-    ) -> Option<(RaftClient<IdentifiedChannel>, impl Future<Output = ()> + Send + 'static)> {
-        let address = self.shared.addresses.address(peer)?;
-        let connections = self.connections(peer)?;
-        Some((
-            new_raft_client(connections.log),
-            self.shared.addresses.clone().wait_until_moved(peer, address),
-        ))
+    ) -> Option<(RaftClient<IdentifiedChannel>, StreamKeepAlive)> {
+        let (channel, keep_alive) = self.stream_channel(peer, &self.connections(peer)?.log);
+        Some((new_raft_client(channel), keep_alive))
     }
 
     /// A client for queries on the connection for log entries.
     pub(super) fn log_probe(&self, peer: MemberId) -> Option<EnsembleClient<IdentifiedChannel>> {
-        self.connections(peer).map(|connections| new_ensemble_client(connections.log))
+        Some(new_ensemble_client(self.identify(peer, self.connections(peer)?.log.channel())))
     }
 
     /// A client for snapshots.
-    pub(super) fn snapshot_client(&self, peer: MemberId) -> Option<RaftClient<IdentifiedChannel>> {
-        self.connections(peer).map(|connections| new_raft_client(connections.snapshot))
+    pub(super) fn snapshot_client(
+        &self,
+        peer: MemberId,
+    ) -> Option<(RaftClient<IdentifiedChannel>, StreamKeepAlive)> {
+        let (channel, keep_alive) = self.stream_channel(peer, &self.connections(peer)?.snapshot);
+        Some((new_raft_client(channel), keep_alive))
+    }
+
+    fn urgent_channel(&self, peer: MemberId) -> Option<IdentifiedChannel> {
+        let measured = MeasuredConnection {
+            connection: self.connections(peer)?.urgent.channel(),
+            member: peer,
+            timeouts: self.timeouts().clone(),
+            failed_calls: self.shared.failed_calls.clone(),
+        };
+        Some(self.identify(peer, PeerChannel(Arc::new(measured))))
+    }
+
+    fn stream_channel(
+        &self,
+        peer: MemberId,
+        connection: &ReopeningConnection,
+    ) -> (IdentifiedChannel, StreamKeepAlive) {
+        let channel = self.identify(peer, connection.channel());
+        (channel.clone(), StreamKeepAlive(new_ensemble_client(channel)))
     }
 
     fn connections(&self, peer: MemberId) -> Option<MemberConnections> {
         self.get_or_connect(&self.shared.connections, peer, |address| {
             let _guard = self.shared.runtime.enter();
-            let urgent = MeasuredConnection {
-                connection: self.open(peer, address)?,
-                member: peer,
-                timeouts: self.timeouts().clone(),
-                failed_calls: self.shared.failed_calls.clone(),
-            };
             Some(MemberConnections {
-                urgent: self.identify(peer, PeerChannel(Arc::new(urgent))),
+                urgent: self.open(peer, address)?,
                 heartbeats: HeartbeatStream::default(),
-                log: self.connect(peer, address)?,
-                snapshot: self.connect(peer, address)?,
+                log: self.open(peer, address)?,
+                snapshot: self.open(peer, address)?,
             })
         })
     }
@@ -344,15 +365,10 @@ impl Peers {
         Some(connection)
     }
 
-    fn connect(&self, peer: MemberId, address: &str) -> Option<IdentifiedChannel> {
-        Some(self.identify(peer, self.open(peer, address)?))
-    }
-
-    fn open(&self, peer: MemberId, address: &str) -> Option<PeerChannel> {
+    fn open(&self, peer: MemberId, address: &str) -> Option<ReopeningConnection> {
         let network = self.shared.network.clone();
         let address = address.to_owned();
-        let connection = ReopeningConnection::new(move || network.connect(peer, &address))?;
-        Some(PeerChannel(Arc::new(connection)))
+        ReopeningConnection::new(move || network.connect(peer, &address))
     }
 
     fn identify(&self, peer: MemberId, channel: PeerChannel) -> IdentifiedChannel {

@@ -29,8 +29,10 @@
 //!
 //! A stale name may lead to another member, to another ensemble, or to a machine that was replaced.
 //! Its answers must not count towards a quorum. So [`identity`] checks member ids, cluster id,
-//! feature level, incarnations and processes. [`reopen`] replaces a connection that has led to the
-//! wrong party, and [`fence`] ends calls in flight when another machine takes the id of the peer.
+//! feature level, incarnations and processes. [`reopen`] replaces a connection that leads to the
+//! wrong party or to nobody, and [`keep_alive`] ends the streams on it. [`fence`] ends calls in
+//! flight when another machine takes the id of the peer.
+//!
 //! The right member may still have been restored from a copy, which [`history_check`] finds. This
 //! member may be such a copy too, so it asks its peers for their [`last_commit`].
 //!
@@ -54,6 +56,7 @@ mod history_check;
 mod identity;
 mod import_probe;
 pub(crate) mod inspect;
+mod keep_alive;
 pub(crate) mod last_commit;
 mod log_holds;
 mod message;

@@ -1,8 +1,10 @@
-//! Replaces a connection that has led to the wrong party.
+//! Replaces a connection on which the peer itself no longer answers.
 //!
-//! A stale name may lead to another member, to a member of another ensemble, or to any other
-//! server. That server rejects each call, but the connection is healthy. So nothing else would
-//! close it, and the name would never be resolved again.
+//! An open connection proves nothing. A stale name may lead to another member, to a member of
+//! another ensemble, or to any other server, which rejects each call. An HTTP/2 proxy answers the
+//! keep-alive requests itself, and passes calls on to the address that was dialled, even if the
+//! peer has left it. In both cases nothing would close the connection, and the name would never be
+//! resolved again. So only the answer to a call counts.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use proto::limits::PEER_KEEP_ALIVE_TIMEOUT;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::codegen::StdError;
@@ -23,7 +26,7 @@ use crate::runtime::injected_bugs::{Bug, is_injected};
 /// of a member with an empty disk, and each new connection costs a lookup and a handshake.
 const AGE_MIN: Duration = Duration::from_millis(500);
 
-/// A connection that is opened again after the other side has rejected the caller.
+/// A connection that is opened again if its calls are rejected or stay unanswered. Clones share it.
 #[derive(Clone)]
 pub(super) struct ReopeningConnection(Arc<Shared>);
 
@@ -31,26 +34,13 @@ struct Shared {
     open: Box<dyn Fn() -> Option<PeerChannel> + Send + Sync>,
     /// The runtime that serves the connection.
     runtime: Handle,
-    current: Mutex<CurrentConnection>,
-}
-
-struct CurrentConnection {
-    channel: PeerChannel,
-    created_at: Instant,
-    /// Whether its last call was rejected.
-    is_suspect: bool,
-}
-
-impl CurrentConnection {
-    fn new(channel: PeerChannel) -> Self {
-        Self { channel, created_at: Instant::now(), is_suspect: false }
-    }
+    current: Mutex<Arc<ObservedConnection>>,
 }
 
 impl ReopeningConnection {
     /// Calls `open` now and for each replacement, on the current runtime.
     pub(super) fn new(open: impl Fn() -> Option<PeerChannel> + Send + Sync + 'static) -> Option<Self> {
-        let current = Mutex::new(CurrentConnection::new(open()?));
+        let current = Mutex::new(ObservedConnection::new(open()?));
         Some(Self(Arc::new(Shared { open: Box::new(open), runtime: Handle::current(), current })))
     }
 
@@ -58,26 +48,15 @@ impl ReopeningConnection {
     ///
     /// A suspect connection is replaced before the call and not after it, because the wrong party
     /// may hang by now.
-    fn channel(&self) -> PeerChannel {
+    pub(super) fn channel(&self) -> PeerChannel {
         let mut current = self.0.current.lock();
-        let must_reopen = current.is_suspect && current.created_at.elapsed() >= AGE_MIN;
-        #[cfg(any(test, feature = "simulation"))]
-        let must_reopen = must_reopen && !is_injected(Bug::WrongPartyKept);
-
-        if must_reopen {
+        if current.is_suspect() {
             let _guard = self.0.runtime.enter();
             if let Some(channel) = (self.0.open)() {
-                *current = CurrentConnection::new(channel);
+                *current = ObservedConnection::new(channel);
             }
         }
-        current.channel.clone()
-    }
-
-    fn record_response(&self, channel: &PeerChannel, response: &Response) {
-        let mut current = self.0.current.lock();
-        if Arc::ptr_eq(&current.channel.0, &channel.0) {
-            current.is_suspect = may_be_wrong_party(response);
-        }
+        PeerChannel(current.clone())
     }
 }
 
@@ -87,14 +66,57 @@ impl fmt::Debug for ReopeningConnection {
     }
 }
 
-impl PeerConnection for ReopeningConnection {
+/// One connection, and what has become of its calls.
+#[derive(Debug)]
+struct ObservedConnection {
+    channel: PeerChannel,
+    created_at: Instant,
+    calls: Arc<Mutex<CallOutcomes>>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct CallOutcomes {
+    /// Whether the last response may have come from another party than the peer.
+    is_rejected: bool,
+    /// When the first call since the last response began.
+    unanswered_since: Option<Instant>,
+}
+
+impl ObservedConnection {
+    fn new(channel: PeerChannel) -> Arc<Self> {
+        Arc::new(Self { channel, created_at: Instant::now(), calls: Arc::default() })
+    }
+
+    /// Whether a new connection may do better.
+    ///
+    /// The timeout of a single call is not enough. The handshakes with a distant peer can outlast
+    /// it, and would begin again for ever.
+    fn is_suspect(&self) -> bool {
+        let calls = *self.calls.lock();
+
+        let is_rejected = calls.is_rejected && self.created_at.elapsed() >= AGE_MIN;
+        let is_silent =
+            calls.unanswered_since.is_some_and(|since| since.elapsed() >= PEER_KEEP_ALIVE_TIMEOUT);
+        #[cfg(any(test, feature = "simulation"))]
+        let (is_rejected, is_silent) = (
+            is_rejected && !is_injected(Bug::WrongPartyKept),
+            is_silent && !is_injected(Bug::SilentConnectionKept),
+        );
+
+        is_rejected || is_silent
+    }
+}
+
+impl PeerConnection for ObservedConnection {
     fn send(&self, request: Request) -> BoxFuture<'static, Result<Response, StdError>> {
-        let channel = self.channel();
-        let sending = channel.0.send(request);
-        let this = self.clone();
+        self.calls.lock().unanswered_since.get_or_insert_with(Instant::now);
+
+        let sending = self.channel.0.send(request);
+        let calls = self.calls.clone();
         Box::pin(async move {
             let response = sending.await?;
-            this.record_response(&channel, &response);
+            *calls.lock() =
+                CallOutcomes { is_rejected: may_be_wrong_party(&response), unanswered_since: None };
             Ok(response)
         })
     }
@@ -139,9 +161,36 @@ mod tests {
             [(Duration::ZERO, true), (AGE_MIN / 2, true), (AGE_MIN, false), (AGE_MIN, false)]
         {
             tokio::time::advance(pause).await;
-            let response = connection.send(Request::new(Body::empty())).await.unwrap();
+            let response = connection.channel().0.send(Request::new(Body::empty())).await.unwrap();
             assert_eq!(may_be_wrong_party(&response), is_rejected);
         }
+    }
+
+    /// A proxy whose backend has gone.
+    #[derive(Debug)]
+    struct NeverAnswers;
+
+    impl PeerConnection for NeverAnswers {
+        fn send(&self, _: Request) -> BoxFuture<'static, Result<Response, StdError>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_connection_is_replaced_after_the_keep_alive_timeout_and_an_idle_one_is_kept() {
+        let parties: [Arc<dyn PeerConnection>; 3] =
+            [Arc::new(NeverAnswers), Arc::new(Answers(Code::Ok)), Arc::new(NeverAnswers)];
+        let parties = Mutex::new(parties.into_iter());
+        let connection = ReopeningConnection::new(move || parties.lock().next().map(PeerChannel)).unwrap();
+        let is_answered = async || {
+            let call = connection.channel().0.send(Request::new(Body::empty()));
+            tokio::time::timeout(PEER_KEEP_ALIVE_TIMEOUT / 2, call).await.is_ok()
+        };
+
+        assert_eq!([is_answered().await, is_answered().await, is_answered().await], [false, false, true]);
+
+        tokio::time::advance(10 * PEER_KEEP_ALIVE_TIMEOUT).await;
+        assert!(is_answered().await);
     }
 
     #[test]

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use proto::limits::NAME_LOOKUP_WAIT;
-use tokio::time::{Instant, timeout_at};
+use proto::limits::{NAME_LOOKUP_WAIT, NAME_LOOKUP_WAIT_AT_RECONNECT};
+use tokio::time::{Instant, timeout, timeout_at};
 use tracing::warn;
 
 use crate::runtime;
@@ -42,11 +42,15 @@ impl Resolver {
     /// The addresses of `host`, from `look_up`. If that fails or takes longer than
     /// `NAME_LOOKUP_WAIT`, they are the last known addresses.
     ///
+    /// The first attempt after a working connection has broken, `is_reconnect`, waits only
+    /// `NAME_LOOKUP_WAIT_AT_RECONNECT`.
+    ///
     /// # Errors
     /// If the lookup fails and none has ever succeeded.
     pub(super) async fn resolve(
         &self,
         host: &str,
+        is_reconnect: bool,
         look_up: impl Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
     ) -> io::Result<Vec<SocketAddr>> {
         let (known, (lookup, started_at)) = {
@@ -58,6 +62,11 @@ impl Resolver {
         #[cfg(any(test, feature = "simulation"))]
         let known = known.filter(|_| !is_injected(Bug::LastAddressForgotten));
         let Some(known) = known else { return lookup.await.map_err(io::Error::other) };
+        if is_reconnect {
+            let fresh = timeout(NAME_LOOKUP_WAIT_AT_RECONNECT, lookup).await;
+            return Ok(fresh.ok().and_then(Result::ok).unwrap_or(known));
+        }
+
         let reason = match timeout_at(started_at + NAME_LOOKUP_WAIT, lookup).await {
             Ok(Ok(addresses)) => return Ok(addresses),
             Ok(Err(reason)) => reason,
@@ -110,7 +119,7 @@ mod tests {
                 .map(|last| vec![SocketAddr::from(([10, 0, 0, last], 0))])
                 .ok_or(io::ErrorKind::NotFound.into())
         };
-        Some(resolver.resolve("zk-1", look_up).await.ok()?[0].ip().to_string())
+        Some(resolver.resolve("zk-1", false, look_up).await.ok()?[0].ip().to_string())
     }
 
     #[tokio::test(start_paused = true)]
@@ -120,6 +129,19 @@ mod tests {
         assert_eq!(resolve(&resolver, SLOW, Some(1)).await.unwrap(), "10.0.0.1");
         assert_eq!(resolve(&resolver, Duration::ZERO, None).await.unwrap(), "10.0.0.1");
         assert_eq!(resolve(&resolver, Duration::ZERO, Some(2)).await.unwrap(), "10.0.0.2");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reconnect_waits_for_no_slow_lookup_and_the_next_attempt_gets_its_answer() {
+        let resolver = Resolver::default();
+        resolve(&resolver, Duration::ZERO, Some(1)).await;
+        let start = Instant::now();
+
+        let look_up = sleep(NAME_LOOKUP_WAIT / 2).map(|()| Ok(vec![SocketAddr::from(([10, 0, 0, 2], 0))]));
+        let addresses = resolver.resolve("zk-1", true, look_up).await.unwrap();
+        assert_eq!(addresses[0].ip().to_string(), "10.0.0.1");
+        assert_eq!(start.elapsed(), NAME_LOOKUP_WAIT_AT_RECONNECT);
+        assert_eq!(resolve(&resolver, SLOW, None).await.unwrap(), "10.0.0.2");
     }
 
     #[tokio::test(start_paused = true)]

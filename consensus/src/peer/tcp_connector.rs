@@ -2,6 +2,8 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -23,16 +25,24 @@ pub(super) const CONNECT_WAIT_MAX: Duration = Duration::from_millis(1_200);
 /// Tries each address of a host until one accepts. Its connections last while their bytes move,
 /// however slowly.
 #[derive(Clone, Debug)]
-pub(crate) struct TcpConnector(HttpConnector<SystemNames>);
+pub(crate) struct TcpConnector {
+    http: HttpConnector<SystemNames>,
+    /// Whether the last attempt has succeeded.
+    was_connected: Arc<AtomicBool>,
+}
 
 impl TcpConnector {
-    /// Creates a connector that keeps the last known addresses in `resolver`.
+    /// Creates the connector for one connection and its reconnects. It keeps the last known
+    /// addresses in `resolver`.
     pub(super) fn new(resolver: Resolver) -> Self {
-        let mut connector = HttpConnector::new_with_resolver(SystemNames(resolver));
+        let was_connected = Arc::<AtomicBool>::default();
+        let names = SystemNames { resolver, was_connected: was_connected.clone() };
+
+        let mut connector = HttpConnector::new_with_resolver(names);
         connector.set_nodelay(true);
         connector.set_connect_timeout(Some(CONNECT_WAIT_MAX));
         connector.set_tcp_user_timeout(Some(PEER_PROGRESS_TIMEOUT));
-        Self(connector)
+        Self { http: connector, was_connected }
     }
 }
 
@@ -42,13 +52,16 @@ impl Service<Uri> for TcpConnector {
     type Future = BoxFuture<'static, Result<Self::Response, StdError>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StdError>> {
-        self.0.poll_ready(cx).map_err(StdError::from)
+        self.http.poll_ready(cx).map_err(StdError::from)
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connecting = self.0.call(uri);
+        let connecting = self.http.call(uri);
+        let was_connected = self.was_connected.clone();
         Box::pin(async move {
             let stream = connecting.await?;
+            was_connected.store(true, Ordering::Relaxed);
+
             // A sandbox may lack the option. A slow link then only needs more bandwidth.
             let _ = SockRef::from(stream.inner()).set_tcp_notsent_lowat(PEER_UNSENT_BYTES_MAX);
             Ok(stream)
@@ -58,7 +71,10 @@ impl Service<Uri> for TcpConnector {
 
 /// Looks names up through the C library.
 #[derive(Clone, Debug)]
-struct SystemNames(Resolver);
+struct SystemNames {
+    resolver: Resolver,
+    was_connected: Arc<AtomicBool>,
+}
 
 impl Service<Name> for SystemNames {
     type Response = std::vec::IntoIter<SocketAddr>;
@@ -70,10 +86,12 @@ impl Service<Name> for SystemNames {
     }
 
     fn call(&mut self, name: Name) -> Self::Future {
-        let resolver = self.0.clone();
+        let resolver = self.resolver.clone();
+        let is_reconnect = self.was_connected.swap(false, Ordering::Relaxed);
+
         // The connector adds the port.
         let query = (name.to_string(), 0);
         let look_up = async move { Ok(lookup_host(query).await?.collect()) };
-        Box::pin(async move { Ok(resolver.resolve(name.as_str(), look_up).await?.into_iter()) })
+        Box::pin(async move { Ok(resolver.resolve(name.as_str(), is_reconnect, look_up).await?.into_iter()) })
     }
 }

@@ -85,7 +85,7 @@ impl Service<Request> for PeerChannel {
 /// HTTP/2 over TCP.
 #[derive(Clone, Debug)]
 pub(crate) struct TcpTransport {
-    tcp: TcpConnector,
+    resolver: Resolver,
     handshake: Option<Arc<dyn PeerHandshake>>,
     log_limiter: LogLimiter<(MemberId, String)>,
 }
@@ -93,7 +93,7 @@ pub(crate) struct TcpTransport {
 impl TcpTransport {
     /// Without a handshake, connections are plain text and open to every caller.
     pub(crate) fn new(handshake: Option<Arc<dyn PeerHandshake>>) -> Self {
-        Self { tcp: TcpConnector::new(Resolver::default()), handshake, log_limiter: LogLimiter::default() }
+        Self { resolver: Resolver::default(), handshake, log_limiter: LogLimiter::default() }
     }
 }
 
@@ -106,16 +106,12 @@ impl Transport for TcpTransport {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        let tcp = TcpConnector::new(self.resolver.clone());
         let channel = match self.handshake.clone() {
-            None => endpoint.connect_with_connector_lazy(self.tcp.clone()),
+            None => endpoint.connect_with_connector_lazy(tcp),
             Some(handshake) => {
                 let log_limiter = self.log_limiter.clone();
-                endpoint.connect_with_connector_lazy(Connector {
-                    peer,
-                    tcp: self.tcp.clone(),
-                    handshake,
-                    log_limiter,
-                })
+                endpoint.connect_with_connector_lazy(Connector { peer, tcp, handshake, log_limiter })
             }
         };
         Some(PeerChannel(Arc::new(channel)))

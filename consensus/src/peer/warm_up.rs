@@ -27,7 +27,7 @@ pub(crate) async fn run(peers: Peers) {
         let clients: Vec<_> = if successor == own {
             survivors().filter(|voter| *voter != own).filter_map(|voter| peers.log_probe(voter)).collect()
         } else {
-            peers.proposal_client(successor).into_iter().collect()
+            peers.proposal_client(successor).into_iter().map(|(client, _)| client).collect()
         };
 
         join_all(clients.into_iter().map(open)).await;

@@ -65,6 +65,12 @@ pub(crate) fn check_term_entered(vote: Vote, entry: LogId) -> Result<(), Violati
     if is_entered { Ok(()) } else { Err(Violation::UnknownTerm(entry.index())) }
 }
 
+/// The lowest term that a member may be in, if it has this vote and its newest entry is `last`. The
+/// vote can be older than the entry if the log was lost or restored, and the state was not.
+pub(crate) fn lowest_term(vote: Option<Vote>, last: Option<LogId>) -> u64 {
+    vote.map_or(0, |vote| vote.leader_id.term).max(term_of(last))
+}
+
 /// Checks that a truncated log, a commit index or a snapshot ends at `committed` or after it.
 pub(crate) fn check_keeps(committed: Option<LogId>, end: Option<LogId>) -> Result<(), Violation> {
     let Some(committed) = committed else { return Ok(()) };

@@ -108,6 +108,10 @@ pub enum Bug {
     OldCommitIndexTrusted,
     /// A connection that leads to the wrong member is kept.
     WrongPartyKept,
+    /// A connection whose calls stay unanswered is kept for as long as it is open.
+    SilentConnectionKept,
+    /// A member keeps the vote of an old log beside a newer state.
+    VoteBehindState,
     /// Each new connection depends on a successful name lookup.
     LastAddressForgotten,
     /// A leader stays in its term after its leadership transfer has failed.

@@ -101,6 +101,7 @@ impl SimCluster {
             log: log::simulated::SimLogDisk::new(bug == Some(Bug::AcknowledgedBeforeSync)),
             state: state::simulated::SimStateDisk::new(),
             is_damaged: false,
+            has_unrelated_volumes: false,
             build: MemberBuild::default(),
             process: None,
             running: None,
@@ -207,13 +208,13 @@ impl SimCluster {
     }
 
     fn on_start_failed(self: &Arc<Self>, member: u64, process: &Arc<SimProcess>, fault: &Fault) {
-        let (is_damaged, has_failed) = {
+        let (is_damaged, has_unrelated_volumes, has_failed) = {
             let sim_members = self.sim_members.lock();
             let sim_member = &sim_members[&member];
             if !sim_member.process.as_ref().is_some_and(|current| Arc::ptr_eq(current, process)) {
                 return;
             }
-            (sim_member.is_damaged, sim_member.has_failed())
+            (sim_member.is_damaged, sim_member.has_unrelated_volumes, sim_member.has_failed())
         };
         match fault {
             Fault::Damaged(_) if is_damaged => {
@@ -222,6 +223,10 @@ impl SimCluster {
                 self.wipe_disks(member);
             }
             _ if has_failed => self.crash(member),
+            _ if has_unrelated_volumes && fault.to_string().contains("corral recover") => {
+                self.checker.record("unrelated volumes recovered", &[member]);
+                return self.recover(member);
+            }
             _ => return self.checker.report_violation(&format!("member {member} does not start: {fault}")),
         }
         self.start_later(member);

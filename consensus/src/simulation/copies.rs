@@ -33,13 +33,22 @@ impl SimCluster {
 
     /// Stops a machine, and gives it the disks and the id of a copy.
     pub(super) fn restore_disks(&self, machine: u64, copy: &DiskCopy) {
-        self.checker.record_fault("disks restored", &[machine, copy.id]);
+        self.restore_volumes(machine, copy, copy);
+    }
+
+    /// The same with the log of one copy and the state of another. Both must be of one member.
+    pub(super) fn restore_volumes(&self, machine: u64, log: &DiskCopy, state: &DiskCopy) {
+        self.checker.record_fault("disks restored", &[machine, log.id]);
         self.checker.allow_forks();
         self.crash(machine);
-        self.sim_members.lock().get_mut(&machine).expect("the machine exists").id = copy.id;
-        self.log(machine).copy_from(&copy.log);
+
+        if let Some(member) = self.sim_members.lock().get_mut(&machine) {
+            member.id = log.id;
+            member.has_unrelated_volumes |= !std::ptr::eq(log, state);
+        }
+        self.log(machine).copy_from(&log.log);
         self.log(machine).crash(&self.rng);
-        self.state(machine).copy_from(&copy.state);
+        self.state(machine).copy_from(&state.state);
         self.state(machine).crash(&self.rng, None);
     }
 

@@ -81,6 +81,11 @@ impl Controls {
         self.0.tick
     }
 
+    /// The `syncLimit` of the members.
+    pub fn sync_limit(&self) -> Duration {
+        self.0.sync_limit
+    }
+
     /// The round trip from this member to a voter.
     pub fn round_trip(&self, member: u64) -> Duration {
         self.0.round_trip(member)

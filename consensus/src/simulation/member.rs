@@ -25,6 +25,9 @@ pub(super) struct SimMember {
     pub(super) state: state::simulated::SimStateDisk,
     /// Whether a bit of its log was flipped. Such a member must not start.
     pub(super) is_damaged: bool,
+    /// Whether its log and its state were ever restored from different copies. It may then refuse
+    /// to start.
+    pub(super) has_unrelated_volumes: bool,
     /// The build that it runs, or ran last.
     pub(super) build: MemberBuild,
     pub(super) process: Option<Arc<SimProcess>>,

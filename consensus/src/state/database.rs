@@ -340,7 +340,9 @@ fn without_wal() -> WriteOptions {
 
 fn open_error(dir: &Path, error: &rocksdb::Error) -> Fault {
     let directory = dir.display();
-    if error.kind() == rocksdb::ErrorKind::Corruption {
+    // RocksDB's C interface has only the text.
+    let lacks_file = ["No such file", "does not exist"].iter().any(|text| error.as_ref().contains(text));
+    if lacks_file || error.kind() == rocksdb::ErrorKind::Corruption {
         return rejected_data(&format!("the state in {directory} cannot be opened"), error);
     }
     let fault = Fault::disk(format!("the state in {directory} cannot be opened"), error.clone());

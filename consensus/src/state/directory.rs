@@ -2,6 +2,9 @@
 //!
 //! A snapshot from another member is written to a new directory. It replaces the state by one
 //! rename of `CURRENT`, so a crash leaves either the old state or the new one.
+//!
+//! That file is rarely written, and so is RocksDB's file of the same name, which makes them the
+//! first victims of a cleanup job. Both are written again if only one content is possible.
 
 use std::fs;
 use std::io;
@@ -42,6 +45,10 @@ impl DatabaseDirs {
         create_private_dir(root).map_err(|error| failed("create", root, error))?;
         // The log may have been purged because of a state whose name is not durable yet.
         durable::fsync(root).map_err(|error| failed("sync", root, error))?;
+        for dir in databases_in(root) {
+            restore_manifest_name(&dir).map_err(|error| failed("write CURRENT in", &dir, error))?;
+        }
+
         let current = read_current(root)?;
         let mut next = 1;
         let mut left_over = Vec::new();
@@ -58,6 +65,10 @@ impl DatabaseDirs {
             Some(name) => Database::open(&root.join(name), guard)?,
             None => directory.create_from(&Machine::new(), &AppliedPosition::default())?,
         };
+        if !root.join(CURRENT).exists() {
+            directory.set_current(&database)?;
+        }
+
         // Delete them last: if the current database cannot be opened, another one may be the only
         // data left.
         for other in left_over {
@@ -126,26 +137,51 @@ fn read_current(root: &Path) -> Result<Option<String>, Fault> {
             path.display(),
             super::record::RECOVERY_HINT
         ))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => check_no_data(root).map(|()| None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => find_database_with_data(root),
         Err(error) => Err(failed("read", &path, error)),
     }
 }
 
-/// Fails if a database has applied entries. A first start that crashed before it wrote `CURRENT`
-/// leaves none, so the file was lost, and the database may be the only copy of its data.
-fn check_no_data(root: &Path) -> Result<(), Fault> {
+/// The name of the database that a missing `CURRENT` must have named. A first start that crashed
+/// before it wrote that file leaves no database with applied entries.
+fn find_database_with_data(root: &Path) -> Result<Option<String>, Fault> {
     let position = |dir: &Path| Database::open_to_read(dir)?.view().progress();
-    let has_data = |dir: &PathBuf| position(dir).is_ok_and(|position| position.applied.is_some());
-    let entries = fs::read_dir(root).into_iter().flatten().flatten();
-    let databases = entries.filter(|entry| entry.file_name().to_str().and_then(parse_number).is_some());
-    let Some(dir) = databases.map(|entry| entry.path()).find(has_data) else { return Ok(()) };
-    Err(Fault::Damaged(format!(
-        "{} is missing, but {} holds data. Restore that file: it contains the name of the directory, \
-         without a line break. {}",
-        root.join(CURRENT).display(),
-        dir.display(),
-        super::record::RECOVERY_HINT
-    )))
+    let has_data = |dir: &PathBuf| match position(dir) {
+        Ok(position) => position.applied.is_some(),
+        // A damaged database may be the only copy of its data.
+        Err(_) => names_in(dir).any(|name| Path::new(&name).extension().is_some_and(|it| it == "sst")),
+    };
+
+    let found = Vec::from_iter(databases_in(root).filter(has_data));
+    match &found[..] {
+        [] => Ok(None),
+        [only] => Ok(only.file_name().map(|name| name.to_string_lossy().into_owned())),
+        _ => Err(Fault::Damaged(format!(
+            "{} is missing, and each of {found:?} holds data. Restore that file: it contains the name of \
+             the directory, without a line break. {}",
+            root.join(CURRENT).display(),
+            super::record::RECOVERY_HINT
+        ))),
+    }
+}
+
+/// Writes RocksDB's own `CURRENT` again, if it is missing and the database has only one manifest.
+fn restore_manifest_name(database: &Path) -> io::Result<()> {
+    let manifests = Vec::from_iter(names_in(database).filter(|name| name.starts_with("MANIFEST-")));
+    let file = database.join(CURRENT);
+    match &manifests[..] {
+        [only] if !file.exists() => durable::replace(&file, format!("{only}\n").as_bytes()),
+        _ => Ok(()),
+    }
+}
+
+fn databases_in(root: &Path) -> impl Iterator<Item = PathBuf> {
+    names_in(root).filter(|name| parse_number(name).is_some()).map(|name| root.join(name))
+}
+
+fn names_in(dir: &Path) -> impl Iterator<Item = String> + use<> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().into_string().ok())
 }
 
 fn parse_number(name: &str) -> Option<u64> {

@@ -239,7 +239,7 @@ async fn unfinished_state_is_deleted_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn state_without_its_current_file_is_kept_unless_it_is_empty() {
+async fn state_opens_without_its_current_files() {
     let dir = tempfile::tempdir().unwrap();
     let current = dir.path().join("CURRENT");
     close(open(dir.path()).0).await;
@@ -249,12 +249,18 @@ async fn state_without_its_current_file_is_kept_unless_it_is_empty() {
     close(store).await;
 
     fs::remove_file(&current).unwrap();
-    let refusal = StateStore::open(dir.path(), Default::default()).err().unwrap().to_string();
-    assert!(refusal.contains("CURRENT is missing") && refusal.contains("state-2 holds data"), "{refusal}");
-    fs::write(current, "state-2").unwrap();
+    fs::remove_file(dir.path().join("state-2/CURRENT")).unwrap();
     let (store, found) = open(dir.path());
     assert_eq!(found.machine.digest(), state.machine.digest());
+    assert_eq!(fs::read_to_string(&current).unwrap(), "state-2");
     close(store).await;
+
+    // Either of two databases could be the current one, so neither may be deleted.
+    fs::remove_file(&current).unwrap();
+    fs::create_dir(dir.path().join("state-7")).unwrap();
+    fs::write(dir.path().join("state-7/000009.sst"), "").unwrap();
+    let refusal = StateStore::open(dir.path(), Default::default()).err().unwrap().to_string();
+    assert!(refusal.contains("CURRENT is missing") && refusal.contains("state-7"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -278,7 +284,7 @@ async fn damaged_state_is_refused() {
     assert_eq!(flipped, 1);
     let Err(fault) = StateStore::open(dir.path(), Default::default()) else { panic!("it was loaded") };
     assert!(matches!(fault, Fault::Damaged(_)));
-    assert!(fault.to_string().ends_with("start it again: it receives a snapshot"), "{fault}");
+    assert!(fault.to_string().contains("run `corral recover`"), "{fault}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

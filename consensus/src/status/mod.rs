@@ -73,6 +73,9 @@ pub struct Status {
     pub recovered: bool,
     /// Whether this member has lacked a committed entry for longer than the sync limit.
     pub lagging: bool,
+    /// Whether this member's oldest proposal has waited for its leader for longer than the sync
+    /// limit.
+    pub has_stuck_proposal: bool,
     /// The work that keeps this member from serving, because it does not end.
     pub stall: Option<Work>,
     /// Whether this member has recovered its vote. Until then it votes only under the restrictions
@@ -122,8 +125,19 @@ impl Status {
                 Some("committed entries have not arrived or not been applied within syncLimit")
             }
             Self { recovered: false, .. } => Some("catching up with the leader"),
+            Self { has_stuck_proposal: true, .. } => {
+                Some("a write of its clients has not been committed within syncLimit")
+            }
             _ => None,
         }
+    }
+
+    /// Whether this member's clients must move at once, because they would wait in vain. With any
+    /// other obstacle, each connection stays until its lease ends.
+    pub fn must_disconnect_clients(&self) -> bool {
+        // A blocked thread does not count: it may be a short pause of the whole machine.
+        let is_disk_stalled = matches!(self.stall, Some(Work::LogSync | Work::StateWrite));
+        self.excluded || is_disk_stalled || self.lagging || self.has_stuck_proposal
     }
 
     /// The hindrance with its effect, which follows "this member". `None` if it has no effect.

@@ -39,8 +39,10 @@ pub(crate) struct StatusReporter {
     /// How often to check whether the leader or the quorum has fallen silent, which Raft does not
     /// report.
     pub(crate) period: Duration,
-    /// How long a member may lack a committed entry.
+    /// How long a member may lack a committed entry, or wait for its oldest proposal.
     pub(crate) sync_limit: Duration,
+    /// Tells for how long the oldest pending proposal has been the oldest.
+    pub(crate) oldest_proposal_age: Box<dyn Fn() -> Duration + Send + Sync>,
     pub(crate) election: Election,
     pub(crate) log: LogStore,
     /// Receives the members' addresses.
@@ -58,6 +60,8 @@ struct Observations {
     own_lag: CommitLag,
     /// The term in which `own_lag` was measured.
     term: u64,
+    /// Since when this member has been in sync with its present leader.
+    in_sync_since: Instant,
     /// Empty unless this member leads.
     followers: BTreeMap<u64, FollowerProgress>,
     reported_at: Instant,
@@ -74,6 +78,7 @@ impl StatusReporter {
             last_index_at_open: last_at_open.map(|last| last.index()),
             own_lag: CommitLag::default(),
             term: 0,
+            in_sync_since: Instant::now(),
             followers: BTreeMap::new(),
             reported_at: Instant::now(),
             leader_log: LeaderLog::new(self.election.leader_contact.clone()),
@@ -156,6 +161,7 @@ impl StatusReporter {
         if observations.term != metrics.current_term {
             observations.term = metrics.current_term;
             observations.own_lag = CommitLag::default();
+            observations.in_sync_since = Instant::now();
         }
         match view {
             Ok(_) => self.update_own_lag(observations, metrics),
@@ -164,8 +170,20 @@ impl StatusReporter {
         }
 
         let mut status = self.own_status(view.ok(), observations.own_lag.pace(), metrics);
+        status.has_stuck_proposal = self.has_stuck_proposal(observations, was_paused);
         self.count_followers(&mut status, &mut observations.followers, metrics);
         self.publish(status, observations, &metrics.membership_config);
+    }
+
+    /// Whether the oldest proposal has waited for the sync limit, although this member is in sync
+    /// with a leader. A single voter never gives up, because its clients have no other member.
+    fn has_stuck_proposal(&self, observations: &mut Observations, was_paused: bool) -> bool {
+        if was_paused || observations.own_lag.pace() != Pace::InSync {
+            observations.in_sync_since = Instant::now();
+        }
+
+        let waited = (self.oldest_proposal_age)().min(observations.in_sync_since.elapsed());
+        waited > self.sync_limit && !self.election.is_only_voter()
     }
 
     /// The status without the followers and the list of members.

@@ -1,8 +1,8 @@
 //! Decides whether this member serves clients.
 //!
-//! It serves while it knows a leader, keeps up with the leader's commit index and is not stalled. A
-//! leader change is only a pause for connected clients: each connection closes by its own
-//! timeout, when its session lease ends.
+//! It serves while it knows a leader, keeps up with the leader's commit index, gets its writes
+//! committed and is not stalled. A leader change is only a pause for connected clients: each
+//! connection closes when its session lease ends.
 //!
 //! If the operator allows read-only mode, a member without a leader serves reads of its own state
 //! to clients that accept it.
@@ -73,7 +73,7 @@ impl ServingMonitor {
 
             self.serving.send_replace(Serving::No);
             since = Instant::now();
-            if ended.lagging || ended.stall.is_some() {
+            if ended.lagging || ended.has_stuck_proposal || ended.stall.is_some() {
                 tracing::warn!(cause = ended.obstacle(), "not serving clients");
             } else {
                 tracing::info!(cause = ended.obstacle(), "not serving clients");
@@ -115,9 +115,7 @@ impl ServingMonitor {
     /// Disconnects the clients if the ensemble has removed this member, or goes on without it,
     /// because they would wait in vain.
     fn disconnect_if_left_behind(&self, status: &Status) {
-        // Other stalls do not count: a blocked thread may be a short pause of the whole machine.
-        let is_disk_stalled = matches!(status.stall, Some(Work::LogSync | Work::StateWrite));
-        if !status.excluded && !is_disk_stalled {
+        if !status.must_disconnect_clients() {
             return;
         }
 
@@ -311,13 +309,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn member_with_a_hung_disk_disconnects_its_clients_at_once() {
-        let fixture = Fixture::new(false).await;
-        let mailbox = Arc::new(Mailbox::default());
-        let _slot = fixture.registry.add_connection(mailbox.clone(), true);
-        fixture.status.send_replace(Status { stall: Some(Work::LogSync), ..status(true) });
-        fixture.expect_after(MARGIN, Serving::No).await;
-        assert_eq!(close_reason(&mailbox), Some(CloseReason::NoLeader));
+    async fn member_that_cannot_do_its_work_disconnects_its_clients_at_once() {
+        for (obstacle, expected) in [
+            (Status { stall: Some(Work::LogSync), ..status(true) }, Some(CloseReason::NoLeader)),
+            (Status { lagging: true, ..status(true) }, Some(CloseReason::NoLeader)),
+            (Status { has_stuck_proposal: true, ..status(true) }, Some(CloseReason::NoLeader)),
+            (Status { recovered: false, ..status(true) }, None),
+            (status(false), None),
+        ] {
+            let fixture = Fixture::new(false).await;
+            let mailbox = Arc::new(Mailbox::default());
+            let _slot = fixture.registry.add_connection(mailbox.clone(), true);
+
+            fixture.status.send_replace(obstacle.clone());
+            fixture.expect_after(MARGIN, Serving::No).await;
+            assert_eq!(close_reason(&mailbox), expected, "{obstacle:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

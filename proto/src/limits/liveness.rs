@@ -26,8 +26,8 @@ pub const HEARTBEATS_IN_FLIGHT_MAX: usize = 64;
 /// On timeout: the member closes the connection, and opens a new one for the next call.
 pub const PEER_PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time in which a peer's process must answer a keep-alive request. It notices a dead peer behind a
-/// proxy. On timeout: as for [`PEER_PROGRESS_TIMEOUT`].
+/// Time in which a peer's process must answer a keep-alive request, or any call on a connection. It
+/// notices a dead peer behind a proxy. On timeout: as for [`PEER_PROGRESS_TIMEOUT`].
 pub const PEER_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Unsent bytes in the socket of a connection to a peer. A keep-alive request queues behind them,

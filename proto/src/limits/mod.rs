@@ -341,6 +341,11 @@ pub const PEER_MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// On timeout: the member uses the last known addresses, and the late answer serves the next time.
 pub const NAME_LOOKUP_WAIT: Duration = Duration::from_millis(100);
 
+/// The same for the first attempt after a connection has broken. The followers give their leader
+/// only a few more milliseconds to reconnect.
+/// On timeout: as with [`NAME_LOOKUP_WAIT`].
+pub const NAME_LOOKUP_WAIT_AT_RECONNECT: Duration = Duration::from_millis(3);
+
 /// Calls whose callers gave up before this member processed them, because it had paused.
 /// At the limit: the member closes the connection, and the other one opens it again.
 pub const PEER_RESET_STREAMS_MAX: usize = 1_000;

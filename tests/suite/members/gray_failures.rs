@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use harness::codes::NO_NODE;
+use harness::connection::ConnectRequest;
 use harness::disk_faults::DiskFault;
 use harness::op::flags::{EPHEMERAL, PERSISTENT};
 use harness::session::Session;
@@ -171,6 +172,44 @@ fn leader_that_nobody_can_call_is_replaced_and_its_links_are_named() {
     }
     write_through(&ensemble, &others);
     wait_for_text(&ensemble, others[0], &["status"], &format!("{leader} has a one-way link"));
+}
+
+#[test]
+fn client_with_a_long_timeout_leaves_an_isolated_member_and_keeps_its_session() {
+    // Half of this timeout is longer than the test waits.
+    let timeout_ms = 600_000;
+    let options = options().with_relays().with_quick_timers();
+    let ensemble = Ensemble::start(&options.with_config_line(&format!("maxSessionTimeout={timeout_ms}")));
+    let follower = ensemble.follower();
+    let (mut client, session) = Connection::open(ensemble.address(follower), timeout_ms);
+    assert_eq!(session.timeout_ms, timeout_ms);
+
+    ensemble.isolate(follower);
+    client.send(&Op::set_data("/", b"", -1)).unwrap();
+    client.expect_disconnect();
+
+    let other = ensemble.address(ensemble.others(follower)[0]);
+    assert_eq!(Connection::connect(other, &ConnectRequest::resume(&session, 0)).1.session, session.session);
+}
+
+#[test]
+fn follower_that_cannot_forward_a_write_disconnects_its_clients_and_says_so() {
+    let ensemble = Ensemble::start(&options().with_relays().with_quick_timers());
+    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
+    let (mut client, _) = Connection::open(ensemble.address(follower), TIMEOUT_MS);
+
+    let relay = ensemble.relay(follower, leader).unwrap();
+    relay.stall_large_messages(1_400);
+    let data = Vec::from_iter(std::iter::repeat_with(|| fastrand::u8(..)).take(20_000));
+    client.send(&Op::create("/large", &data, PERSISTENT)).unwrap();
+    client.expect_disconnect();
+
+    let health = run_corral(&["health", &ensemble.address(follower).to_string()]);
+    assert!(!health.status.success(), "{}", output_text(&health));
+    wait_for_text(&ensemble, leader, &["status"], "serves no clients");
+
+    relay.restore();
+    write_through(&ensemble, &[follower]);
 }
 
 #[test]

@@ -93,8 +93,8 @@ async fn log_and_state_of_different_ensembles_are_rejected() {
 async fn damaged_files_are_replaced_by_an_empty_log_of_the_same_ensemble() {
     let damages: [fn(&Host); 3] = [
         |host| flip_bit(&host.path("log"), b"/filled-20"),
-        |host| fs::remove_file(host.path("log/CURRENT")).unwrap(),
-        |host| fs::remove_file(host.path("state/CURRENT")).unwrap(),
+        |host| fs::write(host.path("log/CURRENT"), [0; 8]).unwrap(),
+        |host| fs::write(host.path("state/CURRENT"), [0; 8]).unwrap(),
     ];
     for damage in damages {
         let mut host = host_with_znodes(50).await;

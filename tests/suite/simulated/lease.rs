@@ -24,7 +24,7 @@ use crate::workload::SessionWorkload;
 const ROUND_TRIPS_PER_TIMEOUT: u32 = 12;
 
 /// The search for the injected bug begins with this seed, which has found it.
-const REVEALING_SEED: u64 = 1;
+const REVEALING_SEED: u64 = 0;
 
 #[test]
 fn no_session_ends_while_its_client_trusts_a_reply() {
@@ -42,7 +42,9 @@ fn lease_of_three_eighths_is_found() {
 
 fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> SimResult {
     let workload = Arc::new(SessionWorkload::new(seed, false, false));
-    run_directed(seed, bug, verbose, Configuration::Drawn, workload.clone(), &|sim, controls| {
+    // A short `syncLimit` ends most leases early, and would hide one that is too long.
+    let configuration = if seed.is_multiple_of(3) { Configuration::Patient } else { Configuration::Drawn };
+    run_directed(seed, bug, verbose, configuration, workload.clone(), &|sim, controls| {
         let rng = sim.rng();
         let trial = Trial {
             timeout: draw_session_timeout(&rng)

@@ -29,7 +29,7 @@ use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::election::eligibility::{Eligibility, LogCompleteness, is_bootstrap_log};
 use crate::election::openraft_overrides::close_terms;
 use crate::log::LogStore;
-use crate::raft::types::{LogId, TypeConfig, term_of};
+use crate::raft::types::{LogId, TypeConfig};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
@@ -176,12 +176,10 @@ impl VoterRecovery {
             return Some(());
         }
 
-        // Leave each term in which this member may have voted. Its own last entry counts too,
-        // because the state may have outlived the log that held the vote.
-        let term = found.term.max(term_of(log.last()));
-        if log.view().vote().leader_id.term < term {
-            let reached_term = close_terms(raft, term).await.ok()?;
-            if reached_term < term {
+        // Leave each term in which this member may have voted.
+        if log.view().vote().leader_id.term < found.term {
+            let reached_term = close_terms(raft, found.term).await.ok()?;
+            if reached_term < found.term {
                 return Some(());
             }
         }

@@ -176,6 +176,16 @@ impl SessionTracker {
         (self.tick.min(self.timeout_min) / 8).clamp(Duration::from_millis(1), TOUCH_INTERVAL_MAX)
     }
 
+    /// For how long a member keeps its clients without a confirmation.
+    ///
+    /// ZooKeeper counts `syncLimit` from the leader's last ping, which is up to half a tick old
+    /// when a fault begins. With distant members or long election timeouts, that must not cut an
+    /// ordinary failover short.
+    pub(crate) fn confirmation_timeout(&self) -> Duration {
+        let timeouts = &self.election.timeouts;
+        timeouts.patience().saturating_sub(self.tick / 2).max(2 * timeouts.quorum_silence_max())
+    }
+
     /// How late a report may be. Unlike the election timeouts, it must not grow when gaps recur.
     pub(crate) fn delay_max(&self) -> Duration {
         self.tick / 2 + self.touch_interval() + self.election.timeouts.round_trips().to_farthest_voter()

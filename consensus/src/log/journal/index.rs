@@ -49,6 +49,16 @@ impl JournalIndex {
         Some((segment.clone(), position.at as usize))
     }
 
+    /// Whether any entry is left.
+    pub(super) fn has_entries(&self) -> bool {
+        !self.positions.is_empty()
+    }
+
+    /// All segments, oldest first.
+    pub(super) fn segments(&self) -> Vec<Arc<Segment>> {
+        self.segments.iter().cloned().collect()
+    }
+
     /// The segment that is being written.
     pub(super) fn last_segment(&self) -> Option<&Arc<Segment>> {
         self.segments.back()

@@ -8,6 +8,9 @@
 //! leave a torn frame before complete ones. None of them was acknowledged, because [`sync_queue`]
 //! reports in order. Each [`frame`] says which frames were durable when it was written, so the
 //! [`reader`] can tell such a hole from damage.
+//!
+//! Cleanup jobs delete files that look old. A running member has its segments open, and writes the
+//! deleted ones again. At a start, [`super::salvage`] deals with them.
 
 mod frame;
 mod index;
@@ -26,7 +29,7 @@ mod tests;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -35,8 +38,8 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 
 pub(super) use self::frame::PAGE_BYTES;
 use self::index::JournalIndex;
-use self::reader::ReadBuffer;
-use self::segment::JournalDir;
+use self::reader::{AtGap, ReadBuffer};
+use self::segment::{JournalDir, Segment};
 pub(super) use self::writer::JournalWriter;
 use super::disk::{EntryReader, LogLimits};
 use super::record::{self, RECOVERY_HINT};
@@ -60,7 +63,19 @@ struct JournalState {
 }
 
 /// Keeps all other processes from writing in a directory until it is dropped.
-pub(super) struct JournalLock(#[expect(dead_code, reason = "closing the file releases the lock")] File);
+pub(super) struct JournalLock {
+    dir: PathBuf,
+    /// Closing it releases the lock.
+    file: Mutex<File>,
+}
+
+impl JournalLock {
+    fn is_deleted(&self) -> bool {
+        self.dir.join(LOCK).try_exists().is_ok_and(|exists| !exists)
+    }
+}
+
+const LOCK: &str = "LOCK";
 
 impl Journal {
     /// Opens the journal in `dir` for writing, or creates one.
@@ -71,9 +86,13 @@ impl Journal {
         limits: LogLimits,
     ) -> Result<JournalWriter, Fault> {
         let failed = |error| Fault::disk(format!("open the log in {}", dir.display()), error);
+        if let Some(missing) = Self::missing_newest_segment(dir) {
+            return Err(Fault::Damaged(format!("{} is missing. {RECOVERY_HINT}", missing.display())));
+        }
+
         let open_dir = JournalDir::open(dir).map_err(failed)?;
         open_dir.delete_spares().map_err(failed)?;
-        let (journal_index, end) = reader::read_all(dir, true)?;
+        let (journal_index, end) = reader::read_all(dir, true, AtGap::Fail)?;
         let state =
             JournalState { index: Mutex::new(journal_index), lock: Some(lock), in_use: Arc::default() };
         JournalWriter::new(Self(Arc::new(state)), open_dir, end, sync_delay, limits.segment).map_err(failed)
@@ -84,12 +103,8 @@ impl Journal {
         let mut attempts = 3;
         loop {
             attempts -= 1;
-            match reader::read_all(dir, false) {
-                Ok((journal_index, _)) => {
-                    let state =
-                        JournalState { index: Mutex::new(journal_index), lock: None, in_use: Arc::default() };
-                    return Ok(Self(Arc::new(state)));
-                }
+            match reader::read_all(dir, false, AtGap::Fail) {
+                Ok((journal_index, _)) => return Ok(Self::read_only(journal_index)),
                 // Concurrent writes and deletions of its member look like damage. Real damage
                 // stays.
                 Err(_) if attempts > 0 => std::thread::sleep(Duration::from_millis(20)),
@@ -98,9 +113,59 @@ impl Journal {
         }
     }
 
+    /// Opens the segments after the last gap for reading. Also returns the segment that is missing
+    /// there, if there is a gap.
+    pub(super) fn open_after_gaps(dir: &Path) -> Result<(Self, Option<PathBuf>), Fault> {
+        let mut missing = None;
+        let (journal_index, _) = reader::read_all(dir, false, AtGap::Restart(&mut missing))?;
+        Ok((Self::read_only(journal_index), missing))
+    }
+
+    fn read_only(journal_index: JournalIndex) -> Self {
+        Self(Arc::new(JournalState { index: Mutex::new(journal_index), lock: None, in_use: Arc::default() }))
+    }
+
     /// Tells whether `dir` has any segments.
     pub(super) fn exists_in(dir: &Path) -> io::Result<bool> {
-        Ok(dir.exists() && !segment::Segment::list(dir)?.is_empty())
+        Ok(dir.exists() && !Segment::list(dir)?.is_empty())
+    }
+
+    /// The newest segment that was written in `dir`, if it is missing.
+    pub(super) fn missing_newest_segment(dir: &Path) -> Option<PathBuf> {
+        Segment::missing_newest(dir)
+    }
+
+    /// The file of its oldest segment.
+    pub(super) fn oldest_segment(&self) -> Option<PathBuf> {
+        Some(self.0.index.lock().segments().first()?.path().to_owned())
+    }
+
+    /// The index of its first entry, if it has one.
+    pub(super) fn first_index(&self) -> Option<u64> {
+        let index = self.0.index.lock();
+        index.has_entries().then(|| index.first())
+    }
+
+    /// Deletes the segments in `dir` that precede those of this journal.
+    pub(super) fn delete_earlier_segments(&self, dir: &Path) -> io::Result<()> {
+        let oldest = self.oldest_segment();
+        let paths = Segment::list(dir)?.into_iter().map(|(_, path)| path);
+        paths.take_while(|path| Some(path) < oldest.as_ref()).try_for_each(std::fs::remove_file)
+    }
+
+    fn deleted_segments(&self) -> Vec<Arc<Segment>> {
+        // The index is not locked while the disk is asked.
+        let mut segments = self.0.index.lock().segments();
+        segments.retain(|segment| segment.is_deleted());
+        segments
+    }
+
+    /// Locks the directory again, if the file of the lock was deleted.
+    fn restore_lock(&self) -> Result<(), Fault> {
+        if let Some(old) = self.0.lock.as_ref().filter(|old| old.is_deleted()) {
+            *old.file.lock() = lock(&old.dir)?.file.into_inner();
+        }
+        Ok(())
     }
 
     /// A weak reference that shows whether the journal is still open.
@@ -139,6 +204,10 @@ impl EntryReader for Journal {
     fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Fault> {
         recovery::read_range(self, range, bytes_max)
     }
+
+    fn has_deleted_files(&self) -> bool {
+        !self.deleted_segments().is_empty() || self.0.lock.as_ref().is_some_and(JournalLock::is_deleted)
+    }
 }
 
 fn deleted_during_read(index: u64) -> Fault {
@@ -158,9 +227,9 @@ pub(super) fn lock(dir: &Path) -> Result<JournalLock, Fault> {
     JournalDir::open(dir).and_then(|dir| dir.sync()).map_err(failed)?;
 
     let options = File::options().read(true).write(true).create(true).truncate(false).clone();
-    let file = options.open(dir.join("LOCK")).map_err(failed)?;
+    let file = options.open(dir.join(LOCK)).map_err(failed)?;
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(JournalLock(file)),
+        Ok(()) => Ok(JournalLock { dir: dir.to_owned(), file: Mutex::new(file) }),
         Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => Err(Fault::Other(format!(
             "the log in {directory} cannot be opened: another member has it open, \
              or a command such as a restore"

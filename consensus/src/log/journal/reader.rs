@@ -2,7 +2,7 @@
 
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::frame::{self, Frame};
@@ -25,10 +25,22 @@ pub(super) struct JournalEnd {
     pub(super) capacity: usize,
 }
 
+/// What to do at a segment that does not continue the one before it.
+pub(super) enum AtGap<'a> {
+    /// Report damage.
+    Fail,
+    /// Forget the earlier segments, and store the path of the missing one here.
+    Restart(&'a mut Option<PathBuf>),
+}
+
 /// Reads all frames in `dir`. An incomplete frame at the end is ignored, because it was never
 /// acknowledged, and so are the frames that overlapped it. Anything else that is missing or invalid
 /// is damage. If `writable` is set, the result is durable on return, so that new frames can follow.
-pub(super) fn read_all(dir: &Path, writable: bool) -> Result<(JournalIndex, JournalEnd), Fault> {
+pub(super) fn read_all(
+    dir: &Path,
+    writable: bool,
+    mut at_gap: AtGap<'_>,
+) -> Result<(JournalIndex, JournalEnd), Fault> {
     let read_error = |error: io::Error| Fault::disk(format!("read the log in {}", dir.display()), error);
     let segments = Segment::list(dir).map_err(read_error)?;
     let segment_count = segments.len();
@@ -43,7 +55,12 @@ pub(super) fn read_all(dir: &Path, writable: bool) -> Result<(JournalIndex, Jour
         let (segment, bytes) = Segment::open(&path, writable).map_err(read_error)?;
         let segment = segment.ok_or_else(|| damaged("invalid header"))?;
         if number != end.next {
-            return Err(damaged("missing frames before those"));
+            let missing = Segment::path_in(dir, end.next);
+            let AtGap::Restart(found) = &mut at_gap else {
+                return Err(Fault::Damaged(format!("{} is missing. {RECOVERY_HINT}", missing.display())));
+            };
+            **found = Some(missing);
+            journal_index = JournalIndex::default();
         }
 
         let salt = segment.salt;

@@ -16,12 +16,18 @@ use std::path::{Path, PathBuf};
 use proto::limits::DIRTY_BYTES_MAX;
 use rustix::fs::{FallocateFlags, fallocate};
 
+use crate::runtime::durable;
+
 const MAGIC: &[u8; 8] = b"corrallg";
 /// Offset of the first frame.
 pub(super) const HEADER_SIZE: usize = 8 + 4 + 4;
 
 const SEGMENT: &str = "journal-";
 const SPARE: &str = "spare-";
+
+/// The file with the name of the newest segment, whose loss nothing else would show. It is not
+/// synced, and older builds do not update it, so it may be missing or name an earlier segment.
+const NEWEST: &str = "NEWEST";
 
 /// Bytes of one write of zeros. Linux caches a file in units as large as the writes that created
 /// it (large folios), and each later write and sync of a frame visits all blocks of its unit. The
@@ -44,14 +50,55 @@ impl Segment {
         let mut segments = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
-            let name = entry.file_name();
-            let number = name.to_str().and_then(|name| name.strip_prefix(SEGMENT));
-            segments.extend(
-                number.and_then(|hex| u64::from_str_radix(hex, 16).ok()).map(|number| (number, entry.path())),
-            );
+            let number = entry.file_name().to_str().and_then(parse_name);
+            segments.extend(number.map(|number| (number, entry.path())));
         }
         segments.sort_unstable();
         Ok(segments)
+    }
+
+    /// The path of the segment in `dir` that starts with frame `number`.
+    pub(super) fn path_in(dir: &Path, number: u64) -> PathBuf {
+        dir.join(format!("{SEGMENT}{number:016x}"))
+    }
+
+    /// The newest segment that was written in `dir`, if it is missing.
+    pub(super) fn missing_newest(dir: &Path) -> Option<PathBuf> {
+        let recorded = parse_name(&fs::read_to_string(dir.join(NEWEST)).ok()?)?;
+        let found = Self::list(dir).ok()?.last().map(|(number, _)| *number);
+        (found < Some(recorded)).then(|| Self::path_in(dir, recorded))
+    }
+
+    /// Records that this is the newest segment. Its name must be durable.
+    pub(super) fn record_as_newest(&self) {
+        let name = self.path.file_name().unwrap_or_default().as_encoded_bytes();
+        // All names have one length. A truncation would make the file system flush the file.
+        let file =
+            File::options().write(true).create(true).truncate(false).open(self.path.with_file_name(NEWEST));
+        if let Err(error) = file.and_then(|file| file.write_all_at(name, 0)) {
+            tracing::debug!(%error, "the name of the newest segment was not recorded");
+        }
+    }
+
+    /// The path of its file.
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Whether another program has deleted the file. It stays readable for as long as it is open.
+    pub(super) fn is_deleted(&self) -> bool {
+        self.path.try_exists().is_ok_and(|exists| !exists)
+    }
+
+    /// Writes a deleted segment to its path again. The copy is durable on return, and receives no
+    /// later write of this segment.
+    pub(super) fn restore(&self, dir: &JournalDir) -> io::Result<()> {
+        let mut bytes = vec![0; self.file.metadata()?.len() as usize];
+        self.file.read_exact_at(&mut bytes, 0)?;
+
+        let copy = dir.spare_path();
+        let restored = fs::write(&copy, bytes).and_then(|()| durable::rename(&copy, &self.path));
+        restored.inspect_err(|_| drop(fs::remove_file(&copy)))
     }
 
     /// Opens a segment and reads all of it. Returns `None` instead of the segment if its header
@@ -145,7 +192,7 @@ impl SpareFile {
     /// Turns the spare into the segment that starts with frame `number`. The name is durable on
     /// return.
     pub(super) fn install(self, dir: &JournalDir, number: u64) -> io::Result<Segment> {
-        let path = dir.path.join(format!("{SEGMENT}{number:016x}"));
+        let path = Segment::path_in(&dir.path, number);
         fs::rename(&self.path, &path)?;
         dir.sync()?;
         Ok(Segment { salt: self.salt, file: self.file, path })
@@ -164,6 +211,11 @@ impl JournalDir {
     /// Opens the directory.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         Ok(Self { path: path.to_owned(), file: File::open(path)? })
+    }
+
+    /// Its path.
+    pub(super) fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Makes the file names in it durable.
@@ -185,6 +237,10 @@ impl JournalDir {
     fn spare_path(&self) -> PathBuf {
         self.path.join(format!("{SPARE}{:016x}", rand::random::<u64>()))
     }
+}
+
+fn parse_name(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.strip_prefix(SEGMENT)?, 16).ok()
 }
 
 fn header(salt: u32) -> [u8; HEADER_SIZE] {

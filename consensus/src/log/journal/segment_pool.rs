@@ -48,7 +48,12 @@ impl SegmentPool {
     /// Recycles a purged segment. Deletes it if there are enough files, or if its size is not among
     /// the `useful` ones.
     pub(super) fn recycle(&self, segment: &Segment, useful: &RangeInclusive<u64>) -> io::Result<()> {
-        let path = segment.retire(&self.dir)?;
+        let path = match segment.retire(&self.dir) {
+            // Another program has deleted it already.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            retired => retired?,
+        };
+
         let dir = self.dir.clone();
         let spare_path = path.clone();
         let is_useful = useful.contains(&segment.file.metadata()?.len());

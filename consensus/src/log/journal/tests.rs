@@ -116,9 +116,8 @@ fn missing_or_empty_segment_is_detected() {
     for (position, path) in segments.iter().enumerate() {
         let bytes = fs::read(path).unwrap();
         fs::remove_file(path).unwrap();
-        // Only the purge point shows that the first segment is missing, and nothing shows it for
-        // the last.
-        let is_detected = position > 0 && position < segments.len() - 1;
+        // Only the purge point shows that the first segment is missing.
+        let is_detected = position > 0;
         assert_eq!(open(dir.path()).is_err(), is_detected, "segment {position} of {}", segments.len());
         for leftover in files(dir.path()).iter().filter(|path| !segments.contains(path)) {
             fs::remove_file(leftover).unwrap();

@@ -58,6 +58,8 @@ impl JournalWriter {
             }
         };
 
+        segment.record_as_newest();
+
         Ok(Self {
             syncs: None,
             journal,
@@ -109,16 +111,22 @@ impl JournalWriter {
         if let Some(syncs) = &mut self.syncs {
             syncs.close_segment();
         }
-        let (spare, capacity) = match self.segment_pool.take() {
-            Some(spare) => {
-                let capacity = spare.capacity;
-                (spare, capacity)
-            }
+
+        self.segment = loop {
+            let prepared = self.segment_pool.take();
+            let was_prepared = prepared.is_some();
+            let capacity = prepared.as_ref().map_or_else(|| self.next_capacity(), |spare| spare.capacity);
             // Filling a new file first would take longer than writing to an empty one.
-            None => (SpareFile::create(self.segment_pool.dir(), 0)?, self.next_capacity()),
+            let spare = prepared.map_or_else(|| SpareFile::create(self.segment_pool.dir(), 0), Ok)?;
+
+            match continue_in(&self.journal, &self.segment_pool, spare, capacity, &mut self.end) {
+                // A spare may have waited for weeks, and a cleanup job may have deleted it.
+                Err(error) if was_prepared && error.kind() == io::ErrorKind::NotFound => {}
+                installed => break installed?,
+            }
         };
 
-        self.segment = continue_in(&self.journal, &self.segment_pool, spare, capacity, &mut self.end)?;
+        self.segment.record_as_newest();
         self.prepare_next_segment();
         Ok(())
     }
@@ -206,7 +214,9 @@ impl Disk for JournalWriter {
         let mut attempts = 0;
         let changes = guard.retry(|| {
             attempts += 1;
-            self.write_frame(&batch).map_err(|error| Fault::disk("write the log", error))
+            self.write_frame(&batch).map_err(|error| {
+                Fault::disk(format!("write the log in {}", self.segment_pool.dir().path().display()), error)
+            })
         })?;
 
         let was_disk_full = attempts > 1;
@@ -238,6 +248,29 @@ impl Disk for JournalWriter {
         if let Some(syncs) = &self.syncs {
             syncs.wait_for_thread();
         }
+    }
+
+    fn restore_deleted_files(&mut self) -> Result<(), Fault> {
+        if let Some(syncs) = &self.syncs {
+            syncs.wait_for_all()?;
+        }
+
+        for segment in self.journal.deleted_segments() {
+            let file = segment.path().display();
+            let failed = |error| Fault::disk(format!("restore {file}, which was deleted"), error);
+            self.guard.retry(|| segment.restore(self.segment_pool.dir()).map_err(failed))?;
+            tracing::warn!(
+                %file,
+                "a segment of the log was deleted, and has been written again; keep cleanup jobs away from \
+                 `dataLogDir`"
+            );
+
+            // The open file is still the deleted one, so the next frame needs a new segment.
+            if Arc::ptr_eq(&segment, &self.segment) {
+                self.end.capacity = self.end.at;
+            }
+        }
+        self.journal.restore_lock()
     }
 
     fn free(&mut self) -> Result<(), Fault> {

@@ -324,6 +324,15 @@ impl LogStore {
         self.send_job(LogJob::Purge { upto: applied }).await
     }
 
+    /// Lets the log thread write the files again that another program has deleted.
+    pub(crate) async fn restore_deleted_files(&self) -> Result<(), io::Error> {
+        let disk = self.disk.clone();
+        if runtime::blocking(move || Ok(disk.has_deleted_files())).await? {
+            self.send_job(LogJob::RestoreDeletedFiles).await?;
+        }
+        Ok(())
+    }
+
     /// Records that voter recovery has finished.
     pub(crate) async fn finish_recovery(&self) -> Result<(), io::Error> {
         self.send_job(LogJob::RecoveryFinished).await?;

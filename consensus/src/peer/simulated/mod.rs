@@ -75,6 +75,8 @@ struct NetworkState {
     bandwidths: BTreeMap<u64, (u64, Instant)>,
     /// The machines that have lost their power, and neither close nor refuse a connection.
     powerless: BTreeSet<u64>,
+    /// Whether a proxy answers the keep-alive requests, so that silence closes no connection.
+    has_proxies: bool,
     /// How often the connections between two members were closed.
     times_closed: BTreeMap<(u64, u64), u64>,
 }
@@ -104,6 +106,7 @@ impl SimNetwork {
             closed_ports: BTreeSet::new(),
             bandwidths: BTreeMap::new(),
             powerless: BTreeSet::new(),
+            has_proxies: false,
             times_closed: BTreeMap::new(),
         };
         Self(Arc::new(SimNetworkInner {
@@ -128,6 +131,16 @@ impl SimNetwork {
     /// Sets the round trip between two members.
     pub(crate) fn set_round_trip(&self, one: u64, other: u64, time: Duration) {
         self.0.state.lock().distances.insert((one.min(other), one.max(other)), time / 2);
+    }
+
+    /// Puts an HTTP/2 proxy in front of each member. Calls to a machine without power then hang.
+    pub(crate) fn add_proxies(&self) {
+        self.0.state.lock().has_proxies = true;
+    }
+
+    /// The time without an answer after which a connection is closed.
+    fn silence_max(&self) -> Duration {
+        if self.0.state.lock().has_proxies { Duration::MAX } else { SILENCE_MAX }
     }
 
     /// The names of the members.
@@ -293,7 +306,7 @@ impl OneWayConnection {
     async fn notice_end(&self) {
         let is_powerless = |machine| self.network.0.state.lock().powerless.contains(machine);
         if is_powerless(&self.from) || is_powerless(&self.to) {
-            let _ = timeout(SILENCE_MAX, self.wait_until_closed()).await;
+            let _ = timeout(self.network.silence_max(), self.wait_until_closed()).await;
         }
     }
 
@@ -322,7 +335,7 @@ impl OneWayConnection {
                 checker.record("messages delivered", &[self.from, self.to, size as u64]);
                 return Ok(());
             }
-            if since.elapsed() > SILENCE_MAX {
+            if since.elapsed() > self.network.silence_max() {
                 break;
             }
             sleep(POLL_INTERVAL).await;

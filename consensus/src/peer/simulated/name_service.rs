@@ -11,11 +11,16 @@ use tokio::time::sleep;
 /// The time after which glibc gives up a name server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The time that a slow name server takes.
+const SLOW_LOOKUP: Duration = Duration::from_millis(200);
+
 /// How the name service answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Lookups {
     #[default]
     Succeed,
+    /// Each lookup succeeds, but later than a member waits for it.
+    Slow,
     /// Each lookup fails at once.
     Fail,
     /// Each lookup fails after a long time, as with a dead name server.
@@ -53,7 +58,10 @@ impl NameService {
     pub(super) async fn look_up(self, caller: u64, member: u64) -> io::Result<u64> {
         let lookups = self.0.lock().lookups;
         match lookups {
-            Lookups::Succeed => {
+            Lookups::Succeed | Lookups::Slow => {
+                if lookups == Lookups::Slow {
+                    sleep(SLOW_LOOKUP).await;
+                }
                 return Ok(self.0.lock().machines.get(&(caller, member)).copied().unwrap_or(member));
             }
             Lookups::Fail => {}

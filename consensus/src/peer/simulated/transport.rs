@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -43,8 +44,12 @@ impl Transport for SimTransport {
     fn connect(&self, _peer: MemberId, address: &str) -> Option<PeerChannel> {
         // The host `member4` is machine 4, whatever the id of the member there.
         let (host, _port) = address.strip_prefix("member")?.split_once(':')?;
-        let connection =
-            SimConnection { transport: self.clone(), host: host.parse().ok()?, open: Arc::default() };
+        let connection = SimConnection {
+            transport: self.clone(),
+            host: host.parse().ok()?,
+            open: Arc::default(),
+            was_answered: Arc::default(),
+        };
         Some(PeerChannel(Arc::new(connection)))
     }
 
@@ -71,6 +76,8 @@ struct SimConnection {
     /// The number in the host name of the peer.
     host: u64,
     open: Arc<Mutex<Option<OneWayConnection>>>,
+    /// Whether a call was answered since the connection was last opened.
+    was_answered: Arc<AtomicBool>,
 }
 
 impl fmt::Debug for SimConnection {
@@ -88,7 +95,9 @@ impl SimConnection {
         // The port of an address is the number of the machine.
         let address = |machine| vec![SocketAddr::from(([0; 4], u16::try_from(machine).unwrap_or(0)))];
         let look_up = network.names().look_up(*member, self.host).map_ok(address);
-        let machine = resolver.resolve(&format!("member{}", self.host), look_up).await?[0].port().into();
+        let is_reconnect = self.was_answered.swap(false, Ordering::Relaxed);
+        let addresses = resolver.resolve(&format!("member{}", self.host), is_reconnect, look_up).await?;
+        let machine = addresses[0].port().into();
         Ok(self.open.lock().insert(network.connection(*member, machine)).clone())
     }
 }
@@ -98,6 +107,7 @@ impl PeerConnection for SimConnection {
         let (connection, limit) = (self.clone(), time_limit(&request));
         let sending = async move {
             let answer = call(connection.get_or_open().await?, request).await;
+            connection.was_answered.fetch_or(answer.is_ok(), Ordering::Relaxed);
             answer.inspect_err(|_| *connection.open.lock() = None)
         };
         Box::pin(async move { timeout(limit, sending).await.unwrap_or(Err("no answer in time".into())) })

@@ -34,14 +34,16 @@ scenarios![
     clone_that_no_member_calls_wins_no_election,
     old_copies_and_clones_leave_one_history,
     forks_are_checked_until_a_restore_and_after_the_members_agree_again,
-    oracle_finds_a_history_that_is_not_checked
+    oracle_finds_a_history_that_is_not_checked,
+    seeds_find_a_vote_that_is_behind_the_state,
+    old_logs_beside_newer_states_stop_no_member,
 ];
 
 /// How long a test watches for a forbidden event.
 const OBSERVATION_TIME: Duration = Duration::from_secs(5);
 
 /// Bugs that the seeds of this file find.
-pub(super) const BUGS: [Bug; 1] = [Bug::HistoryNotChecked];
+pub(super) const BUGS: [Bug; 2] = [Bug::HistoryNotChecked, Bug::VoteBehindState];
 
 /// A machine that no file names.
 const SPARE: u64 = 6;
@@ -234,6 +236,17 @@ async fn keep_writing(cluster: Arc<SimCluster>) {
     }
 }
 
+/// The volumes that return to an old copy.
+#[derive(Clone, Copy)]
+enum Volumes {
+    /// Log and state, from the same moment.
+    Both,
+    Log,
+    State,
+    /// Log and state, each from a moment of its own.
+    EachAlone,
+}
+
 /// Restores one, two or all machines from copies of any age, and may start a clone.
 async fn simulate_copies(seed: u64, checker: Arc<InvariantChecker>, bug: Option<Bug>) {
     let rng = SimRng::new(seed);
@@ -260,7 +273,19 @@ async fn simulate_copies(seed: u64, checker: Arc<InvariantChecker>, bug: Option<
         let mut order = members.clone();
         order.sort_by_cached_key(|_| rng.next_u64());
         let (restored, others) = order.split_at(rng.choose(&[1, 2, order.len()]));
-        restored.iter().for_each(|member| cluster.restore_disks(*member, any_copy(*member)));
+        let volumes =
+            rng.choose(&[Volumes::Both, Volumes::Both, Volumes::Log, Volumes::State, Volumes::EachAlone]);
+        for member in restored {
+            let current = cluster.copy_disks(*member);
+            let old = any_copy(*member);
+            let (log, state) = match volumes {
+                Volumes::Both => (old, old),
+                Volumes::Log => (old, &current),
+                Volumes::State => (&current, old),
+                Volumes::EachAlone => (old, any_copy(*member)),
+            };
+            cluster.restore_volumes(*member, log, state);
+        }
         others.iter().filter(|_| rng.chance(600)).for_each(|member| cluster.crash(*member));
         order.iter().for_each(|member| cluster.start_after(*member, rng.millis(0..3_000)));
         if rng.chance(300) {
@@ -349,4 +374,34 @@ fn oracle_finds_a_history_that_is_not_checked() {
     assert!(
         (0..100).any(|seed| run_copies(seed, Some(Bug::HistoryNotChecked)).is_err_and(has_two_histories))
     );
+}
+
+fn seeds_find_a_vote_that_is_behind_the_state() {
+    let has_crashed = |failure: String| failure.contains("has panicked") || failure.contains("has stopped");
+    assert!((0..300).any(|seed| run_copies(seed, Some(Bug::VoteBehindState)).is_err_and(has_crashed)));
+}
+
+fn old_logs_beside_newer_states_stop_no_member() {
+    runtime().block_on(async {
+        let (cluster, _) = start_three(None).await;
+        let old = [1, 2, 3].map(|member| (member, cluster.copy_disks(member)));
+        for _ in 0..3 {
+            let former = leader(&cluster, &[1, 2, 3]).await;
+            cluster.crash(former);
+            write(&cluster, others(former).0).await;
+            start(&cluster, [former]);
+            all_serve(&cluster, &[1, 2, 3]).await;
+        }
+        let last_zxid = |member| cluster.running(member).unwrap().consensus.read(Machine::last_zxid);
+        let before = last_zxid(1);
+
+        for (member, copy) in &old {
+            cluster.shut_down(*member).await;
+            cluster.restore_volumes(*member, copy, &cluster.copy_disks(*member));
+        }
+        start(&cluster, 1..=3);
+        write(&cluster, 1).await;
+        all_serve(&cluster, &[1, 2, 3]).await;
+        assert!(last_zxid(1) > before);
+    });
 }

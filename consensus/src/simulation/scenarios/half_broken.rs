@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::steps::{
-    all_serve, commits_within, connect, ensemble, fill_log, others, start_at_newest_level, start_voters,
-    status, with_defaults,
+    all_serve, commits_within, connect, ensemble, fill_log, others, propose_create, start_at_newest_level,
+    start_voters, status, with_defaults,
 };
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::lasting_faults::LastingFault;
@@ -17,6 +17,7 @@ scenarios![
     leader_that_cannot_work_is_replaced_in_time,
     new_leader_on_a_slow_link_does_not_send_its_log_again,
     follower_that_does_not_serve_lets_its_confirmation_age,
+    follower_that_cannot_forward_stops_serving_after_the_sync_limit,
     observer_that_is_farther_away_than_a_tick_is_confirmed,
     leader_that_nobody_can_call_does_not_return,
     right_to_serve_ends_without_a_quorum_also_after_a_slow_start
@@ -62,6 +63,28 @@ fn follower_that_does_not_serve_lets_its_confirmation_age() {
         sleep(PAUSE_MAX).await;
         let age = |member| cluster.running(member).unwrap().consensus.sessions_confirmed_at().elapsed();
         assert!(age(victim) > PAUSE_MAX / 2 && age(healthy) < PAUSE_MAX / 10);
+    });
+}
+
+/// Its heartbeats and its reports are small, so they pass.
+fn follower_that_cannot_forward_stops_serving_after_the_sync_limit() {
+    runtime().block_on(async {
+        let cluster = with_defaults(None, 3);
+        let leader = start_voters(&cluster).await;
+        let (victim, healthy) = others(leader);
+        let mut client = connect(&cluster, victim).await;
+
+        cluster.network.stall_large_messages([(victim, leader)]);
+        propose_create(&mut client, &"/long".repeat(100));
+        sleep(cluster.sync_limit * 9 / 10).await;
+        assert_eq!(status(&cluster, victim).obstacle(), None);
+
+        sleep(cluster.sync_limit / 5).await;
+        assert!(status(&cluster, victim).must_disconnect_clients(), "{:?}", status(&cluster, victim));
+        all_serve(&cluster, &[leader, healthy]).await;
+
+        cluster.network.stall_large_messages([]);
+        all_serve(&cluster, &[1, 2, 3]).await;
     });
 }
 

@@ -4,12 +4,17 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::steps::{commits_within, others, start, start_voters, three_members};
-use crate::peer::simulated::Lookups;
+use super::steps::{commits_within, others, start, start_voters, status, three_members, with_defaults};
+use crate::peer::simulated::{Lookups, SimNetwork};
 use crate::runtime::injected_bugs::Bug;
 use crate::simulation::run::runtime;
 
-scenarios![members_recover_after_their_addresses_were_exchanged, members_reconnect_without_a_name_server];
+scenarios![
+    members_recover_after_their_addresses_were_exchanged,
+    members_reconnect_without_a_name_server,
+    member_returns_at_a_new_address_behind_a_proxy,
+    resets_depose_no_leader_with_a_slow_name_server,
+];
 
 /// Time for a few elections.
 const RECOVERY_MAX: Duration = Duration::from_secs(4);
@@ -73,4 +78,49 @@ fn members_reconnect_without_a_name_server() {
             );
         }
     }
+}
+
+/// Lets a machine lose its power, and starts its member on another machine with the same name.
+/// Returns whether that member takes writes in time.
+async fn returns_behind_proxies(is_leader: bool, bug: Option<Bug>) -> bool {
+    const NEW_MACHINE: u64 = 6;
+    const RETURN_MAX: Duration = Duration::from_secs(20);
+
+    let cluster = with_defaults(bug, 3);
+    cluster.network.add_proxies();
+    let leader = start_voters(&cluster).await;
+    let moved = if is_leader { leader } else { others(leader).0 };
+
+    cluster.crash_with(moved, SimNetwork::cut_power);
+    sleep(Duration::from_secs(3)).await;
+    cluster.restore_disks(NEW_MACHINE, &cluster.copy_disks(moved));
+    (1..=3).for_each(|caller| cluster.network.names().set_record(caller, moved, NEW_MACHINE));
+    start(&cluster, [NEW_MACHINE]);
+
+    sleep(Duration::from_secs(1)).await;
+    commits_within(&cluster, &[NEW_MACHINE], RETURN_MAX).await
+}
+
+fn member_returns_at_a_new_address_behind_a_proxy() {
+    for is_leader in [false, true] {
+        assert!(runtime().block_on(returns_behind_proxies(is_leader, None)), "leader: {is_leader}");
+        assert!(!runtime().block_on(returns_behind_proxies(is_leader, Some(Bug::SilentConnectionKept))));
+    }
+}
+
+fn resets_depose_no_leader_with_a_slow_name_server() {
+    runtime().block_on(async {
+        let cluster = with_defaults(None, 3);
+        let leader = start_voters(&cluster).await;
+        let term = status(&cluster, leader).term;
+        cluster.network.names().set_lookups(Lookups::Slow);
+
+        for _ in 0..5 {
+            // The followers would adapt to a delay that recurs sooner.
+            sleep(Duration::from_secs(25)).await;
+            cluster.links().for_each(|(one, other)| cluster.network.close_connections(one, other));
+        }
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(status(&cluster, leader).term, term);
+    });
 }

@@ -109,10 +109,10 @@ fn snapshot_may_take_half_an_hour() {
     runtime().block_on(async {
         let (cluster, _, absent) = quiet_member_lacks_purged_log().await;
         (1..=3).for_each(|member| cluster.state(member).set_read_millis(HALF_AN_HOUR.as_secs() * 1_000));
-        let before = snapshots_installed(&cluster);
+        let before = cluster.state(absent).installations();
         start(&cluster, [absent]);
         sleep(HALF_AN_HOUR).await;
-        assert_eq!(snapshots_installed(&cluster), before);
+        assert_eq!(cluster.state(absent).installations(), before);
         all_serve(&cluster, &[1, 2, 3]).await;
     });
 }
@@ -121,11 +121,11 @@ fn snapshot_that_never_ends_is_sent_again() {
     runtime().block_on(async {
         let (cluster, leader, absent) = quiet_member_lacks_purged_log().await;
         cluster.state(leader).set_read_millis(u32::MAX.into());
-        let before = snapshots_installed(&cluster);
+        let before = cluster.state(absent).installations();
         start(&cluster, [absent]);
         sleep(Duration::from_mins(1)).await;
         cluster.state(leader).set_read_millis(0);
-        assert_eq!(snapshots_installed(&cluster), before);
+        assert_eq!(cluster.state(absent).installations(), before);
         sleep(Duration::from_mins(44)).await;
         all_serve(&cluster, &[1, 2, 3]).await;
     });

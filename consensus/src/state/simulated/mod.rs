@@ -90,6 +90,11 @@ impl SimStateDisk {
         self.0.lock().read_millis = millis;
     }
 
+    /// The number of snapshots that were installed on this disk.
+    pub(crate) fn installations(&self) -> u64 {
+        self.0.lock().installations
+    }
+
     /// Sets the milliseconds that a write takes.
     pub(crate) fn set_write_millis(&self, millis: Range<u64>) {
         self.0.lock().write_millis = millis;

@@ -8,6 +8,9 @@
 //! The leader ends a connected session only when its member has reported a whole timeout of
 //! silence, or has itself been silent for as long. So each confirmation is a renewal in the sense
 //! of [`lease`], which has the fractions.
+//!
+//! A client with a long timeout must not wait for half of it while other members serve. So the
+//! lease ends after about `syncLimit` at the latest, as a connection to ZooKeeper does.
 
 use std::time::Duration;
 
@@ -15,7 +18,7 @@ use consensus::answer_time;
 use proto::lease;
 use tokio::time::Instant;
 
-/// How often a connection that waits for a confirmation looks for it, in each session timeout.
+/// How often a connection that waits for a confirmation looks for it, in each period.
 const CHECKS_PER_TIMEOUT: u32 = 64;
 
 /// What a connection may do.
@@ -33,6 +36,8 @@ pub(super) enum Lease {
 #[derive(Debug)]
 pub(super) struct SessionLease {
     timeout: Duration,
+    /// The time that the fractions divide: the timeout, or less if that is long.
+    period: Duration,
     /// When the connect request arrived. Its entry in the log has confirmed the session.
     attached_at: Instant,
     /// The newest sign of life of the client that the leader is known to have.
@@ -55,9 +60,12 @@ struct Touches {
 }
 
 impl SessionLease {
-    pub(super) fn new(timeout: Duration, attached_at: Instant) -> Self {
+    /// Creates the lease of a session. Without a confirmation, it is lost after half of `timeout`
+    /// or after `confirmation_timeout`, whichever comes first.
+    pub(super) fn new(timeout: Duration, confirmation_timeout: Duration, attached_at: Instant) -> Self {
         Self {
             timeout,
+            period: timeout.min(2 * confirmation_timeout),
             attached_at,
             confirmed_touch: attached_at,
             unconfirmed_touches: None,
@@ -76,7 +84,7 @@ impl SessionLease {
     /// Judges the lease. All signs of life before `confirmed_at` have reached a leader.
     pub(super) fn check(&mut self, now: Instant, confirmed_at: Instant) -> Lease {
         self.confirm_touches(confirmed_at);
-        let doubt_at = confirmed_at.max(self.attached_at) + answer_time(self.timeout);
+        let doubt_at = confirmed_at.max(self.attached_at) + answer_time(self.period);
         // A client that pings late has less time left than others.
         let valid_until = doubt_at.min(self.confirmed_touch + self.timeout);
 
@@ -86,7 +94,7 @@ impl SessionLease {
             self.check_at = valid_until;
             return Lease::Valid;
         }
-        self.check_at = now + self.timeout / CHECKS_PER_TIMEOUT;
+        self.check_at = now + self.period / CHECKS_PER_TIMEOUT;
 
         // The reports still reach the leader, so the client would fare no better elsewhere.
         if now < doubt_at {
@@ -97,8 +105,13 @@ impl SessionLease {
         // The wait for a confirmation counts from the first check in doubt, so that the next report
         // has its chance after a pause of this process.
         let in_doubt_since = *self.in_doubt_since.get_or_insert(now);
-        let lost_at = in_doubt_since + lease::HOLDS.of(self.timeout);
-        if now < lost_at { Lease::InDoubt } else { Lease::Lost }
+        let lost_at = in_doubt_since + lease::HOLDS.of(self.period);
+        if now >= lost_at {
+            return Lease::Lost;
+        }
+
+        self.check_at = self.check_at.min(lost_at);
+        Lease::InDoubt
     }
 
     /// Advances `confirmed_touch` to the newest known sign of life before `confirmed_at`.
@@ -138,9 +151,13 @@ mod tests {
     /// Checks a session of 8 s. Each row is (now, a request arrives, last confirmation, lease),
     /// with times in milliseconds.
     fn check(rows: &[(u64, bool, u64, Lease)]) {
+        check_with_timeout(Duration::from_secs(8), rows);
+    }
+
+    fn check_with_timeout(timeout: Duration, rows: &[(u64, bool, u64, Lease)]) {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
-        let mut lease = SessionLease::new(Duration::from_secs(8), start);
+        let mut lease = SessionLease::new(timeout, Duration::from_secs(9), start);
         for &(now, is_touched, confirmed, expected) in rows {
             if is_touched {
                 lease.touched(at(now));
@@ -159,6 +176,16 @@ mod tests {
             (6_500, true, 2_500, InDoubt),
             (6_501, false, 2_500, Lost),
         ]);
+    }
+
+    #[test]
+    fn member_closes_after_the_confirmation_timeout_however_long_the_session_is() {
+        for timeout in [18, 40, 90].map(Duration::from_secs) {
+            let waiting =
+                [(6_999, true, 1_000, Valid), (7_000, true, 1_000, InDoubt), (9_999, true, 1_000, InDoubt)];
+            check_with_timeout(timeout, &[&waiting[..], &[(10_000, false, 1_000, Lost)]].concat());
+            check_with_timeout(timeout, &[&waiting[..], &[(10_000, false, 9_900, Valid)]].concat());
+        }
     }
 
     #[test]

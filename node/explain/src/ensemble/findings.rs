@@ -140,7 +140,13 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     for (kind, millis) in state.overdue.iter().filter(|_| !state.is_disk_full) {
         let (health, fault, tone, remedy) = describe_overdue(*kind);
         let text = format!("{fault}: {} has not ended for {}", kind.subject(), format::millis(*millis));
-        check(true, health, tone, &text, remedy);
+        if *kind == WorkKind::ClientWrite && state.leader.is_some() && !state.serves_writes {
+            let remedy =
+                "Check that large packets pass between the members. `corral explain writes` shows more.";
+            check(true, health, bad, &format!("serves no clients, and {text}"), remedy);
+        } else {
+            check(true, health, tone, &text, remedy);
+        }
     }
     let remedy = "Wait for the snapshot, whose progress is in the member's log. A restart begins it again.";
     check(state.receives_snapshot, "snapshot", warning, "receives a snapshot from the leader", remedy);

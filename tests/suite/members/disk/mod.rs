@@ -12,6 +12,7 @@ use harness::{
 };
 
 mod data_formats;
+mod deleted_files;
 mod large_values;
 mod overlapping_syncs;
 

@@ -99,7 +99,9 @@ async fn simulate(sim: SimContext, controls: Controls, workload: Arc<SessionWork
         for timeout in [rng.choose(&TIMEOUTS[..2]), draw_session_timeout(&rng).max(TIMEOUTS[2])] {
             // As by default, a timeout has at least two ticks. The distance uses up a part of it.
             let timeout = timeout.max(2 * controls.tick());
-            let must_stay = Some(member) != victim && fault.spares_connection(timeout);
+            // A connection need not outlast a gap of more than half of `syncLimit`.
+            let is_spared = fault.spares_connection(timeout.min(controls.sync_limit() * 3 / 2));
+            let must_stay = Some(member) != victim && is_spared;
             let timeout = timeout + 12 * controls.round_trip(member);
             let has_backlog = fault.kind == Kind::None && rng.chance(300);
             let client = tokio::spawn(clients.clone().live(member, timeout, must_stay, has_backlog));

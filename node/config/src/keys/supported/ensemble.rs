@@ -98,8 +98,8 @@ pub(super) const TIMEOUTS: Topic = Topic {
             &["syncLimit"],
             "5",
             "ticks that [slow work](troubleshooting.md#slow-or-half-broken) gets: an fsync, an answer of \
-             another member, or applying a committed write. The member then stops serving until that ends. \
-             A standalone server always uses 5, and keeps serving",
+             another member, forwarding a write, or applying a committed write. The member then stops serving \
+             until that ends. A standalone server always uses 5, and keeps serving",
         ),
         row(&["initLimit"], "10", "shown by `conf`, and has no other effect"),
         row(

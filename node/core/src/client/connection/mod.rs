@@ -206,7 +206,7 @@ impl<'a> Connection<'a> {
             permits,
             waker: mailbox.waker(),
             liveness: Liveness::new(timeout, now),
-            lease: SessionLease::new(timeout, arrived),
+            lease: SessionLease::new(timeout, context.consensus.confirmation_timeout(), arrived),
             keep_alive: KeepAlive::new(timeout, is_response_early, now),
             delivery_ack: DeliveryAck::new(now.into_std(), timeout, client.catch_up.client_zxid()),
             watch_updates: WatchUpdates::new(now),

@@ -1,0 +1,79 @@
+//! Makes the vote, the log and the state agree, before Raft sees them.
+//!
+//! The state can be ahead of the log after any crash, because an entry is applied as soon as a
+//! quorum has it. And log and state may lie on two volumes, each of which can be lost or restored
+//! from a copy of any age. The state contains only committed entries, so it decides. Afterwards:
+//!
+//! * The log leads to the state, or ends before it.
+//! * The term of the vote is at least that of the last entry and that of the state.
+
+use std::io;
+
+use openraft::storage::RaftLogStorage;
+use tracing::warn;
+
+use crate::Fault;
+use crate::election::openraft_overrides::vote_for_nobody;
+use crate::lineage::Lineage;
+use crate::log::LogStore;
+use crate::raft::invariants::lowest_term;
+use crate::raft::types::LogId;
+#[cfg(any(test, feature = "simulation"))]
+use crate::runtime::injected_bugs::{Bug, is_injected};
+use crate::state::AppliedPosition;
+
+/// Brings the log in line with the state at `position`, and finds the cluster id.
+///
+/// # Errors
+/// A [`Fault`] of the disk, or if log and state have committed different entries.
+pub(super) async fn reconcile(log: &LogStore, position: &AppliedPosition) -> Result<(), Fault> {
+    let failed = |error| Fault::disk("bring the log in line with the state", error);
+    check_not_diverged(log, position)?;
+
+    raise_term(log, position.applied).await.map_err(failed)?;
+    if let Some(applied) = position.applied {
+        log.restart_after_state(applied).await.map_err(failed)?;
+    }
+    log.find_cluster_id(position.applied).await.map_err(failed)
+}
+
+/// Refuses a log that contradicts the state. Its entries would be applied to the wrong tree.
+fn check_not_diverged(log: &LogStore, position: &AppliedPosition) -> Result<(), Fault> {
+    let last_applied = Lineage::of_state(position.applied, &position.lineage).committed();
+    let has_diverged = last_applied.is_some_and(|entry| log.lineage().excludes(entry));
+    if !has_diverged {
+        return Ok(());
+    }
+
+    Err(Fault::Damaged(
+        "the log and the state have diverged, because one of them is a copy from before a restore. Put back \
+         the log and the state that belong together. Or, if a majority of the voters serves, run `corral \
+         recover --even-if-well`"
+            .to_owned(),
+    ))
+}
+
+/// Enters the term of the newest entry. With a lower one, this member could be elected for a term
+/// that precedes its own entries.
+async fn raise_term(log: &LogStore, applied: Option<LogId>) -> io::Result<()> {
+    #[cfg(any(test, feature = "simulation"))]
+    if is_injected(Bug::VoteBehindState) {
+        return Ok(());
+    }
+
+    let vote = log.view().vote();
+    let term = lowest_term(Some(vote), log.last().max(applied));
+    if term == vote.leader_id.term {
+        return Ok(());
+    }
+
+    if !log.is_recovering() {
+        warn!(
+            log_term = vote.leader_id.term,
+            state_term = term,
+            "the log is older than the state, as after a restore of `dataLogDir`; continuing with the state"
+        );
+    }
+    // This member has forgotten whom it supported in that term.
+    log.clone().save_vote(&vote_for_nobody(term)).await
+}

@@ -1,0 +1,75 @@
+//! Continues with a log that lacks segments, if the state has their entries.
+
+use std::path::Path;
+use std::time::Duration;
+
+use prost::Message;
+use tracing::warn;
+
+use super::disk::{Disk, LogLimits};
+use super::journal::{self, Journal};
+use super::keys;
+use super::recovery::{self, LogReader, next_index};
+use super::write_batch::LogBatch;
+use crate::Fault;
+use crate::raft::convert;
+use crate::raft::types::LogId;
+
+/// What [`salvage`] has found.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Salvaged {
+    /// No segment is missing.
+    NothingMissing,
+    /// The log now begins after the state, and can be opened.
+    Purged,
+    /// This segment is missing, and may have had entries that the state lacks.
+    Lost(String),
+}
+
+/// Looks for missing segments in a log that cannot be opened. `applied` is the last entry in the
+/// state on disk.
+///
+/// # Errors
+/// A [`Fault`] of the disk, or if a segment is damaged.
+pub(crate) fn salvage(dir: &Path, applied: Option<LogId>) -> Result<Salvaged, Fault> {
+    let lock = journal::lock(dir)?;
+    if let Some(newest) = Journal::missing_newest_segment(dir) {
+        return Ok(Salvaged::Lost(newest.display().to_string()));
+    }
+
+    let (rest, gap) = Journal::open_after_gaps(dir)?;
+    let purged = recovery::purge_point(&rest)?;
+    let lacks_first_entries = rest.first_index().is_some_and(|first| first > next_index(purged));
+    let missing = match (gap, rest.oldest_segment()) {
+        (Some(gap), _) => gap.display().to_string(),
+        (None, Some(oldest)) if lacks_first_entries => format!("the segment before {}", oldest.display()),
+        (None, _) => return Ok(Salvaged::NothingMissing),
+    };
+
+    let upto = match applied {
+        Some(applied) if Some(applied) >= purged && continues(&rest, applied)? => applied,
+        _ => return Ok(Salvaged::Lost(missing)),
+    };
+
+    let failed = |error| Fault::disk(format!("delete old segments in {}", dir.display()), error);
+    rest.delete_earlier_segments(dir).map_err(failed)?;
+    let mut batch = LogBatch::default();
+    batch.put(&keys::PURGED_KEY, convert::encode_log_id(&upto).encode_to_vec());
+    batch.purge(upto.index() + 1);
+    Journal::open(dir, lock, Duration::ZERO, LogLimits::MINIMAL)?.write(batch, true)?;
+
+    warn!(missing, "a segment of the log was deleted; continuing, because the state has its entries");
+    Ok(Salvaged::Purged)
+}
+
+/// Whether the journal has all entries of its member that follow `applied`. Without any entry, it
+/// does not show where the missing ones ended.
+fn continues(journal: &Journal, applied: LogId) -> Result<bool, Fault> {
+    let Some(first) = journal.first_index() else { return Ok(false) };
+    if first > applied.index() {
+        return Ok(first == applied.index() + 1);
+    }
+
+    let logged = journal.entries(applied.index()).next().transpose()?;
+    Ok(logged.is_none_or(|entry| entry.log_id == applied))
+}

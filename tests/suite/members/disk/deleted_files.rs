@@ -1,0 +1,122 @@
+//! Deletes the files of members, as a cleanup job does.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use harness::{Ensemble, EnsembleOptions, wait};
+
+use super::{check_znodes, create_znodes, log_dir, start_with_znodes};
+use crate::copies::{copy, data_dir};
+
+const ZNODES: usize = 20;
+
+/// All files below `dir`.
+fn files_in(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
+}
+
+fn name_of(file: &Path) -> &str {
+    file.file_name().unwrap().to_str().unwrap()
+}
+
+fn is_segment(file: &Path) -> bool {
+    name_of(file).starts_with("journal-")
+}
+
+fn holds_state(file: &Path) -> bool {
+    name_of(file).starts_with("MANIFEST-") || file.extension().is_some_and(|extension| extension == "sst")
+}
+
+/// Deletes each file of a stopped server in turn. It must serve all znodes, or name a file that
+/// `holds_data`.
+fn check_each_file(mut server: Ensemble, holds_data: fn(&Path) -> bool) {
+    let (data, original) = (data_dir(&server, 1), server.directory(1).join("original"));
+    copy(&data, &original);
+
+    for file in files_in(&data) {
+        copy(&original, &data);
+        fs::remove_file(&file).unwrap();
+        server.start_member(1);
+
+        if server.wait_until_serving_or_exited(1) {
+            check_znodes(&server, 1, 0..ZNODES);
+            server.kill(1);
+        } else {
+            let refusal = server.log(1).lines().last().unwrap().to_owned();
+            let is_id = name_of(&file) == "myid";
+            let remedy = if is_id { "write 1 into that file" } else { "corral recover" };
+            let is_explained = refusal.contains(name_of(&file)) && refusal.contains(remedy);
+            assert!((is_id || holds_data(&file)) && is_explained, "without {}: {refusal}", file.display());
+        }
+    }
+}
+
+#[test]
+fn stopped_server_needs_only_the_files_of_its_state() {
+    let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
+    server.stop(1);
+    check_each_file(server, holds_state);
+}
+
+#[test]
+fn crashed_server_needs_only_its_state_and_its_segments() {
+    let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
+    server.kill(1);
+    check_each_file(server, |file| holds_state(file) || is_segment(file));
+}
+
+#[test]
+fn running_server_outlasts_the_loss_of_all_files_but_those_of_its_state() {
+    let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
+    let files = files_in(&data_dir(&server, 1));
+    for file in files.iter().filter(|file| !holds_state(file) && name_of(file) != "myid") {
+        // The server deletes files too.
+        let _ = fs::remove_file(file);
+    }
+
+    server.wait_for_line(1, &["WARN", "has been written again"]);
+    create_znodes(&server, 1, ZNODES..2 * ZNODES);
+    server.kill(1);
+    server.start_all();
+    check_znodes(&server, 1, 0..2 * ZNODES);
+}
+
+#[test]
+fn ensemble_loses_no_write_when_all_its_log_files_are_deleted() {
+    let (mut ensemble, _) = start_with_znodes(EnsembleOptions::members(3), ZNODES);
+    let delete_log_files = |ensemble: &Ensemble| {
+        for file in ensemble.ids().flat_map(|id| files_in(&log_dir(ensemble, id))) {
+            let _ = fs::remove_file(file);
+        }
+    };
+
+    delete_log_files(&ensemble);
+    ensemble.ids().for_each(|id| ensemble.wait_for_line(id, &["WARN", "has been written again"]));
+    create_znodes(&ensemble, 1, ZNODES..2 * ZNODES);
+    ensemble.kill_all();
+    ensemble.start_all();
+    ensemble.ids().for_each(|id| check_znodes(&ensemble, id, 0..2 * ZNODES));
+
+    ensemble.stop_all();
+    delete_log_files(&ensemble);
+    ensemble.start_all();
+    ensemble.ids().for_each(|id| check_znodes(&ensemble, id, 0..2 * ZNODES));
+}
+
+#[test]
+fn files_of_a_running_server_do_not_look_old() {
+    let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
+    server.stop(1);
+    let dirs = ["log", "state"].map(|name| data_dir(&server, 1).join(name));
+    let files = || dirs.iter().flat_map(|dir| files_in(dir));
+    let last_month = SystemTime::now() - Duration::from_secs(30 * 24 * 3_600);
+    for file in files() {
+        File::open(file).unwrap().set_modified(last_month).unwrap();
+    }
+
+    server.start_all();
+    let is_old = |file: PathBuf| fs::metadata(file).is_ok_and(|it| it.modified().unwrap() <= last_month);
+    wait::until("no file was a month old", || (!files().any(is_old)).then_some(()));
+}
