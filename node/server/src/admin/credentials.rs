@@ -16,6 +16,8 @@ pub(super) struct Caller {
     /// Whether it has connected to `localhost`. Its own address says less: a service mesh forwards
     /// the requests of other hosts from a loopback address.
     pub(super) is_local: bool,
+    /// Whether it runs on this member's host, by whichever name it has connected.
+    pub(super) is_on_own_host: bool,
     pub(super) uses_tls: bool,
     /// The subject of its verified certificate.
     pub(super) subject: Option<String>,

@@ -1,10 +1,12 @@
 //! Checks what scripts, probes, monitors and alerts for ZooKeeper look for.
 
 use std::fs;
+use std::net::Ipv4Addr;
 
 use harness::certificates::Certificates;
 use harness::connection::ConnectRequest;
 use harness::containers::run_successfully;
+use harness::http::{OTHER_HOST, status_from};
 use harness::{Connection, Ensemble, EnsembleOptions, Op, corral_command, output_text, wait};
 
 use super::TIMEOUT_MS;
@@ -119,17 +121,34 @@ fn member_says_the_version_of_its_build_everywhere() {
 fn admin_server_answers_other_hosts_only_their_probes_by_default() {
     for (line, remote_status) in [("", 403), ("admin.serverAddress=0.0.0.0", 200)] {
         let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin().with_config_line(line));
-        // The second loopback address stands for the address of the host.
-        for (host, path, status) in [
-            ("127.0.0.1", "/commands/dump", 200),
-            ("127.0.0.2", "/commands/ruok", 200),
-            ("127.0.0.2", "/commands/snapshot?streaming=false", remote_status),
-            ("127.0.0.2", "/metrics", remote_status),
+        let (localhost, own_host) = (Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2));
+        for (source, host, path, status) in [
+            (localhost, localhost, "/commands/dump", 200),
+            (own_host, own_host, "/commands/monitor", 200),
+            (localhost, Ipv4Addr::new(127, 0, 1, 1), "/commands/monitor", 200),
+            (OTHER_HOST, own_host, "/commands/ruok", 200),
+            (OTHER_HOST, own_host, "/commands/snapshot?streaming=false", remote_status),
+            (OTHER_HOST, own_host, "/metrics", remote_status),
         ] {
-            let server = format!("{host}:{}", ensemble.admin_address(1).unwrap().port()).parse().unwrap();
-            let (found, _) = harness::http::call(server, &format!("GET {path}"), &["Authorization: ip"], "");
-            assert_eq!(found, status, "{host}{path} with `{line}`");
+            let server = (host, ensemble.admin_address(1).unwrap().port()).into();
+            let found = status_from(source, server, &format!("GET {path}"), &["Authorization: ip"]);
+            assert_eq!(found, status, "{host}{path} from {source} with `{line}`");
         }
+    }
+}
+
+#[test]
+fn check_names_the_jmx_settings_that_have_no_effect() {
+    let ensemble = Ensemble::prepare(&EnsembleOptions::members(1));
+    let java_env = "JMXPORT=9999\nSERVER_JVMFLAGS=-javaagent:/exporter.jar=7070:/rules.yml\n";
+    fs::write(ensemble.directory(1).join("java.env"), java_env).unwrap();
+
+    let mut check = corral_command(&["serve", "--check"]);
+    let output = check.arg(ensemble.directory(1).join("zoo.cfg")).output().unwrap();
+    let text = output_text(&output);
+    assert!(output.status.success(), "{text}");
+    for setting in ["JMXPORT", "-javaagent"] {
+        assert!(text.lines().any(|line| line.contains(setting) && line.contains("no JMX")), "{text}");
     }
 }
 

@@ -32,7 +32,8 @@ pub(super) async fn restrict(
     let command = command.unwrap_or_default();
     let is_open = OPEN_COMMANDS.contains(&command) || uri.path() == "/metrics";
     // A certificate proves the name. Other hosts use names that the member cannot know.
-    let checks_host = !caller.uses_tls && (caller.is_local || !admin.hosts.is_empty());
+    let checks_host =
+        !caller.uses_tls && (caller.is_local || !admin.serves_other_hosts || !admin.hosts.is_empty());
     let failure = |rejection: Rejection| {
         if let Some(task) = commands::maintenance_task(command) {
             audit_refused_task(&context, task, uri.query().unwrap_or_default(), &caller);
@@ -41,8 +42,8 @@ pub(super) async fn restrict(
     };
 
     // The other commands reveal data, and by default need no login.
-    if !(caller.is_local || admin.serves_other_hosts || command == "ruok") {
-        let reason = "only `ruok` is answered beyond localhost, unless `admin.serverAddress` is set";
+    if !(caller.is_on_own_host || admin.serves_other_hosts || command == "ruok") {
+        let reason = "other hosts may use only `ruok`, unless `admin.serverAddress` is set";
         return failure(Rejection::new(403, reason));
     }
     if !is_open && checks_host && !names_this_member(request.headers(), &context.config) {

@@ -102,8 +102,12 @@ async fn handshake(
     address: IpAddr,
     tls: Option<Arc<ReloadingTls>>,
 ) -> io::Result<(HttpStream, Caller)> {
-    let is_local = stream.local_addr().is_ok_and(|own| LOCALHOST.contains(&own.ip().to_canonical()));
-    let caller = Caller { address, is_local, uses_tls: false, subject: None };
+    let own = stream.local_addr()?.ip().to_canonical();
+    let is_local = LOCALHOST.contains(&own);
+    // Debian gives the name of a host the address 127.0.1.1.
+    let is_on_own_host = is_local || own == address || (own.is_loopback() && LOCALHOST.contains(&address));
+
+    let caller = Caller { address, is_local, is_on_own_host, uses_tls: false, subject: None };
     match tls {
         Some(tls) if starts_with_tls(&stream).await? => {
             let stream = tls.acceptor().accept(stream).await?;

@@ -141,23 +141,26 @@ impl Console {
     fn check_reachable(&self, headers: &HeaderMap, caller: &Caller) -> Result<(), Rejection> {
         let config = &self.context.config;
         let security = &config.admin_security;
-        Err(if !caller.is_local && !config.admin.as_ref().is_some_and(|admin| admin.serves_other_hosts) {
-            Rejection::new(
-                403,
-                "This member answers only on localhost. Set `admin.serverAddress` to allow other hosts.",
-            )
-        } else if !caller.uses_tls && !names_this_member(headers, config) {
-            Rejection::new(
-                421,
-                "The request names another host. If this is a name of the member, add it to `corral.adminHosts`.",
-            )
-        } else if security.requires_tls && !caller.uses_tls {
-            Rejection::invalid("HTTPS is required.")
-        } else if security.requires_certificate && caller.subject.is_none() {
-            Rejection::new(403, "A client certificate is required.")
-        } else {
-            return Ok(());
-        })
+        Err(
+            if !caller.is_on_own_host && !config.admin.as_ref().is_some_and(|admin| admin.serves_other_hosts)
+            {
+                Rejection::new(
+                    403,
+                    "This member answers only its own host. Set `admin.serverAddress` to allow other hosts.",
+                )
+            } else if !caller.uses_tls && !names_this_member(headers, config) {
+                Rejection::new(
+                    421,
+                    "The request names another host. If this is a name of the member, add it to `corral.adminHosts`.",
+                )
+            } else if security.requires_tls && !caller.uses_tls {
+                Rejection::invalid("HTTPS is required.")
+            } else if security.requires_certificate && caller.subject.is_none() {
+                Rejection::new(403, "A client certificate is required.")
+            } else {
+                return Ok(());
+            },
+        )
     }
 
     fn access(&self) -> ConsoleAccess {
