@@ -57,7 +57,14 @@ fn cgroup_limit(host: &dyn HostEnvironment, root: &Path, group: &str, file: &str
     let ancestors = own.ancestors().take_while(|folder| folder.starts_with(root)).map(PathBuf::from);
     // A cgroup without a limit contains `max` (version 2), or a number larger than any memory
     // (version 1).
-    ancestors.filter_map(|folder| host.read(&folder.join(file)).ok()?.trim().parse().ok()).min()
+    let limit_in = |folder: &Path| host.read(&folder.join(file)).ok()?.trim().parse().ok();
+    ancestors.flat_map(|folder| [limit_in(&folder), inherited_limit(host, &folder)]).flatten().min()
+}
+
+/// The limit of the ancestors that a container cannot see. Only version 1 shows it.
+fn inherited_limit(host: &dyn HostEnvironment, folder: &Path) -> Option<u64> {
+    let statistics = host.read(&folder.join("memory.stat")).ok()?;
+    statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok())
 }
 
 /// The total memory of the machine.
@@ -136,6 +143,18 @@ mod tests {
             Some(1 << 10),
         );
         check(&[OLDER, ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "536870912\n")], Some(512));
+    }
+
+    #[test]
+    fn limit_above_the_container_counts() {
+        check(
+            &[
+                ("/proc/self/cgroup", "4:memory:/ecs/task/container\n"),
+                ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
+                ("/sys/fs/cgroup/memory/memory.stat", "rss 1\nhierarchical_memory_limit 1073741824\n"),
+            ],
+            Some(1 << 10),
+        );
     }
 
     #[test]
