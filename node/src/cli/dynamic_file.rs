@@ -2,6 +2,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use consensus::Hindrance;
 use node_config::{EnsembleConfig, ServerLine, rewrite};
 use node_server::server::Server;
 use proto::MemberId;
@@ -21,7 +22,7 @@ pub(super) async fn follow(server: &Server, own: MemberId, ensemble: Option<Ense
     let mut last_error = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let wanted = server.server_lines().map(|members| lines_for(own, members, &written));
+        let wanted = known_members(server, own, &written).map(|members| lines_for(own, members, &written));
         let Some(wanted) = wanted.filter(|wanted| *wanted != written) else { continue };
         let text: String = wanted.iter().map(|(id, line)| format!("server.{id}={line}\n")).collect();
         let target = file.clone();
@@ -40,12 +41,28 @@ pub(super) async fn follow(server: &Server, own: MemberId, ensemble: Option<Ense
     }
 }
 
+/// The members of the ensemble, if the file should change to them.
+fn known_members(server: &Server, own: MemberId, file: &Lines) -> Option<Lines> {
+    // A member that was down at its removal never receives the new list.
+    let is_removed = server.status().borrow().hindrance == Some(Hindrance::Removed);
+    if !is_removed {
+        return server.server_lines();
+    }
+
+    let mut others = file.clone();
+    others.remove(&own);
+    Some(others)
+}
+
 /// The lines with which member `own` can start again. Its line also says where it listens.
 fn lines_for(own: MemberId, mut members: Lines, file: &Lines) -> Lines {
     // A line without an address would look like an edit, or collide with the own one.
     members.retain(|id, line| *id == own || !line.address().is_wildcard());
     let Some(old) = file.get(&own) else { return members };
+    // A member that the ensemble does not list needs a line to start, but has no vote.
+    let is_listed = members.contains_key(&own);
     let new = members.entry(own).or_insert_with(|| old.clone());
+    new.observer |= !is_listed;
     if old.address().is_wildcard() || new.address().is_wildcard() {
         let is_observer = new.observer;
         new.clone_from(old);
@@ -74,7 +91,7 @@ mod tests {
             ("1=a:1:2:observer;5", "1=a:3:4;5 2=b:1:2;6", "1=a:3:4;5 2=b:1:2;6"),
             ("1=a:1:2;5", "1=a:1:2 2=b:1:2", "1=a:1:2;5 2=b:1:2"),
             ("1=0.0.0.0:1:2:observer", "1=a:1:2 2=b:1:2 3=0.0.0.0:1:2", "1=0.0.0.0:1:2 2=b:1:2"),
-            ("1=a:1:2 2=b:1:2", "2=b:1:2 3=c:1:2", "1=a:1:2 2=b:1:2 3=c:1:2"),
+            ("1=a:1:2 2=b:1:2", "2=b:1:2 3=c:1:2", "1=a:1:2:observer 2=b:1:2 3=c:1:2"),
         ] {
             assert_eq!(lines_for(MemberId::new(1), lines(members), &lines(file)), lines(expected), "{file}");
         }

@@ -1,6 +1,7 @@
 //! Gives the members of an ensemble, or copies of them, other addresses.
 
 use std::fs;
+use std::path::PathBuf;
 
 use harness::{Ensemble, EnsembleOptions, Op, output_text, run_corral, wait};
 
@@ -117,8 +118,8 @@ fn published_members_follow_renamed_hosts_that_know_themselves_by_a_wildcard() {
     });
 }
 
-#[test]
-fn dynamic_file_follows_the_members_and_starts_the_member_again() {
+/// Starts three members with a `dynamicConfigFile` each. Returns those files too.
+fn start_with_dynamic_files() -> (Ensemble, Vec<PathBuf>) {
     let mut ensemble = prepare();
     let files: Vec<_> = ensemble.ids().map(|id| ensemble.directory(id).join("members")).collect();
     for (id, file) in ensemble.ids().zip(&files) {
@@ -131,6 +132,32 @@ fn dynamic_file_follows_the_members_and_starts_the_member_again() {
     }
     ensemble.start_all();
     ensemble.wait_until_recovered();
+    (ensemble, files)
+}
+
+#[test]
+fn dynamic_file_of_a_removed_member_does_not_call_it_a_participant() {
+    for is_down in [false, true] {
+        let (mut ensemble, files) = start_with_dynamic_files();
+        if is_down {
+            ensemble.stop(3);
+            create(&ensemble, 1, "/without-3");
+        }
+        change_members(&ensemble, &["remove", "3"]);
+        if is_down {
+            ensemble.start_member(3);
+        }
+
+        wait::until("its own line was that of an observer", || {
+            let text = fs::read_to_string(&files[2]).unwrap();
+            text.lines().any(|line| line.starts_with("server.3=") && line.contains(":observer")).then_some(())
+        });
+    }
+}
+
+#[test]
+fn dynamic_file_follows_the_members_and_starts_the_member_again() {
+    let (mut ensemble, files) = start_with_dynamic_files();
     for (command, role) in [("demote", ":observer"), ("promote", ":participant")] {
         change_members(&ensemble, &[command, "3"]);
         let has_role =
