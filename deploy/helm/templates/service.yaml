@@ -12,7 +12,8 @@ spec:
   selector: {{- include "corral.memberLabels" . | nindent 4 }}
   ports:
     {{- range $name, $port := $ports }}
-    - { name: {{ $name }}, port: {{ $port }} }
+    {{- /* A service mesh would otherwise detect HTTP/2 on the peer port, and hide dead peers. */}}
+    - { name: {{ $name }}, port: {{ $port }}{{ if eq $name "peer" }}, appProtocol: tcp{{ end }} }
     {{- end }}
 ---
 # Addresses for clients outlive the pods. A cached address of a pod leads nowhere after a rollout,

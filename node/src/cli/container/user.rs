@@ -37,7 +37,7 @@ impl ImageUser {
         let id = value.parse().with_context(|| format!("{RUN_AS} must be the number of a user"))?;
 
         // With `user:`, the member runs as another user than that of the image.
-        let first_process = fs::metadata("/proc/1").ok().filter(|it| it.uid() != 0);
+        let first_process = fs::metadata("/proc/1").ok().filter(|it| it.uid() != 0 && owns_first_process());
         let user =
             first_process.map_or(Self { uid: id, gid: id }, |it| Self { uid: it.uid(), gid: it.gid() });
         Ok((id != 0).then_some(user))
@@ -58,6 +58,13 @@ impl ImageUser {
         Err(error)
             .context(format!("cannot leave the user root; start the container with `--user {uid}:{gid}`"))
     }
+}
+
+/// Whether the first process belongs to this container. In a pod with `shareProcessNamespace`, it
+/// is the pause program, which has other mounts.
+fn owns_first_process() -> bool {
+    // Root in a container may not read the namespaces of another user's process.
+    fs::read("/proc/1/mountinfo").ok() == fs::read("/proc/self/mountinfo").ok()
 }
 
 /// `dataDir` and `dataLogDir`, also before `myid` exists. `None` for an invalid configuration.

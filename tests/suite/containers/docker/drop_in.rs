@@ -43,6 +43,16 @@ fn neither_the_server_nor_a_command_runs_as_root() {
 }
 
 #[test]
+fn user_of_a_pause_process_in_a_shared_namespace_is_not_taken() {
+    let pause = run(&["--user=65535", "--entrypoint=sleep"], "CORRAL_DROP_IN_IMAGE", &["600"]);
+    let namespace = format!("--pid=container:{}", pause.0);
+    let container = run(&[&FOLDERS_OF_ROOT[..], &[&namespace]].concat(), "CORRAL_DROP_IN_IMAGE", &["serve"]);
+    container.wait_for(&["corral", "health"]);
+
+    assert_eq!(container.shell("stat -c %u /data/state"), "1000");
+}
+
+#[test]
 fn only_the_own_folders_change_their_owner() {
     let script = "mkdir -p /own/version-2 /own/inner /other && touch /other/a /other/b /own/inner/c && \
                   ln -s /other /own/folder && ln -s /other/a /own/file && ln /other/b /own/hard && \

@@ -51,6 +51,10 @@ fn values_render_to_valid_resources() {
     assert!(zoo_cfg(&chart).ends_with("\na=b: #c") && !zoo_cfg(&chart).contains("admin."));
     assert!(chart["CronJob/zk-corral-backup"].is_null() && chart["NetworkPolicy/zk-corral"].is_null());
 
+    let ports = chart["Service/zk-corral"]["spec"]["ports"].as_array().unwrap();
+    let peer_port = ports.iter().find(|port| port["name"] == "peer").unwrap();
+    assert_eq!(peer_port["appProtocol"], "tcp", "a service mesh must not terminate HTTP/2");
+
     let chart = render("replicas=5,observers=2");
     let lines = server_lines(&chart).lines();
     let observers = lines.filter_map(|line| line.strip_suffix(":observer")?.split('=').next());

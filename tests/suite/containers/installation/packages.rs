@@ -35,6 +35,8 @@ pub(super) fn boot_image(network: &Network, name: &str, variable: &str) -> Conta
     let systemd = ["--cap-add=SYS_ADMIN", "--cgroupns=private", "--tmpfs=/run", "--env=container=docker"];
     // An init script finds its process by `/proc/PID/exe`.
     let systemd = [&systemd[..], &["--cap-add=SYS_PTRACE"]].concat();
+    // Docker's profile for AppArmor forbids `mount`, whatever the capabilities are.
+    let systemd = [&systemd[..], &["--security-opt=apparmor=unconfined"]].concat();
     let names = ["--network", &network.0, "--network-alias", name, "--hostname", name];
     let packages = format!("--volume={}:/packages:ro", prepared("CORRAL_PACKAGES"));
     let host = Container::run(&[&systemd[..], &names, &[&packages, &image, "sh", "-ec", BOOT]].concat());
