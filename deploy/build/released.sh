@@ -2,18 +2,19 @@
 # Builds the server of an earlier commit for the tests of upgrades, and prints the path of the binary.
 # It is built once and kept in the cache.
 # With --check it only prints the commit, and fails unless this clone has its source or its binary.
-# Usage: released.sh [--check] first|second|third|fourth|previous
+# Usage: released.sh [--check] first|second|third|fourth|fifth|previous
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# Later releases open the data of these preview builds, and work with their members.
+# Later releases open the data of these builds, and work with their members.
 case ${!#} in
     first) commit=dd4e82473d7b24c1166b24b62c966fa6f00a4a9e ;;
     second) commit=d418bb7210a15b49d7c81443a2ac6da711a555d6 ;;
     third) commit=812f0ac7ad2f05f17bacfb37418b4c06ecda2b8f ;;
     fourth) commit=4bcfed4dea35deac314638bf9ab7d4c27b9be2be ;;
-    previous) commit=162448b9ae2fe98c28ea28e669ea396bfd3ec276 ;;
-    *) echo "usage: released.sh [--check] first|second|third|fourth|previous" >&2 && exit 2 ;;
+    fifth) commit=162448b9ae2fe98c28ea28e669ea396bfd3ec276 ;;
+    previous) commit=941aa47d1725249d129d68c9d5dc4905a2313124 ;;
+    *) echo "usage: released.sh [--check] first|second|third|fourth|fifth|previous" >&2 && exit 2 ;;
 esac
 
 target=${CARGO_TARGET_DIR:-$PWD/target}

@@ -60,9 +60,10 @@ fn main() -> ExitCode {
         })
         .with_ignored_flag(is_ignored || ServerKind::under_test().is_apache())
     };
-    // Only `make check-packages` builds the first four preview builds, and fills a history.
+    // Only `make check-packages` builds the preview builds, and fills a history.
     let trials = vec![
         trial("previous_build_and_this_one_work_together", || works_with("previous"), false),
+        trial("fifth_preview_and_this_build_work_together", || works_with("fifth"), true),
         trial("full_history_of_the_fourth_preview_serves_an_absent_listener", keeps_full_history, true),
         trial("fourth_preview_and_this_build_work_together", || works_with("fourth"), true),
         trial("third_preview_and_this_build_work_together", || works_with("third"), true),
