@@ -37,8 +37,8 @@ class Session:
 class LockHolder(Session):
     """Creates an ephemeral znode, and then only pings."""
 
-    def __init__(self, members: list[Member], name: str) -> None:
-        super().__init__(members)
+    def __init__(self, members: list[Member], timeout: int, name: str) -> None:
+        super().__init__(members, timeout)
         self.name = name
         self.client.create(f"/locks/{name}", ephemeral=True, makepath=True)
 
@@ -50,8 +50,8 @@ class LockHolder(Session):
 class Writer(Session):
     """Creates one znode after the other, and takes each lock that it finds free."""
 
-    def __init__(self, members: list[Member], name: str, holders: list[LockHolder]) -> None:
-        super().__init__(members)
+    def __init__(self, members: list[Member], timeout: int, name: str, holders: list[LockHolder]) -> None:
+        super().__init__(members, timeout)
         self.parent = f"/writes/{name}"
         # The time of each acknowledged write, by the name of its znode.
         self.acknowledged: dict[str, float] = {}

@@ -11,7 +11,7 @@ from clients import SESSION_TIMEOUT, Session
 from kazoo.exceptions import KazooException
 from members import CLIENT_PORT, Member
 
-# The sessions that look at the locks have a longer timeout than all others.
+# The sessions that look at the locks outlast each fault.
 LONG_TIMEOUT = 30
 POLL_INTERVAL = 0.2
 

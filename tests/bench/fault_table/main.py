@@ -12,12 +12,20 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import astuple
+from itertools import product
 from pathlib import Path
 
+from clients import SESSION_TIMEOUT
 from faults import FAULT_SECONDS, FAULTS, ONE, ROWS
 from trial import Result
 
 SERVERS = ("corral", "zookeeper")
+
+# The timeouts of the living clients, in seconds. The second is what Curator gets from a default server.
+SESSION_TIMEOUTS = (SESSION_TIMEOUT, 40)
+
+# A client with a long timeout leaves a member that cannot serve it after this time.
+SYNC_LIMIT_SECONDS = 10.0
 
 # A pause counts as longer from `factor * ZooKeeper's + seconds` on.
 NOISE_FACTOR = 1.25
@@ -47,16 +55,17 @@ COLUMNS = (
 )
 
 
-def run_trial(server: str, row: str, output: Path, resumes: bool) -> Result | None:
+def run_trial(server: str, row: str, timeout: int, output: Path, resumes: bool) -> Result | None:
     """Returns `None` if the ensemble has not started or not recovered."""
-    folder = output / f"{row}.{server}"
+    folder = output / f"{row}.{timeout}.{server}"
     saved = folder / "result.json"
     if resumes and saved.exists():
         return Result(**json.loads(saved.read_bytes()))
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     namespaces = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
-    trial = [sys.executable, "-B", str(Path(__file__).with_name("trial.py")), server, row, str(folder)]
+    script = Path(__file__).with_name("trial.py")
+    trial = [sys.executable, "-B", str(script), server, row, str(timeout), str(folder)]
     with open(folder / "trial.log", "w") as log:
         limit = ["timeout", "--foreground", "--signal", "KILL", str(TRIAL_SECONDS_MAX)]
         ended = subprocess.run([*limit, *namespaces, *trial], stdout=subprocess.PIPE, stderr=log, check=False)
@@ -68,7 +77,7 @@ def run_trial(server: str, row: str, output: Path, resumes: bool) -> Result | No
     return Result(**json.loads(ended.stdout))
 
 
-def shortcomings(row: str, corral: Result | None, zookeeper: Result | None) -> list[str]:
+def shortcomings(row: str, timeout: int, corral: Result | None, zookeeper: Result | None) -> list[str]:
     """Lists in what Corral fails its promises, or is worse than ZooKeeper."""
     if corral is None:
         return ["no result"]
@@ -85,6 +94,8 @@ def shortcomings(row: str, corral: Result | None, zookeeper: Result | None) -> l
             NOISE_FACTOR * it + NOISE_SECONDS for it in (zookeeper.pause_of_others, zookeeper.pause_of_all)
         )
         all_max = max(all_max, PAUSE_BY_DESIGN_MAX) if row in BY_DESIGN else all_max
+        if timeout > SESSION_TIMEOUT:
+            all_max = zookeeper.pause_of_all + SYNC_LIMIT_SECONDS
         found["longer pause"] = corral.pause_of_others > others_max or corral.pause_of_all > all_max
         found["more disconnects"] = corral.disconnects > zookeeper.disconnects
         delay = corral.dead_lock_of_all - zookeeper.dead_lock_of_all
@@ -104,6 +115,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rows", default="", help="a regular expression, such as `fsync.*leader`")
     parser.add_argument("--servers", nargs="+", choices=SERVERS, default=SERVERS)
+    parser.add_argument("--timeouts", nargs="+", type=int, default=SESSION_TIMEOUTS, help="of sessions, in s")
     parser.add_argument("--jobs", type=int, default=2, help="trials that run at the same time")
     parser.add_argument("--output", type=Path, required=True, help="folder for the logs")
     parser.add_argument("--resume", action="store_true", help="keep the results that this folder has")
@@ -113,22 +125,26 @@ def main() -> int:
         parser.error(f"no row matches; the rows are {' '.join(ROWS)}")
 
     print(f"Each fault lasts {FAULT_SECONDS} s. Each cell is Corral / ZooKeeper; `?` is no result.\n")
-    print("| fault | hits |", " | ".join(COLUMNS), "| worse |")
-    print(f"|---|---|{'---:|' * len(COLUMNS)}---|")
+    print("| fault | hits | session, s |", " | ".join(COLUMNS), "| worse |")
+    print(f"|---|---|---:|{'---:|' * len(COLUMNS)}---|")
     is_worse = False
     output = arguments.output.resolve()
     with ThreadPoolExecutor(arguments.jobs) as pool:
+        lines = list(product(rows, arguments.timeouts))
         trials = {
-            (row, it): pool.submit(run_trial, it, row, output, arguments.resume)
-            for row in rows
+            (line, it): pool.submit(run_trial, it, *line, output, arguments.resume)
+            for line in lines
             for it in arguments.servers
         }
-        for row in rows:
-            corral, zookeeper = (trials[row, it].result() if (row, it) in trials else None for it in SERVERS)
-            worse = shortcomings(row, corral, zookeeper) if "corral" in arguments.servers else []
+        for line in lines:
+            row, timeout = line
+            results = {it: trials[line, it].result() for it in arguments.servers}
+            corral, zookeeper = map(results.get, SERVERS)
+            worse = shortcomings(row, timeout, corral, zookeeper) if "corral" in arguments.servers else []
             is_worse |= bool(worse)
             figures = [f"{own} / {peer}" for own, peer in zip(cells(corral), cells(zookeeper))]
-            print("|", " | ".join([*row.rsplit(".", 1), *figures, ", ".join(worse)]), "|", flush=True)
+            texts = [*row.rsplit(".", 1), str(timeout), *figures, ", ".join(worse)]
+            print("|", " | ".join(texts), "|", flush=True)
     return int(is_worse)
 
 

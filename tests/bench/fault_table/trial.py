@@ -1,6 +1,6 @@
 """Runs one row with one server, and prints its result as JSON.
 
-    trial.py SERVER ROW FOLDER
+    trial.py SERVER ROW SESSION_TIMEOUT FOLDER
 
 It needs namespaces of its own for the network and for process ids. They end all members with it.
 """
@@ -70,12 +70,12 @@ def count_lost(member: Member, writers: list[Writer]) -> int:
     return sum(len(names - set(client.get_children(parent))) for parent, names in expected.items())
 
 
-def measure(row: str, members: list[Member]) -> Result:
+def measure(row: str, timeout: int, members: list[Member]) -> Result:
     """Starts a writer, a living and a dead lock holder at each member, and runs the fault."""
     members = wait_for_roles(members, RECOVERY_SECONDS_MAX)
     orders = [members[first:] + members[:first] for first in range(len(members))]
-    holders = [LockHolder(order, str(number)) for number, order in enumerate(orders)]
-    writers = [Writer(order, str(number), holders) for number, order in enumerate(orders)]
+    holders = [LockHolder(order, timeout, str(number)) for number, order in enumerate(orders)]
+    writers = [Writer(order, timeout, str(number), holders) for number, order in enumerate(orders)]
     dead = DeadLocks(orders)
     time.sleep(3)
     if wait_for_roles(members, RECOVERY_SECONDS_MAX) != members:
@@ -115,12 +115,12 @@ def measure(row: str, members: list[Member]) -> Result:
 
 def main() -> None:
     """Runs the trial that the command line names."""
-    server, row, folder = sys.argv[1:]
+    server, row, timeout, folder = sys.argv[1:]
     logging.basicConfig(filename=f"{folder}/clients.log", format="%(asctime)s %(thread)d %(message)s")
     create_bridge()
     members = [Member(server, Host(number), configure(number, Path(folder))) for number in (1, 2, 3)]
     try:
-        print(json.dumps(asdict(measure(row, members))))
+        print(json.dumps(asdict(measure(row, int(timeout), members))))
     finally:
         for member in members:
             member.remove_cpu_limit()
