@@ -26,7 +26,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 use zookeeper_data::convert::epoch_of;
 use zookeeper_data::folder::ServerData;
-use zookeeper_data::later_writes::end_of_epoch;
+use zookeeper_data::later_writes::{ServerFiles, end_of_epoch};
 
 use super::Import;
 use crate::{Prepared, Print, seen_data};
@@ -99,6 +99,10 @@ pub(crate) fn complete(config: &Config, runtime: &Runtime, print: Print) -> Resu
 }
 
 fn take(role: Role, import: &Import<'_>, data: ServerData, config: &Config) -> Result<()> {
+    if let Role::Joiner(cluster) = role {
+        check_no_later_write(cluster, config)?;
+    }
+
     let member = NewMember::create(&config.consensus)?;
     match role {
         Role::Origin { accepted_epoch } => {
@@ -116,6 +120,20 @@ fn take(role: Role, import: &Import<'_>, data: ServerData, config: &Config) -> R
             Ok(())
         }
     }
+}
+
+/// Refuses to join the ensemble of an earlier import, if ZooKeeper has taken writes since.
+fn check_no_later_write(cluster: ClusterId, config: &Config) -> Result<()> {
+    let files = ServerFiles::list(&config.consensus.data_dir, &config.consensus.log_dir)?;
+    let Some(write) = files.find_write_after(end_of_epoch(epoch_of(cluster)))? else { return Ok(()) };
+
+    bail!(
+        "another member still has the data of an earlier migration, which lacks ZooKeeper's change of {:?} at \
+         zxid {}. Stop each member that has the directories `log` and `state`, move both away, and run \
+         `corral import` for it. Then start all members",
+        write.path.as_str(),
+        write.zxid
+    )
 }
 
 /// How a member gets its data.
