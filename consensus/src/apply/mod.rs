@@ -42,6 +42,7 @@ pub(crate) struct Applier {
     /// The newest feature level that this build supports.
     newest_level: FeatureLevel,
     failure: ApplyFailure,
+    lock: ApplyLock,
     store_waits: WorkClock,
     lineage: Lineage,
     differences: Differences,
@@ -51,6 +52,9 @@ pub(crate) struct Applier {
 
 /// Why the state machine has stopped. openraft may report only that its worker is gone.
 pub(crate) type ApplyFailure = Arc<OnceLock<String>>;
+
+/// Whoever holds it sees a replica whose changes have all been given to the state store.
+pub(crate) type ApplyLock = Arc<tokio::sync::Mutex<()>>;
 
 impl Applier {
     /// Continues after `progress`, the log position of both the replica and the state on disk.
@@ -72,6 +76,7 @@ impl Applier {
             digests,
             newest_level,
             failure: ApplyFailure::default(),
+            lock: ApplyLock::default(),
             store_waits: WorkClock::default(),
             lineage: Lineage::default(),
             differences: Differences::default(),
@@ -102,6 +107,11 @@ impl Applier {
     /// Receives the error with which an apply or the installation of a snapshot fails.
     pub(crate) fn failure(&self) -> ApplyFailure {
         self.failure.clone()
+    }
+
+    /// The lock that keeps this applier waiting.
+    pub(crate) fn lock(&self) -> ApplyLock {
+        self.lock.clone()
     }
 
     fn record_failure(&self, error: &io::Error) {
@@ -149,6 +159,7 @@ impl Applier {
     async fn replace_state(&mut self, data: SnapshotHandle) -> io::Result<()> {
         invariants::check_keeps(self.progress.applied, data.meta().last_log_id)?;
 
+        let _lock = self.lock().lock_owned().await;
         let started = Instant::now();
         let received = match data.take_received_snapshot() {
             Some(received) => received,
@@ -185,6 +196,7 @@ impl Applier {
         let DecodedEntries { commands, responders, progress, digest_marker, .. } = std::mem::take(decoded);
         let Some(progress) = progress else { return Ok(()) };
 
+        let _lock = self.lock().lock_owned().await;
         let mut changes = Vec::new();
         // The store receives only whole entries, so it gets the changes of all chunks together.
         for chunk in commands.chunks(limits::APPLY_TRANSACTIONS_PER_LOCK_MAX) {

@@ -1,54 +1,87 @@
 //! Protects the files of log and state from cleanup jobs, such as `find -mtime +7 -delete`.
 //!
 //! Most of these files are written once, and are needed for weeks. So this task keeps their times
-//! recent. It also has the log write its deleted segments again.
+//! recent. It also has log and state write again what was deleted nevertheless.
 
 use std::fs;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::limits::DISK_CHECK_INTERVAL;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
 use tokio::time::sleep;
-use tracing::debug;
+use tracing::{debug, warn};
 
+use crate::Fault;
+use crate::apply::ApplyLock;
 use crate::log::LogStore;
 use crate::offline::DataDirs;
+use crate::replica::Replica;
 use crate::runtime;
 use crate::runtime::metronome::Metronome;
+use crate::state::StateStore;
 
 /// Pause between two renewals of the times. Cleanup jobs count in days.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 
-/// Runs until the log stops.
-pub(super) async fn run(dirs: DataDirs, log: LogStore, metronome: Metronome) {
-    let restore_files = async {
-        while log.restore_deleted_files().await.is_ok() {
-            metronome.next_beat(DISK_CHECK_INTERVAL).await;
-        }
-    };
+/// The files of a running member, and the parts that can write them again.
+pub(super) struct CleanupGuard {
+    pub(super) dirs: DataDirs,
+    pub(super) log: LogStore,
+    pub(super) store: StateStore,
+    pub(super) replica: Arc<Replica>,
+    pub(super) apply_lock: ApplyLock,
+}
 
-    let renew_regularly = async {
-        loop {
-            let dirs = dirs.clone();
-            let renewed = runtime::blocking(move || {
-                for dir in [dirs.log, dirs.state] {
-                    renew_times(&dir);
-                }
-                Ok(())
-            });
-            if renewed.await.is_err() {
-                return;
+impl CleanupGuard {
+    /// Runs until the member stops.
+    pub(super) async fn run(self, metronome: Metronome) {
+        let restore_log = async {
+            while self.log.restore_deleted_files().await.is_ok() {
+                metronome.next_beat(DISK_CHECK_INTERVAL).await;
             }
-            sleep(RENEWAL_INTERVAL).await;
-        }
-    };
+        };
+        let restore_state = async {
+            while self.restore_state().await.is_ok() {
+                metronome.next_beat(DISK_CHECK_INTERVAL).await;
+            }
+        };
+        let renew_regularly = async {
+            while self.renew_times().await.is_ok() {
+                sleep(RENEWAL_INTERVAL).await;
+            }
+        };
 
-    tokio::select! {
-        biased;
-        () = restore_files => {}
-        () = renew_regularly => {}
+        tokio::join!(restore_log, restore_state, renew_regularly);
+    }
+
+    /// Writes the state again from memory, if one of its files was deleted. Otherwise the loss
+    /// would show only at the next start, when the last copy is gone.
+    async fn restore_state(&self) -> Result<(), Fault> {
+        let Some(database) = self.store.database() else { return Ok(()) };
+        if !runtime::blocking(move || Ok(database.has_lost_files())).await? {
+            return Ok(());
+        }
+
+        let _lock = self.apply_lock.lock().await;
+        self.store.rewrite(self.replica.clone()).await?;
+        warn!(
+            directory = %self.dirs.state.display(),
+            "files were deleted, and the state has been written again; keep cleanup jobs away from `dataDir`"
+        );
+        Ok(())
+    }
+
+    async fn renew_times(&self) -> Result<(), Fault> {
+        let dirs = self.dirs.clone();
+        runtime::blocking(move || {
+            renew_times(&dirs.log);
+            renew_times(&dirs.state);
+            Ok(())
+        })
+        .await
     }
 }
 

@@ -71,7 +71,8 @@ async fn raise_term(log: &LogStore, applied: Option<LogId>) -> io::Result<()> {
         warn!(
             log_term = vote.leader_id.term,
             state_term = term,
-            "the log is older than the state, as after a restore of `dataLogDir`; continuing with the state"
+            "the log is older than the state, as after a restore of `dataLogDir`; continuing with the state. If \
+             this has happened to a majority after a crash, their last writes may be lost"
         );
     }
     // This member has forgotten whom it supported in that term.

@@ -112,7 +112,7 @@ pub(crate) fn open(
         })
     } else {
         // The log first, because a state without a log means that the log is lost.
-        (Ok(open_log()?), open_state())
+        (Ok(open_log().map_err(|fault| explain_without_state(fault, &dirs))?), open_state())
     };
 
     let log = match (log, &state) {
@@ -151,6 +151,17 @@ pub(crate) fn open(
         .measure(StateSize { bytes: machine.state_bytes(), compaction_bytes: store.compaction_bytes() });
     let network = Arc::new(network);
     Ok(Resources { log: log_store, store, machine, progress, network, disk_space, close })
+}
+
+/// Replaces the advice for a damaged log, which relies on the state.
+fn explain_without_state(fault: Fault, dirs: &DataDirs) -> Fault {
+    let Fault::Damaged(_) = fault else { return fault };
+    Fault::Damaged(format!(
+        "the state in {} is missing, and the log in {} is incomplete or damaged. If a majority of the voters \
+         serves, run `corral recover`. Otherwise put the files back, or restore a backup",
+        dirs.state.display(),
+        dirs.log.display()
+    ))
 }
 
 /// The future that closes a log and a state that have just been opened.

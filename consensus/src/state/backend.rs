@@ -17,6 +17,7 @@ use super::position::AppliedPosition;
 use crate::Fault;
 use crate::disk_space::SpaceGuard;
 use crate::raft::types::LogId;
+use crate::replica::Replica;
 
 /// The state store of this member. Clones share it.
 #[derive(Clone)]
@@ -104,6 +105,12 @@ pub(crate) trait StateBackend: Send + Sync + 'static {
     /// Requests a view of the state after all changes added so far and before all later ones. Does
     /// not wait for the view.
     fn view_after_queued(&self) -> BoxFuture<'_, Result<PendingView, Fault>>;
+
+    /// Replaces the files by new ones with the replica's state. That must have exactly the changes
+    /// that were added, until this returns.
+    fn rewrite(&self, _replica: Arc<Replica>) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async { Ok(()) })
+    }
 
     /// Prepares to receive a state from another member. Waits for the disk.
     fn receive_snapshot(&self) -> Result<Box<dyn SnapshotWriter>, Fault>;

@@ -1,5 +1,7 @@
 //! Reads and writes the replicated state in RocksDB.
 
+use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -9,7 +11,7 @@ use machine::{FeatureLevel, GlobalsRecord, Machine, Record, RecordKey};
 use parking_lot::Mutex;
 use prost::Message;
 use proto::{Zxid, state};
-use rocksdb::properties::{BASE_LEVEL, ESTIMATE_NUM_KEYS, LIVE_SST_FILES_SIZE};
+use rocksdb::properties::{BASE_LEVEL, CURRENT_SUPER_VERSION_NUMBER, ESTIMATE_NUM_KEYS, LIVE_SST_FILES_SIZE};
 use rocksdb::{
     CStrLike, DB, IngestExternalFileOptions, Options, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
@@ -149,6 +151,24 @@ impl Database {
         self.db()
             .write_opt(WriteBatch::default(), &without_wal())
             .map_err(|error| self.failed("sync the state", error))
+    }
+
+    /// Whether another program has deleted a file with records, or the list of these files.
+    pub(crate) fn has_lost_files(&self) -> bool {
+        let needed = || (self.db().live_files().unwrap_or_default().len(), self.blob_files().count as usize);
+        let version = || self.property(CURRENT_SUPER_VERSION_NUMBER);
+
+        let version_before = version();
+        let (tables, blobs) = needed();
+        let names: Vec<_> = match fs::read_dir(&self.dir) {
+            Ok(entries) => entries.flatten().map(|entry| entry.file_name()).collect(),
+            Err(error) => return error.kind() == ErrorKind::NotFound,
+        };
+        let present = |part| names.iter().filter(|name| name.to_string_lossy().contains(part)).count();
+
+        // A compaction may have deleted files during the listing.
+        let is_unchanged = version() == version_before;
+        is_unchanged && (present(".sst") < tables || present(".blob") < blobs || present("MANIFEST-") == 0)
     }
 
     /// Bytes of the files with records.

@@ -105,6 +105,7 @@ impl DatabaseDirs {
         machine: &Machine,
         progress: &AppliedPosition,
     ) -> Result<Database, Fault> {
+        create_private_dir(&self.root).map_err(|error| failed("create", &self.root, error))?;
         let database = Database::create(&self.next_path(), self.guard.clone())?;
         let mut records = machine.records().map(|record| (record.key(), Some(record))).peekable();
         while records.peek().is_some() {

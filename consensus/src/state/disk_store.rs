@@ -25,6 +25,7 @@ use super::write_buffer::{Changes, WriteBuffer};
 use crate::Fault;
 use crate::disk_space::SpaceGuard;
 use crate::raft::types::LogId;
+use crate::replica::Replica;
 use crate::runtime::drop_in_background;
 
 /// The state store of this member on disk.
@@ -33,7 +34,7 @@ pub(super) struct DiskStore {
 }
 
 struct DiskStoreState {
-    directory: DatabaseDirs,
+    directory: Arc<DatabaseDirs>,
     current: CurrentDatabase,
     /// Locked while a job is sent, so that the thread receives the changes in the order of the log.
     write_buffer: AsyncMutex<WriteBuffer>,
@@ -49,7 +50,8 @@ type CurrentDatabase = Arc<RwLock<Option<Arc<Database>>>>;
 
 enum StateJob {
     Write { changes: Changes, progress: AppliedPosition },
-    Replace { database: Arc<Database>, applied: Option<LogId> },
+    Replace { database: Arc<Database>, progress: AppliedPosition },
+    Rewrite { replica: Arc<Replica>, done: oneshot::Sender<()> },
     OpenView(oneshot::Sender<Result<Arc<dyn ReadView>, Fault>>),
     Stop,
 }
@@ -74,7 +76,15 @@ impl DiskStore {
         let current = Arc::new(RwLock::new(Some(Arc::new(database))));
         let (jobs, receiver) = mpsc::channel(limits::PERSIST_BATCHES_MAX);
         let (written, progress_of_thread) = watch::channel(progress.applied);
-        let writer = StateWriter { current: current.clone(), jobs: receiver, written, guard };
+        let directory = Arc::new(directory);
+        let writer = StateWriter {
+            directory: directory.clone(),
+            current: current.clone(),
+            progress: progress.clone(),
+            jobs: receiver,
+            written,
+            guard,
+        };
         let thread = std::thread::Builder::new()
             .name("state".to_owned())
             .spawn(move || writer.run())
@@ -166,6 +176,15 @@ impl StateBackend for DiskStore {
             self.shared.submit_buffer(&mut buffer).await?;
             self.shared.send(StateJob::OpenView(sender)).await?;
             Ok(receiver)
+        })
+    }
+
+    fn rewrite(&self, replica: Arc<Replica>) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            let (done, receiver) = oneshot::channel();
+            self.shared.submit_buffer(&mut *self.shared.write_buffer.lock().await).await?;
+            self.shared.send(StateJob::Rewrite { replica, done }).await?;
+            receiver.await.map_err(|_| stopped())
         })
     }
 
@@ -287,7 +306,7 @@ impl ReceivedSnapshot for ReceivedDiskState {
         // The collected changes belong to the old state.
         let mut buffer = shared.write_buffer.blocking_lock();
         *buffer = WriteBuffer::default();
-        let job = StateJob::Replace { database, applied: progress.applied };
+        let job = StateJob::Replace { database, progress: progress.clone() };
         shared.jobs.blocking_send(job).map_err(|_| stopped())?;
         drop(buffer);
         Ok((machine, progress))
@@ -295,7 +314,10 @@ impl ReceivedSnapshot for ReceivedDiskState {
 }
 
 struct StateWriter {
+    directory: Arc<DatabaseDirs>,
     current: CurrentDatabase,
+    /// The position of the current database.
+    progress: AppliedPosition,
     jobs: mpsc::Receiver<StateJob>,
     written: watch::Sender<Option<LogId>>,
     guard: Arc<SpaceGuard>,
@@ -318,7 +340,14 @@ impl StateWriter {
                         return None;
                     }
                 },
-                StateJob::Replace { database, applied } => self.replace(database, applied),
+                StateJob::Replace { database, progress } => self.replace(database, progress),
+                StateJob::Rewrite { replica, done } => {
+                    if let Err(fault) = self.rewrite(&replica) {
+                        error!(%fault, "the deleted state cannot be written again: stopping this member");
+                        return None;
+                    }
+                    done.send(()).ok();
+                }
                 StateJob::OpenView(sender) => {
                     // The caller may be gone.
                     sender.send(self.open_view()).ok();
@@ -362,14 +391,23 @@ impl StateWriter {
         })?;
 
         self.written.send_replace(last.applied);
+        self.progress = last;
         Ok(other_job)
     }
 
-    fn replace(&self, database: Arc<Database>, applied: Option<LogId>) {
+    fn rewrite(&mut self, replica: &Replica) -> Result<(), Fault> {
+        let database =
+            replica.read_blocking(|machine| self.directory.create_from(machine, &self.progress))?;
+        self.replace(Arc::new(database), self.progress.clone());
+        Ok(())
+    }
+
+    fn replace(&mut self, database: Arc<Database>, progress: AppliedPosition) {
         // Closing the old database and deleting its files takes a while. Release the lock before
         // that, so that the new one can be used.
         let old = self.current.write().replace(database);
-        self.written.send_replace(applied);
+        self.written.send_replace(progress.applied);
+        self.progress = progress;
         if let Some(old) = old {
             old.delete_on_close();
         }

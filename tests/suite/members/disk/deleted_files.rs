@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use harness::{Ensemble, EnsembleOptions, wait};
 
-use super::{check_znodes, create_znodes, log_dir, start_with_znodes};
+use super::{check_znodes, create_znodes, log_dir, start_error, start_with_znodes};
 use crate::copies::{copy, data_dir};
 
 const ZNODES: usize = 20;
@@ -81,6 +81,47 @@ fn running_server_outlasts_the_loss_of_all_files_but_those_of_its_state() {
     server.kill(1);
     server.start_all();
     check_znodes(&server, 1, 0..2 * ZNODES);
+}
+
+#[test]
+fn running_server_writes_its_deleted_state_again_from_memory() {
+    for deletes_directory in [false, true] {
+        let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
+        server.stop(1);
+        server.start_all();
+        create_znodes(&server, 1, ZNODES..2 * ZNODES);
+
+        let state = data_dir(&server, 1).join("state");
+        if deletes_directory {
+            fs::remove_dir_all(&state).unwrap();
+        } else {
+            files_in(&state)
+                .iter()
+                .filter(|file| holds_state(file))
+                .for_each(|it| fs::remove_file(it).unwrap());
+        }
+        server.wait_for_line(1, &["WARN", "the state has been written again"]);
+        create_znodes(&server, 1, 2 * ZNODES..3 * ZNODES);
+
+        // Without the log, only the state can have the znodes.
+        server.stop(1);
+        fs::remove_dir_all(log_dir(&server, 1)).unwrap();
+        server.start_all();
+        check_znodes(&server, 1, 0..3 * ZNODES);
+    }
+}
+
+#[test]
+fn server_without_its_state_and_its_first_segment_is_not_told_to_begin_empty() {
+    let (mut server, _) = start_with_znodes(EnsembleOptions::members(1), ZNODES);
+    server.kill(1);
+    fs::remove_dir_all(data_dir(&server, 1).join("state")).unwrap();
+    fs::remove_file(files_in(&log_dir(&server, 1)).iter().filter(|it| is_segment(it)).min().unwrap())
+        .unwrap();
+
+    let refusal = start_error(&mut server, 1);
+    assert!(refusal.contains("data/state is missing") && refusal.contains("restore a backup"), "{refusal}");
+    assert!(!refusal.contains("away"), "{refusal}");
 }
 
 #[test]
