@@ -343,7 +343,7 @@ impl Drop for Database {
     fn drop(&mut self) {
         drop(self.db.take());
         if self.delete_on_drop.load(Ordering::Relaxed)
-            && let Err(error) = std::fs::remove_dir_all(&self.dir)
+            && let Err(error) = fs::remove_dir_all(&self.dir)
         {
             let dir = self.dir.display();
             tracing::warn!(%dir, %error, "old state not deleted; the next start tries again");
