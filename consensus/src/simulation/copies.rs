@@ -17,6 +17,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The disks of a machine at one moment, as a snapshot of its volume has them.
 pub(super) struct DiskCopy {
     id: u64,
+    has_unrelated_volumes: bool,
     log: SimLogDisk,
     state: SimStateDisk,
 }
@@ -24,8 +25,13 @@ pub(super) struct DiskCopy {
 impl SimCluster {
     /// Copies the disks of a machine, which may run.
     pub(super) fn copy_disks(&self, machine: u64) -> DiskCopy {
-        let id = self.sim_members.lock()[&machine].id;
-        let copy = DiskCopy { id, log: SimLogDisk::new(false), state: SimStateDisk::new() };
+        let (id, has_unrelated_volumes) = {
+            let member = &self.sim_members.lock()[&machine];
+            (member.id, member.has_unrelated_volumes)
+        };
+
+        let copy =
+            DiskCopy { id, has_unrelated_volumes, log: SimLogDisk::new(false), state: SimStateDisk::new() };
         copy.log.copy_from(&self.log(machine));
         copy.state.copy_from(&self.state(machine));
         copy
@@ -44,7 +50,7 @@ impl SimCluster {
 
         if let Some(member) = self.sim_members.lock().get_mut(&machine) {
             member.id = log.id;
-            member.has_unrelated_volumes |= !std::ptr::eq(log, state);
+            member.has_unrelated_volumes |= log.has_unrelated_volumes || !std::ptr::eq(log, state);
         }
         self.log(machine).copy_from(&log.log);
         self.log(machine).crash(&self.rng);
