@@ -49,6 +49,10 @@ pub struct AppendRequest {
     /// The number of a heartbeat, which the leader's process uses only once.
     #[prost(uint64, tag = "11")]
     pub number: u64,
+    /// The last entry that the leader has made durable, as far as it was sent. The receiver commits
+    /// what it has made durable too. Set only after a reply in the same stream with `commits_early`.
+    #[prost(message, optional, tag = "12")]
+    pub durable: ::core::option::Option<super::state::Position>,
 }
 /// A log entry, with evidence of the history to which it belongs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -117,6 +121,9 @@ pub struct AppendReply {
     /// Whether the follower knows the call `Heartbeats`. Set for heartbeats only.
     #[prost(bool, tag = "9")]
     pub accepts_stream: bool,
+    /// Whether the follower can use `durable`. Not set for heartbeats, and not by older builds.
+    #[prost(bool, tag = "10")]
+    pub commits_early: bool,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<append_reply::Result>,
 }

@@ -38,7 +38,8 @@
 //! * Its *lease* ([`leader_lease`]) and the contact with its quorum ([`quorum_view`]) rest on time.
 //!   They decide whether to support a candidate, and whether to keep clients.
 //! * A *read index* ([`Election::confirm_leadership`]) rests on no clock. A quorum must answer
-//!   heartbeats that were sent after the question.
+//!   heartbeats that were sent after the question. The index also covers what a follower may have
+//!   committed before the leader ([`early_commit`]).
 //!
 //! The lease only prevents needless elections, so a follower may end it at any time. No guarantee
 //! adds its length to anything: even sessions count from the moment at which a heartbeat was sent
@@ -49,6 +50,7 @@
 pub(crate) mod adaptive_timeouts;
 mod ballot;
 pub(crate) mod commit_survey;
+pub(crate) mod early_commit;
 pub(crate) mod eligibility;
 pub(crate) mod heartbeat_acks;
 pub(crate) mod leader_contact;
@@ -79,6 +81,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::adaptive_timeouts::AdaptiveTimeouts;
 use self::ballot::Ballot;
 use self::commit_survey::CommitSurvey;
+use self::early_commit::EarlyCommit;
 use self::eligibility::Eligibility;
 use self::heartbeat_acks::HeartbeatAcks;
 use self::leader_contact::{LeaderContact, ReceivedHeartbeat};
@@ -109,6 +112,7 @@ pub(crate) struct Election {
     pub(crate) eligibility: Eligibility,
     pub(crate) voter_recovery: VoterRecovery,
     pub(crate) commit_survey: CommitSurvey,
+    pub(crate) early_commit: EarlyCommit,
     pub(crate) recovering_peers: RecoveringPeers,
     pub(crate) tiebreak: PreVoteTiebreak,
     pub(crate) leader_lease: LeaderLease,
@@ -149,6 +153,7 @@ impl Election {
         Self {
             voter_recovery: VoterRecovery::new(log, eligibility.clone(), timeouts.clone()),
             commit_survey: CommitSurvey::new(own.get(), timeouts.clone()),
+            early_commit: EarlyCommit::new(own.get(), log.view()),
             leader_lease: LeaderLease::new(timeouts.clone()),
             stall_detector: StallDetector::new(log.view(), timeouts.patience()),
             timeouts,
@@ -174,6 +179,8 @@ impl Election {
         tasks: &Tasks,
         raft: &Raft,
     ) -> (watch_channel::Receiver<Leadership>, leadership::RoleChanges) {
+        self.early_commit.start(raft);
+
         let election = self.clone();
         let (leadership, role_changes) = leadership::publish(tasks, raft, move |voters| {
             election.timeouts.round_trips().set_voters(voters.ids().map(MemberId::new).collect());
@@ -417,6 +424,7 @@ impl Election {
             return read_index_after_any_reply(raft).await.ok_or(Unconfirmed("no reply".to_owned()));
         }
 
+        let announced = self.early_commit.announced();
         let asked_after = self.heartbeat_acks.last_sent();
         // This sends the heartbeats. openraft dates their replies by a clock, so the proof follows.
         let linearizer = raft.get_read_linearizer(self.leader_lease.read_index()).await;
@@ -429,7 +437,7 @@ impl Election {
         let voters = VoterSets::of(members.membership());
         let proof = self.heartbeat_acks.wait_for_quorum(self.own, &voters, term, asked_after);
         match timeout(LEADERSHIP_PROOF_TIMEOUT, proof).await {
-            Ok(()) => Ok(read_log_id.index()),
+            Ok(()) => Ok(announced.map_or(read_log_id, |announced| announced.max(read_log_id)).index()),
             Err(_) => Err(Unconfirmed("no quorum has answered a new heartbeat".to_owned())),
         }
     }

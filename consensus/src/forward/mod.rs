@@ -20,7 +20,7 @@
 //!
 //! # Requests that do not enter the log
 //!
-//! * [`read_index`] asks the leader for its commit index, and waits until this member has applied
+//! * [`read_index`] asks the leader for a read index, and waits until this member has applied
 //!   that entry. All callers that wait when the question is sent share the answer.
 //! * [`session_touches`] collects the sessions that were active, and reports them at least eight
 //!   times a tick. A report that fails is kept for the next attempt. Clients get answers only while

@@ -149,7 +149,7 @@ impl ReadIndexTask {
         applied.map(drop).map_err(|error| error.to_string())
     }
 
-    /// Returns the commit index, after the leader has confirmed its leadership with a quorum.
+    /// Returns the read index, after the leader has confirmed its leadership with a quorum.
     async fn read_index(&self, leadership: Leadership) -> Result<u64, String> {
         let leader = leadership.leader.ok_or("no leader is known")?;
         if leadership.is_self {

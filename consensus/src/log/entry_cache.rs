@@ -30,8 +30,8 @@ pub(super) struct EntryCache {
     bytes: usize,
     bytes_max: usize,
     saved: Ticket,
-    /// Appends that are not yet on disk, with their bytes.
-    unsaved: VecDeque<(Ticket, usize)>,
+    /// Appends that are not yet on disk, with their bytes and their last entry.
+    unsaved: VecDeque<(Ticket, usize, Option<LogId>)>,
     unsaved_bytes: usize,
     /// Size of the whole log, in memory or not.
     log_size: LogSize,
@@ -118,19 +118,23 @@ impl EntryCache {
         }
 
         self.bytes += added;
-        self.unsaved.push_back((ticket, added));
+        self.unsaved.push_back((ticket, added, self.last));
         self.unsaved_bytes += added;
         self.evict();
         has_grown
     }
 
-    /// Records that all appends up to `ticket` are on disk.
-    pub(super) fn saved(&mut self, ticket: Ticket) {
+    /// Records that all appends up to `ticket` are on disk. Returns their last entry.
+    pub(super) fn saved(&mut self, ticket: Ticket) -> Option<LogId> {
         self.saved = ticket;
-        while let Some((_, bytes)) = self.unsaved.pop_front_if(|(unsaved, _)| *unsaved <= ticket) {
+        let mut durable = None;
+        while let Some((_, bytes, last)) = self.unsaved.pop_front_if(|(unsaved, ..)| *unsaved <= ticket) {
             self.unsaved_bytes -= bytes;
+            durable = last;
         }
+
         self.evict();
+        durable
     }
 
     /// Removes all entries after `last`.

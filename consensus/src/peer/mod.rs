@@ -22,6 +22,9 @@
 //!    openraft ([`append_pipeline`]), which answers when the entries are on disk.
 //! 5. The leader notes the reply in [`replication_progress`] and passes it to openraft.
 //!
+//! With three voters, the leader also announces its own fsync in that stream, and the follower
+//! [commits the entry](crate::election::early_commit) without waiting for an answer to its reply.
+//!
 //! If the follower needs entries that are purged, the stream ends with an error, and openraft sends
 //! a snapshot ([`receive_snapshot`]). Meanwhile [`log_holds`] keeps the entries after the snapshot.
 //!

@@ -2,30 +2,51 @@
 //! purged.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::raft::types::LogId;
 use crate::runtime::watch_channel;
 
-/// The index of the next entry that the follower needs, by its replies. Clones share it.
+/// What the follower's replies in one stream have shown. Clones share it.
 #[derive(Clone, Debug)]
-pub(super) struct ReplicationProgress(Arc<AtomicU64>);
+pub(super) struct ReplicationProgress(Arc<Replies>);
+
+#[derive(Debug)]
+struct Replies {
+    next_index: AtomicU64,
+    commits_early: AtomicBool,
+}
 
 impl ReplicationProgress {
     /// Starts with the entry after `previous`.
     pub(super) fn after(previous: Option<LogId>) -> Self {
-        Self(Arc::new(AtomicU64::new(next_index(previous))))
+        Self(Arc::new(Replies { next_index: next_index(previous).into(), commits_early: false.into() }))
     }
 
     /// The follower has confirmed all entries up to `upto`.
     pub(super) fn matched(&self, upto: Option<LogId>) {
-        self.0.store(next_index(upto), Ordering::Relaxed);
+        self.0.next_index.store(next_index(upto), Ordering::Relaxed);
+    }
+
+    /// Whether the follower has confirmed this entry.
+    pub(super) fn has_matched(&self, entry: Option<LogId>) -> bool {
+        self.0.next_index.load(Ordering::Relaxed) >= next_index(entry)
+    }
+
+    /// Records whether the follower can use announcements of the leader's durable entries.
+    pub(super) fn set_commits_early(&self, commits_early: bool) {
+        self.0.commits_early.store(commits_early, Ordering::Relaxed);
+    }
+
+    /// Whether the follower's last reply has asked for such announcements.
+    pub(super) fn commits_early(&self) -> bool {
+        self.0.commits_early.load(Ordering::Relaxed)
     }
 
     /// Returns when the follower needs an entry before `floor`, which is about to be purged.
     pub(super) async fn needs_purged_entries(self, mut floor: watch_channel::Receiver<u64>) {
         loop {
-            let needs_purged = self.0.load(Ordering::Relaxed) < *floor.borrow_and_update();
+            let needs_purged = self.0.next_index.load(Ordering::Relaxed) < *floor.borrow_and_update();
             if needs_purged {
                 return;
             }

@@ -100,6 +100,10 @@ pub enum Bug {
     ReadIndexWithoutQuorum,
     /// A read index is returned before it is applied.
     ReadIndexNotAwaited,
+    /// A read index lacks the entries that a follower may have committed before its leader.
+    ReadIndexIgnoresAnnouncement,
+    /// A follower commits an entry before its leader's fsync.
+    CommitBeforeLeaderFsync,
     /// A read index takes the next reply of a quorum for its proof, however old the request was.
     AcknowledgementsMisdated,
     /// A member that has caught up once serves for as long as it receives heartbeats.

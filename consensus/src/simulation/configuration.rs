@@ -24,6 +24,10 @@ impl SimCluster {
             self.timeouts = ElectionTimeouts::default();
         }
 
+        if self.rng.chance(500) {
+            self.network.pipeline_streams();
+        }
+
         let between_voters = any_of(&[0, 0, 0, 10, 60]);
         self.distances = Distances { between_voters, to_observers: between_voters + any_of(&[0, 50, 250]) };
         self.restore_distances();

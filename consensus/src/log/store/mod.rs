@@ -26,9 +26,10 @@ use super::writer::{LogJob, WriteProgress};
 use crate::lineage::Lineage;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::incarnations::Incarnations;
-use crate::raft::types::{Entry, LogId, Vote};
+use crate::raft::types::{Entry, LogId, Payload, Vote};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
+use crate::runtime::watch_channel;
 use crate::runtime::work_clock::WorkClock;
 use crate::{ApplyListener, Measurement, runtime};
 
@@ -48,6 +49,8 @@ pub(crate) struct LogStore {
 pub(in crate::log) struct SharedEntryCache {
     entries: Mutex<EntryCache>,
     flushed: Notify,
+    /// The last entry of the last append that is on disk.
+    durable: watch_channel::Sender<Option<LogId>>,
     /// The log has grown.
     growth: Notify,
     /// Receives the sync times.
@@ -57,7 +60,8 @@ pub(in crate::log) struct SharedEntryCache {
 
 impl WriteProgress for SharedEntryCache {
     fn saved(&self, ticket: Ticket) {
-        self.entries.lock().saved(ticket);
+        let durable = self.entries.lock().saved(ticket);
+        self.durable.send_replace(durable);
         self.flushed.notify_waiters();
     }
 
@@ -91,6 +95,8 @@ struct LogMetadata {
     /// The record that was found when the log was opened.
     file_edits: Option<log::FileEdits>,
     last_ticket: Ticket,
+    /// The highest index at which a membership was appended since the log was opened.
+    last_membership_index: u64,
 }
 
 /// What an append takes to the log thread besides its entries.
@@ -143,6 +149,7 @@ impl LogStore {
         let cache = Arc::new(SharedEntryCache {
             entries: Mutex::new(cache),
             flushed: Notify::new(),
+            durable: watch_channel::Sender::new(None),
             growth: Notify::new(),
             listener: OnceLock::new(),
             syncs: WorkClock::default(),
@@ -160,6 +167,7 @@ impl LogStore {
             began_empty,
             file_edits,
             last_ticket: 0,
+            last_membership_index: 0,
         }));
 
         let incarnations = Incarnations::new(incarnations);
@@ -392,8 +400,14 @@ impl LogStore {
     }
 
     /// Numbers an append, and takes the metadata that is written with it.
-    fn begin_append(&self) -> AppendMetadata {
+    fn begin_append(&self, entries: &[Entry]) -> AppendMetadata {
         let mut metadata = self.metadata.lock();
+        if let Some(membership) =
+            entries.iter().rfind(|entry| matches!(entry.payload, Payload::Membership(_)))
+        {
+            metadata.last_membership_index = metadata.last_membership_index.max(membership.log_id.index());
+        }
+
         metadata.last_ticket += 1;
         AppendMetadata {
             ticket: metadata.last_ticket,

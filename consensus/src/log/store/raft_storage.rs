@@ -120,7 +120,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        let AppendMetadata { ticket, committed, won_vote } = self.begin_append();
+        let AppendMetadata { ticket, committed, won_vote } = self.begin_append(&entries);
         self.known_cluster_id.search(&entries);
         self.lineage.append(&entries);
 

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::{LogMetadata, SharedEntryCache};
 use crate::raft::types::{LogId, Vote};
+use crate::runtime::watch_channel;
 use crate::runtime::work_clock::WorkClock;
 
 /// What the log knows in memory. It keeps no file open, so it may outlive the log.
@@ -35,6 +36,21 @@ impl LogView {
     /// The last entry, durable or not.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.cache.entries.lock().last()
+    }
+
+    /// The last entry that was made durable since the log was opened.
+    pub(crate) fn durable(&self) -> Option<LogId> {
+        *self.cache.durable.borrow()
+    }
+
+    /// Signals each change of [`Self::durable`].
+    pub(crate) fn watch_durable(&self) -> watch_channel::Receiver<Option<LogId>> {
+        self.cache.durable.subscribe()
+    }
+
+    /// An index after which no membership was appended since the log was opened.
+    pub(crate) fn last_membership_index(&self) -> u64 {
+        self.metadata.lock().last_membership_index
     }
 
     /// The commit index, and whether it is the end of the log. `None` while it lies beyond that

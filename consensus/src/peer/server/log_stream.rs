@@ -10,13 +10,16 @@ use proto::ClusterId;
 use proto::peer::{AppendReply, AppendRequest};
 use tonic::{Request, Status, Streaming};
 
+use super::early_committer::EarlyCommitter;
 use super::{PeerService, raft_stopped};
+use crate::election::Election;
 use crate::peer::append_pipeline::append_all;
 use crate::peer::coalesce::{coalesce, skip_repeated};
 use crate::peer::history_check::HistoryCheck;
 use crate::peer::identity::caller_id;
 use crate::peer::message;
-use crate::raft::types::TypeConfig;
+use crate::raft::convert;
+use crate::raft::types::{LogId, TypeConfig};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
@@ -49,9 +52,15 @@ impl PeerService {
         let requests = self.clone().admit_until_error(call.clone(), request.into_inner());
         let requests = requests.take_until(self.stopping.clone().cancelled_owned());
 
-        let history = self.parts.peers.history().clone();
-        let results = append_all(self.parts.raft.clone(), coalesce(requests)).map_err(raft_stopped);
-        let replies = results.map_ok(move |result| encode_reply(&history, &result));
+        let Election { early_commit, log, .. } = &self.parts.election;
+        let committer = EarlyCommitter::new(early_commit.clone(), fence.clone(), log.watch_durable());
+        let results = append_all(self.parts.raft.clone(), coalesce(committer.commit_in(requests)));
+
+        let service = self.clone();
+        let replies = results.map_err(raft_stopped).map_ok(move |result| AppendReply {
+            commits_early: service.can_commit_early(leader),
+            ..encode_reply(service.parts.peers.history(), &result)
+        });
         let replies = if abstains {
             self.clone().hold_all_back(call.clone(), replies).left_stream()
         } else {
@@ -65,13 +74,24 @@ impl PeerService {
         Ok(Box::pin(skip_repeated(replies).chain(final_error).take_until(stopping)))
     }
 
-    /// Decodes the requests. The first error ends them, because skipping a request would leave a
-    /// gap in the log.
+    /// Whether this member's fsync and that of `leader` commit an entry.
+    fn can_commit_early(&self, leader: u64) -> bool {
+        let Election { early_commit, log, voter_recovery, .. } = &self.parts.election;
+        // Without incarnations, nothing would stop the announcements of a disk that is lost.
+        let has_incarnations = self.parts.identity.feature_levels.excludes_first_preview();
+
+        has_incarnations
+            && !voter_recovery.abstains()
+            && early_commit.has_majority_with(leader, log.vote().leader_id.term)
+    }
+
+    /// Decodes the requests and their announcements. The first error ends them, because skipping a
+    /// request would leave a gap in the log.
     fn admit_until_error(
         self,
         call: Arc<AppendCall>,
         requests: Streaming<AppendRequest>,
-    ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send {
+    ) -> impl Stream<Item = (AppendEntriesRequest<TypeConfig>, Option<LogId>)> + Send {
         requests.scan((), move |(), request| {
             match request.and_then(|request| self.admit_streamed(&call, request)) {
                 Ok(request) => ready(Some(request)),
@@ -87,7 +107,7 @@ impl PeerService {
         &self,
         call: &AppendCall,
         request: AppendRequest,
-    ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+    ) -> Result<(AppendEntriesRequest<TypeConfig>, Option<LogId>), Status> {
         if call.abstains {
             self.check_may_follow(request.knows_abstention)?;
             call.term.get_or_init(|| request.vote.map_or(0, |vote| vote.term));
@@ -96,7 +116,8 @@ impl PeerService {
         // This is checked for each request, because the call may have begun before either side knew
         // its cluster id.
         self.identity_check.check_cluster_id(call.leader, ClusterId::new(request.cluster))?;
-        self.admit_append(request)
+        let announced = request.durable.map(convert::decode_log_id);
+        Ok((self.admit_append(request)?, announced))
     }
 
     /// Delays each reply of an abstaining member until it cannot complete a quorum.

@@ -77,6 +77,8 @@ struct NetworkState {
     powerless: BTreeSet<u64>,
     /// Whether a proxy answers the keep-alive requests, so that silence closes no connection.
     has_proxies: bool,
+    /// The messages of a stream of entries, proposals or snapshot parts that travel at a time.
+    bulk_in_flight: usize,
     /// How often the connections between two members were closed.
     times_closed: BTreeMap<(u64, u64), u64>,
 }
@@ -107,6 +109,7 @@ impl SimNetwork {
             bandwidths: BTreeMap::new(),
             powerless: BTreeSet::new(),
             has_proxies: false,
+            bulk_in_flight: 1,
             times_closed: BTreeMap::new(),
         };
         Self(Arc::new(SimNetworkInner {
@@ -136,6 +139,11 @@ impl SimNetwork {
     /// Puts an HTTP/2 proxy in front of each member. Calls to a machine without power then hang.
     pub(crate) fn add_proxies(&self) {
         self.0.state.lock().has_proxies = true;
+    }
+
+    /// Lets the messages of later streams follow each other closely, as with a large TCP window.
+    pub(crate) fn pipeline_streams(&self) {
+        self.0.state.lock().bulk_in_flight = 8;
     }
 
     /// The time without an answer after which a connection is closed.
@@ -361,7 +369,8 @@ impl OneWayConnection {
                 let size = data.filter(|_| kind == StreamKind::Bulk).map_or(0, bytes::Bytes::len);
                 async move { this.transmit(size).await.map(|()| frame) }
             });
-            let in_flight = if kind == StreamKind::Bulk { 1 } else { HEARTBEATS_IN_FLIGHT_MAX };
+            let bulk_in_flight = self.network.0.state.lock().bulk_in_flight;
+            let in_flight = if kind == StreamKind::Bulk { bulk_in_flight } else { HEARTBEATS_IN_FLIGHT_MAX };
             let mut arrivals = transmissions.buffered(in_flight).boxed();
 
             let deliver_frames = async {

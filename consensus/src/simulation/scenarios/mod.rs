@@ -21,6 +21,7 @@ mod cluster_id;
 mod copies;
 mod disk_loss;
 mod distance;
+mod early_commit;
 mod election;
 mod failed_disk;
 mod feature_level;
@@ -66,6 +67,7 @@ impl Scenario {
             copies::SCENARIOS,
             disk_loss::SCENARIOS,
             distance::SCENARIOS,
+            early_commit::SCENARIOS,
             election::SCENARIOS,
             failed_disk::SCENARIOS,
             feature_level::SCENARIOS,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use machine::Machine;
 use tokio::time::sleep;
 
 use super::steps::{
@@ -89,7 +90,11 @@ async fn open_stream_commits(replaces_leader: bool, bug: Option<Bug>) -> bool {
     .await;
     cluster.partition(&BTreeSet::from([first, follower]));
     let running = cluster.running(first).unwrap();
-    SessionClient::new(0, 20_000).connect(&cluster, running).await.unwrap().is_some()
+    let last_zxid = || cluster.running(follower).unwrap().consensus.read(Machine::last_zxid);
+    let before = last_zxid();
+
+    // The follower could commit without its leader.
+    SessionClient::new(0, 20_000).connect(&cluster, running).await.unwrap().is_some() || last_zxid() > before
 }
 
 fn replaced_machine_commits_nothing_through_an_open_stream() {

@@ -34,7 +34,7 @@ const REVEALING_SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fix
 
 /// Bugs that random seeds must find, each with the number of seeds. The other bugs have scenarios
 /// of their own in the modules beside this one.
-const BUGS: [(Bug, u64); 23] = [
+const BUGS: [(Bug, u64); 25] = [
     (Bug::EmptyDiskVotes, 200),
     (Bug::AcknowledgedBeforeSync, 60),
     (Bug::FailedWriteAcknowledged, 300),
@@ -52,6 +52,8 @@ const BUGS: [(Bug, u64); 23] = [
     (Bug::LocalClock, 60),
     (Bug::ReadIndexWithoutQuorum, 60),
     (Bug::ReadIndexNotAwaited, 400),
+    (Bug::ReadIndexIgnoresAnnouncement, 400),
+    (Bug::CommitBeforeLeaderFsync, 2_000),
     (Bug::AcknowledgementsMisdated, 120),
     (Bug::LagIgnored, 400),
     (Bug::WrongPartyKept, 120),

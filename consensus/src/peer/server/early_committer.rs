@@ -1,0 +1,104 @@
+//! Raises a follower's commit index to the entries that both it and its leader have made durable.
+//!
+//! Raft learns of such an [early commit](crate::election::early_commit) from an ordinary request
+//! without entries, as if the leader had sent it.
+
+use std::pin::Pin;
+
+use futures_util::stream::{self, Stream, StreamExt};
+use openraft::raft::AppendEntriesRequest;
+
+use crate::election::early_commit::EarlyCommit;
+use crate::peer::fence::IncarnationFence;
+use crate::peer::message;
+use crate::raft::types::{LogId, TypeConfig, Vote};
+use crate::runtime::watch_channel;
+
+type Append = AppendEntriesRequest<TypeConfig>;
+
+/// A request of the leader, and the last entry that it has announced as durable.
+type Announcing = (Append, Option<LogId>);
+
+/// The follower's side of one stream of entries.
+pub(super) struct EarlyCommitter {
+    early_commit: EarlyCommit,
+    fence: IncarnationFence,
+    durable: watch_channel::Receiver<Option<LogId>>,
+    /// The leader's vote. `None` before the first request.
+    vote: Option<Vote>,
+    /// The last entry that was received.
+    received: Option<LogId>,
+    announced: Option<LogId>,
+    /// The last commit index that Raft was given.
+    committed: Option<LogId>,
+}
+
+impl EarlyCommitter {
+    pub(super) fn new(
+        early_commit: EarlyCommit,
+        fence: IncarnationFence,
+        durable: watch_channel::Receiver<Option<LogId>>,
+    ) -> Self {
+        Self { early_commit, fence, durable, vote: None, received: None, announced: None, committed: None }
+    }
+
+    /// Returns the requests for Raft.
+    pub(super) fn commit_in(
+        self,
+        requests: impl Stream<Item = Announcing> + Send,
+    ) -> impl Stream<Item = Append> + Send {
+        stream::unfold((self, Box::pin(requests)), async |(mut committer, mut requests)| {
+            let request = committer.next(requests.as_mut()).await?;
+            Some((request, (committer, requests)))
+        })
+    }
+
+    async fn next(&mut self, mut requests: Pin<&mut impl Stream<Item = Announcing>>) -> Option<Append> {
+        loop {
+            let waits_for_disk = self.announced > self.committed;
+            let request = tokio::select! {
+                biased;
+                request = requests.next() => self.filter(request?),
+                Ok(()) = self.durable.changed(), if waits_for_disk => None,
+            };
+
+            let has_committed = self.commit();
+            if let Some(request) = request.or_else(|| self.empty_request().filter(|_| has_committed)) {
+                return Some(Append { leader_commit: self.committed, ..request });
+            }
+        }
+    }
+
+    /// Returns the leader's request, unless an announcement is all that it brings.
+    fn filter(&mut self, (request, announced): Announcing) -> Option<Append> {
+        let only_announces = announced > self.announced
+            && request.entries.is_empty()
+            && request.leader_commit <= self.committed;
+
+        self.vote = Some(request.vote);
+        self.received = message::last_log_id(&request);
+        self.announced = self.announced.max(announced);
+        self.committed = self.committed.max(request.leader_commit);
+        (!only_announces).then_some(request)
+    }
+
+    /// Advances `committed` as far as possible. Returns whether it has changed.
+    fn commit(&mut self) -> bool {
+        let Some(vote) = self.vote.filter(|_| self.announced > self.committed) else { return false };
+        drop(self.durable.borrow_and_update());
+        let upto = self.early_commit.committable(vote.leader_id.term, self.announced);
+
+        // An announcement is the leader's acknowledgement. If that member has lost its disk since,
+        // it counts only if this member's answer to the new log included the entry.
+        let has_risen = upto > self.committed && self.fence.check().is_ok();
+        if has_risen {
+            self.committed = upto;
+        }
+        has_risen
+    }
+
+    fn empty_request(&self) -> Option<Append> {
+        let vote = self.vote?;
+        Some(Append { vote, prev_log_id: self.received, entries: Vec::new(), leader_commit: None })
+    }
+}

@@ -1,0 +1,141 @@
+//! Checks that a follower of three voters commits in one round trip, and never without a majority.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::steps::{
+    all_votes_recovered, answer, connect, create, leader, others, propose_create, start_at_newest_level,
+    start_voters, with_defaults,
+};
+use crate::peer::simulated::NetworkFaults;
+use crate::runtime::injected_bugs::Bug;
+use crate::simulation::cluster::SimCluster;
+use crate::simulation::run::runtime;
+
+scenarios![
+    write_takes_one_round_trip_at_each_of_three_voters,
+    write_takes_two_round_trips_at_a_follower_of_five_voters,
+    announcements_add_no_messages,
+    follower_waits_for_the_fsync_of_a_second_member,
+    follower_with_a_hung_disk_hears_of_the_commit_at_once
+];
+
+const ROUND_TRIP: Duration = Duration::from_millis(40);
+
+/// The time that an fsync takes.
+const FSYNC_MILLIS: u64 = 2;
+
+/// Creates voters with equal distances and disks.
+fn distant_voters(bug: Option<Bug>, voters: u64) -> Arc<SimCluster> {
+    let cluster = with_defaults(bug, voters);
+    cluster.network.set_faults(NetworkFaults { delay: 0..1, late: 0, lost: 0, duplicated: 0 });
+    cluster.network.pipeline_streams();
+    cluster.links().for_each(|(one, other)| cluster.network.set_round_trip(one, other, ROUND_TRIP));
+    (1..=voters).for_each(|member| cluster.log(member).set_write_millis(FSYNC_MILLIS..FSYNC_MILLIS + 1));
+    cluster
+}
+
+/// Starts the voters at the newest feature level. Returns the leader.
+async fn start(cluster: &Arc<SimCluster>) -> u64 {
+    let members = start_at_newest_level(cluster).await;
+    all_votes_recovered(cluster).await;
+    leader(cluster, &members).await
+}
+
+/// The round trips that the slowest of a few writes takes at this member.
+async fn round_trips_of_a_write(cluster: &SimCluster, member: u64) -> f64 {
+    let mut connection = connect(cluster, member).await;
+    let mut slowest = Duration::ZERO;
+    for number in 0..10 {
+        let sent_at = Instant::now();
+        create(&mut connection, &format!("/{member}-{number}")).await;
+        slowest = slowest.max(sent_at.elapsed());
+    }
+    slowest.div_duration_f64(ROUND_TRIP)
+}
+
+fn write_takes_one_round_trip_at_each_of_three_voters() {
+    runtime().block_on(async {
+        let cluster = distant_voters(None, 3);
+        start(&cluster).await;
+        for member in 1..=3 {
+            let round_trips = round_trips_of_a_write(&cluster, member).await;
+            assert!((1.0..=1.2).contains(&round_trips), "member {member}: {round_trips}");
+        }
+    });
+}
+
+fn write_takes_two_round_trips_at_a_follower_of_five_voters() {
+    runtime().block_on(async {
+        let cluster = distant_voters(None, 5);
+        let follower = start(&cluster).await % 5 + 1;
+        let round_trips = round_trips_of_a_write(&cluster, follower).await;
+        assert!((2.0..=2.2).contains(&round_trips), "{round_trips}");
+    });
+}
+
+/// The messages between members for each write at the leader.
+async fn messages_for_a_write(cluster: &SimCluster, leader: u64) -> u64 {
+    const WRITES: u64 = 50;
+    let delivered = || cluster.checker.counts().1["messages delivered"];
+    let mut connection = connect(cluster, leader).await;
+
+    let (started_at, at_start) = (Instant::now(), delivered());
+    for number in 0..WRITES {
+        create(&mut connection, &format!("/{number}")).await;
+        // Otherwise the next entry would carry the commit index.
+        sleep(ROUND_TRIP).await;
+    }
+    let after_writes = delivered();
+
+    sleep(started_at.elapsed()).await;
+    let while_idle = delivered() - after_writes;
+    (after_writes - at_start - while_idle + WRITES / 2) / WRITES
+}
+
+fn announcements_add_no_messages() {
+    // At the first feature level, no follower commits early.
+    let with_notices = runtime().block_on(async {
+        let cluster = distant_voters(None, 3);
+        cluster.builds.set_raise_after(None);
+        messages_for_a_write(&cluster, start_voters(&cluster).await).await
+    });
+    let with_announcements = runtime().block_on(async {
+        let cluster = distant_voters(None, 3);
+        messages_for_a_write(&cluster, start(&cluster).await).await
+    });
+
+    // Each follower has an entry, an acknowledgement, and a notice or an announcement.
+    assert_eq!(with_announcements, 6);
+    assert!(with_notices >= 6, "{with_notices}");
+}
+
+/// Whether a follower answers a write that only its own disk has.
+async fn answers_alone(bug: Option<Bug>) -> bool {
+    let cluster = distant_voters(bug, 3);
+    let leader = start(&cluster).await;
+    let (follower, third) = others(leader);
+    let mut connection = connect(&cluster, follower).await;
+
+    [leader, third].into_iter().for_each(|member| cluster.log(member).set_hangs(true));
+    propose_create(&mut connection, "/alone");
+    timeout(10 * ROUND_TRIP, answer(&mut connection)).await.is_ok()
+}
+
+fn follower_waits_for_the_fsync_of_a_second_member() {
+    assert!(!runtime().block_on(answers_alone(None)));
+    assert!(runtime().block_on(answers_alone(Some(Bug::CommitBeforeLeaderFsync))));
+}
+
+fn follower_with_a_hung_disk_hears_of_the_commit_at_once() {
+    runtime().block_on(async {
+        let cluster = distant_voters(None, 3);
+        let (follower, _) = others(start(&cluster).await);
+        cluster.log(follower).set_hangs(true);
+
+        let round_trips = round_trips_of_a_write(&cluster, follower).await;
+        assert!((2.0..=2.2).contains(&round_trips), "{round_trips}");
+    });
+}
