@@ -203,6 +203,10 @@ compare-tls: build zookeeper ## compare reads and writes over TLS with ZooKeeper
 	@$(NEED) members
 	@$(TOOL) tls -- $(ARGS)
 
+compare-latency: build zookeeper ## compare single writes with ZooKeeper 3.9.5, also with distant members: five minutes (ARGS=another/corral)
+	@$(NEED) members
+	@$(TOOL) write-latency -- $(ARGS)
+
 compare-watchers: build zookeeper ## take 10,000 watchers through bursts, beside ZooKeeper 3.9.5: 12 minutes (ARGS="corral leader creates")
 	@$(NEED) members
 	@$(TOOL) watchers -- $(ARGS)
