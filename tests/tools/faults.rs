@@ -42,6 +42,9 @@ struct Arguments {
     /// Number of members. Default: 3 and 5 in turn.
     #[arg(long)]
     members: Option<usize>,
+    /// Round trip between the members in milliseconds. Ensembles that are reconfigured have none.
+    #[arg(long, default_value_t = 0)]
+    round_trip: u64,
     /// Number of clients.
     #[arg(long, default_value_t = 16)]
     clients: usize,
@@ -101,6 +104,7 @@ fn main() -> ExitCode {
         let members = arguments.members.unwrap_or(if ensemble_number % 2 == 0 { 3 } else { 5 });
         let kinds = kinds_for_ensemble(&kinds, ensemble_number);
         let mut ensemble = Ensemble::start(&ensemble_options(members, &kinds, ensemble_number));
+        set_distance(&ensemble, Duration::from_millis(arguments.round_trip));
         for number in 0..arguments.rounds {
             if started.elapsed() >= time {
                 break;
@@ -172,6 +176,14 @@ fn ensemble_options(members: usize, kinds: &[FaultKind], ensemble_number: u64) -
         RECONFIG_CONFIG_LINES.into_iter().fold(options, EnsembleOptions::with_config_line)
     } else {
         options.with_relays()
+    }
+}
+
+/// Delays the traffic of each relay between two voters.
+fn set_distance(ensemble: &Ensemble, round_trip: Duration) {
+    for from in ensemble.ids() {
+        let has_relay = |to: &usize| ensemble.relay(from, *to).is_some();
+        ensemble.ids().filter(has_relay).for_each(|to| ensemble.set_round_trip(from, to, round_trip));
     }
 }
 
@@ -252,12 +264,13 @@ fn check_saved_history(path: &Path) -> ExitCode {
 
 /// Returns the `make` command that repeats a round with the same ensemble.
 fn repeat_command(arguments: &Arguments, seed: u64, ensemble_number: u64) -> String {
-    let Arguments { minutes, clients, rest, round, rounds, .. } = arguments;
+    let Arguments { minutes, clients, rest, round, rounds, round_trip, .. } = arguments;
     let kinds: Vec<String> = arguments.kinds.iter().map(ToString::to_string).collect();
     let kinds = if kinds.is_empty() { String::new() } else { format!(" --kinds {}", kinds.join(",")) };
     let members = arguments.members.map_or_else(String::new, |members| format!(" --members {members}"));
     format!(
         "make faults ARGS=\"--seed {seed} --first-ensemble {ensemble_number} --minutes {minutes} --crowds 0 \
-         --clients {clients} --rest {rest} --round {round} --rounds {rounds}{kinds}{members} --tell\""
+         --clients {clients} --rest {rest} --round {round} --rounds {rounds} \
+         --round-trip {round_trip}{kinds}{members} --tell\""
     )
 }
