@@ -1,8 +1,8 @@
 //! Measures a client that writes one value at a time, with near and distant members.
 //!
-//! `write-latency [OTHER_BINARY]` prints the time of a write at the leader and at a follower, beside
-//! ZooKeeper, and how often a follower's read misses a write that the leader has just answered. The
-//! argument adds another build of Corral. The servers take turns, and keep their members.
+//! `write-latency [OTHER_BINARY]` prints the time of a write at the leader and at a follower,
+//! beside ZooKeeper, and how often a follower's read misses a write that the leader has just
+//! answered. The argument adds another build of Corral. The servers take turns.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
 use std::path::{Path, PathBuf};
@@ -133,7 +133,7 @@ fn write(client: &mut Connection) -> i64 {
     reply.zxid
 }
 
-/// Repeats a step. Returns its mean time in milliseconds, and the share of the steps that were true.
+/// Repeats a step. Returns its mean time in milliseconds, and the share of its true results.
 fn repeat(mut step: impl FnMut() -> bool) -> (f64, f64) {
     let started_at = Instant::now();
     let (mut steps, mut true_steps) = (0.0, 0.0);
