@@ -6,9 +6,9 @@
 //! added little may use the `reserve`.
 //!
 //! Entries in flight count too, and their effect on the size is unknown until they are applied. So
-//! close to the limit the leader sends one entry at a time, and each meets a state in which all
-//! earlier ones are applied. The limit can be exceeded by what one entry adds, or by a few entries
-//! that a new leader has taken over and not applied yet.
+//! from close to the limit on, the leader sends one entry at a time, and each meets a state in
+//! which all earlier ones are applied. The limit can be exceeded by what one entry adds, or by a
+//! few entries that a new leader has taken over and not applied yet.
 //!
 //! Entries carry a flag and not the limit itself. Otherwise every error in the estimate of the
 //! size, and every change of its constants, would make members diverge.
@@ -119,8 +119,9 @@ impl MemoryLimit {
 
     /// How many entries may be in flight.
     pub(crate) fn entries_in_flight_max(&self) -> usize {
-        // A full state hardly grows, and clients should be able to delete as fast as possible.
-        let is_near = |max| !self.is_full() && self.used() + MARGIN_BYTES > max;
+        // Above the limit, the reserve must know each writer's session, which a follower may have
+        // opened before this leader has applied that entry.
+        let is_near = |max| self.used() + MARGIN_BYTES > max;
         if self.max.is_some_and(is_near) { 1 } else { BATCHES_IN_FLIGHT_MAX }
     }
 
@@ -232,7 +233,7 @@ mod tests {
             (max - MARGIN_BYTES, BATCHES_IN_FLIGHT_MAX, false),
             (max - MARGIN_BYTES + 1, 1, false),
             (max, 1, false),
-            (max + 1, BATCHES_IN_FLIGHT_MAX, true),
+            (max + 1, 1, true),
         ] {
             let limit = limit_with(Some(max), bytes);
             assert_eq!(

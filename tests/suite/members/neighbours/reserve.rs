@@ -1,11 +1,12 @@
 //! Tests that the client which fills the memory is stopped first.
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use harness::codes::SYSTEM_ERROR;
 use harness::connection::ConnectRequest;
 use harness::op::flags::{EPHEMERAL, SEQUENTIAL};
 use harness::tree::pipeline;
-use harness::{Connection, Ensemble, Op};
+use harness::{Connection, Ensemble, EnsembleOptions, Op};
 
 use super::{create, start, status, succeed};
 
@@ -63,6 +64,23 @@ fn others_take_locks_for_ever_and_the_leak_stays_stopped_in_a_new_session_and_un
         status.contains("/apps/leaky has grown most") && status.contains("quota set '/apps/leaky'"),
         "{status}"
     );
+}
+
+#[test]
+fn new_session_at_a_distant_follower_uses_the_reserve_at_once() {
+    let options = EnsembleOptions::members(3).with_relays().with_config_line("corral.memoryMaxMiB=8");
+    let ensemble = Ensemble::start(&options);
+    succeed(&mut ensemble.open(1), ["/leaky", "/good"].map(create));
+    leak(&mut open_from(&ensemble, 1, 2), "/leaky");
+
+    // The follower's next write overtakes the acknowledgements of its session.
+    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.follower());
+    for other in ensemble.others(leader) {
+        ensemble.relay(leader, other).unwrap().set_round_trip(Duration::from_millis(40));
+    }
+    for _ in 0..3 {
+        succeed(&mut open_from(&ensemble, follower, 3), [lock("/good"), Op::close_session()]);
+    }
 }
 
 #[test]
