@@ -62,21 +62,36 @@ impl Resolver {
         #[cfg(any(test, feature = "simulation"))]
         let known = known.filter(|_| !is_injected(Bug::LastAddressForgotten));
         let Some(known) = known else { return lookup.await.map_err(io::Error::other) };
-        if is_reconnect {
-            let fresh = timeout(NAME_LOOKUP_WAIT_AT_RECONNECT, lookup).await;
-            return Ok(fresh.ok().and_then(Result::ok).unwrap_or(known));
+
+        let fresh = self.clone().wait_or_warn(host.to_owned(), lookup, started_at, known.clone());
+        if !is_reconnect {
+            return Ok(fresh.await);
         }
 
+        // The task goes on, so that a failure is still logged.
+        let fresh = timeout(NAME_LOOKUP_WAIT_AT_RECONNECT, runtime::spawn(fresh)).await;
+        Ok(fresh.ok().and_then(Result::ok).unwrap_or(known))
+    }
+
+    /// The result of the lookup, or else the `known` addresses.
+    async fn wait_or_warn(
+        self,
+        host: String,
+        lookup: impl Future<Output = LookupResult>,
+        started_at: Instant,
+        known: Vec<SocketAddr>,
+    ) -> Vec<SocketAddr> {
         let reason = match timeout_at(started_at + NAME_LOOKUP_WAIT, lookup).await {
-            Ok(Ok(addresses)) => return Ok(addresses),
+            Ok(Ok(addresses)) => return addresses,
             Ok(Err(reason)) => reason,
             Err(_) => format!("no answer within {NAME_LOOKUP_WAIT:?}"),
         };
-        if self.log_limiter.allows(&host.to_owned()) {
+
+        if self.log_limiter.allows(&host) {
             let addresses: Vec<_> = known.iter().map(SocketAddr::ip).collect();
             warn!(host, ?addresses, reason, "name lookup failed; using the last known addresses");
         }
-        Ok(known)
+        known
     }
 
     /// Runs a lookup in a task of its own, so that a late answer still serves the next caller.
