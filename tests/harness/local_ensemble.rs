@@ -58,8 +58,16 @@ impl LocalEnsemble {
 
     /// Presses Ctrl-C, and waits for the end.
     pub fn stop(&mut self) -> ExitStatus {
+        self.stop_by(Signal::INT)
+    }
+
+    /// Ends the command by this signal.
+    ///
+    /// # Panics
+    /// If its end cannot be awaited.
+    pub fn stop_by(&mut self, signal: Signal) -> ExitStatus {
         if matches!(self.process.try_wait(), Ok(None)) {
-            send_signal(&self.process, Signal::INT);
+            send_signal(&self.process, signal);
         }
         self.process.wait().expect("wait for corral")
     }

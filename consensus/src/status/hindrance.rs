@@ -77,8 +77,8 @@ impl Hindrance {
             }
             Self::Removed => "Stop a removed member, or add it again: see docs/operations.md.",
             Self::NotAdded => {
-                "If only this member has its server line, add it to the other files and restart those members one \
-                 by one, or use `corral member add LINE`. If they have that line, `corral status --server \
+                "If only this member has its server line, add it to the other files and reload those members, \
+                 or use `corral member add LINE`. If they have that line, `corral status --server \
                  HOST:PORT` shows what they wait for."
             }
             Self::NotCalled => {

@@ -93,7 +93,8 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
         Err(error) => return print_failure(format_args!("cannot start the async runtime: {error}")),
     };
     // Before the migration, so that no signal is lost between its end and the start of the member.
-    let Ok(terminate) = runtime.block_on(async { signal(SignalKind::terminate()) }) else {
+    let kinds = [SignalKind::terminate(), SignalKind::hangup()];
+    let [Ok(terminate), Ok(hangup)] = runtime.block_on(async { kinds.map(signal) }) else {
         return print_failure("cannot install signal handlers");
     };
     let configured = config.migrate_from.as_deref().map(|zoo_cfg| Source { zoo_cfg, ignores_digest: false });
@@ -112,7 +113,7 @@ fn run_member(zoo_cfg: Option<&Path>, source: Option<Source<'_>>, until_stdin_en
         tracing::warn!("skipACL=yes: access control is off, every client has all permissions");
     }
     raise_file_limit();
-    runtime.block_on(serve(config, zoo_cfg, supervision, in_memory, terminate, until_stdin_ends))
+    runtime.block_on(serve(config, zoo_cfg, supervision, in_memory, terminate, hangup, until_stdin_ends))
 }
 
 /// Only the installed member is one of a kind on its host.
@@ -179,6 +180,7 @@ async fn serve(
     mut supervision: Option<Box<Supervision>>,
     in_memory: Option<Machine>,
     mut terminate: Signal,
+    hangup: Signal,
     until_stdin_ends: bool,
 ) -> ExitCode {
     let Ok(mut interrupt) = signal(SignalKind::interrupt()) else {
@@ -186,7 +188,7 @@ async fn serve(
     };
 
     let (member, consensus, ensemble) = (config.member, config.consensus.clone(), config.ensemble.clone());
-    let reloaded = config.consensus.published_members.clone().filter(|_| config.reloads_server_lines);
+    let reloader = server_lines::Reloader::new(&config, zoo_cfg);
     let pid_file = config.pid_file.clone();
     // A start can take long, for example while a disk or a name lookup is slow. A signal ends it
     // too.
@@ -207,7 +209,7 @@ async fn serve(
         () = wait_for_signal(&mut terminate, &mut interrupt, until_stdin_ends) => ShutdownCause::Signal,
         () = server.wait_for_fault() => ShutdownCause::Fault,
         Some(()) = OptionFuture::from(supervision.as_mut().map(|it| it.run(&server))) => ShutdownCause::Migration,
-        Some(()) = OptionFuture::from(reloaded.map(|lines| server_lines::follow(&server, zoo_cfg, lines))) => ShutdownCause::Fault,
+        () = reloader.run(&server, hangup) => ShutdownCause::Fault,
         () = dynamic_file::follow(&server, member, ensemble) => ShutdownCause::Fault,
     };
     let needs_restart = server.status().borrow().restart.filter(|_| cause == ShutdownCause::Fault);

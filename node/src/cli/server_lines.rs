@@ -1,38 +1,90 @@
-//! Applies edited server lines to a running member, if `corral.reloadServerLines` is set.
+//! Applies edited server lines to a running member.
+//!
+//! The operator asks for that by SIGHUP, as with other daemons. With `corral.reloadServerLines`,
+//! the member also notices an edit by itself, which suits a file that Kubernetes updates.
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use consensus::PublishedMembers;
+use node_config::Config;
 use node_server::server::Server;
+use tokio::signal::unix::Signal;
+use tracing::{info, warn};
 
 use super::load_config::read_config;
 
 /// Pause between two looks at the configuration.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Reads the configuration again and again, and uses only its server lines. It never returns.
-pub(super) async fn follow(server: &Server, zoo_cfg: Option<&Path>, mut applied: PublishedMembers) {
-    let (mut last_read, mut last_error) = (None, None);
-    loop {
-        tokio::time::sleep(RELOAD_INTERVAL).await;
-        let file = zoo_cfg.map(PathBuf::from);
-        let Ok(loaded) = tokio::task::spawn_blocking(move || read_config(file.as_deref())).await else {
-            continue;
-        };
-        let (members, error) = match loaded {
-            Ok(loaded) => (loaded.config.consensus.published_members, None),
-            Err(error) => (None, Some(error.to_string())),
-        };
-        if error.is_some() && error != last_error {
-            tracing::warn!(error, "the edited configuration is invalid; the server lines stay as they were");
+const INVALID: &str = "the edited configuration is invalid; the server lines stay as they were";
+
+/// The server lines of a member's configuration. A standalone server has none.
+type Lines = Option<PublishedMembers>;
+
+/// Reads the configuration again, and uses only its server lines.
+pub(super) struct Reloader {
+    zoo_cfg: Option<PathBuf>,
+    polls: bool,
+    applied: Lines,
+    /// What the last poll has found.
+    polled: Option<Result<Lines, String>>,
+}
+
+impl Reloader {
+    /// Begins with the lines in `config`, which was read from `zoo_cfg`.
+    pub(super) fn new(config: &Config, zoo_cfg: Option<&Path>) -> Self {
+        let applied = config.consensus.published_members.clone();
+        let polls = config.reloads_server_lines && applied.is_some();
+        Self { zoo_cfg: zoo_cfg.map(PathBuf::from), polls, applied, polled: None }
+    }
+
+    /// Never returns.
+    pub(super) async fn run(mut self, server: &Server, mut hangup: Signal) {
+        loop {
+            tokio::select! {
+                _ = hangup.recv() => self.reload(server).await,
+                () = tokio::time::sleep(POLL_INTERVAL), if self.polls => self.poll(server).await,
+            }
         }
-        last_error = error;
-        // An editor may have written only half of the file, so lines count at their second reading.
-        let is_settled = std::mem::replace(&mut last_read, members.clone()) == members;
-        if let Some(members) = members.filter(|members| is_settled && *members != applied) {
-            tracing::info!(lines = members.lines.join(" "), "the server lines have changed");
-            server.request_members(&members);
-            applied = members;
+    }
+
+    async fn reload(&mut self, server: &Server) {
+        match self.read().await {
+            Ok(lines) if lines == self.applied => {
+                info!("reload requested, but the server lines have not changed; other keys need a restart");
+            }
+            Ok(lines) => self.apply(server, lines),
+            Err(error) => warn!(error, "{INVALID}"),
         }
+    }
+
+    async fn poll(&mut self, server: &Server) {
+        let read = self.read().await;
+        let is_repeated = self.polled.replace(read.clone()).as_ref() == Some(&read);
+
+        match read {
+            // An editor may have written only half of the file, so lines count at their second
+            // reading.
+            Ok(lines @ Some(_)) if is_repeated && lines != self.applied => self.apply(server, lines),
+            Err(error) if !is_repeated => warn!(error, "{INVALID}"),
+            _ => {}
+        }
+    }
+
+    fn apply(&mut self, server: &Server, lines: Lines) {
+        let Some(members) = lines.filter(|_| self.applied.is_some()) else {
+            return warn!("reload refused: a change from or to a standalone server needs a restart");
+        };
+
+        info!(lines = members.lines.join(" "), "the server lines have changed");
+        server.request_members(&members);
+        self.applied = Some(members);
+    }
+
+    async fn read(&self) -> Result<Lines, String> {
+        let zoo_cfg = self.zoo_cfg.clone();
+        let loaded = tokio::task::spawn_blocking(move || read_config(zoo_cfg.as_deref())).await;
+        let loaded = loaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        Ok(loaded.config.consensus.published_members)
     }
 }

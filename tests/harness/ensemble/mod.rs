@@ -327,6 +327,15 @@ impl Ensemble {
         self.members[id - 1].frozen = true;
     }
 
+    /// Asks a member to read its server lines again (SIGHUP).
+    ///
+    /// # Panics
+    /// If it does not run.
+    #[track_caller]
+    pub fn reload(&mut self, id: usize) {
+        self.signal(id, Signal::HUP);
+    }
+
     /// Resumes a frozen member (SIGCONT).
     ///
     /// # Panics

@@ -43,3 +43,13 @@ fn advised_commands_work_beside_a_web_application_and_ctrl_c_stops_restarted_mem
         assert!(member.wait().unwrap().success());
     }
 }
+
+#[test]
+fn members_end_with_the_terminal_of_their_ensemble() {
+    let (first_port, _ports) = reserve_ports();
+    let mut ensemble = LocalEnsemble::start(first_port);
+
+    ensemble.stop_by(Signal::HUP);
+    let is_closed = |address| TcpStream::connect(address).is_err();
+    wait::until("all members had ended", || ensemble.addresses().into_iter().all(is_closed).then_some(()));
+}

@@ -137,6 +137,40 @@ fn edited_lines_change_the_members_without_a_restart_if_they_are_reloaded() {
 }
 
 #[test]
+fn dead_host_is_replaced_by_a_reload_without_a_disconnect() {
+    let mut ensemble = Ensemble::prepare(&EnsembleOptions::members(4).with_admin());
+    (1..=3).for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
+    wait_for_members(&mut ensemble, &[1, 2, 3]);
+    ensemble.kill(3);
+    ensemble.wait_until_serving();
+    let addresses = [1, 2].map(|id| ensemble.address(id));
+    let mut clients = addresses.map(|address| Connection::open(address, TIMEOUT_MS).0);
+    let load = Load::start(&addresses, 3);
+
+    ensemble.append_config_line(1, "server.x=mistyped");
+    ensemble.reload(1);
+    ensemble.wait_for_line(1, &["the server lines stay as they were", "server.x"]);
+    ensemble.set_config(1, &ensemble.config(1).replace("server.x=mistyped", ""));
+
+    start_with(&mut ensemble, 4, &[1, 2, 4]);
+    for id in [1, 2] {
+        set_members(&ensemble, id, &[1, 2, 4]);
+        ensemble.reload(id);
+    }
+    wait_for_members(&mut ensemble, &[1, 2, 4]);
+
+    load.wait_for_progress(WRITES_PER_PHASE);
+    check_load(&addresses, &load.pause());
+    clients.iter_mut().for_each(|client| assert_eq!(client.call(&Op::ping()).err, 0));
+
+    // The old host returns, and knows only the old voters.
+    ensemble.start_member(3);
+    ensemble.wait_for_line(3, &["this member was removed"]);
+    let status = ensemble.ask(3, &["status"]).to_string();
+    assert!(!status.contains("writes stop"), "{status}");
+}
+
+#[test]
 fn host_is_replaced_under_a_new_id() {
     change_members(&[1, 2, 3], &[1, 2, 4], &[2, 4]);
 }

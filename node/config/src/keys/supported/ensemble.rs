@@ -20,7 +20,7 @@ pub(super) const MEMBERS: Topic = Topic {
         row(
             &["corral.reloadServerLines"],
             "`false`",
-            "whether edited server lines [change the members](operations.md#by-server-lines) without a restart",
+            "whether edited server lines [change the members](operations.md#by-server-lines) without a reload",
         ),
         row(
             &["standaloneEnabled"],
