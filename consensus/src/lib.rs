@@ -57,6 +57,7 @@ pub use leader::TransferRefusal;
 pub use log::BenchLog;
 pub use operator::compare_digests::MemberDigest;
 pub use operator::sync_check::{NotInSync, SyncScope};
+pub use peer::connection_failure::ConnectionFailure;
 pub use peer::inspect::{InspectError, Inspector};
 pub use peer::{AcceptedPeer, ClusterProbe, HostNames, ImportPeer, PeerHandshake, PeerStream};
 pub use replica::{ApplyListener, Measurement};

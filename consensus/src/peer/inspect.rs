@@ -10,6 +10,7 @@ use proto::peer::Inspection;
 use tonic::{Code, Status};
 
 use crate::peer::Peers;
+use crate::peer::connection_failure::ConnectionFailure;
 
 /// Answers the questions of other members.
 pub trait Inspector: Send + Sync + 'static {
@@ -26,7 +27,10 @@ pub enum InspectError {
     /// It runs, but accepts no call of this member, for this reason.
     #[error("{0}")]
     Rejected(String),
-    /// It was not reached, for this reason.
+    /// No connection to it works.
+    #[error("{0}")]
+    Unreachable(ConnectionFailure),
+    /// It has given no answer, for this reason.
     #[error("{0}")]
     Failed(String),
 }
@@ -60,7 +64,7 @@ impl Inspections {
                 Err(InspectError::Rejected(status.message().to_owned()))
             }
             Ok(Err(status)) if std::error::Error::source(&status).is_some() => {
-                Err(failed("its peer port cannot be reached"))
+                Err(InspectError::Unreachable(ConnectionFailure::of(&status)))
             }
             Ok(Err(status)) => Err(failed(status.message())),
             Err(_) => Err(InspectError::Failed(format!("it has not answered within {INSPECT_TIMEOUT:?}"))),
@@ -73,9 +77,7 @@ impl Inspections {
         match inspector.inspect(request.payload).await {
             Ok(payload) => Ok(Inspection { payload }),
             Err(InspectError::OtherVersion) => Err(Status::unimplemented("unknown question")),
-            Err(InspectError::Failed(reason) | InspectError::Rejected(reason)) => {
-                Err(Status::unavailable(reason))
-            }
+            Err(error) => Err(Status::unavailable(error.to_string())),
         }
     }
 }

@@ -48,6 +48,7 @@
 mod append_pipeline;
 mod client;
 mod coalesce;
+pub(crate) mod connection_failure;
 mod connections;
 mod data_probe;
 mod failed_calls;

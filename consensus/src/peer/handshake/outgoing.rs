@@ -11,6 +11,7 @@ use tonic::transport::Uri;
 use tracing::warn;
 
 use super::{PeerHandshake, PeerStream, within_time_limit};
+use crate::peer::connection_failure::ConnectionFailure;
 use crate::peer::tcp_connector::TcpConnector;
 use crate::runtime;
 use crate::runtime::log_limiter::LogLimiter;
@@ -41,11 +42,12 @@ impl Service<Uri> for Connector {
         let connecting = runtime::spawn(async move {
             let stream = tcp.call(uri.clone()).await?.into_inner();
             let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-            let stream = within_time_limit(handshake.connect(stream, host)).await.inspect_err(|error| {
+            let stream = within_time_limit(handshake.connect(stream, host)).await.map_err(|error| {
                 let reason = error.to_string();
                 if log_limiter.allows(&(peer, reason.clone())) {
                     warn!(%peer, host, reason, "handshake with a peer failed: the next call tries again");
                 }
+                ConnectionFailure::Handshake(reason)
             })?;
             Ok(TokioIo::new(stream))
         });

@@ -200,12 +200,12 @@ impl IdentityCheck {
         // just started or stopped leading, and counts the leader as reachable.
         if to != member {
             return Err(Status::not_found(format!(
-                "this is member {member}, not member {to}: check the peer addresses"
+                "this is member {member}, not member {to}: check the `myid` of that host, and the peer addresses"
             )));
         }
         if from == member {
             return Err(Status::not_found(format!(
-                "member {from} has called itself: check the peer addresses"
+                "member {from} has called itself: check for a copied `myid`, and the peer addresses"
             )));
         }
         Ok((from, cluster_id_of(metadata)?))

@@ -29,7 +29,7 @@ pub async fn connect(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), secret:
     if exchange.await.is_ok_and(bool::from) {
         return Ok(());
     }
-    Err(io::Error::other("the peer has not proved the secret: compare `corral.peerSecretFile` on both"))
+    Err(io::Error::other("the peer's secret does not match ours, or it has not proved the secret"))
 }
 
 /// Performs the exchange as the callee, with whichever secret the caller has.

@@ -8,8 +8,13 @@ use super::{Answer, Block, Cell, Conclusion, Table};
 impl Answer {
     /// The answer as paragraphs and tables. No character in it controls a terminal.
     pub fn text(&self) -> String {
-        let mut parts = Vec::from_iter(self.source.old_state.map(|old| old.to_string()));
-        parts.extend(self.conclusion.iter().flat_map(conclusion));
+        let mut parts = Vec::from_iter(self.conclusion.iter().flat_map(conclusion));
+        if let Some(old_state) = self.source.old_state {
+            // The status begins with the reason why the state is old.
+            let position = usize::from(self.command == ["status"]).min(parts.len());
+            parts.insert(position, old_state.to_string());
+        }
+
         for block in self.flat_blocks() {
             match block {
                 Block::Table(table) if table.rows.is_empty() && self.conclusion.is_some() => {}

@@ -1,5 +1,5 @@
 //! Says in words what is wrong with each member, and what to do about it.
-use consensus::InspectError;
+use consensus::{ConnectionFailure, InspectError};
 use node_core::recorder::series::WriteStage;
 use node_core::stuck_work::WorkKind;
 use proto::MemberId;
@@ -65,6 +65,23 @@ fn silence(roster: &Roster, id: MemberId, error: &InspectError) -> Finding {
         let text = format!("rejects the member that was asked: {reason}");
         return Finding { health: "rejects", tone: Tone::Bad, text, remedy: remedy.to_owned() };
     }
+
+    let unreachable = |failure: &ConnectionFailure| Finding {
+        health: "no answer",
+        tone: Tone::Bad,
+        text: format!("is unreachable: {failure}"),
+        remedy: failure.remedy().to_owned(),
+    };
+    // These causes say more than that the link works in one direction only.
+    if let InspectError::Unreachable(failure) = error
+        && !matches!(
+            failure,
+            ConnectionFailure::Refused | ConnectionFailure::Silent | ConnectionFailure::Closed
+        )
+    {
+        return unreachable(failure);
+    }
+
     let overdue = roster.states.values().flat_map(|state| &state.overdue);
     let link = WorkKind::OneWayLink(id);
     if let Some(millis) = overdue.filter(|(kind, _)| *kind == link).map(|(_, millis)| *millis).max() {
@@ -73,6 +90,10 @@ fn silence(roster: &Roster, id: MemberId, error: &InspectError) -> Finding {
             format!("{fault}: its calls arrive, but calls to it have failed for {}", format::millis(millis));
         return Finding { health, tone, text, remedy: remedy.to_owned() };
     }
+    if let InspectError::Unreachable(failure) = error {
+        return unreachable(failure);
+    }
+
     let remedy = "Start a member that does not answer. If it runs, read its log and check its peer port.";
     Finding {
         health: "no answer",

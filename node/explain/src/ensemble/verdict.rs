@@ -55,6 +55,9 @@ pub(super) fn judge(roster: &Roster) -> EnsembleVerdict {
 pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Troubles) -> Conclusion {
     let (findings, margin) = (findings::of_all(roster), margin(roster));
     let clauses = troubles.clauses.join(", and ");
+    let peer_fault = findings.iter().find(|(id, _)| roster.missing.contains_key(id));
+    let peer_fault = peer_fault.map(|(id, it)| format!(" Member {id} {}.", it.text)).unwrap_or_default();
+
     let (tone, text) = match (verdict, findings.first()) {
         _ if let Some(id) = roster.lone_snapshot_receiver() => (
             Tone::Warning,
@@ -64,16 +67,10 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
             (Tone::Bad, format!("Member {id} {cause}. Ask another member about the ensemble."))
         }
         (EnsembleVerdict::Unavailable, _) => {
-            (Tone::Bad, format!("There is no leader, so no write succeeds: {}.", lack_of_voters(roster)))
+            (Tone::Bad, format!("No leader, so no write succeeds: {}.{peer_fault}", lack_of_voters(roster)))
         }
         (EnsembleVerdict::CutOff, _) => {
-            let lack = lack_of_voters(roster);
-            (
-                Tone::Bad,
-                format!(
-                    "No leader is in reach: {lack}. If the others are down, no write succeeds. If they run, ask them."
-                ),
-            )
+            (Tone::Bad, format!("No quorum at this member: {}.{peer_fault}", lack_of_voters(roster)))
         }
         (EnsembleVerdict::Degraded { leader }, Some((id, _)))
             if *id == leader && !roster.states.contains_key(id) =>
@@ -86,7 +83,10 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
             )
         }
         (EnsembleVerdict::Degraded { leader }, Some((id, first))) => {
-            let fault = first.text.split(':').next().unwrap_or_default();
+            // The cause of a failed connection is short, and decides what to do.
+            let has_cause = matches!(roster.missing.get(id), Some(InspectError::Unreachable(_)));
+            let fault =
+                if has_cause { &first.text } else { first.text.split(':').next().unwrap_or_default() };
             let more = if findings.len() > 1 { ", among other things" } else { "" };
             let clauses = if clauses.is_empty() { clauses } else { format!(" Also, {clauses}.") };
             (Tone::Warning, format!("Member {leader} leads, but member {id} {fault}{more}.{margin}{clauses}"))
@@ -131,6 +131,10 @@ fn margin(roster: &Roster) -> String {
     let working = voters.iter().filter(|id| is_up(id) || roster.states.contains_key(id)).count() - stuck;
     match voters.iter().filter(is_up).count().saturating_sub(majority) {
         _ if roster.members.len() == 1 => String::new(),
+        // A removed member has an outdated list of voters.
+        _ if voters.iter().filter_map(|id| roster.states.get(id)).any(|state| state.is_excluded) => {
+            String::new()
+        }
         _ if stuck > 0 && working < majority => " Too few voters work, so writes wait.".to_owned(),
         0 => " If one more voter fails, writes stop.".to_owned(),
         spare => format!(" {} can fail.", format::counted(spare, "voter")),
@@ -158,9 +162,9 @@ fn lack_of_voters(roster: &Roster) -> String {
     let rejects = |id: &&MemberId| matches!(roster.missing.get(id), Some(InspectError::Rejected(_)));
     let rejections = match voters.iter().filter(rejects).count() {
         0 => String::new(),
-        count => format!(" (and {count} more only with a rejection)"),
+        count => format!(" (apart from {count} that reject this member)"),
     };
-    format!("{answering} of {all} voters answer{rejections}{but}, and a leader needs {needed}")
+    format!("{answering} of {all} voters reachable{rejections}{but}, and a leader needs {needed}")
 }
 
 fn stuck_voters(roster: &Roster) -> usize {

@@ -53,9 +53,8 @@ impl PeerHandshake for ConfiguredHandshake {
             if security.tls_stage >= RolloutStage::Send {
                 let connector =
                     tls.as_ref().and_then(|tls| tls.connector()).ok_or(io::ErrorKind::Unsupported)?;
-                return Ok(
-                    Box::new(connector.connect(stream, security.checks_callees.then_some(host)).await?) as _,
-                );
+                let connected = connector.connect(stream, security.checks_callees.then_some(host)).await;
+                return Ok(Box::new(connected.map_err(|error| explain_tls_error(&error))?) as _);
             }
             if security.secret_stage >= RolloutStage::Send {
                 peer_secret::connect(&mut stream, &security.secrets[0]).await?;
@@ -75,6 +74,11 @@ impl PeerHandshake for ConfiguredHandshake {
             }
         })
     }
+}
+
+/// A peer without TLS closes the connection, or answers in HTTP/2. Neither error would mention TLS.
+fn explain_tls_error(error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("the TLS handshake has failed ({error})"))
 }
 
 impl ConfiguredHandshake {

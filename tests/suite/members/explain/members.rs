@@ -41,11 +41,11 @@ fn status_and_its_exit_code_follow_the_failures_of_members() {
     expect(&ensemble, 0, "nothing is wrong. 1 voter can fail.");
     assert_eq!(ensemble.ask(1, &["explain", "writes"])["stages_of_a_write"].as_array().unwrap().len(), 3);
     ensemble.kill(1);
-    expect(&ensemble, 3, "member 1 gives no answer. If one more voter fails, writes stop.");
+    expect(&ensemble, 3, "its peer port refuses connections. If one more voter fails, writes stop.");
     let admin = ensemble.admin_address(2).unwrap().to_string();
     assert!(output_text(&run_corral(&["status", "--server", &admin])).contains("no answer"));
     ensemble.kill(2);
-    expect(&ensemble, 1, "1 of 3 voters answer, and a leader needs 2");
+    expect(&ensemble, 1, "1 of 3 voters reachable, and a leader needs 2");
     // The two others might only be cut off from this member.
     assert_eq!(ensemble.ask(3, &["explain", "writes"])["verdict"], "unknown");
     ensemble.kill(3);
@@ -79,7 +79,9 @@ fn member_that_is_cut_off_gives_no_verdict_about_the_present_and_commands_prefer
         assert_eq!(ensemble.ask(1, question)["verdict"], "unknown", "{question:?}");
         let (alone, preferred) =
             (run(question, &["--server", &cut_off]), run(question, &["--json", "--server", &all]));
-        assert!(alone.starts_with("The state of member 1 may be"), "{alone}");
+        // Only the status has a line before that warning: the cause.
+        let warning = alone.lines().nth(if question == ["status"] { 2 } else { 0 }).unwrap();
+        assert!(warning.starts_with("The state of member 1 may be"), "{alone}");
         assert!(preferred.contains(&format!(r#""verdict": "{verdict}""#)), "{preferred}");
     }
     assert_eq!(run_corral(&["status", "--server", &cut_off]).status.code(), Some(1));
@@ -206,6 +208,6 @@ fn status_says_that_a_new_ensemble_needs_all_voters() {
     let server = format!("http://{}", ensemble.admin_address(1).unwrap());
     wait::until("the status named the cause", || {
         let text = output_text(&run_corral(&["status", "--server", &server]));
-        text.contains("2 of 3 voters answer, and a leader needs all of them").then_some(())
+        text.contains("2 of 3 voters reachable, and a leader needs all of them").then_some(())
     });
 }

@@ -8,6 +8,7 @@ mod other_users;
 mod probes;
 mod runbooks;
 mod server_lines;
+mod slips;
 
 use harness::containers::run_successfully;
 use harness::op::flags::PERSISTENT;

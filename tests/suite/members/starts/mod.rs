@@ -229,6 +229,9 @@ fn status_says_that_a_member_with_its_second_new_disk_runs() {
 
     wait::until("the status gave the reason", || {
         let status = ensemble.ask(1, &["status"]).to_string();
-        (status.contains("its disk is new") && !status.contains("gives no answer")).then_some(())
+        (status.contains("its disk is new")
+            && !status.contains("gives no answer")
+            && !status.contains("is unreachable"))
+        .then_some(())
     });
 }
