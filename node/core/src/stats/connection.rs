@@ -300,6 +300,20 @@ impl ConnectionTraffic {
         self.count(name, kind, (cxid >= 0).then_some(cxid), zxid, took, now);
     }
 
+    /// Marks the requests that are answered from now on, for [`Self::reads_took`].
+    pub(crate) fn mark_reads(&self) -> usize {
+        self.unpublished.runs.len()
+    }
+
+    /// Adds the time of their own work to the reads since `mark`, whose replies leave together. A
+    /// look at the clock for each of them would be a large part of a short read.
+    pub(crate) fn reads_took(&mut self, mark: usize, took: Duration) {
+        let micros = u64::try_from(took.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
+        for run in self.unpublished.runs.iter_mut().skip(mark) {
+            run.micros = run.micros.saturating_add(micros);
+        }
+    }
+
     fn count(
         &mut self,
         op: &'static str,

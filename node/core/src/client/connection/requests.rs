@@ -263,6 +263,7 @@ impl Connection<'_> {
         let mut may_go_on = true;
         let mut reply_bytes = 0;
         let mut measured = 0;
+        let first_read = traffic.mark_reads();
         context.consensus.read(|machine| {
             for _ in 0..READS_PER_LOCK_MAX {
                 if client.must_authenticate {
@@ -307,6 +308,8 @@ impl Connection<'_> {
             client.register_watches(machine);
             mailbox.extend(replies.drain(..));
         });
+
+        traffic.reads_took(first_read, now.elapsed());
         may_go_on
     }
 
