@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::select;
-use machine::Machine;
+use machine::{Machine, Session};
 use openraft::async_runtime::WatchReceiver;
 use proto::limits::ENDING_ITEMS_MAX;
 use proto::{Attachment, SessionId};
@@ -21,6 +21,8 @@ use crate::replica::Replica;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
+
+const EXPIRING: &str = "expiring session: no member has heard from its client within the timeout";
 
 /// Up to this number, sessions that expire together are logged one by one. For more, the log has
 /// only their number, so that the cause stays visible.
@@ -122,10 +124,13 @@ impl SessionExpiry {
 
         let mut items = 0;
         for (session, attachment) in expired {
+            let describe = |it: &Session| (it.timeout_ms, it.address.to_string());
+            let (timeout_ms, address) =
+                self.replica.read(|machine| machine.session(session).map(describe)).unzip();
             if few {
-                info!(%session, %attachment, "expiring session");
+                info!(%session, timeout_ms, address, %attachment, "{EXPIRING}");
             } else {
-                debug!(%session, %attachment, "expiring session");
+                debug!(%session, timeout_ms, address, %attachment, "{EXPIRING}");
             }
 
             items += self.replica.read(|machine| machine.items_of_session(session));

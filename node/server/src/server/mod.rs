@@ -218,6 +218,8 @@ fn log_start(config: &Config) {
     tracing::info!(
         member = %config.member,
         version = version::corral(),
+        data_dir = %config.consensus.data_dir.display(),
+        data_log_dir = %config.consensus.log_dir.display(),
         voters = list(&config.consensus.members),
         observers = list(&config.consensus.observers),
         "Corral starts"
