@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use bench::BenchOptions;
 use futures_util::FutureExt as _;
 
+use super::four_letter::with_client_port;
 use super::login::log_in;
 use super::output::{print, print_error};
 use super::serve::raise_file_limit;
@@ -34,6 +35,8 @@ pub(super) fn run(mut options: BenchOptions) -> ExitCode {
         }
         options.servers = found.addresses;
     }
+
+    options.servers = options.servers.iter().map(|server| with_client_port(server.trim())).collect();
 
     raise_file_limit();
     use_login_of_environment(&options.servers);

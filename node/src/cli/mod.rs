@@ -117,6 +117,10 @@ certificate for it.")]
         #[arg(value_name = "HOST:PORT,…")]
         address: Option<String>,
 
+        /// The same as an option, as for the other commands
+        #[arg(short, long, value_name = "HOST:PORT,…", conflicts_with = "address")]
+        server: Option<String>,
+
         /// Also require that these members are in sync: for rolling restarts [default: running]
         #[arg(long, value_name = "MEMBERS", num_args = 0..=1, require_equals = true, default_missing_value = "running")]
         in_sync: Option<health::Members>,
@@ -133,6 +137,10 @@ certificate for it.")]
         /// Client address of the member [default: as `corral serve` on this host]
         #[arg(value_name = "HOST:PORT")]
         address: Option<String>,
+
+        /// The same as an option, as for the other commands
+        #[arg(short, long, value_name = "HOST:PORT", conflicts_with = "address")]
+        server: Option<String>,
 
         /// Use TLS, with the stores in $CORRAL_TRUST_STORE and $CORRAL_KEY_STORE
         #[arg(long)]
@@ -249,9 +257,11 @@ fn run_command(command: Command) -> ExitCode {
         Command::Ensemble(options) => ensemble::run(&options),
         Command::Ask(command) => ask::run(&command),
         Command::Znode(command) => znode::run(&command),
-        Command::Health { address, in_sync, tls } => health::run(address.as_deref(), in_sync, tls),
+        Command::Health { address, server, in_sync, tls } => {
+            health::run(address.or(server).as_deref(), in_sync, tls)
+        }
         Command::Member(options) => member::run(&options),
-        Command::Word { word, address, tls } => four_letter::run(&word, address, tls),
+        Command::Word { word, address, server, tls } => four_letter::run(&word, address.or(server), tls),
         Command::Leader(options) => maintenance::leader(&options),
         Command::Drain(options) => maintenance::drain(&options),
         Command::EndSession(options) => maintenance::end_session(&options),

@@ -25,7 +25,10 @@ use crate::cli::servers::first_admin_server;
 /// Longest wait for a leader. An election takes less, also between distant members.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
 
-const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Longest wait for a member's rate limit, which is 300 ms by default.
+const RATE_LIMIT_WAIT: Duration = Duration::from_secs(2);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Saves a backup as `draft`, and renames it to `file` when it is verified. So a file with the
 /// final name is a complete backup.
@@ -84,7 +87,7 @@ async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<In
     let path = format!("{}/snapshot?streaming=true&saved=later{stale}", options.url);
     let lacks_leader = AtomicBool::new(false);
     let ask = async |address: &str| {
-        let response = get(address, &path, &authorization).await?;
+        let response = get_within_rate_limit(address, &path, &authorization).await?;
         let status = response.status();
         let kind = response.headers().get(hyper::header::CONTENT_TYPE);
         if status == StatusCode::OK && kind.is_some_and(|kind| kind == BACKUP_CONTENT_TYPE) {
@@ -116,7 +119,23 @@ async fn request(options: &BackupOptions) -> anyhow::Result<(String, Response<In
             print_error(format_args!("no leader is known; waiting up to {ELECTION_WAIT:?} for an election"));
             deadline = Some(Instant::now() + ELECTION_WAIT);
         }
-        sleep(ELECTION_POLL_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Asks again for a while if the member has just begun another backup, which may have failed.
+async fn get_within_rate_limit(
+    address: &str,
+    path: &str,
+    authorization: &str,
+) -> anyhow::Result<Response<Incoming>> {
+    let deadline = Instant::now() + RATE_LIMIT_WAIT;
+    loop {
+        let response = get(address, path, authorization).await?;
+        if response.status() != StatusCode::TOO_MANY_REQUESTS || Instant::now() >= deadline {
+            return Ok(response);
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -273,3 +273,44 @@ fn bench_takes_its_servers_from_the_variable() {
     let output = bench.env("CORRAL_SERVER", ensemble.connect_string() + "/app").output().unwrap();
     assert!(output_text(&output).contains("without a chroot"), "{output:?}");
 }
+
+#[test]
+fn probes_take_the_option_server_like_the_other_commands() {
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1));
+    for command in [&["health"][..], &["word", "ruok"]] {
+        run_successfully(corral_command(command).args(["--server", &ensemble.connect_string()]));
+    }
+}
+
+#[test]
+fn log_names_the_data_directory_and_the_timeout_of_an_expired_session() {
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_quick_timers());
+    ensemble.wait_for_line(1, &["Corral starts", ensemble.directory(1).join("data").to_str().unwrap()]);
+
+    let _silent = Connection::open(ensemble.address(1), 1_500);
+    ensemble.wait_for_line(1, &["expiring session", "timeout_ms=1500", "127.0.0.1"]);
+}
+
+#[test]
+fn latency_of_reads_includes_their_own_work() {
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
+    assert_eq!(ensemble.open(1).call(&Op::get_children("/", false)).err, 0);
+
+    wait::until("the read had taken some time", || {
+        let metrics = ensemble.page(1, "/metrics");
+        let sum = metrics.lines().find_map(|line| line.strip_prefix("readlatency_sum "))?;
+        (sum.parse::<f64>().unwrap() > 0.0).then_some(())
+    });
+}
+
+#[test]
+fn failed_backup_does_not_block_the_next() {
+    let ensemble = Ensemble::start(&EnsembleOptions::members(1).with_admin());
+    let directory = ensemble.directory(1).join("backups");
+    let mut backup = corral_command(&["backup", "--server", &ensemble.connect_string()]);
+    backup.arg(directory.join("today"));
+
+    assert!(!backup.output().unwrap().status.success());
+    fs::create_dir(directory).unwrap();
+    run_successfully(&mut backup);
+}
