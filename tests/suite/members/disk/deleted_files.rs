@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 use harness::{Ensemble, EnsembleOptions, wait};
 
@@ -152,12 +152,12 @@ fn files_of_a_running_server_do_not_look_old() {
     server.stop(1);
     let dirs = ["log", "state"].map(|name| data_dir(&server, 1).join(name));
     let files = || dirs.iter().flat_map(|dir| files_in(dir));
-    let last_month = SystemTime::now() - Duration::from_secs(30 * 24 * 3_600);
+    let long_ago = UNIX_EPOCH + Duration::from_secs(1_000_000_000);
     for file in files() {
-        File::open(file).unwrap().set_modified(last_month).unwrap();
+        File::open(file).unwrap().set_modified(long_ago).unwrap();
     }
 
     server.start_all();
-    let is_old = |file: PathBuf| fs::metadata(file).is_ok_and(|it| it.modified().unwrap() <= last_month);
-    wait::until("no file was a month old", || (!files().any(is_old)).then_some(()));
+    let is_old = |file: PathBuf| fs::metadata(file).is_ok_and(|it| it.modified().unwrap() <= long_ago);
+    wait::until("no file looked old", || (!files().any(is_old)).then_some(()));
 }
