@@ -66,6 +66,9 @@ impl fmt::Display for WireViolation {
 
 impl std::error::Error for WireViolation {}
 
+/// An operation that only servers use.
+const CREATE_SESSION: i32 = -10;
+
 /// Follows one connection from its first byte. It does no I/O, and accepts ZooKeeper too.
 #[derive(Debug, Default)]
 pub struct WireChecker {
@@ -75,7 +78,7 @@ pub struct WireChecker {
     has_connect_response: bool,
     /// Whether an earlier connection may have set watches that no list has replaced.
     may_have_late_watches: bool,
-    /// Whether the client has sent bytes that are no request. Nothing is checked after them.
+    /// Whether the client has sent what no client may send. Nothing is checked after that.
     has_lost_framing: bool,
     /// Oldest first.
     open_requests: VecDeque<OpenRequest>,
@@ -155,7 +158,11 @@ impl WireChecker {
     fn open(&mut self, request: Bytes) -> Result<(), Malformed> {
         let mut reader = Reader::new(request);
         let xid = reader.int()?;
-        let kind = match OpCode::from_wire(reader.int()?) {
+        let op = reader.int()?;
+        // ZooKeeper answers this with a second connect response, which has no header.
+        self.has_lost_framing |= op == CREATE_SESSION;
+
+        let kind = match OpCode::from_wire(op) {
             Some(OpCode::Ping) => RequestKind::Ping,
             Some(OpCode::Auth | OpCode::Sasl) => RequestKind::Login,
             Some(OpCode::SetWatches) => RequestKind::WatchList { has_all_kinds: false },

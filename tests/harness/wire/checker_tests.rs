@@ -122,3 +122,10 @@ fn client_that_has_only_logged_in_receives_no_event() {
     assert_eq!(check(&[login(), Reply(-4, 0), ping(), Event("/a", 5)]), Ok(()));
     assert_eq!(check(&[login(), Reply(-4, 0), Event("/a", 5)]), during_login);
 }
+
+#[test]
+fn zookeeper_may_answer_a_request_for_a_second_session_without_a_header() {
+    let create_session = Op::raw(-10, |out| out.int(30_000));
+    assert!(check(&[Request(1, create_session), Reply(0, 0)]).is_ok());
+    assert!(check(&[read(1), Reply(0, 0)]).is_err());
+}
