@@ -33,7 +33,7 @@ mod tests {
 
     #[test]
     fn each_setting_that_opens_a_port_is_named() {
-        let rows: [(&[(&str, &str)], &[&str], &str); 8] = [
+        let rows: [(&[_], &[_], _); 8] = [
             (&[("JMXPORT", "9999")], &[], "JMXPORT"),
             (&[("JMXPORT", "9999"), ("JMXDISABLE", "false")], &[], "JMXPORT"),
             (&[("JMXPORT", "9999"), ("JMXDISABLE", "true")], &[], ""),
