@@ -604,8 +604,10 @@ mod tests {
             sender.push(expiry_of(n)).await.unwrap();
             run_ready_tasks().await;
         }
-        // The state no longer grows, so entries need not wait for each other.
-        assert_eq!(log.entries()[2..], [(3, vec![3]), (3, vec![4])]);
+        assert_eq!(log.entries()[2..], [(3, vec![3])]);
+        log.complete(2, Ok(()));
+        run_ready_tasks().await;
+        assert_eq!(log.entries()[3..], [(3, vec![4])]);
         let (own, full) = (EntryFlags::QUOTA_ENFORCED, EntryFlags::QUOTA_ENFORCED | EntryFlags::MEMORY_FULL);
         assert_eq!(log.flags(), [own, own, full, full]);
     }
