@@ -61,13 +61,13 @@ impl From<Fault> for io::Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Restart {
     /// The member may have writes that the ensemble has lost.
-    #[error("a majority has another history")]
+    #[error("its log has diverged from the majority")]
     Outvoted,
     /// The ensemble has all writes of the member.
     #[error("its log is older than one that this member has had since")]
     Refill,
     /// The member founds or joins an ensemble like a new member.
-    #[error("no client has written to its data, and the voters in its file do not share it")]
+    #[error("no client has written to its data, and the voters in its configuration do not share it")]
     Empty,
 }
 

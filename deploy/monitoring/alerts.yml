@@ -122,7 +122,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} waits for disk space and falls behind"
+          summary: "{{ $labels.instance }} is waiting for disk space and falls behind"
           action: >-
             Stop the program that fills the disk and delete its files, or enlarge the disk. The
             member continues without a restart. See "Full disks" in docs/troubleshooting.md.
@@ -160,8 +160,7 @@ groups:
             The {{ $labels.key }} of {{ $labels.instance }} has been unfinished for
             {{ printf "%.0f" $value }} ms
           action: >-
-            Run `corral status`, which names the disk, the thread or the link. Stop no other member
-            meanwhile. See "Slow or half broken" in docs/troubleshooting.md.
+            Run `corral status`, which names the disk, the thread or the link. Do not stop another member in the meantime. See "Slow or half broken" in docs/troubleshooting.md.
 
       # A member keeps 512 file descriptors for itself, and clients get the rest.
       - alert: CorralConnectionsNearLimit

@@ -25,7 +25,7 @@ pub enum Code {
     #[error("invalid argument")]
     BadArguments = -8,
     /// No majority of the new voters is in sync.
-    #[error("no majority of the new voters is in sync")]
+    #[error("a majority of the new voters is not in sync")]
     NewConfigNoQuorum = -13,
     /// Another reconfiguration is in progress.
     #[error("another reconfiguration is in progress")]

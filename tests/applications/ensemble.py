@@ -34,7 +34,7 @@ corral.migrateFrom={{folder}}/zoo.cfg
 corral.zookeeperPasswords=send
 """
 
-HEALTHY = r".*(nothing is wrong|the members are healthy, but writes are slow)\."
+HEALTHY = r"(Healthy: |Needs attention: writes are slow\.)"
 
 STOP_SCRIPT = 'pid=$(cat "$1"); kill $pid; while [ -e /proc/$pid ]; do sleep 0.01; done'
 

@@ -9,6 +9,7 @@ pub fn corral_command(arguments: &[&str]) -> Command {
     let mut command = Command::new(corral_binary().expect("the server under test exists"));
     command
         .args(arguments)
+        .env("CORRAL_CLIENT_CONFIG", "/dev/null")
         .env_remove("CORRAL_AUTH")
         .env_remove("CORRAL_SERVER")
         .env_remove("CORRAL_TLS")

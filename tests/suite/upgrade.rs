@@ -204,7 +204,10 @@ fn reports_different_data() {
         assert_eq!(health("--in-sync=own").status.success(), id != 3);
     }
     assert!(
-        ensemble.wait_for_verdict(1, &["status"], "degraded").to_string().contains("Member 3 has other data")
+        ensemble
+            .wait_for_verdict(1, &["status"], "degraded")
+            .to_string()
+            .contains("Member 3 has data that differs")
     );
 
     ensemble.stop(3);

@@ -92,6 +92,16 @@ impl Machine {
         self.tree.get(path).map(|znode| znode.children_from(&first)).into_iter().flatten()
     }
 
+    /// The children of a znode whose name is at most `name`, in reverse order.
+    pub fn children_until<'a>(
+        &'a self,
+        path: &str,
+        name: &str,
+    ) -> impl Iterator<Item = &'a ZnodePath> + use<'a> {
+        let last = format!("{}/{name}", path.trim_end_matches('/'));
+        self.tree.get(path).map(|znode| znode.children_until(&last)).into_iter().flatten()
+    }
+
     /// The ephemeral znodes of a session whose path is at least `first`, ordered by path.
     pub fn ephemerals_from(&self, session: SessionId, first: &str) -> impl Iterator<Item = &ZnodePath> {
         self.tree.ephemerals_from(session, first)

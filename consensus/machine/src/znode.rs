@@ -174,6 +174,16 @@ impl Znode {
         self.uncommon.as_ref().map(|uncommon| uncommon.children.range::<str, _>(range)).into_iter().flatten()
     }
 
+    /// The children whose complete path is at most `last`, in reverse order.
+    pub(crate) fn children_until<'a>(&'a self, last: &str) -> impl Iterator<Item = &'a ZnodePath> + use<'a> {
+        let range = (Bound::Unbounded, Bound::Included(last));
+        self.uncommon
+            .as_ref()
+            .map(|uncommon| uncommon.children.range::<str, _>(range).rev())
+            .into_iter()
+            .flatten()
+    }
+
     /// The number of children.
     pub(crate) fn children_count(&self) -> usize {
         self.uncommon.as_ref().map_or(0, |uncommon| uncommon.children.len())

@@ -68,7 +68,7 @@ impl SpaceGuard {
             _ => return result,
         };
         if self.waiting_writes.fetch_add(1, Relaxed) == 0 {
-            error!(%fault, "disk full: this member waits for free space, and may fall behind");
+            error!(%fault, "disk full: waiting for free space; this member may fall behind");
         }
 
         while is_disk_full(&result) && self.may_wait.load(Relaxed) {
@@ -76,7 +76,7 @@ impl SpaceGuard {
             result = write();
         }
         if self.waiting_writes.fetch_sub(1, Relaxed) == 1 && result.is_ok() {
-            info!("disk no longer full: this member continues");
+            info!("disk no longer full; resuming");
         }
         result
     }

@@ -261,7 +261,7 @@ impl Disk {
         match (was_low, is_low) {
             (false, true) => warn!(
                 %directory, free, spare, reserve,
-                "disk space low: the leader rejects writes that add data if most voters have low disks"
+                "disk space low: the leader rejects writes that add data if most voters are low on disk space"
             ),
             (true, false) => info!(%directory, free, reserve, "disk space sufficient again"),
             _ => {}

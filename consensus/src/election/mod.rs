@@ -135,7 +135,7 @@ pub(crate) struct Election {
 /// Why a candidate receives no answer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoVote {
-    #[error("no vote for this candidate: this member is recovering its vote")]
+    #[error("vote not granted: this member is still recovering from a lost log")]
     Recovering,
     #[error(transparent)]
     RaftStopped(#[from] RaftError<TypeConfig>),

@@ -35,9 +35,9 @@ pub enum Work {
 impl fmt::Display for Work {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::LogSync => "an fsync of the log's disk",
-            Self::StateWrite => "a write to the state's disk",
-            Self::Raft => "a step of Raft's thread",
+            Self::LogSync => "an fsync of the log disk",
+            Self::StateWrite => "a write to the state disk",
+            Self::Raft => "the Raft thread",
         })
     }
 }

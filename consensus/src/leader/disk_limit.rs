@@ -203,8 +203,8 @@ fn log(verdict: &Verdict) {
     match verdict {
         Verdict::Full(members) => warn!(
             ?members,
-            "too few voters have disk space: writes that add data are rejected until there is more. \
-             These members have low disks or are silent"
+            "too few voters have disk space: writes that add data are rejected until there is more. These \
+             members are low on disk space or unreachable"
         ),
         Verdict::LeaderLow => info!("disk space low on the leader: transferring leadership if it stays low"),
         Verdict::Sufficient => info!("enough voters have disk space again: all writes are accepted"),

@@ -91,7 +91,7 @@ impl FeatureLevelRaise {
             if supported_since.is_none() && !is_requested {
                 info!(
                     level = %next, after = ?self.raise_after,
-                    "all members support the next feature level: it is raised later, or by `corral level raise`"
+                    "all members support the next feature level: it will be raised automatically, or run `corral level raise`"
                 );
             }
             let since = *supported_since.get_or_insert_with(Instant::now);
@@ -184,7 +184,7 @@ impl FeatureLevelRaise {
             }
 
             let obstacle = match self.levels.last_report(member) {
-                None => format!("member {member} has not called this leader"),
+                None => format!("member {member} has not connected to this leader"),
                 Some(peer) if peer.at.elapsed() > self.silence_max => {
                     format!("member {member} has been silent for {} s", peer.at.elapsed().as_secs())
                 }

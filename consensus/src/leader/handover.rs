@@ -70,7 +70,7 @@ impl<L: Fn() -> bool> Handover<L> {
             let term = term.number;
             let stuck_since = backlog.stuck_since(&self.raft.metrics().borrow_watched());
             if let Some(cause) = self.obstacle(term, stuck_since, &mut backoff) {
-                warn!(term, cause, "this leader cannot do its work; it hands over");
+                warn!(term, cause, "this leader cannot make progress; transferring leadership");
                 self.hand_over(term).await;
             }
             self.election.metronome.next_beat(self.election.timeouts.near().election_max).await;
@@ -102,7 +102,7 @@ impl<L: Fn() -> bool> Handover<L> {
         let cause = if is_stuck {
             "its heartbeats reach a majority, but its entries do not"
         } else if quorum.is_out_of_reach() {
-            "no majority can call it"
+            "a majority cannot connect to it"
         } else {
             return None;
         };

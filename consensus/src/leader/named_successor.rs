@@ -39,22 +39,24 @@ pub enum TransferRefusal {
     #[error("the leader is changing")]
     NotLeader,
     /// The voters are being replaced.
-    #[error("a change of the members is in progress")]
+    #[error("a membership change is in progress")]
     MembershipChanges,
     /// The successor is an observer, or no member.
     #[error("it is not a voter")]
     NoVoter,
     /// The successor answers no heartbeats.
-    #[error("it does not answer the leader")]
+    #[error("it is not responding to the leader")]
     Silent,
     /// The successor would pass the leadership on.
-    #[error("its disk is low")]
+    #[error("it is low on disk space")]
     DiskLow,
     /// No majority has made the test entry durable in time.
     #[error("the ensemble has not committed an entry within {TEST_ENTRY_TIMEOUT:?}")]
     NoCommit,
     /// The successor has not made the test entry durable in time.
-    #[error("it has not saved an entry within {TEST_ENTRY_TIMEOUT:?}: it lags, or its disk is slow or hangs")]
+    #[error(
+        "it has not saved an entry within {TEST_ENTRY_TIMEOUT:?}: it is lagging, or its disk is slow or stalled"
+    )]
     Lagging,
 }
 

@@ -103,7 +103,7 @@ fn warn_if_overruled(configured: &ServerList, edited: &BTreeSet<u64>, status: &S
         warn!(
             configured = configured.lines().join(" "),
             members = logged.lines().join(" "),
-            "the server lines do not count since the first reconfig, except for edited addresses: change members \
+            "after a reconfig, the server lines are ignored, except for edited addresses: change members \
              with `corral member add LINE` and `corral member remove ID`"
         );
     }

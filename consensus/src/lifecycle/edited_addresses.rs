@@ -12,12 +12,13 @@ pub(super) fn report(addresses: &PeerAddresses, members: impl Iterator<Item = u6
     for member in members.filter(|id| edited.contains(id)).map(MemberId::new) {
         match addresses.address(member) {
             Some(address) => {
-                info!(%member, address, "the edited server line overrules the address in the log");
+                info!(%member, address, "the edited server line overrides the address in the log");
             }
             None => warn!(
                 %member,
-                "all peers have new addresses, and the file does not name this member, so it is not called. If it \
-                 has moved too, add its server line. Otherwise remove it from the ensemble"
+                "all peers have new addresses, and the configuration does not list this member, so it is \
+                 not contacted. If it has moved too, add its server line. Otherwise remove it from the \
+                 ensemble"
             ),
         }
     }

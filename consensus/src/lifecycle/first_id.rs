@@ -51,7 +51,7 @@ pub(super) async fn open_or_renumber(
         sleep(PAUSE).await;
     };
 
-    info!(member = %config.member, ?old_dirs, "the single server has taken its id; the old folders can be deleted");
+    info!(member = %config.member, ?old_dirs, "the single server has taken its id; the old directories can be deleted");
     open(None).await
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 use tokio::time::sleep;
-use tracing::{field, warn};
+use tracing::{field, info, warn};
 
 use crate::Status;
 use crate::membership::addresses::PeerAddresses;
@@ -56,7 +56,7 @@ impl MissingLeaderReport {
                 warn!(
                     ?voters,
                     needed = voters.len() / 2 + 1,
-                    "no leader that this member can reach; a leader needs a majority of the voters in the log"
+                    "no leader; an election needs a majority of the voters"
                 );
             }
 
@@ -73,13 +73,13 @@ impl MissingLeaderReport {
                 (Some(failure), _) => warn!(
                     peer = %member, address, failure, round_trip = round_trip.map(field::debug),
                     round_trip_max = ?PEER_REPLY_TIMEOUT,
-                    "no leader: the last call to this peer failed"
+                    "no leader: peer unreachable"
                 ),
                 (None, Some(round_trip)) => {
-                    warn!(peer = %member, address, ?round_trip, "no leader: this peer answers");
+                    info!(peer = %member, address, ?round_trip, "peer is reachable");
                 }
                 (None, None) => {
-                    warn!(peer = %member, address, "no leader: this peer has not been called yet");
+                    info!(peer = %member, address, "peer has not been contacted yet");
                 }
             }
         }

@@ -41,7 +41,7 @@ async fn check_is_alone(node: &RaftNode) -> Result<(), Fault> {
         return Ok(());
     }
     Err(Fault::Other(format!(
-        "the configuration is that of a single server, but the log belongs to an ensemble with the voters \
+        "the configuration is for a standalone server, but the log belongs to an ensemble with the voters \
          {voters:?}. They may have acknowledged writes that are missing here. Restore the server lines, or \
          make this member a single server: `corral recover --force-new-ensemble`"
     )))

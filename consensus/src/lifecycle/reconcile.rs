@@ -46,9 +46,9 @@ fn check_not_diverged(log: &LogStore, position: &AppliedPosition) -> Result<(), 
     }
 
     Err(Fault::Damaged(
-        "the log and the state have diverged, because one of them is a copy from before a restore. Put back \
-         the log and the state that belong together. Or, if a majority of the voters serves, run `corral \
-         recover --even-if-well`"
+        "the log and the state have diverged, because one of them is a copy from before a restore. Put \
+         back the log and the state that belong together. Or, if the other members have a quorum, run \
+         `corral recover --even-if-well`"
             .to_owned(),
     ))
 }

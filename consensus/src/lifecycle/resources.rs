@@ -59,8 +59,8 @@ fn check_no_zookeeper_data(dir: &Path) -> Result<(), Fault> {
         return Ok(());
     }
     Err(Fault::Other(format!(
-        "{} holds data of ZooKeeper. Convert it with `corral import`. To begin with an empty tree, or to \
-         receive the tree from other members, move that folder away",
+        "{} contains ZooKeeper data. Convert it with `corral import`. To begin with an empty tree, or to \
+         receive the tree from other members, move that directory away",
         folder.display()
     )))
 }
@@ -157,8 +157,8 @@ pub(crate) fn open(
 fn explain_without_state(fault: Fault, dirs: &DataDirs) -> Fault {
     let Fault::Damaged(_) = fault else { return fault };
     Fault::Damaged(format!(
-        "the state in {} is missing, and the log in {} is incomplete or damaged. If a majority of the voters \
-         serves, run `corral recover`. Otherwise put the files back, or restore a backup",
+        "the state in {} is missing, and the log in {} is incomplete or damaged. If the other members have \
+         a quorum, run `corral recover`. Otherwise put the files back, or restore a backup",
         dirs.state.display(),
         dirs.log.display()
     ))

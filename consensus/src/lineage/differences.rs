@@ -44,9 +44,9 @@ impl Differences {
         if is_new && self.log_limiter.allows(&peer) {
             error!(
                 %peer,
-                "this member and its peer have different histories, because a disk was restored or copied: \
-                 acknowledged writes may be lost. The history of a majority prevails. If all voters run and no \
-                 member serves, choose one with `corral recover --force-new-ensemble`"
+                "the logs of this member and its peer have diverged, because a disk was restored or \
+                 copied: acknowledged writes may be lost. The majority's log wins. If all voters are \
+                 running and none serves, choose one with `corral recover --force-new-ensemble`"
             );
         }
     }

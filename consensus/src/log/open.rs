@@ -185,12 +185,12 @@ fn check_owner(writer: &mut JournalWriter, dir: &Path, member: MemberId) -> Resu
         (Some(_), Some(owner)) if owner == member.get() => Ok(()),
         // Only a standalone server without `myid` has the id 0.
         (Some(_), Some(owner)) if member.get() == 0 => Err(Fault::Other(format!(
-            "the log in {directory} is that of member {owner}, but `dataDir` has no `myid` with that id. If \
-             this is member {owner}, write {owner} into that file"
+            "the log in {directory} belongs to member {owner}, but `dataDir` has no `myid` with that id. \
+             If this is member {owner}, write {owner} into that file"
         ))),
         (Some(_), Some(owner)) => Err(Fault::Other(format!(
-            "the log in {directory} is that of member {owner}, and this is member {member}. With the log of \
-             another member it could lose acknowledged writes: give it its own directory or its own id"
+            "the log in {directory} belongs to member {owner}, and this is member {member}. With the log \
+             of another member it could lose acknowledged writes: give it its own directory or its own id"
         ))),
         _ => Err(Fault::Damaged(format!("the log in {directory} does not name its member. {RECOVERY_HINT}"))),
     }

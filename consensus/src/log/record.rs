@@ -112,7 +112,7 @@ fn unknown(index: u64, part: &str) -> Fault {
 }
 
 /// Instructions to the operator for a damaged log.
-pub(super) const RECOVERY_HINT: &str = "This member must not vote with a damaged log. If a majority of the voters serves, \
+pub(super) const RECOVERY_HINT: &str = "This member must not vote with a damaged log. If the other members have a quorum, \
      run `corral recover` with this member's configuration, and start it again: it receives a snapshot. Otherwise \
      move only its directory `log` away, and start it again";
 

@@ -291,7 +291,7 @@ fn log_of_another_member_is_refused() {
         panic!("it was opened")
     };
     let fault = fault.to_string();
-    assert!(fault.contains("is that of member 1, and this is member 2."), "{fault}");
+    assert!(fault.contains("belongs to member 1, and this is member 2."), "{fault}");
 }
 
 #[test]

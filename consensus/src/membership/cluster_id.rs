@@ -102,7 +102,7 @@ impl ApplyHook for KnownClusterId {
 pub(crate) fn check_same_cluster(known_id: &KnownClusterId, machine: &Machine) -> Result<(), Fault> {
     match (known_id.get(), machine.cluster()) {
         (Some(log), Some(state)) if log != state => Err(Fault::Other(format!(
-            "the log is of ensemble {log}, but the state is of ensemble {state}: one of the two \
+            "the log belongs to ensemble {log}, but the state to ensemble {state}: one of the two \
              directories belongs to another member. Configure the two that belong together"
         ))),
         (None, Some(state)) => {

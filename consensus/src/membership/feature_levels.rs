@@ -121,7 +121,7 @@ impl FeatureLevels {
 impl ApplyHook for FeatureLevels {
     fn applied(&self, machine: &Machine, _command: &Command, applied: &Applied) {
         if applied.outcome == Outcome::FeatureLevelRaised {
-            info!(level = %machine.feature_level(), "the data has reached this feature level, which every member's version must support");
+            info!(level = %machine.feature_level(), "feature level raised; versions without this level can no longer join");
             self.replaced(machine);
         }
     }

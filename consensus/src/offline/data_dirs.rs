@@ -85,7 +85,7 @@ impl DataDirs {
         match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(file)),
             Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => Err(Fault::Other(format!(
-                "member {} runs: {} is in use. Stop it first",
+                "member {} is running: {} is in use. Stop it first",
                 self.member,
                 database.display()
             ))),

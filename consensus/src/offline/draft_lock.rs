@@ -28,8 +28,8 @@ impl DraftLock {
         match folder.try_lock() {
             Ok(()) => Ok(Self(folder)),
             Err(TryLockError::WouldBlock) => Err(Fault::Other(format!(
-                "another process is writing {}: the member follows ZooKeeper, or a command for it \
-                 has not ended. Wait for that process, or stop it",
+                "another process is writing {}: the member is following ZooKeeper, or another command is \
+                 still running. Wait for that process, or stop it",
                 draft.display()
             ))),
             Err(TryLockError::Error(error)) => Err(io_fault("lock", draft, error)),

@@ -183,7 +183,7 @@ fn apply_log(
         Some(found) if found == dirs.member => {}
         found => {
             let owner = found.map_or_else(|| "no member".to_owned(), |found| format!("member {found}"));
-            return Err(Fault::Other(format!("the log in {} is that of {owner}", dirs.log.display())));
+            return Err(Fault::Other(format!("the log in {} belongs to {owner}", dirs.log.display())));
         }
     }
     let summary = log.verify()?;

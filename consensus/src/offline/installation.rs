@@ -129,7 +129,7 @@ impl DataDirs {
     pub(super) fn check_vacant(&self) -> Result<(), Fault> {
         let Some(used) = [&self.state, &self.log].into_iter().find(|dir| dir.exists()) else { return Ok(()) };
         Err(Fault::Other(format!(
-            "member {} has data in {}: stop it, and move that folder away",
+            "member {} has data in {}: stop it, and move that directory away",
             self.member,
             used.display()
         )))
@@ -147,7 +147,7 @@ impl DataDirs {
         Err(Fault::Other(format!(
             "member {} has no data, and {} is from an import, a restore or a recovery that has not \
              finished. If the other members have the tree, or if you want an empty tree, delete that \
-             folder. Otherwise repeat that command",
+             directory. Otherwise repeat that command",
             self.member,
             draft.display()
         )))

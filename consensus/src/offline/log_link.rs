@@ -34,12 +34,12 @@ pub(crate) fn handle_missing_log(config: &Config, dirs: &DataDirs) -> Result<(),
         return Ok(());
     }
     if has_other_members(config) {
-        warn!(%log, previous, "the log is missing; this member has no vote until the others have filled it");
+        warn!(%log, previous, "the log is missing; this member cannot vote until it has resynced from the others");
         return log::create(&dirs.log, &InitialLog { member: dirs.member, cluster: None, after: None });
     }
     Err(Fault::Other(format!(
         "there is no log in {log}, and the state alone may lack acknowledged writes. The log was in \
-         {previous}: correct `dataLogDir`, mount its disk, or move that folder here. If it is lost, run \
+         {previous}: correct `dataLogDir`, mount its disk, or move that directory here. If it is lost, run \
          `corral recover --force-new-ensemble`"
     )))
 }
@@ -126,7 +126,7 @@ pub(crate) fn mark_complete(dirs: &DataDirs) -> Result<(), Fault> {
 
 fn previous_path(dirs: &DataDirs) -> Result<String, Fault> {
     let link = read(&dirs.state, LINK_FILE)?.unwrap_or_default();
-    Ok(link.lines().nth(1).unwrap_or("the folder `log` of the previous `dataLogDir`").to_owned())
+    Ok(link.lines().nth(1).unwrap_or("the directory `log` of the previous `dataLogDir`").to_owned())
 }
 
 fn read(dir: &Path, name: &str) -> Result<Option<String>, Fault> {

@@ -107,7 +107,7 @@ fn find_damage(dirs: &DataDirs) -> Vec<Fault> {
         let offline_log = OfflineLog::open(log)?;
         match offline_log.member()? {
             Some(found) if found != *member => Err(Fault::Other(format!(
-                "the log in {} is that of member {found}, and this is member {member}",
+                "the log in {} belongs to member {found}, and this is member {member}",
                 log.display()
             ))),
             _ => Ok((offline_log.cluster()?, offline_log.verify()?)),

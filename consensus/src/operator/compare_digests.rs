@@ -143,7 +143,7 @@ impl DigestComparison {
         let mut peer = self.peers.ensemble_client(member).ok_or("no usable address")?;
         let request = DigestRequest { mark: marker.id.get(), index: marker.index };
         let reply = timeout(DIGEST_TIMEOUT, peer.digest(request)).await;
-        let reply = reply.map_err(|_| "no answer in time".to_owned())?;
+        let reply = reply.map_err(|_| "timed out".to_owned())?;
         let reply = reply.map_err(|status| match status.code() {
             Code::NotFound => status.message().to_owned(),
             _ => format!("cannot be reached: {}", status.message()),

@@ -36,7 +36,7 @@ pub enum NotInSync {
     #[error("this member has no leader")]
     NoLeader,
     /// A member has found another history in a peer. It may be this member, or the peer.
-    #[error("members {0} and {1} have different histories, because a disk was restored or copied")]
+    #[error("the logs of members {0} and {1} have diverged, because a disk was restored or copied")]
     OtherHistory(MemberId, MemberId),
     /// The digest of a member is not that of the majority.
     #[error("the data of member {0} differs from that of the others: see `corral digest`")]
@@ -45,13 +45,13 @@ pub enum NotInSync {
     #[error("this member {0}: {1}. {remedy}", remedy = .1.remedy())]
     Hindered(&'static str, Hindrance),
     /// A disk of this member hangs or is very slow, or its thread is blocked.
-    #[error("{0} has not ended for {seconds} s", seconds = .1.as_secs())]
+    #[error("{0} has been blocked for {seconds} s", seconds = .1.as_secs())]
     Overdue(Work, Duration),
     /// The same for another member.
-    #[error("on member {0}, {1} has not ended for {seconds} s", seconds = .2.as_secs())]
+    #[error("on member {0}, {1} has been blocked for {seconds} s", seconds = .2.as_secs())]
     PeerOverdue(MemberId, Work, Duration),
     /// Another member calls this one, but cannot be called.
-    #[error("the link to member {0} works in one direction only: it calls, but cannot be called")]
+    #[error("the link to member {0} is one-way: it can connect to this member, but not the other way around")]
     OneWayLink(MemberId),
     /// This member has a new log, and counts for no majority yet.
     #[error("this member is recovering its vote")]
@@ -69,10 +69,10 @@ pub enum NotInSync {
     #[error("member {0} is recovering its vote, is catching up, or has no leader")]
     PeerRecovering(MemberId),
     /// Another member runs, but cannot write.
-    #[error("member {0} waits for disk space")]
+    #[error("member {0} is waiting for disk space")]
     PeerDiskFull(MemberId),
     /// Another voter is down, or this member does not reach it yet.
-    #[error("member {0} does not answer")]
+    #[error("member {0} is not responding")]
     PeerSilent(MemberId),
 }
 

@@ -19,7 +19,9 @@ pub enum ConnectionFailure {
     #[error("{0}")]
     Handshake(String),
     /// It has accepted the connection, and then closed it without an answer.
-    #[error("it closes the connection, as it does if TLS or the peer secret does not match")]
+    #[error(
+        "it closes the connection: either that is not its peer port, or TLS or the peer secret does not match"
+    )]
     Closed,
 }
 
@@ -49,10 +51,14 @@ impl ConnectionFailure {
         match self {
             Self::UnknownName => "Check the host names in the server lines, and the name server.",
             Self::Refused => {
-                "Start the members that are down. If they run, check the ports in the server lines."
+                "Start the members that are down. If they are running, check the ports in the server lines."
             }
             Self::Silent => "Check that the host is up, and that no firewall blocks its peer port.",
-            Self::Handshake(_) | Self::Closed => {
+            Self::Closed => {
+                "Check the ports in its server line. Then compare `sslQuorum` and `corral.peerSecretFile` of both \
+                 members."
+            }
+            Self::Handshake(_) => {
                 "Compare `sslQuorum`, the certificates and `corral.peerSecretFile` of both members. Their logs \
                  have details."
             }

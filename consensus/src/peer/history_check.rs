@@ -95,7 +95,7 @@ impl HistoryCheck {
         };
         if differs {
             self.differences.record(peer, Some(landmark));
-            return Err(Status::aborted(format!("member {peer} has another history")));
+            return Err(Status::aborted(format!("the log of member {peer} has diverged")));
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ impl HistoryCheck {
 
         if is_checked() && (differs || self.differences.rejects_leader(leader, term)) {
             self.differences.reject_leader(leader, term);
-            return Err(Status::data_loss("this member has another history than the leader"));
+            return Err(Status::data_loss("this member's log has diverged from the leader's"));
         }
         Ok(())
     }
@@ -185,8 +185,8 @@ impl HistoryCheck {
         if still_differs && !self.differences.is_outvoted() {
             error!(
                 %leader, committed = self.lineage.committed().map(|own| own.at.index()),
-                "a majority has another history than this member: writes that only this member has are lost for \
-                 the ensemble. Moving the data aside to receive that of the leader"
+                "this member's log has diverged from the majority, so the ensemble has lost the writes \
+                 that only this member has; moving the data aside to resync from the leader"
             );
             self.differences.set_outvoted();
         }

@@ -22,7 +22,7 @@ pub trait Inspector: Send + Sync + 'static {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InspectError {
     /// It runs, but its build does not know the question.
-    #[error("it runs another version")]
+    #[error("it runs a different version")]
     OtherVersion,
     /// It runs, but accepts no call of this member, for this reason.
     #[error("{0}")]
@@ -67,7 +67,7 @@ impl Inspections {
                 Err(InspectError::Unreachable(ConnectionFailure::of(&status)))
             }
             Ok(Err(status)) => Err(failed(status.message())),
-            Err(_) => Err(InspectError::Failed(format!("it has not answered within {INSPECT_TIMEOUT:?}"))),
+            Err(_) => Err(InspectError::Failed(format!("it did not respond within {INSPECT_TIMEOUT:?}"))),
         }
     }
 

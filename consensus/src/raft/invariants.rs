@@ -31,8 +31,8 @@ pub(crate) enum Violation {
 impl From<Violation> for io::Error {
     fn from(violation: Violation) -> Self {
         Self::from(Fault::Other(format!(
-            "an invariant of Raft is broken: {violation}. This member has stopped before it wrote that. Keep a \
-             copy of its data for a report of this defect, and start it again. If it stops again, run `corral \
+            "an invariant of Raft is broken: {violation}. This member has stopped before it wrote that. \
+             Keep a copy of its data for a bug report, and start it again. If it stops again, run `corral \
              recover --even-if-well`, or restore a backup on a single server"
         )))
     }

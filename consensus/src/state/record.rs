@@ -18,7 +18,7 @@ use super::acl::{decode_acl, encode_acl};
 use super::history_codec;
 
 /// Instructions to the operator for a damaged state.
-pub(super) const RECOVERY_HINT: &str = "If a majority of the voters serves, run `corral recover` with this member's \
+pub(super) const RECOVERY_HINT: &str = "If the other members have a quorum, run `corral recover` with this member's \
      configuration, and start it again: it receives a snapshot. Otherwise put the files back, or see docs/recovery.md";
 
 /// The ACL of most znodes.

@@ -75,5 +75,8 @@ pub(super) fn rejected_data(finding: &str, error: &rocksdb::Error) -> Fault {
     if error.as_ref().contains("unsupported format_version") {
         return Fault::newer_build(format_args!("{finding} ({error})"));
     }
+
+    // RocksDB repeats the kind of an error that it has wrapped.
+    let error = error.as_ref().replace("Corruption: Corruption: ", "Corruption: ");
     Fault::Damaged(format!("{finding} ({error}). {RECOVERY_HINT}"))
 }

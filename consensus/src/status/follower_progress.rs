@@ -51,12 +51,12 @@ impl FollowerProgress {
         }
 
         match health {
-            Health::InSync => info!(follower, "follower answers and keeps up again"),
-            Health::Silent => warn!(follower, "follower does not answer; it is not in sync"),
+            Health::InSync => info!(follower, "follower is in sync again"),
+            Health::Silent => warn!(follower, "follower is not responding; it is no longer in sync"),
             Health::Lagging => warn!(
                 follower,
                 ?sync_limit,
-                "follower answers, but has lacked committed entries for syncLimit; it is not in sync"
+                "follower has lagged for longer than syncLimit; it is no longer in sync"
             ),
         }
     }

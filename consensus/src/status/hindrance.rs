@@ -5,16 +5,18 @@
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Hindrance {
     /// Its file names voters that its log lacks, and its first questions are under way.
-    #[error("it asks the new voters in its file whether they have other data")]
+    #[error("it is checking whether the new voters in its configuration have different data")]
     Asking,
     /// No member that answers has data, and these voters are silent.
-    #[error("a new ensemble begins when all its voters have answered, and {} not", have(.0))]
+    #[error("all voters must be up for the first start, and {} not responded", have(.0))]
     Founders(Vec<u64>),
     /// This voter would found an ensemble of these other voters.
-    #[error("a new ensemble begins when all its voters name the same voters, and server.{0} names {1:?}")]
+    #[error(
+        "the server lines differ: server.{0} lists the voters {1:?}, and all must agree for the first start"
+    )]
     OtherVoters(u64, Vec<u64>),
     /// It has the data of a single server, and these voters of its file are silent.
-    #[error("it has the data of a single server, and of its new voters {} not answered", have(.0))]
+    #[error("it has the data of a standalone server, and is waiting for its new voters: {} not responded", have(.0))]
     NewVoters(Vec<u64>),
     /// These members belong to other ensembles.
     #[error("{} the data of another ensemble", have(.0))]
@@ -23,10 +25,10 @@ pub enum Hindrance {
     #[error("a majority of the voters has lost its logs, so acknowledged writes may be missing")]
     MajorityLost,
     /// This member runs with an older log than its newest.
-    #[error("another log has replaced that of member {0}")]
+    #[error("member {0} has an outdated log, which a newer one has replaced")]
     Replaced(u64),
     /// This voter knows of commits that its log lacks.
-    #[error("server.{0} has committed writes that it lacks, so it waits for a leader that has them")]
+    #[error("server.{0} has committed writes that it lacks, so it is waiting for a leader that has them")]
     NewerData(u64),
     /// The ensemble no longer lists it.
     #[error("this member was removed from the ensemble")]
@@ -35,13 +37,13 @@ pub enum Hindrance {
     #[error("it has not been added to the ensemble yet")]
     NotAdded,
     /// Its calls arrive, but no call arrives here.
-    #[error("its peers answer, but none of them calls it")]
+    #[error("it can reach its peers, but none of them has connected to it")]
     NotCalled,
     /// It has a new log, and these voters are silent.
-    #[error("it has a new log, and gets its vote when all voters have answered, which {} not", have(.0))]
+    #[error("it has a new log, and cannot vote until it has reached all voters: {} not responded", have(.0))]
     NoVote(Vec<u64>),
     /// These voters are silent, and the others are not a quorum.
-    #[error("a leader needs a majority of the voters, and {} not answered", have(.0))]
+    #[error("an election needs a majority of the voters, and {} not responded", have(.0))]
     NoMajority(Vec<u64>),
 }
 
@@ -49,37 +51,41 @@ impl Hindrance {
     /// What the operator can do, in whole sentences.
     pub const fn remedy(&self) -> &'static str {
         match self {
-            Self::Asking => "Wait a second.",
-            Self::Founders(_) => "Start all voters. If they run, check their addresses and peer ports.",
+            Self::Asking => "Wait a few seconds.",
+            Self::Founders(_) => {
+                "Start all voters. If they are running, check their addresses and peer ports."
+            }
             Self::OtherVoters(..) => "Give all members the same server lines, and restart them.",
             Self::NewVoters(_) => {
                 "Start the new voters with an empty `dataDir`, not with a copy. If the ensemble has run before, \
                  start them with their own data."
             }
             Self::OtherEnsemble(_) => {
-                "Check the addresses in the server lines, and that each member has its own volume: a start without \
-                 it, or without server lines, makes other data. If both are right, choose the data to keep: `corral \
-                 inspect state DATA_DIR` shows that of a stopped member. Stop each member with other data, move its \
-                 folders `log` and `state` away, and start it. If it stays down, restart the others."
+                "Check the addresses in the server lines, and that each member has its own volume: a start \
+                 without it, or without server lines, creates a separate ensemble. If both are right, \
+                 choose the data to keep: `corral inspect state DATA_DIR` shows that of a stopped member. \
+                 Stop each member with other data, move its directories `log` and `state` away, and start \
+                 it. If it stays down, restart the others."
             }
             Self::MajorityLost => {
-                "Stop all members. Then put the logs back and delete each `state/LOG_ID`, or run `corral recover \
-                 --force-new-ensemble` on the member with the newest data. If none has data, run `corral restore \
-                 FILE`, or move the folders `log` and `state` away on all."
+                "Stop all members. Then put the logs back and delete each `state/LOG_ID`, or run `corral \
+                 recover --force-new-ensemble` on the member with the newest data. If none has data, run \
+                 `corral restore FILE`, or move the directories `log` and `state` away on all."
             }
             Self::Replaced(_) => {
-                "If another machine has taken its place, stop the old one. Otherwise start all voters, which then \
-                 refill it. If they do not, stop it, run `corral recover --even-if-well`, and start it."
+                "If another machine has taken its place, stop the old one. Otherwise start all voters, so \
+                 that it can resync. If it does not, stop it, run `corral recover --even-if-well`, and \
+                 start it."
             }
             Self::NewerData(_) => {
-                "Keep that member running: it may have the only copy of these writes. If it is not elected, ask it \
-                 why with `corral status --server HOST:PORT`."
+                "Keep that member running: it may have the only copy of these writes. If it is not \
+                 elected, find out why with `corral status --server HOST:PORT`."
             }
             Self::Removed => "Stop a removed member, or add it again: see docs/operations.md.",
             Self::NotAdded => {
-                "If only this member has its server line, add it to the other files and reload those members, \
-                 or use `corral member add LINE`. If they have that line, `corral status --server \
-                 HOST:PORT` shows what they wait for."
+                "If only this member has its server line, add it to the other files and reload those \
+                 members, or use `corral member add LINE`. If they have that line, `corral status --server \
+                 HOST:PORT` shows what they are waiting for."
             }
             Self::NotCalled => {
                 "Check its `myid`, and its address in `corral member list` and in the other files. Unlike in \
@@ -87,11 +93,11 @@ impl Hindrance {
                  stop it."
             }
             Self::NoVote(_) => {
-                "Start all voters, or remove those that will not return. Replace no other disk."
+                "Start all voters, or remove those that will not return. Do not replace another disk until then."
             }
             Self::NoMajority(_) => {
-                "Start these voters. If they run, they may serve without this member: check their peer ports. Only \
-                 if they are lost for good, see `corral recover --force-new-ensemble`."
+                "Start the missing voters. If they are running, check the network between the members. \
+                 Only if they are permanently lost, see `corral recover --force-new-ensemble`."
             }
         }
     }

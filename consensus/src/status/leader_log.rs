@@ -2,7 +2,7 @@
 
 use proto::MemberId;
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::Role;
 use crate::election::leader_contact::LeaderContact;
@@ -18,15 +18,15 @@ pub(super) struct KnownLeader {
 /// Why this member has no leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum NoLeader {
-    #[error("an election has begun")]
+    #[error("the leader is gone, and an election has started")]
     Election,
-    #[error("the leader sends no heartbeats")]
+    #[error("heartbeats from the leader have stopped")]
     Silent,
     #[error("the leader reports that it has no quorum")]
     LeaderWithoutQuorum,
-    #[error("calls to the leader fail")]
+    #[error("the leader is unreachable")]
     Unreachable,
-    #[error("no quorum answers this member")]
+    #[error("a majority is not responding to this member")]
     NoQuorum,
     #[error("this member was paused")]
     Paused,
@@ -83,16 +83,19 @@ impl LeaderLog {
         match role {
             Role::Leader => info!(%leader, term, cause, without_leader_ms, "this member leads"),
             Role::Observer => {
-                info!(%leader, term, cause, without_leader_ms, "this member follows a leader without a vote");
+                info!(%leader, term, cause, without_leader_ms, "this member follows a leader as an observer");
             }
             _ => info!(%leader, term, cause, without_leader_ms, "this member follows a leader"),
         }
     }
 
     fn log_loss(&self, KnownLeader { leader, term, .. }: KnownLeader, cause: NoLeader) {
-        let is_transferred = self.contact.is_transferred(term);
-        let cause = if is_transferred { "the leader transfers its leadership" } else { &cause.to_string() };
-        info!(%leader, term, cause, silent_ms = self.silence_ms(), "leader lost");
+        let silent_ms = self.silence_ms();
+        if self.contact.is_transferred(term) {
+            info!(%leader, term, cause = "the leader is transferring leadership", silent_ms, "leader lost");
+        } else {
+            warn!(%leader, term, cause = cause.to_string(), silent_ms, "leader lost");
+        }
     }
 
     /// Why this member has a leader of `term` now, or another role.
@@ -105,15 +108,15 @@ impl LeaderLog {
         if last.term == term && self.is_lost {
             "contact is restored".to_owned()
         } else if last.term == term {
-            "the log gives this member another role".to_owned()
+            "a membership change has given this member a new role".to_owned()
         } else if self.contact.is_transferred(last.term) {
             format!("leader {leader} transferred its leadership, or tried to")
         } else if last.role == Role::Leader {
-            "this member lost contact with its quorum".to_owned()
+            "a new election was needed after this member, the previous leader, lost its quorum".to_owned()
         } else if has_broken_stream {
-            format!("heartbeats of leader {leader} stopped, with a closed connection")
+            format!("the previous leader, member {leader}, closed its connection, as after a crash")
         } else {
-            format!("heartbeats of leader {leader} stopped")
+            format!("the previous leader, member {leader}, stopped sending heartbeats")
         }
     }
 

@@ -116,10 +116,10 @@ impl Status {
         match self {
             Self { stopped: true, .. } => Some("this member has stopped"),
             Self { excluded: true, .. } => Some("this member is not part of the ensemble"),
-            Self { restart: Some(Restart::Outvoted), .. } => Some("a majority has another history"),
-            Self { stall: Some(Work::Raft), .. } => Some("the thread of Raft is blocked, or was paused"),
-            Self { stall: Some(Work::LogSync), .. } => Some("the disk of the log hangs"),
-            Self { stall: Some(Work::StateWrite), .. } => Some("the disk of the state hangs"),
+            Self { restart: Some(Restart::Outvoted), .. } => Some("its log has diverged from the majority"),
+            Self { stall: Some(Work::Raft), .. } => Some("the Raft thread is blocked, or was paused"),
+            Self { stall: Some(Work::LogSync), .. } => Some("the log disk is stalled"),
+            Self { stall: Some(Work::StateWrite), .. } => Some("the state disk is stalled"),
             Self { leader: None, .. } => Some("no leader"),
             Self { lagging: true, .. } => {
                 Some("committed entries have not arrived or not been applied within syncLimit")
@@ -143,7 +143,7 @@ impl Status {
     /// The hindrance with its effect, which follows "this member". `None` if it has no effect.
     pub fn hindered(&self) -> Option<(&'static str, &Hindrance)> {
         let effect = match self {
-            Self { excluded: true, .. } => "stays out of the ensemble",
+            Self { excluded: true, .. } => "cannot join the ensemble",
             Self { leader: None, .. } => "has no leader",
             Self { vote_recovered: false, .. } => "is recovering its vote",
             _ => return None,

@@ -90,7 +90,7 @@ impl StatusReporter {
             fatal => Some(self.apply_failure.get().cloned().unwrap_or_else(|| plain_cause(&fatal))),
         };
         if let Some(cause) = &failure {
-            error!(cause, "Raft has failed; this member stops");
+            error!(cause, "Raft has failed; stopping this member");
         }
 
         self.status.send_modify(|status| {

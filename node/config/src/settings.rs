@@ -27,6 +27,8 @@ pub struct Note {
 pub enum NoteKind {
     /// The key is known, and has no effect.
     Ignored,
+    /// The key is set more than once.
+    Repeated,
     /// The key is unknown, and so possibly misspelled.
     Unknown,
     /// The effect may not be the one that the operator expects.
@@ -89,7 +91,8 @@ impl Settings {
                 Some(KeySupport::Ignored(reason)) => settings.add_hint(&property.key, reason),
                 Some(KeySupport::Supported | KeySupport::Converted(_)) => {
                     if settings.values.contains_key(&key) {
-                        settings.add_hint(&property.key, "set more than once; the last value applies");
+                        let text = "set more than once; the last value applies";
+                        settings.add_note(Note::new(NoteKind::Repeated, &property.key, text));
                     }
                     settings.values.insert(key, property);
                 }

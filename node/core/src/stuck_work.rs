@@ -61,11 +61,11 @@ impl WorkKind {
             Self::LogSync => Work::LogSync.to_string(),
             Self::StateWrite => Work::StateWrite.to_string(),
             Self::RaftThread => Work::Raft.to_string(),
-            Self::OneWayLink(member) => format!("a call on the one-way link to member {member}"),
-            Self::AuditWrite => "a write to the audit log's disk".to_owned(),
-            Self::LogOutput => "a write of the log output".to_owned(),
+            Self::OneWayLink(member) => format!("the connection to member {member}"),
+            Self::AuditWrite => "a write to the audit log".to_owned(),
+            Self::LogOutput => "the log output".to_owned(),
             Self::TicketCheck => "the check of a Kerberos ticket".to_owned(),
-            Self::ClientWrite => "a client's write".to_owned(),
+            Self::ClientWrite => "a client write".to_owned(),
         }
     }
 }
@@ -124,7 +124,7 @@ pub async fn log_changes(context: Arc<ServerContext>) {
         reported.retain(|kind: &WorkKind| {
             let is_overdue = overdue.iter().any(|(other, _)| other == kind);
             if !is_overdue {
-                tracing::info!(work = kind.subject(), "overdue work has ended");
+                tracing::info!(work = kind.subject(), "blocked operation has completed");
             }
             is_overdue
         });
@@ -134,7 +134,7 @@ pub async fn log_changes(context: Arc<ServerContext>) {
                 tracing::warn!(
                     work = kind.subject(),
                     age_ms = age.as_millis() as u64,
-                    "work is overdue; it hangs or is very slow"
+                    "operation is blocked or very slow"
                 );
             }
         }

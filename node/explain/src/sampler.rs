@@ -3,17 +3,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::Role;
-use machine::Machine;
+use futures_util::future::join_all;
+use machine::{Machine, Millis};
 use node_core::context::ServerContext;
 use node_core::recorder::archive::Record;
 use node_core::recorder::series::{MemberEventKind, Second};
+use proto::MemberId;
 use proto::limits::{STALE_CLIENT_DELAY, STALL_MIN};
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::ensemble::MemberSeries;
+use super::inspect::Question;
 use super::session::find_stale_clients;
 
 /// How often it looks for clients that have not set their watches again, in seconds.
 const STALE_CLIENT_CHECK_SECONDS: u64 = 5;
+
+/// How often it copies the figures of the other voters.
+const COPY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A copy reaches back at most this many milliseconds, which keeps the reply small.
+const COPY_SPAN_MAX: Millis = 60_000;
 
 /// Runs until it is cancelled.
 pub async fn run(context: Arc<ServerContext>) {
@@ -26,7 +36,8 @@ pub async fn run(context: Arc<ServerContext>) {
             sample_seconds(&context),
             record_leaders(&context),
             record_stale_clients(&context),
-            record_silent_members(&context)
+            record_silent_members(&context),
+            copy_peer_seconds(&context)
         );
     }
 }
@@ -64,6 +75,32 @@ async fn sample_seconds(context: &ServerContext) {
         // After the events, because a second without a stall before it proves that there was none.
         context.recorder.series().seconds.push(second);
     }
+}
+
+/// Copies the figures of the other voters, so that the console can still plot one that has died.
+async fn copy_peer_seconds(context: &ServerContext) {
+    loop {
+        tokio::time::sleep(COPY_INTERVAL).await;
+        let status = context.consensus.status().borrow().clone();
+        let is_other_voter = |id: &MemberId| {
+            *id != context.config.member && status.members.get(id).is_some_and(|(_, votes)| *votes)
+        };
+        context.recorder.series().peers.retain(|id, _| is_other_voter(id));
+
+        let voters = status.members.keys().copied().filter(is_other_voter);
+        join_all(voters.map(|voter| copy_seconds_of(context, voter))).await;
+    }
+}
+
+async fn copy_seconds_of(context: &ServerContext, peer: MemberId) -> Option<()> {
+    let newest = context.recorder.series().peers.get(&peer).and_then(|ring| Some(ring.iter().last()?.time));
+    let earliest = consensus::wall() - COPY_SPAN_MAX;
+    let since = newest.map_or(earliest, |time| earliest.max(time + 1));
+
+    let reply = context.consensus.inspect(peer, Question::Series { since, step: 1 }.encode()).await.ok()?;
+    let series: MemberSeries = serde_json::from_slice(&reply).ok()?;
+    context.recorder.series().add_peer_seconds(peer, series.steps);
+    Some(())
 }
 
 async fn record_leaders(context: &ServerContext) {

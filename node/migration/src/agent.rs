@@ -120,7 +120,7 @@ pub fn run(
     let mut line = String::new();
     input.read_line(&mut line)?;
     let order = serde_json::from_str(&line).context(
-        "no order on standard input. The command of --via must pass it on, and all hosts need the same Corral",
+        "no command on standard input. The command of --via must pass it on, and all hosts need the same Corral",
     )?;
     let answer = match order {
         Order::Report => serde_json::to_string(&with_old_servers(report(&load()?)?)?),

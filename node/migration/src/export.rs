@@ -106,7 +106,7 @@ pub(super) fn check_installable(server: &ZooKeeperConfig, epoch: Option<u64>) ->
     ensure!(
         epoch.is_none_or(|epoch| own_epoch.unwrap_or(0) <= epoch),
         "{} is newer than Corral's state, so ZooKeeper has served from it. To give up what it has \
-         accepted, rename the folder to {FOLDER}.kept",
+         accepted, rename the directory to {FOLDER}.kept",
         folder.display()
     );
     Ok(())

@@ -67,7 +67,7 @@ pub fn record_present_files(config: &consensus::Config) {
     if let Err(error) = last_zxid.and_then(|zxid| record(&state_dir, zxid)) {
         warn!(
             error = format!("{error:#}"),
-            "later writes of ZooKeeper in this member's folders will go unnoticed"
+            "later writes of ZooKeeper in this member's directories will go unnoticed"
         );
     }
 }

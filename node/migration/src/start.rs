@@ -78,7 +78,7 @@ pub fn prepare(
     ensure!(
         !has_foreign_data,
         "member {} has data in {} and {} that is not from this migration. To follow ZooKeeper, move both \
-         folders away. To serve that data, remove `corral.migrateFrom` and run `corral serve`",
+         directories away. To serve that data, remove `corral.migrateFrom` and run `corral serve`",
         config.member,
         control.data.log.display(),
         control.data.state.display()

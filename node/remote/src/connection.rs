@@ -149,7 +149,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
         };
-        Ok(timeout(limit, write).await.context("the server is silent")??)
+        Ok(timeout(limit, write).await.context("the server is not responding")??)
     }
 
     /// Receives one packet. As other clients do, it pings after a third of the session timeout,
@@ -162,7 +162,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemoteConnection<S> {
             if let Ok(frame) = timeout(third, self.frame()).await {
                 break frame?;
             }
-            ensure!(!has_pinged || Instant::now() < deadline, "the server is silent");
+            ensure!(!has_pinged || Instant::now() < deadline, "the server is not responding");
             self.send(Xid::PING, &Op::ping()).await?;
             has_pinged = true;
         };
@@ -203,7 +203,7 @@ pub fn new_session(timeout: Duration) -> ConnectRequest {
 pub fn explain_error(error: i32) -> String {
     let explanations = [
         (Code::NoNode, "the znode or its parent does not exist"),
-        (Code::NodeExists, "the znode exists already"),
+        (Code::NodeExists, "the znode already exists"),
         (Code::NotEmpty, "the znode has children"),
         (Code::NoAuth, "the ACL does not allow it"),
         (Code::InvalidAcl, "the ACL is invalid, or the server has not enabled its scheme"),

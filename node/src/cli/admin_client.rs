@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
+use super::defaults;
 use super::own_address::own_config;
 use super::reason::Reason;
 
@@ -118,10 +119,10 @@ async fn send(request: Builder, address: &str, authorization: &str) -> anyhow::R
     tokio::spawn(connection);
     let request = request.header(header::HOST, address).header(header::AUTHORIZATION, authorization);
     let response = sender.send_request(request.body(Empty::<Bytes>::new())?).await;
-    response.context("no answer in HTTP: this may be ZooKeeper, an older Corral, or a port with TLS")
+    response.context("no HTTP response: this may be ZooKeeper, an older Corral, or a port with TLS")
 }
 
-/// Performs the handshake with the stores in the environment, or else with those of the member on
+/// Performs the handshake with the stores in the [`defaults`], or else with those of the member on
 /// this host that `own_stores` chooses.
 pub(super) async fn start_tls(
     stream: TcpStream,
@@ -129,9 +130,9 @@ pub(super) async fn start_tls(
     own_stores: fn(Config) -> Option<TlsConfig>,
 ) -> anyhow::Result<TlsStream<TcpStream>> {
     let store = |name| {
-        let password = Secret(std::env::var(format!("{name}_PASSWORD")).unwrap_or_default());
+        let password = Secret(defaults::get(&format!("{name}_PASSWORD")).unwrap_or_default());
         Some(KeyStoreConfig {
-            file: std::env::var_os(name).filter(|it| !it.is_empty())?.into(),
+            file: defaults::get(name).filter(|file| !file.is_empty())?.into(),
             password,
             password_file: None,
         })

@@ -26,7 +26,7 @@ const EXIT_DEGRADED: u8 = 3;
 /// Longest wait for one member. It waits a second for each other member that is silent.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
-/// Whom to ask, and in which form to print the answer.
+/// The server to query, and the format of the output.
 #[derive(Debug, Args)]
 pub(super) struct AskOptions {
     /// Connect string, or AdminServers [default: $CORRAL_SERVER, or this host's member]
@@ -45,21 +45,21 @@ pub(super) struct AskOptions {
 /// The commands that ask an AdminServer.
 #[derive(Debug, Subcommand)]
 pub(super) enum AskCommand {
-    /// Show all members, who leads, and what is wrong
+    /// Show the health of the ensemble and of each member
     #[command(after_help = "\
 Exit codes:
   0  the members are healthy
-  1  no leader is in reach, or no member answers
-  3  the ensemble serves, but something is wrong with a member")]
+  1  there is no quorum, or no member responds
+  3  the ensemble is serving, but it is degraded")]
     Status(AskOptions),
-    /// Say why: a missed event, an expired session, a held lock, a changed znode, slow writes
+    /// Explain a missed event, an expiry, a lock or slow writes
     Explain {
         #[command(subcommand)]
         question: Question,
         #[command(flatten)]
         options: AskOptions,
     },
-    /// Show the sessions, addresses and paths that make the load
+    /// Show the busiest sessions, addresses and paths
     Top {
         /// What to rank by
         #[arg(long, default_value = "requests", value_parser = ["requests", "reads", "writes", "bytes", "errors", "events"])]
@@ -67,7 +67,7 @@ Exit codes:
         /// Seconds to look back, up to 600
         #[arg(long, value_name = "SECONDS", default_value = "10")]
         window: String,
-        /// Group paths by this many names
+        /// Group paths by their first DEPTH components
         #[arg(long, default_value = "2")]
         depth: String,
         /// Print once. Otherwise a terminal is redrawn every second, until Ctrl-C
@@ -76,7 +76,7 @@ Exit codes:
         #[command(flatten)]
         options: AskOptions,
     },
-    /// List the live or the ended sessions
+    /// List live or ended sessions
     Sessions {
         /// Only those of this IP address
         #[arg(long)]
@@ -93,7 +93,7 @@ Exit codes:
         /// List only those that have expired
         #[arg(long, conflicts_with = "user")]
         expired: bool,
-        /// Continue a list where it has ended
+        /// Show the next page, with the cursor from the previous one
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
         #[command(flatten)]
@@ -101,7 +101,7 @@ Exit codes:
     },
     /// List the locks, longest wait first
     Locks {
-        /// Continue a list where it has ended
+        /// Show the next page, with the cursor from the previous one
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
         #[command(flatten)]
@@ -112,7 +112,7 @@ Exit codes:
 /// The questions of `corral explain`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Question {
-    /// Why did this client get no event?
+    /// Why did this client not get an event?
     Event {
         /// The path that the event would name, with the client's chroot
         path: String,
@@ -131,7 +131,7 @@ pub(super) enum Question {
         /// Session id, such as 0x100000000000001
         id: String,
     },
-    /// Who holds this lock, and who waits?
+    /// Who holds this lock, and who is waiting for it?
     Lock {
         /// The parent of the lock's queue, or an ephemeral znode
         path: String,
@@ -143,15 +143,15 @@ pub(super) enum Question {
         /// Also list the changes below it
         #[arg(short, long)]
         recursive: bool,
-        /// Continue the list of changes where it has ended
+        /// Show the next page, with the cursor from the previous one
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
     },
     /// Why are writes slow?
     Writes,
-    /// Who has led, and when did members start or lose their leader?
+    /// When did the leader change, and when did members restart?
     Elections {
-        /// Continue the list where it has ended
+        /// Show the next page, with the cursor from the previous one
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
     },
@@ -287,8 +287,8 @@ async fn request(options: &AskOptions, target: &str) -> Result<Reply> {
     let exchange = async |address: &str| {
         let response = ask(address, target, &authorization, accept).await?;
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
-        let verdict =
-            header("corral-verdict").context("this is no AdminServer of Corral, or an older one")?;
+        let verdict = header("corral-verdict")
+            .context("this is not Corral's AdminServer, or its version is too old")?;
         let verdict = verdict.to_owned();
         let status = response.status().as_u16();
         // A member that cannot answer at all counts as the oldest.
@@ -308,10 +308,10 @@ async fn request(options: &AskOptions, target: &str) -> Result<Reply> {
 
     let old_replies = RefCell::new(Vec::new());
     let current = first_admin_server(options.server.as_deref(), async |address| {
-        let reply = timeout(ANSWER_WAIT, exchange(address)).await.context("no answer in time")??;
+        let reply = timeout(ANSWER_WAIT, exchange(address)).await.context("timed out")??;
         if reply.old_state.is_some() {
             old_replies.borrow_mut().push(reply);
-            bail!("its state may be old");
+            bail!("its data may be stale");
         }
         Ok(reply)
     })

@@ -20,7 +20,7 @@ use super::{EXIT_FAILURE, EXIT_USAGE};
 pub(super) fn run(mut options: BenchOptions) -> ExitCode {
     if is_tls_default() && !credentials(None).is_empty() {
         print_error(
-            "this command has no TLS, and would send CORRAL_AUTH in plain text: unset CORRAL_TLS to allow that",
+            "this command has no TLS, and would send CORRAL_AUTH in plain text: set CORRAL_TLS=false to allow that",
         );
         return ExitCode::from(EXIT_FAILURE);
     }

@@ -33,8 +33,8 @@ pub(super) fn check_writable(dirs: &[impl AsRef<Path>]) -> Result<(), String> {
     let list = shlex::try_join(closed.iter().map(String::as_str)).unwrap_or_default();
     let remedy = match is_in_image() {
         true => format!(
-            "use the image corral:drop-in without `user:`, which takes its folders over. Or give that user the \
-             mounted folders on the host: `chown -R {user}:{group} FOLDER`"
+            "use the image corral:drop-in without `user:`, which takes ownership of its directories. Or \
+             give that user the mounted directories on the host: `chown -R {user}:{group} DIR`"
         ),
         false => format!("run `mkdir -p {list} && chown -R {user}:{group} {list}`"),
     };

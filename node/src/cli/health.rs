@@ -105,7 +105,10 @@ async fn check_serving(port: WordPort<'_>) -> Result<String, String> {
                 // A single server never gives up, even while its disk hangs. And members with
                 // different data serve, because a restart would not cure them.
                 let own = if is_single { find_cause(port, "iown").await } else { None };
-                let cause = match own.filter(|cause| cause.contains("has not ended")) {
+                // The second text is that of older builds.
+                let is_stall =
+                    |cause: &String| cause.contains("been blocked") || cause.contains("has not ended");
+                let cause = match own.filter(is_stall) {
                     None => find_cause(port, "idif").await,
                     hang => hang,
                 };

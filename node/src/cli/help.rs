@@ -1,27 +1,38 @@
-//! Lists the commands by task, so that `corral --help` fits on one screen.
+//! Groups the commands in `corral --help` by task.
+use std::fmt::Write as _;
+
 use clap::Command;
 
 /// Each task with its commands.
-const TASKS: [(&str, &[&str]); 11] = [
+const TASKS: [(&str, &[&str]); 8] = [
     ("Run members", &["serve", "ensemble"]),
-    ("See what is wrong", &["status", "explain", "top", "sessions", "locks", "health", "word"]),
+    ("Troubleshoot", &["status", "explain", "top", "sessions", "locks", "health", "word"]),
     ("Read znodes", &["ls", "get", "stat", "tree", "find", "du", "watch"]),
     ("Change znodes", &["create", "set", "rm", "acl", "quota"]),
-    ("Get a subtree back", &["dump", "load", "copy"]),
-    ("Maintain members", &["member", "leader", "drain", "end-session", "level"]),
-    ("Back up and repair", &["backup", "restore", "recover"]),
-    ("Examine the data", &["digest", "inspect"]),
-    ("Replace ZooKeeper", &["migrate", "import", "compare", "export"]),
-    ("Measure", &["bench"]),
-    ("This program", &["help", "completions", "version"]),
+    ("Maintain the ensemble", &["member", "leader", "drain", "end-session", "level"]),
+    ("Back up and repair", &["backup", "restore", "recover", "dump", "load", "copy", "digest", "inspect"]),
+    ("Migrate from ZooKeeper", &["migrate", "import", "compare", "export"]),
+    ("Other commands", &["bench", "completions", "version", "help"]),
 ];
 
-/// Replaces clap's list, which has a line for each command.
+/// clap adds the command `help` only later.
+const ABOUT_HELP: &str = "Describe a command and its options";
+
+/// Replaces clap's list of commands, which has no groups.
 pub(super) fn list_by_task(command: Command) -> Command {
-    let style = *command.get_styles().get_literal();
-    let line = |(task, names): (&str, &[&str])| format!("  {task:20}{style}{}{style:#}", names.join("  "));
-    let list = TASKS.map(line).join("\n");
-    command.help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{list}{{after-help}}"))
+    let heading = *command.get_styles().get_header();
+    let literal = *command.get_styles().get_literal();
+
+    let mut list = String::new();
+    for (task, names) in TASKS {
+        let _ = write!(list, "\n\n{heading}{task}:{heading:#}");
+        for name in names {
+            let about = command.find_subcommand(name).and_then(Command::get_about);
+            let about = about.map_or_else(|| ABOUT_HELP.to_owned(), ToString::to_string);
+            let _ = write!(list, "\n  {literal}{name:13}{literal:#}{about}");
+        }
+    }
+    command.help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}{list}{{after-help}}"))
 }
 
 #[cfg(test)]
@@ -41,8 +52,11 @@ mod tests {
     }
 
     #[test]
-    fn help_fits_on_one_screen() {
+    fn each_command_is_described_on_one_line_of_a_terminal() {
         let help = crate::cli::definition().render_long_help().to_string();
-        assert!(help.lines().count() <= 24 && help.lines().all(|line| line.len() <= 80), "{help}");
+        assert!(help.contains("\n  serve        Run one member\n"), "{help}");
+
+        let long_lines = Vec::from_iter(help.lines().filter(|line| line.chars().count() > 80));
+        assert!(long_lines.is_empty(), "{long_lines:#?}");
     }
 }

@@ -81,7 +81,7 @@ async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
     let (address, levels) = first_admin_server(options.server.as_deref(), async |address| {
         let path = format!("{}/feature_level", options.url);
         let response = timeout(ANSWER_WAIT, get(address, &path, &authorization)).await;
-        Ok((address.to_owned(), response.context("no answer in time")??))
+        Ok((address.to_owned(), response.context("timed out")??))
     })
     .await?;
     // Only the member that has answered is asked to raise the level, because a request that is
@@ -97,7 +97,7 @@ async fn request(options: &LevelOptions) -> anyhow::Result<Value> {
             }
         }
     };
-    timeout(ANSWER_WAIT, answer).await.context("no answer in time").flatten().context(address)
+    timeout(ANSWER_WAIT, answer).await.context("timed out").flatten().context(address)
 }
 
 /// A leader that knows no newer level reports no obstacle, even if other members wait for one.
@@ -132,7 +132,7 @@ fn print_levels(answer: &Value, is_json: bool) -> anyhow::Result<()> {
 
 fn describe_member(member: &Value) -> String {
     let Some(silent_ms) = member["silent_ms"].as_u64() else {
-        return "has not called the leader, so its version is unknown".to_owned();
+        return "has not connected to the leader, so its version is unknown".to_owned();
     };
     let release = match member["release"].as_str().unwrap_or_default() {
         "" => "a version from before feature levels".to_owned(),
@@ -159,7 +159,7 @@ mod tests {
             member(0, "", Some(12_000)),
             "a version from before feature levels, supports levels up to 0, silent for 12 s"
         );
-        assert_eq!(member(0, "", None), "has not called the leader, so its version is unknown");
+        assert_eq!(member(0, "", None), "has not connected to the leader, so its version is unknown");
     }
 
     #[test]

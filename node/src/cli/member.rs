@@ -164,7 +164,7 @@ fn explain_reconfig_error(error: i32) -> String {
         (Code::ReconfigInProgress, "another reconfiguration is in progress"),
         (
             Code::NewConfigNoQuorum,
-            "no majority of the new voters is in sync: check that they run and that their peer ports can be reached",
+            "a majority of the new voters is not in sync: check that they run and that their peer ports can be reached",
         ),
         (
             Code::NoAuth,

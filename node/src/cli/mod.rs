@@ -14,8 +14,9 @@
 //! | a member's files (`consensus::offline`) | `restore`, [`recover`], [`inspect`], [`digest`] |
 //! | ZooKeeper's files and peer protocol ([`migration`]) | `import`, `export`, `migrate` |
 //!
-//! [`servers`] finds the members. Results go to standard output, and errors to standard error
-//! ([`output`]), each with a [`reason`]. A new command needs a task in [`help`].
+//! [`servers`] finds the members, with the user's [`defaults`]. Results go to standard output, and
+//! errors to standard error ([`output`]), each with a [`reason`]. A new command needs a task in
+//! [`help`].
 
 mod admin_client;
 mod ask;
@@ -23,6 +24,7 @@ mod backup;
 mod bench;
 mod container;
 mod data_dir;
+mod defaults;
 mod digest;
 mod dynamic_file;
 mod ensemble;
@@ -71,10 +73,11 @@ const EXIT_USAGE: u8 = 2;
 #[command(name = "corral", version = long_version(), arg_required_else_help = true, after_help = "\
 Examples:
   corral ensemble                   Start three members on this machine
-  corral status --server zoo1,zoo2  Show who leads, and what is wrong
-  corral explain znode /app/config  Say who changed or deleted a znode
-  corral help load                  Describe a command and its options
+  corral status                     Show the health of this host's ensemble
+  corral ls / --server zoo1,zoo2    List znodes from any host
+  corral explain znode /app/config  Show who changed or deleted a znode
 
+Defaults for servers, TLS and login are read from ~/.config/corral/client.env.
 Exit codes: 0 success, 1 failure, 2 invalid configuration or command line")]
 struct Cli {
     #[command(subcommand)]
@@ -117,7 +120,7 @@ certificate for it.")]
         #[arg(value_name = "HOST:PORT,…")]
         address: Option<String>,
 
-        /// The same as an option, as for the other commands
+        /// The same address, given as an option
         #[arg(short, long, value_name = "HOST:PORT,…", conflicts_with = "address")]
         server: Option<String>,
 
@@ -129,7 +132,7 @@ certificate for it.")]
         #[arg(long)]
         tls: bool,
     },
-    /// Send a four-letter word, such as `srvr` or `mntr`, to a member
+    /// Send a four-letter word, such as `srvr` or `mntr`
     Word {
         /// The four-letter word
         word: String,
@@ -138,7 +141,7 @@ certificate for it.")]
         #[arg(value_name = "HOST:PORT")]
         address: Option<String>,
 
-        /// The same as an option, as for the other commands
+        /// The same address, given as an option
         #[arg(short, long, value_name = "HOST:PORT", conflicts_with = "address")]
         server: Option<String>,
 
@@ -148,9 +151,9 @@ certificate for it.")]
     },
     /// List or change the members of a running ensemble
     Member(MemberOptions),
-    /// Print the leader, or move the leadership to a member
+    /// Print the leader, or transfer leadership to a member
     Leader(maintenance::LeaderOptions),
-    /// Move the leadership and the clients away from a member
+    /// Move clients and leadership away from a member
     Drain(maintenance::DrainOptions),
     /// End the session of a client, as if it had expired
     EndSession(maintenance::EndSessionOptions),
@@ -160,23 +163,23 @@ certificate for it.")]
     Level(level::LevelOptions),
     /// Save a backup of a running ensemble, once or on a schedule
     Backup(backup::BackupOptions),
-    /// Create the members of a new ensemble from a backup
+    /// Restore a backup into a stopped member
     Restore(backup::RestoreOptions),
-    /// Create the members of a new ensemble from the files of a stopped ZooKeeper
+    /// Import the data files of a stopped ZooKeeper
     Import(migration::import::ImportOptions),
-    /// Follow a running ZooKeeper ensemble, and take over with all its sessions
+    /// Take over a running ZooKeeper ensemble with its sessions
     Migrate(migration::migrate::MigrateOptions),
-    /// Compare the trees of two servers, of Corral or ZooKeeper
+    /// Compare the znodes of two Corral or ZooKeeper servers
     Compare(migration::compare::CompareOptions),
-    /// Write the data of a stopped member as files for ZooKeeper
+    /// Export a stopped member's data in ZooKeeper's format
     Export(migration::export::ExportOptions),
-    /// Repair a member with damaged data, or continue an ensemble with its last member
+    /// Repair a damaged member, or recover from a lost quorum
     Recover(recover::RecoverOptions),
     /// Print the log or the state in a data directory
     Inspect(inspect::InspectOptions),
-    /// Measure throughput and latency of Corral or ZooKeeper servers
+    /// Measure the throughput and latency of Corral or ZooKeeper
     Bench(::bench::BenchOptions),
-    /// Print the script with which a shell completes these commands
+    /// Print a completion script for a shell
     Completions {
         /// The shell
         shell: clap_complete::Shell,
@@ -250,7 +253,38 @@ fn print_usage(error: &clap::Error) -> ExitCode {
     ExitCode::from(EXIT_USAGE)
 }
 
+impl Command {
+    /// Whether it reads the user's file of defaults. That file must neither stop a member nor
+    /// affect its probes.
+    const fn reads_defaults(&self) -> bool {
+        match self {
+            Self::Health { address, server, .. } | Self::Word { address, server, .. } => {
+                address.is_some() || server.is_some()
+            }
+            Self::Ask(_)
+            | Self::Znode(_)
+            | Self::Member(_)
+            | Self::Leader(_)
+            | Self::Drain(_)
+            | Self::EndSession(_)
+            | Self::Digest(_)
+            | Self::Level(_)
+            | Self::Backup(_)
+            | Self::Compare(_)
+            | Self::Bench(_) => true,
+            _ => false,
+        }
+    }
+}
+
 fn run_command(command: Command) -> ExitCode {
+    if command.reads_defaults()
+        && let Err(error) = defaults::load()
+    {
+        output::print_error_of(Reason::Usage, format_args!("{error:#}"));
+        return ExitCode::from(EXIT_USAGE);
+    }
+
     match command {
         Command::Serve { zoo_cfg, check: true, .. } => serve::check(zoo_cfg.as_deref()),
         Command::Serve { zoo_cfg, until_stdin_ends, .. } => serve::run(zoo_cfg.as_deref(), until_stdin_ends),
@@ -343,7 +377,8 @@ mod tests {
 
     const INTRODUCTION: &str = "# Commands
 
-`make bless` writes this page from the help texts. Many commands share these options:
+`make bless` writes this page from the help texts. Many commands share these options, whose
+variables can also be [set in a file](security.md#credentials-for-commands):
 
 | option | meaning |
 |---|---|

@@ -62,6 +62,7 @@ fn start_and_load(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, String> {
     for Note { key, text: reason, kind } in &loaded.notes {
         match kind {
             NoteKind::Ignored => tracing::info!(key, reason, "configuration key has no effect"),
+            NoteKind::Repeated => tracing::info!(key, "configuration key is {reason}"),
             NoteKind::Unknown => tracing::warn!(key, reason, "unknown configuration key ignored"),
             NoteKind::Warning => tracing::warn!(key, reason, "check the configuration"),
         }
@@ -139,7 +140,7 @@ fn restart() -> ExitCode {
     flush_log();
     let mut arguments = std::env::args_os();
     let error = Command::new(arguments.next().unwrap_or_default()).args(arguments).exec();
-    print_failure(format_args!("cannot start anew ({error}): run the same command again"))
+    print_failure(format_args!("cannot restart ({error}): run the same command again"))
 }
 
 /// Moves the data of a stopped member aside, so that the leader can send its own.

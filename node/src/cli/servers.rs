@@ -1,7 +1,8 @@
 //! Finds the servers that a command addresses.
 //!
-//! All commands look in the same places: the option `--server`, then `$CORRAL_SERVER`, then the
-//! member that is configured on this host, and last the members of `corral ensemble`.
+//! All commands look in the same places: the option `--server`, then `CORRAL_SERVER` in the
+//! [`defaults`], then the member that is configured on this host, and last the members of
+//! `corral ensemble`.
 use std::io;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use tokio::time::timeout;
 
 use super::admin_client::{HTTPS, get, with_admin_port};
 use super::container::user::is_in_image;
+use super::defaults;
 use super::four_letter::{WordPort, with_client_port};
 use super::output::print_error;
 use super::own_address::{OwnAddress, check_own_file, is_installed, own_address, own_admin_address};
@@ -132,26 +134,26 @@ async fn identity_of(client_address: &str) -> Option<ServerIdentity> {
 async fn check_identity(named: ServerIdentity, client_address: &str, admin_address: &str) -> Result<()> {
     let advice = "name its AdminServer as `http://HOST:PORT`, or map that port to the same number";
     let response = timeout(DISCOVERY_WAIT, get(admin_address, "/", "ip")).await;
-    let response = response.context("no answer in time").flatten();
+    let response = response.context("timed out").flatten();
     let response = response.with_context(|| {
         format!("the AdminServer at {admin_address} (if its port is mapped, name it as `http://HOST:PORT`)")
     })?;
     let header = response.headers().get(ServerIdentity::HEADER).and_then(|value| value.to_str().ok());
     ensure!(
         header.and_then(ServerIdentity::parse).is_some_and(|found| named.is_served_by(found)),
-        "{admin_address} belongs to another server than {client_address}: {advice}"
+        "{admin_address} belongs to a different server than {client_address}: {advice}"
     );
     Ok(())
 }
 
 /// The advice in the error of [`no_answer`].
-pub(super) const NAME_OTHERS: &str = " Name others with --server.";
+pub(super) const NAME_OTHERS: &str = " Choose other servers with --server.";
 
 /// The error of a command that has tried all these servers.
 pub(super) fn no_answer(failures: Vec<(&str, anyhow::Error)>) -> anyhow::Error {
     let lines =
         Vec::from_iter(failures.into_iter().map(|(server, error)| format!("\n  {server}: {error:#}")));
-    let text = format!("no server answers, or each refuses.{NAME_OTHERS}{}", lines.concat());
+    let text = format!("no server could handle the request.{NAME_OTHERS}{}", lines.concat());
     Reason::Unreachable.with(text).into()
 }
 
@@ -173,7 +175,7 @@ pub(super) fn one_member(given: Option<String>) -> Result<OwnAddress> {
     if is_variable_ignored {
         let (OwnAddress::Plain(address) | OwnAddress::Secure(address)) = &found;
         print_error(format_args!(
-            "asking {address}: this command concerns one member, and ignores CORRAL_SERVER"
+            "using {address}: this command checks a single member, and ignores CORRAL_SERVER"
         ));
     }
     Ok(found)
@@ -182,12 +184,12 @@ pub(super) fn one_member(given: Option<String>) -> Result<OwnAddress> {
 /// Whether `$CORRAL_TLS` stands for `--tls` at the client ports that the user has named.
 pub(super) fn is_tls_default() -> bool {
     // A misspelled value must not send a password in plain text.
-    std::env::var("CORRAL_TLS").is_ok_and(|value| !matches!(value.trim(), "" | "false" | "0"))
+    defaults::get("CORRAL_TLS").is_some_and(|value| !matches!(value.trim(), "" | "false" | "0"))
 }
 
 /// The servers that the user has named. Scripts pass an empty text for a variable that is not set.
 pub(super) fn named(option: Option<&str>) -> Option<String> {
-    let texts = [option.map(str::to_owned), std::env::var("CORRAL_SERVER").ok()];
+    let texts = [option.map(str::to_owned), defaults::get("CORRAL_SERVER")];
     texts.into_iter().flatten().find(|text| !text.trim().is_empty())
 }
 
@@ -215,10 +217,10 @@ async fn admin_server_of(entry: &str) -> Result<String> {
         // Without a port the AdminServer may still answer, because a firewall may hide only the
         // client port.
         Err(error) if error.kind() == io::ErrorKind::TimedOut && client_address == entry => {
-            bail!("no answer in time")
+            bail!("timed out")
         }
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && client_address == entry => {
-            bail!("nothing listens there: the member is down, or its AdminServer is disabled")
+            bail!("connection refused: the member is down, or its AdminServer is disabled")
         }
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(error.into()),
         answer => answer.unwrap_or_default(),

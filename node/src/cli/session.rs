@@ -15,6 +15,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
 use super::admin_client::start_tls;
+use super::defaults;
 use super::login::log_in;
 use super::reason::{Reason, rejection};
 use super::servers::{ConnectString, no_answer};
@@ -46,7 +47,7 @@ pub(super) struct LoginOptions {
 /// The credentials of `--auth`, or else of `$CORRAL_AUTH`, which other users of this machine cannot
 /// read.
 pub(super) fn credentials(option: Option<&str>) -> String {
-    option.map(str::to_owned).or_else(|| std::env::var("CORRAL_AUTH").ok()).unwrap_or_default()
+    option.map(str::to_owned).or_else(|| defaults::get("CORRAL_AUTH")).unwrap_or_default()
 }
 
 /// Connects to a client port.
@@ -111,8 +112,9 @@ impl Servers {
         let mut failures = Vec::new();
         for server in (first..first + self.addresses.len()).map(|at| at % self.addresses.len()) {
             let address = &self.addresses[server];
-            let opened =
-                timeout(CONNECT_WAIT, self.open(address, resume)).await.context("no session in time");
+            let opened = timeout(CONNECT_WAIT, self.open(address, resume))
+                .await
+                .context("timed out while opening a session");
             match opened.and_then(|opened| opened) {
                 Ok(None) => return Ok(None),
                 Ok(Some(connection)) => return self.log_in(Session { connection, server }).await.map(Some),

@@ -309,7 +309,7 @@ def failed_member() -> None:
     address = HOSTS.split(",")[0]
     stranded, patient = session(connect(SHORT, address)), session(connect(LONG, address))
     ask(f"kill {address}")
-    explain("unknown", "session", patient, has=lambda it: "gives no answer" in it["text"])
+    explain("unknown", "session", patient, has=lambda it: "is not responding" in it["text"])
     explain("member_failed", "session", stranded)
 
 

@@ -39,7 +39,7 @@ const FRAME_HEADER_BYTES: usize = 24;
 pub(super) fn inject_disk_fault(ensemble: &mut Ensemble, rng: &mut Rng, id: usize) -> String {
     let (fault, path_part) = FAULTS[rng.usize(..FAULTS.len())];
     let description = format!("member {id}, {fault:?} of {path_part}");
-    let count_waits = || ensemble.log(id).matches("disk full: this member waits").count();
+    let count_waits = || ensemble.log(id).matches("disk full: waiting").count();
     let earlier_waits = count_waits();
     ensemble.set_disk_fault(id, Some((fault, path_part)));
     if matches!(fault, DiskFault::NoSpace) {

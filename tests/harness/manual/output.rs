@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 /// A busy machine causes further lines, and `corral status` then rightly says that writes are slow.
 pub(super) fn is_printed(shown: &str, printed: &str) -> bool {
     let printed = printed
-        .replace("the members are healthy, but writes are slow", "nothing is wrong")
+        .replace("Needs attention: writes are slow. All members are healthy, and", "Healthy:")
         .replace(" Also, writes are slow.", "");
     let mut printed = printed.lines().map(masked);
 
@@ -26,7 +26,7 @@ fn masked(line: &str) -> Vec<&str> {
     loop {
         let (replacement, after): (&[&str], _) = match rest {
             [] => return masked,
-            ["Member", _, "leads", after @ ..] => (&["LEADER"], after),
+            ["Member" | "member", _, "leads", after @ ..] => (&["LEADER"], after),
             ["entry", _, "of", "term", _, after @ ..] => (&["LOG-ID"], after),
             [_weekday, _day, _month, _year, _time, "GMT", after @ ..] => (&["TIME"], after),
             [date, time, after @ ..] if is_triple(date, '-') && is_triple(time, ':') => (&["TIME"], after),
@@ -68,7 +68,7 @@ mod tests {
     #[test]
     fn counts_other_members_and_the_order_must_be_equal() {
         assert!(!is_printed("1 voter can fail.", "0 voter can fail."));
-        assert!(!is_printed("Member 1 gives no answer.", "Member 2 gives no answer."));
+        assert!(!is_printed("Member 1 is not responding.", "Member 2 is not responding."));
         assert!(!is_printed("first\nsecond", "second\nfirst"));
     }
 }

@@ -49,6 +49,7 @@ impl Shell {
         bash.stdin(Stdio::piped()).stdout(terminal()).stderr(terminal());
         bash.env_remove("CORRAL_AUTH").env_remove("CORRAL_SERVER").env_remove("CORRAL_TLS");
         bash.env("PATH", path_with_corral(folder.path())).env("no_proxy", "*");
+        bash.env("XDG_CONFIG_HOME", "").env("CORRAL_CLIENT_CONFIG", "").env("HOME", folder.path());
         bash.env("ZOOCFGDIR", ensemble.directory(id));
 
         let shell = Self { process: bash.spawn().expect("run bash"), folder, replacements: Vec::new() };

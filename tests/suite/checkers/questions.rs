@@ -199,7 +199,7 @@ impl Incidents {
             });
             // A stall of the whole machine is a true cause too.
             let cause: &[_] = if *id == silent { &["silent"] } else { &["never_returned"] };
-            self.know(question, if text.contains("did not run") { &["member_failed"] } else { cause }, "");
+            self.know(question, if text.contains("was paused") { &["member_failed"] } else { cause }, "");
         }
         self.clients.extend([watcher, paused]);
     }

@@ -38,6 +38,6 @@ fn leader_survives_resets_and_its_kill_is_noticed() {
     clients.iter_mut().for_each(sync_and_write);
     let successor = ensemble.wait_for_leader();
     wait::until("the successor logs the cause", || {
-        ensemble.log(successor).contains("stopped, with a closed connection").then_some(())
+        ensemble.log(successor).contains("closed its connection").then_some(())
     });
 }

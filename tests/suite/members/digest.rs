@@ -114,7 +114,7 @@ fn killed_members_are_compared_after_replaying_their_logs() {
     }
     let running = compare_dirs(&data_dirs(&ensemble));
     assert_eq!(running.status.code(), Some(INCOMPLETE), "{}", output_text(&running));
-    assert!(output_text(&running).contains("runs: "), "{}", output_text(&running));
+    assert!(output_text(&running).contains("is running: "), "{}", output_text(&running));
     ensemble.kill_all();
     let output = compare_dirs(&data_dirs(&ensemble));
     let text = output_text(&output);

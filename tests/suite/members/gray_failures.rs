@@ -105,15 +105,15 @@ fn hung_disk_of_the_leader_is_named_and_another_member_takes_over() {
     ensemble.set_disk_fault(leader, Some((DiskFault::Hang, LOG_DISK)));
     write_through(&ensemble, &others);
 
-    wait_for_text(&ensemble, others[0], &["status"], &format!("{leader} has a disk that hangs"));
-    ensemble.wait_for_line(leader, &["WARN", "work is overdue", "fsync of the log's disk"]);
+    wait_for_text(&ensemble, others[0], &["status"], &format!("{leader} has a stalled disk"));
+    ensemble.wait_for_line(leader, &["WARN", "operation is blocked", "fsync of the log"]);
     wait_until_health_names_the_disk(&ensemble, leader, false);
     wait::until("another member led", || ensemble.leader().filter(|id| *id != leader));
     write_through(&ensemble, &others);
 
     ensemble.set_disk_fault(leader, None);
     write_through(&ensemble, &[leader]);
-    ensemble.wait_for_line(leader, &["overdue work has ended"]);
+    ensemble.wait_for_line(leader, &["blocked operation has completed"]);
 }
 
 #[test]
@@ -125,10 +125,10 @@ fn writes_that_wait_for_hung_disks_are_explained() {
     }
     client.send(&Op::set_data("/", b"", -1)).unwrap();
     let answer = ensemble.wait_for_verdict(1, &["explain", "writes"], "stuck");
-    assert!(answer.to_string().contains("an fsync of the log's disk has not ended"), "{answer:#}");
+    assert!(answer.to_string().contains("an fsync of the log disk has been blocked"), "{answer:#}");
     wait::until("the status said that writes wait", || {
         let text = ensemble.ask(1, &["status"])["text"].to_string();
-        (text.contains("so writes wait") || text.contains("no write succeeds")).then_some(())
+        (text.contains("so writes are blocked") || text.contains("No leader")).then_some(())
     });
 }
 
@@ -206,7 +206,7 @@ fn follower_that_cannot_forward_a_write_disconnects_its_clients_and_says_so() {
 
     let health = run_corral(&["health", &ensemble.address(follower).to_string()]);
     assert!(!health.status.success(), "{}", output_text(&health));
-    wait_for_text(&ensemble, leader, &["status"], "serves no clients");
+    wait_for_text(&ensemble, leader, &["status"], "is not serving clients");
 
     relay.restore();
     write_through(&ensemble, &[follower]);

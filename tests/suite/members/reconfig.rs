@@ -208,7 +208,7 @@ fn voter_that_a_quorum_needs_does_not_move_while_another_is_down() {
     ensemble.kill(ensemble.follower());
     ensemble.wait_until_serving();
     let (leader, moved) = (ensemble.wait_for_leader(), ensemble.follower());
-    ensemble.wait_for_line(leader, &["follower does not answer"]);
+    ensemble.wait_for_line(leader, &["follower is not responding"]);
     let mut client = open_as_super_user(&ensemble, leader);
     // The member answers under this name too, as a new host would.
     let line = ensemble.server_line(moved, "participant").replacen("127.0.0.1", "localhost", 1);
@@ -328,7 +328,7 @@ fn replaced_log_is_rejected_when_it_returns() {
     std::fs::rename(old, data).unwrap();
     ensemble.start_member(2);
     ensemble.start_member(3);
-    ensemble.wait_for_line(3, &["another log has replaced that of member 3"]);
+    ensemble.wait_for_line(3, &["member 3 has an outdated log"]);
     assert_eq!(ensemble.leader(), None);
     ensemble.stop(3);
     ensemble.start_member(1);

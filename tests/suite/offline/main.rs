@@ -84,7 +84,7 @@ async fn log_and_state_of_different_ensembles_are_rejected() {
         fs::rename(theirs.path("state"), ours.path("state")).unwrap();
         let error = ours.start_error().await;
         let expected =
-            "the log is of ensemble 0000000000000001, but the state is of ensemble 0000000000000b0b: ";
+            "the log belongs to ensemble 0000000000000001, but the state to ensemble 0000000000000b0b: ";
         assert!(error.starts_with(expected), "{error}");
     }
 }

@@ -178,7 +178,7 @@ impl Reconfigurer {
         if let Some(reason) = obstacle
             && log_limiter.allows(&"obstacle")
         {
-            warn!(%reason, "the server lines request other voters; the change waits");
+            warn!(%reason, "the server lines request a change of the voters, which is still pending");
         }
 
         let files = || view.files.iter().filter(|(id, _)| view.voters.contains(id));
@@ -186,7 +186,10 @@ impl Reconfigurer {
             && log_limiter.allows(&"files")
         {
             let files: Vec<String> = files().map(|(id, file)| format!("{id} has {file}")).collect();
-            warn!(files = files.join("; "), "server lines differ; they count when a majority has the same");
+            warn!(
+                files = files.join("; "),
+                "the members' server lines differ; they take effect when a majority agrees"
+            );
         }
 
         for (observer, address) in &view.requests {

@@ -238,7 +238,9 @@ impl Reconfigurer {
         }
 
         if !self.majority_answers_at(&membership, wanted).await {
-            return Err(ReconfigError::Rejected("no majority of the voters answers at the new addresses"));
+            return Err(ReconfigError::Rejected(
+                "a majority of the voters is not reachable at the new addresses",
+            ));
         }
         if !new.is_empty() {
             // First as learners with their new addresses, so that they catch up before any quorum

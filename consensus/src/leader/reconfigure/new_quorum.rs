@@ -80,7 +80,7 @@ impl Reconfigurer {
                 return Ok(());
             }
             if is_overdue {
-                return Err(ReconfigError::Rejected("no majority of the new voters is in sync"));
+                return Err(ReconfigError::Rejected("a majority of the new voters is not in sync"));
             }
             sleep(CHECK_INTERVAL).await;
         }

@@ -47,7 +47,7 @@ pub(super) enum Obstacle {
     TooFewVoters,
     #[error("the new voters {0:?} are not in sync")]
     NotInSync(Vec<u64>),
-    #[error("no majority of the new voters has the same server lines")]
+    #[error("a majority of the new voters does not have the same server lines yet")]
     NewVotersDisagree,
 }
 

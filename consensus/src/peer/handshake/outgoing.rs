@@ -45,7 +45,7 @@ impl Service<Uri> for Connector {
             let stream = within_time_limit(handshake.connect(stream, host)).await.map_err(|error| {
                 let reason = error.to_string();
                 if log_limiter.allows(&(peer, reason.clone())) {
-                    warn!(%peer, host, reason, "handshake with a peer failed: the next call tries again");
+                    warn!(%peer, host, reason, "handshake with a peer failed; will retry");
                 }
                 ConnectionFailure::Handshake(reason)
             })?;

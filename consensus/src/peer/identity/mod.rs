@@ -145,7 +145,7 @@ impl IdentityCheck {
             if self.log_limiter.allows(&MemberId::new(from)) {
                 warn!(
                     peer = from, ensemble = %own, caller_ensemble,
-                    "rejected a call from a member of another ensemble; check the peer addresses of both"
+                    "rejected a request from a member of another ensemble; check the peer addresses of both"
                 );
             }
         }
@@ -205,7 +205,7 @@ impl IdentityCheck {
         }
         if from == member {
             return Err(Status::not_found(format!(
-                "member {from} has called itself: check for a copied `myid`, and the peer addresses"
+                "member {from} has connected to a peer with its own id: check for a copied `myid`, and the peer addresses"
             )));
         }
         Ok((from, cluster_id_of(metadata)?))
@@ -234,7 +234,7 @@ impl IdentityCheck {
         incarnations.raise(caller, incarnation);
         if incarnation < incarnations.of(caller) {
             return Err(Status::permission_denied(format!(
-                "another log has replaced that of member {caller}"
+                "member {caller} has an outdated log, which a newer one has replaced"
             )));
         }
 
@@ -257,7 +257,7 @@ impl IdentityCheck {
         if self.log_limiter.allows(&caller) {
             warn!(
                 peer = from,
-                "two processes call as this peer; rejecting the one that is not at its address"
+                "two processes claim to be this peer; rejecting the one that is not at its address"
             );
         }
         Err(Status::permission_denied(format!(

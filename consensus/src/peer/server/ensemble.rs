@@ -78,7 +78,7 @@ impl Ensemble for PeerService {
     ) -> Result<Response<peer::StandingReply>, Status> {
         let from = self.record_call(&request)?;
         if self.parts.disk_limit.is_own_disk_full() {
-            return Err(Status::resource_exhausted("this member waits for disk space"));
+            return Err(Status::resource_exhausted("this member is waiting for disk space"));
         }
 
         // From the metrics: Raft may wait for the disk, and a silent member counts as stopped.

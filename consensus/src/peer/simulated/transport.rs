@@ -110,7 +110,7 @@ impl PeerConnection for SimConnection {
             connection.was_answered.fetch_or(answer.is_ok(), Ordering::Relaxed);
             answer.inspect_err(|_| *connection.open.lock() = None)
         };
-        Box::pin(async move { timeout(limit, sending).await.unwrap_or(Err("no answer in time".into())) })
+        Box::pin(async move { timeout(limit, sending).await.unwrap_or(Err("timed out".into())) })
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) fn review(
     config: &Config,
     host: &dyn HostEnvironment,
 ) -> Result<Vec<Note>, ConfigError> {
-    let advice = "this variable is not used, so this member serves alone: set ZOO_MY_ID and ZOO_SERVERS";
+    let advice = "this variable is not used, so this member runs as a standalone server: set ZOO_MY_ID and ZOO_SERVERS";
     let ids = ID_VARIABLES.into_iter().filter(|name| config.standalone && variables.get(name).is_some());
     let mut notes = Vec::from_iter(ids.map(|name| Note::new(NoteKind::Warning, name, advice)));
     if variables.get("ZOO_DATA_DIR").is_some() {
@@ -35,8 +35,9 @@ pub(super) fn review(
 
         if let Some(folder) = old_data.filter(|_| !has_data) {
             return Err(ConfigError::general(format!(
-                "{} holds data of ZooKeeper, but this member would begin empty in {}: set ZOO_DATA_DIR and \
-                 ZOO_DATA_LOG_DIR to the folders of ZooKeeper's snapshots and logs, or remove that mount",
+                "{} contains ZooKeeper data, but this member would begin empty in {}: set ZOO_DATA_DIR and \
+                 ZOO_DATA_LOG_DIR to the directories of ZooKeeper's snapshots and logs, or remove that \
+                 mount",
                 folder.display(),
                 own[0].display()
             )));

@@ -16,13 +16,19 @@ use std::path::{Path, PathBuf};
 use variables::ContainerVariables;
 
 use super::java_flags::JavaFlags;
-use super::{ConfigError, HostEnvironment, LoadedConfig, ZooKeeperConfig, load_text, read_error};
+use super::{
+    ConfigError, HostEnvironment, LoadedConfig, Note, NoteKind, ZooKeeperConfig, load_text, read_error,
+};
 
 /// Where other images read a mounted `zoo.cfg`.
 const OTHER_FILES: [&str; 2] = ["/opt/bitnami/zookeeper/conf/zoo.cfg", "/opt/zookeeper-3.4.13/conf/zoo.cfg"];
 
 /// What messages call the text that the variables give.
 const GENERATED_FILE: &str = "zoo.cfg from the environment";
+
+/// The warning for a start with neither a file nor a variable.
+const NO_CONFIGURATION: &str = "no configuration found: running a standalone server on all interfaces, with \
+                                its data in the default `dataDir`. To change that, use `corral serve ZOO_CFG`";
 
 /// The link to ZooKeeper's configuration, which Corral's package makes if it finds one.
 pub const ZOOKEEPER_LINK: &str = "/etc/corral/zookeeper";
@@ -54,8 +60,11 @@ pub fn load(host: &dyn HostEnvironment) -> Result<LoadedConfig, ConfigError> {
     let mut loaded = load_text(&text, Path::new(GENERATED_FILE), flags, host)?;
     if let Some(name) = variables.unread_servers().filter(|_| loaded.config.standalone) {
         return Err(ConfigError::general(format!(
-            "{name} is not supported, and this member would serve alone: name the members in ZOO_SERVERS"
+            "{name} is not supported, and this member would run as a standalone server: name the members in ZOO_SERVERS"
         )));
+    }
+    if !variables.has_effect() {
+        loaded.notes.push(Note::new(NoteKind::Warning, "zoo.cfg", NO_CONFIGURATION));
     }
     loaded.notes.extend(variables.unread()?);
     loaded.notes.extend(leftovers::review(&variables, &loaded.config, host)?);

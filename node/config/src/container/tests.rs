@@ -63,7 +63,7 @@ fn leftovers_of_other_images_are_named() {
     check(&[mount, ("/data/state/CURRENT", "")], &["the data is not on this mount"]);
     check(&[mount, old_data], &["would begin empty in /data: set ZOO_DATA_DIR"]);
     check(&[mount, old_data, ("/data/state/CURRENT", "")], &["member: 1"]);
-    check(&[("MY_ID", "3")], &["serves alone: set ZOO_MY_ID"]);
+    check(&[("MY_ID", "3")], &["runs as a standalone server: set ZOO_MY_ID"]);
     check(&[("ZOOKEEPER_SERVERS", "server.1=zookeeper:2888:3888")], &["rename it"]);
 }
 

@@ -38,14 +38,14 @@ pub async fn accept(
     secrets: &[Secret],
 ) -> io::Result<()> {
     if read(stream).await? != MAGIC {
-        return Err(io::Error::other("the caller does not prove the secret in `corral.peerSecretFile`"));
+        return Err(io::Error::other("the peer has not proved the secret in `corral.peerSecretFile`"));
     }
     let nonces = [read(stream).await?, rand::random()];
     stream.write_all(&nonces[1]).await?;
     let received: Block = read(stream).await?;
     let secret = secrets.iter().find(|secret| proof(secret, "caller", &nonces).ct_eq(&received).into());
-    let secret = secret
-        .ok_or_else(|| io::Error::other("the caller has another secret than `corral.peerSecretFile`"))?;
+    let secret =
+        secret.ok_or_else(|| io::Error::other("the peer's secret does not match `corral.peerSecretFile`"))?;
     stream.write_all(&proof(secret, "callee", &nonces)).await
 }
 

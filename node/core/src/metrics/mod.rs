@@ -66,6 +66,8 @@ pub struct Metrics {
     pub histories_aside: Gauge,
     /// The paths of all data that this member has moved aside. Only `corral status` shows them.
     pub folders_aside: Mutex<Vec<String>>,
+    /// When a backup from this member was last saved, in Unix milliseconds. The console shows it.
+    pub last_backup: Mutex<Option<i64>>,
     /// 1 while the ZooKeeper ensemble that Corral has replaced serves again.
     pub zookeeper_serves: Gauge,
     /// 1 while an operator drains this member.
@@ -145,7 +147,7 @@ impl Metrics {
             ),
             Sample {
                 name: "corral_members_differ",
-                help: "1 while this member knows of members with another history or other data",
+                help: "1 while this member knows of members with a diverged log or different data",
                 value: Value::Level(self.members_differ.get()),
             },
             Sample {

@@ -1,4 +1,5 @@
 //! Records the figures of each second, and the rare events of this member.
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -154,12 +155,27 @@ pub struct Series {
     pub seconds: Ring<Second>,
     /// What has happened to this member.
     pub events: Ring<MemberEvent>,
+    /// Copies of the other voters' figures, so that their plots outlive them.
+    pub peers: BTreeMap<MemberId, Ring<Second>>,
+    /// The size of the ring for each of them.
+    peer_bytes: usize,
 }
 
 impl Series {
     pub(super) fn new(share: usize) -> Self {
         let hour = SERIES_SECONDS_MAX * size_of::<Second>();
-        Self { seconds: Ring::new(hour.min(share / 2)), events: Ring::new(share / 32) }
+        Self {
+            seconds: Ring::new(hour.min(share / 2)),
+            events: Ring::new(share / 32),
+            peers: BTreeMap::new(),
+            peer_bytes: hour.min(share / 8),
+        }
+    }
+
+    /// Adds figures of another member, which follow those that were added before.
+    pub fn add_peer_seconds(&mut self, peer: MemberId, seconds: Vec<Second>) {
+        let ring = self.peers.entry(peer).or_insert_with(|| Ring::new(self.peer_bytes));
+        seconds.into_iter().for_each(|second| ring.push(second));
     }
 }
 

@@ -163,7 +163,7 @@ fn warn_of_expired_anchors(port: &str, context: &TlsContext) {
             port,
             subject,
             count,
-            "trusted certificates are outside their dates: they still count, as in Java"
+            "trusted certificates have expired or are not valid yet; they are still trusted, as in Java"
         );
     }
 }

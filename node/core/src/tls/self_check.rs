@@ -44,7 +44,7 @@ pub(super) enum Check {
 pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) -> Vec<Defect> {
     let (own, trust) = (&context.chain[0], context.trust());
     let rejected = |result: Result<(), CertificateError>| {
-        result.err().map(|error| format!("the own certificate would be rejected: {}", explain(&error)))
+        result.err().map(|error| format!("this member's certificate would be rejected: {}", explain(&error)))
     };
     // A certificate in the trust store needs no purpose.
     let is_anchor = trust.is_some_and(|trust| trust.anchors.contains(own));
@@ -64,7 +64,7 @@ pub(super) fn defects(context: &TlsContext, audience: &Audience, now: UnixTime) 
         results.extend([
             purpose(Purpose::Client),
             (Check::Chain, trust.and_then(|trust| rejected(trust.validate(&context.chain, None, now)))),
-            (Check::Name, unnamed.map(|host| format!("the own certificate names {names}, not {host}"))),
+            (Check::Name, unnamed.map(|host| format!("this member's certificate names {names}, not {host}"))),
         ]);
     }
     results.into_iter().filter_map(|(check, reason)| Some(Defect { check, reason: reason? })).collect()
@@ -88,5 +88,5 @@ pub(super) fn risky_change(old: &TlsContext, new: &TlsContext) -> Option<String>
         |context: &TlsContext| context.trust().is_some_and(|trust| trust.path(&context.chain).is_ok());
     let has_other_issuer = old.chain[0].issuer_name_hash() != new.chain[0].issuer_name_hash();
     (old.chain != new.chain && !is_trusted(new) && (is_trusted(old) || has_other_issuer))
-        .then(|| "it has another issuer than before, or the key store lacks an intermediate".to_owned())
+        .then(|| "its issuer has changed, or the key store lacks an intermediate".to_owned())
 }

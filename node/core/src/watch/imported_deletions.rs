@@ -24,7 +24,7 @@ pub(crate) fn read(data_dir: &Path) -> ImportedDeletions {
         if error.kind() != ErrorKind::NotFound {
             tracing::warn!(
                 file = %file.display(), %error,
-                "cannot read ZooKeeper's last deletions: listeners that return from there will not hear of them"
+                "cannot read ZooKeeper's last deletions: persistent watchers that reconnect from ZooKeeper will miss them"
             );
         }
         ImportedDeletions::default()

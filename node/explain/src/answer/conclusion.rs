@@ -10,6 +10,8 @@ pub struct Conclusion {
     pub verdict: &'static str,
     /// How good the news is.
     pub tone: Tone,
+    /// The state of the ensemble in a few words. `text` begins with them, followed by a colon.
+    pub headline: Option<&'static str>,
     /// The verdict in a sentence.
     pub text: String,
     /// The facts on which it rests.
@@ -47,7 +49,7 @@ pub struct Evidence {
 impl Conclusion {
     /// A conclusion without evidence and advice.
     pub fn new(verdict: &'static str, tone: Tone, text: impl Into<String>) -> Self {
-        Self { verdict, tone, text: text.into(), evidence: Vec::new(), advice: Vec::new() }
+        Self { verdict, tone, headline: None, text: text.into(), evidence: Vec::new(), advice: Vec::new() }
     }
 
     /// The records cannot decide, for this reason.
@@ -57,8 +59,8 @@ impl Conclusion {
 
     /// The question is about the present, and this member's state may be old.
     pub(crate) fn old_state() -> Self {
-        Self::unknown("the member that was asked cannot tell what has happened since").advise(
-            "Name all members with `--server`, so that one that serves answers. `corral status` shows them.",
+        Self::unknown("the queried member has no current data").advise(
+            "List all members in `--server`, so that a healthy one can answer. `corral status` shows their health.",
         )
     }
 

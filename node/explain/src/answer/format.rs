@@ -30,6 +30,14 @@ pub(crate) fn counted(count: usize, noun: &str) -> String {
 
 /// The heading for a key of the JSON.
 pub fn label(key: &str) -> String {
+    // These keys are released, and say less than a heading should.
+    let key = match key {
+        "sync_ms" => "fsync",
+        "log_sync_ms" => "log_fsync",
+        "memory_bytes" | "state_bytes" => "data_size",
+        "state_limit_bytes" => "data_size_limit",
+        other => other,
+    };
     key.trim_end_matches("_ms").trim_end_matches("_bytes").replace("_per_second", "/s").replace('_', " ")
 }
 

@@ -41,6 +41,9 @@ impl Answer {
                 Block::Fields { name, fields } => {
                     answer[*name] = object(fields.iter().map(|(key, it)| (*key, it)));
                 }
+                Block::Tiles(tiles) => {
+                    answer["totals"] = object(tiles.iter().map(|tile| (tile.name, &tile.value)))
+                }
                 Block::Code { name, text } => answer[*name] = json!(text),
                 Block::Plots(plots) => answer["series"] = series(plots),
                 Block::Panel(_) | Block::Tree(_) | Block::Links(_) | Block::Choices(..) | Block::Form(_) => {}

@@ -17,6 +17,8 @@ pub use conclusion::{Conclusion, Evidence, Tone};
 pub struct Answer {
     /// The heading.
     pub title: String,
+    /// The znode that the heading names. A page links each of its ancestors.
+    pub path: Option<ZnodePath>,
     /// The words after `corral` that give the same answer in a terminal.
     pub command: Vec<String>,
     /// Pages and forms that change the question. They stand before the conclusion.
@@ -80,6 +82,8 @@ pub enum Block {
         /// The text to show.
         text: String,
     },
+    /// The totals at the top of the overview.
+    Tiles(Vec<Tile>),
     /// Figures over time.
     Plots(Plots),
     /// A group of blocks.
@@ -92,6 +96,17 @@ pub enum Block {
     Choices(Vec<(String, Link)>, Link),
     /// Inputs with a button.
     Form(Form),
+}
+
+/// One prominent figure.
+#[derive(Clone, Debug)]
+pub struct Tile {
+    /// The key in the JSON.
+    pub name: &'static str,
+    /// The current value.
+    pub value: Cell,
+    /// Its recent values, oldest first. Without any, the tile has no plot.
+    pub trend: Vec<Option<f32>>,
 }
 
 /// Blocks that a page shows under one heading. Fields in it are notes, shown without their keys.
@@ -224,6 +239,11 @@ impl Answer {
         Self { title: title.into(), command, ..Self::default() }
     }
 
+    /// An empty answer with the path of a znode as its title.
+    pub(crate) fn about(path: &ZnodePath, command: &[&str]) -> Self {
+        Self { path: Some(path.clone()), ..Self::new(path.to_string(), command) }
+    }
+
     /// Adds a table.
     pub(crate) fn add_table(&mut self, name: &'static str, columns: &[&str], rows: Vec<Vec<Cell>>) {
         let columns = columns.iter().map(|column| (*column).to_owned()).collect();
@@ -259,7 +279,7 @@ impl std::fmt::Display for OldState {
         let (age, time) = (format::millis(self.now - time), format::time(time));
         write!(
             f,
-            "The state of member {member} may be {age} old: its last change is from {time}, and no leader confirms it."
+            "The data of member {member} may be stale: no leader has confirmed it, and its last update was {age} ago, at {time}."
         )
     }
 }

@@ -26,12 +26,12 @@ impl Answer {
                 Block::Code { name, text } => {
                     parts.push(format!("{}\n{}", heading(name), visible_lines(text)));
                 }
-                Block::Plots(_) | Block::Panel(_) | Block::Tree(_) => {}
+                Block::Tiles(_) | Block::Plots(_) | Block::Panel(_) | Block::Tree(_) => {}
                 Block::Links(_) | Block::Choices(..) | Block::Form(_) => {}
             }
         }
         let cursor = self.next.iter().flat_map(|next| &next.parameters).find(|(name, _)| *name == "after");
-        parts.extend(cursor.map(|(_, after)| format!("There is more: --after {}", visible(after))));
+        parts.extend(cursor.map(|(_, after)| format!("Next page: --after {}", visible(after))));
         parts.extend(self.caveats().iter().map(|caveat| visible(caveat)));
         parts.join("\n\n") + "\n"
     }
@@ -40,8 +40,11 @@ impl Answer {
     pub fn caveats(&self) -> Vec<String> {
         let missing = self.source.missing.iter();
         let missing =
-            missing.map(|(member, reason)| format!("Without the records of member {member}: {reason}."));
-        let partial = self.source.is_partial.then(|| "A limit has ended the search early.".to_owned());
+            missing.map(|(member, reason)| format!("The records of member {member} are missing: {reason}."));
+        let partial = self
+            .source
+            .is_partial
+            .then(|| "The search reached its limit, so the result is incomplete.".to_owned());
         // The list of members says it in its own words.
         missing.filter(|_| self.command != ["status"]).chain(partial).collect()
     }

@@ -60,9 +60,9 @@ pub(super) fn of_all(roster: &Roster) -> Vec<(MemberId, Finding)> {
 /// The finding of a member that gives no answer.
 fn silence(roster: &Roster, id: MemberId, error: &InspectError) -> Finding {
     if let InspectError::Rejected(reason) = error {
-        let remedy = "A member that rejects calls runs: ask it with `--server`. If it has another ensemble, check \
-                      the addresses. Compare the data of both sides before you stop or empty either.";
-        let text = format!("rejects the member that was asked: {reason}");
+        let remedy = "Check the addresses in the server lines, and query the other member with `--server`. \
+                      Compare the data on both sides before you stop or wipe either.";
+        let text = format!("rejects this member: {reason}");
         return Finding { health: "rejects", tone: Tone::Bad, text, remedy: remedy.to_owned() };
     }
 
@@ -86,19 +86,20 @@ fn silence(roster: &Roster, id: MemberId, error: &InspectError) -> Finding {
     let link = WorkKind::OneWayLink(id);
     if let Some(millis) = overdue.filter(|(kind, _)| *kind == link).map(|(_, millis)| *millis).max() {
         let (health, fault, tone, remedy) = describe_overdue(link);
-        let text =
-            format!("{fault}: its calls arrive, but calls to it have failed for {}", format::millis(millis));
+        let duration = format::millis(millis);
+        let text = format!("{fault}: connections to it have failed for {duration}, because {error}");
         return Finding { health, tone, text, remedy: remedy.to_owned() };
     }
     if let InspectError::Unreachable(failure) = error {
         return unreachable(failure);
     }
 
-    let remedy = "Start a member that does not answer. If it runs, read its log and check its peer port.";
+    let remedy =
+        "Start the members that are down. If they are running, read their logs and check their peer ports.";
     Finding {
         health: "no answer",
         tone: Tone::Bad,
-        text: format!("gives no answer: {error}"),
+        text: format!("is not responding: {error}"),
         remedy: remedy.to_owned(),
     }
 }
@@ -126,20 +127,21 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     };
     let (bad, warning) = (Tone::Bad, Tone::Warning);
     let free_space = "Delete znodes or other files, or enlarge the disk. No restart is needed.";
-    let disk = "Check the disk of the log, and what else writes to it.";
+    let disk = "Check the disk of `dataLogDir`, and what else writes to it.";
     let memory_share = state.memory_max.map_or(0, |max| state.memory * 100 / max.max(1));
     let sync = state.stage(WriteStage::Sync);
     let certificate_left = state.certificate_seconds_left.unwrap_or(i64::MAX);
 
-    let text = "has a new log, like a majority of the voters: acknowledged writes may be lost";
+    let text = "has lost its log, as has a majority of the voters: acknowledged writes may be lost";
     let remedy =
         "Stop all members, and run `corral recover --force-new-ensemble` on the one with the newest data.";
     let remedy = state.hindrance.as_ref().map_or(remedy, |(_, remedy)| remedy);
     check(state.is_majority_lost, LOGS_LOST, bad, text, remedy);
     for peer in &state.other_history {
-        let text = format!("has another history than member {peer}: a disk was restored or copied");
-        let remedy = "A leader replaces the history of a minority. If all voters run and none leads, stop them, and \
-                      choose one with `corral recover --force-new-ensemble`.";
+        let text = format!("has diverged from member {peer}: a disk was restored or copied");
+        let remedy = "Start all voters; the leader then replaces the data of a diverged minority. If no \
+                      leader is elected, stop them, and choose one with `corral recover \
+                      --force-new-ensemble`.";
         check(true, "other history", bad, &text, remedy);
     }
     let remedy =
@@ -148,29 +150,29 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         state.other_data.contains(&state.id),
         "data differs",
         bad,
-        "has other data than the majority",
+        "has data that differs from the majority's",
         remedy,
     );
     // Older builds name no member.
     let is_unnamed = state.members_differ && state.other_history.is_empty() && state.other_data.is_empty();
     check(is_unnamed, "data differs", bad, "has found that the members have different data", remedy);
-    let text = "sees that the old ZooKeeper ensemble serves again";
+    let text = "has detected that the old ZooKeeper ensemble is serving again";
     check(state.zookeeper_serves, "split brain", bad, text, "Stop ZooKeeper: see docs/migration.md.");
-    check(state.is_disk_full, "disk full", bad, "waits for disk space", free_space);
+    check(state.is_disk_full, "disk full", bad, "is waiting for disk space", free_space);
     // A write that waits for space is not a fault of the disk.
     for (kind, millis) in state.overdue.iter().filter(|_| !state.is_disk_full) {
         let (health, fault, tone, remedy) = describe_overdue(*kind);
-        let text = format!("{fault}: {} has not ended for {}", kind.subject(), format::millis(*millis));
+        let text = format!("{fault}: {} has been blocked for {}", kind.subject(), format::millis(*millis));
         if *kind == WorkKind::ClientWrite && state.leader.is_some() && !state.serves_writes {
             let remedy =
                 "Check that large packets pass between the members. `corral explain writes` shows more.";
-            check(true, health, bad, &format!("serves no clients, and {text}"), remedy);
+            check(true, health, bad, &format!("is not serving clients, and {text}"), remedy);
         } else {
             check(true, health, tone, &text, remedy);
         }
     }
-    let remedy = "Wait for the snapshot, whose progress is in the member's log. A restart begins it again.";
-    check(state.receives_snapshot, "snapshot", warning, "receives a snapshot from the leader", remedy);
+    let remedy = "Wait for the transfer; the member's log shows its progress. A restart would start it over.";
+    check(state.receives_snapshot, "snapshot", warning, "is receiving a snapshot from the leader", remedy);
     let is_explained = state.hindrance.is_some() || state.is_majority_lost;
     if let Some((cause, remedy)) = state.hindrance.as_ref().filter(|_| !state.is_majority_lost) {
         let (health, tone) = match state.leader {
@@ -184,9 +186,9 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         ("is unknown to the other members", "Add it with `corral member add LINE`, or stop it.");
     check(state.is_excluded && !state.receives_snapshot && !is_explained, EXCLUDED, bad, text, remedy);
     let remedy = match state.is_stuck() {
-        true => "A leader needs a majority of the voters whose disks and threads work.",
+        true => "Repair the stalled members: an election needs a majority of working voters.",
         false => {
-            "A leader needs a majority of the voters. Check that they run and reach each other's peer ports."
+            "Check that a majority of the voters is running, and that they can reach each other's peer ports."
         }
     };
     check(
@@ -197,18 +199,21 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         remedy,
     );
     if let Some(caller) = state.foreign_caller.filter(|_| !is_explained) {
-        let text = format!("is called by member {caller} of another ensemble: both ensembles may serve");
+        let text = format!(
+            "receives requests from member {caller} of another ensemble: both ensembles may be serving"
+        );
         let remedy = "If members have returned after a forced new ensemble, stop them. Otherwise correct their server lines.";
         check(true, "other ensemble", warning, &text, remedy);
     }
-    let text = "has moved a history aside: it may have acknowledged writes that the ensemble has lost";
+    let text =
+        "has moved its diverged data aside: it may contain acknowledged writes that the ensemble has lost";
     let remedy = "Save what you need from `diverged-*` in its `dataDir` and `dataLogDir`, and delete both: see docs/recovery.md.";
     check(state.has_history_aside, "writes lost", warning, text, remedy);
     check(
         state.is_lagging && !state.receives_snapshot,
         "lagging",
         bad,
-        "has lacked committed entries for longer than syncLimit",
+        "has lagged behind the leader for longer than syncLimit",
         disk,
     );
     let is_catching_up = state.leader.is_some()
@@ -216,19 +221,25 @@ fn findings(state: &MemberState) -> Vec<Finding> {
         && !state.is_excluded
         && !state.is_lagging
         && state.overdue.is_empty();
-    let remedy = "Stop no other member until this one has caught up.";
-    check(is_catching_up, "catching up", warning, "is catching up, and serves no clients yet", remedy);
-    let remedy = "A member with a new log votes when it has reached all other voters. Replace no other disk.";
-    check(state.lacks_vote && !is_explained, "no vote", warning, "has a new log, and no vote yet", remedy);
+    let remedy = "Do not stop another member until this one has caught up.";
+    check(is_catching_up, "catching up", warning, "is catching up, and is not serving clients yet", remedy);
+    let remedy = "Make sure that all other voters are up: a member with a new log cannot vote before it has reached them. Do not replace another disk until then.";
+    check(
+        state.lacks_vote && !is_explained,
+        "no vote",
+        warning,
+        "has a new log, and cannot vote yet",
+        remedy,
+    );
     let remedy = "After the maintenance, restart the member or run `corral drain --undo MEMBER`.";
     check(
         state.is_draining,
         "draining",
         warning,
-        "is draining: it sends clients to the other members",
+        "is draining: its clients are moving to the other members",
         remedy,
     );
-    let text = format!("has a low disk: {} are free", Cell::Bytes(state.disk_free.unwrap_or_default()));
+    let text = format!("is low on disk space: {} free", Cell::Bytes(state.disk_free.unwrap_or_default()));
     check(state.is_disk_low && !state.is_disk_full, "disk low", warning, &text, free_space);
     let text = format!("uses {memory_share} % of its memory limit");
     check(state.lacks_memory(), "memory", warning, &text, "Delete znodes, or raise `corral.memoryMaxMiB`.");
@@ -251,11 +262,11 @@ fn findings(state: &MemberState) -> Vec<Finding> {
 
 /// The words for the table, the fault, its tone and its remedy.
 fn describe_overdue(kind: WorkKind) -> (&'static str, &'static str, Tone, &'static str) {
-    let disk = "Check that disk and its controller or volume. Stop no other member meanwhile.";
+    let disk = "Check that disk and its controller or volume. Do not stop another member in the meantime.";
     match kind {
-        WorkKind::LogSync | WorkKind::StateWrite => ("disk hangs", "has a disk that hangs", Tone::Bad, disk),
+        WorkKind::LogSync | WorkKind::StateWrite => ("disk hangs", "has a stalled disk", Tone::Bad, disk),
         WorkKind::RaftThread => {
-            let remedy = "Check the CPU limit of the member and swapping. If that lasts, restart the member.";
+            let remedy = "Check the member's CPU limit, and whether its host is swapping. If the problem persists, restart the member.";
             ("blocked", "has a blocked thread", Tone::Bad, remedy)
         }
         WorkKind::OneWayLink(_) => {
@@ -263,12 +274,12 @@ fn describe_overdue(kind: WorkKind) -> (&'static str, &'static str, Tone, &'stat
             ("one-way link", "has a one-way link", Tone::Bad, remedy)
         }
         WorkKind::AuditWrite => {
-            let remedy = "Check the disk of the audit log. The member serves, and drops lines when its buffer is full.";
+            let remedy = "Check the disk of the audit log. The member keeps serving, and drops lines when its buffer is full.";
             ("audit hangs", "cannot write its audit log", Tone::Warning, remedy)
         }
         WorkKind::LogOutput => {
             let remedy =
-                "Check the program that reads the member's standard error. The member serves meanwhile.";
+                "Check the program that reads the member's standard error. The member keeps serving.";
             ("log blocked", "has a blocked log output", Tone::Warning, remedy)
         }
         WorkKind::TicketCheck => {
@@ -277,9 +288,9 @@ fn describe_overdue(kind: WorkKind) -> (&'static str, &'static str, Tone, &'stat
         }
         WorkKind::ClientWrite => (
             WRITES_WAIT,
-            "has writes that wait",
+            "has blocked writes",
             Tone::Warning,
-            "`corral explain writes` shows what writes wait for.",
+            "`corral explain writes` shows what they are waiting for.",
         ),
     }
 }

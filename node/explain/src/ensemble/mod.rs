@@ -9,6 +9,7 @@ mod plots;
 mod state;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod verdict;
 mod writes;
 
@@ -17,7 +18,7 @@ use std::collections::BTreeMap;
 use consensus::InspectError;
 pub(super) use elections::{elections, own_elections};
 use machine::EntryFlags;
-use node_core::recorder::series::{HandOver, MemberEventKind, WriteStage};
+use node_core::recorder::series::{HandOver, MemberEvent, MemberEventKind, WriteStage};
 pub(super) use plots::{MemberSeries, plots};
 use proto::MemberId;
 use proto::limits::MEMBER_EVENTS_SHOWN;
@@ -88,7 +89,7 @@ impl Roster {
 pub(super) fn status(ask: &mut Inquiry<'_>) -> Answer {
     let roster = Roster::gather(ask);
     let conclusion = verdict::describe(&roster, verdict::judge(&roster), find_troubles(ask, &roster));
-    let mut answer = Answer { conclusion: Some(conclusion), ..Answer::new("Ensemble", &["status"]) };
+    let mut answer = Answer { conclusion: Some(conclusion), ..Answer::new("Overview", &["status"]) };
     let columns = [
         "member",
         "host",
@@ -110,6 +111,9 @@ pub(super) fn status(ask: &mut Inquiry<'_>) -> Answer {
         row.resize(columns.len(), Cell::Empty);
         row
     });
+    if ask.viewer.wants_details {
+        answer.blocks.push(totals::totals(ask, &roster));
+    }
     answer.add_table("members", &columns, rows.collect());
     if ask.viewer.wants_details {
         add_details(&mut answer, &roster);
@@ -123,7 +127,7 @@ fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
         if !evidence.is_empty() {
             troubles.clauses.push(clause);
             let more = (evidence.len() > TROUBLES_SHOWN)
-                .then(|| Evidence::inferred(None, "There are more of this kind, which are not listed."));
+                .then(|| Evidence::inferred(None, "Further problems of this kind are not listed."));
             troubles.evidence.extend(evidence.into_iter().take(TROUBLES_SHOWN).chain(more));
             troubles.advice.push(advice);
         }
@@ -148,10 +152,10 @@ fn find_troubles(ask: &mut Inquiry<'_>, roster: &Roster) -> Troubles {
         };
         let lacks_memory = roster.states.values().any(MemberState::lacks_memory);
         let grown = Vec::from_iter(lacks_memory.then(|| growth::grown_subtree(ask)).flatten());
-        add("a subtree fills the memory", grown, advice);
+        add("a subtree is filling the memory", grown, advice);
         let (sizes, counters) = growth::near_limits(ask);
         add("a znode is near or above a limit", sizes, growth::SIZE_ADVICE);
-        add("a sequence counter is near or above its end", counters, growth::COUNTER_ADVICE);
+        add("a sequence counter is about to overflow, or has overflowed", counters, growth::COUNTER_ADVICE);
         add("a lock is stuck", tree::stuck_locks(ask), "`corral explain lock PATH` shows a lock.");
         add(
             "a client probably keeps stale data",
@@ -233,10 +237,33 @@ fn add_details(answer: &mut Answer, roster: &Roster) {
     let mut events: Vec<_> = events.collect();
     events.sort_by_key(|(event, _)| std::cmp::Reverse(event.time));
     let rows = events.into_iter().take(MEMBER_EVENTS_SHOWN).map(|(event, id)| {
-        vec![Cell::Time(event.time), Cell::count(id.get()), Cell::Text(describe_event(*id, event.kind))]
+        let cause = cause_of_leader_change(roster, *id, event).unwrap_or_default();
+        let text = describe_event(*id, event.kind) + &cause;
+        vec![Cell::Time(event.time), Cell::count(id.get()), Cell::Text(text)]
     });
     answer.add_table("member_events", &["time", "member", "event"], rows.collect());
     answer.blocks.push(Block::Links(vec![("Earlier elections".to_owned(), Link::to("explain/elections"))]));
+}
+
+/// Says what became of the previous leader, if this event is the first one without it.
+fn cause_of_leader_change(roster: &Roster, member: MemberId, event: &MemberEvent) -> Option<String> {
+    let concerns_leader = |event: &&MemberEvent| {
+        matches!(event.kind, MemberEventKind::Leader { .. } | MemberEventKind::LeaderLost)
+    };
+    let newest_first = roster.states.get(&member)?.events.iter().filter(concerns_leader);
+    let MemberEventKind::Leader { leader, .. } =
+        newest_first.skip_while(|other| *other != event).nth(1)?.kind
+    else {
+        return None;
+    };
+
+    if let Some(InspectError::Unreachable(failure)) = roster.missing.get(&leader) {
+        return Some(format!("; the previous leader, member {leader}, is now unreachable: {failure}"));
+    }
+    let start =
+        roster.states.get(&leader)?.events.iter().find(|other| other.kind == MemberEventKind::Started)?;
+    (leader != member && start.time > event.time)
+        .then(|| format!("; the previous leader, member {leader}, restarted at {}", format::time(start.time)))
 }
 
 /// Says what a member did, without a subject.
@@ -247,28 +274,28 @@ pub(super) fn describe_event(member: MemberId, kind: MemberEventKind) -> String 
             format!("became the leader of term {term}")
         }
         MemberEventKind::Leader { leader, term } => {
-            format!("found member {leader} as the leader of term {term}")
+            format!("started following member {leader} in term {term}")
         }
         MemberEventKind::HandsOver(HandOver::Asked) => {
-            "handed over the lead, because an operator asked for it".to_owned()
+            "transferred leadership at an operator's request".to_owned()
         }
         MemberEventKind::HandsOver(HandOver::Drained) => {
-            "handed over the lead, because it was drained".to_owned()
+            "transferred leadership, because it was drained".to_owned()
         }
-        MemberEventKind::HandsOver(HandOver::Stopped) => {
-            "gave up the lead, because it was stopped".to_owned()
-        }
+        MemberEventKind::HandsOver(HandOver::Stopped) => "stepped down, because it was stopped".to_owned(),
         MemberEventKind::LeaderLost => "lost its leader".to_owned(),
         MemberEventKind::SnapshotInstalled => "received a snapshot".to_owned(),
         MemberEventKind::SlowSync { millis } => {
-            format!("needed {} for an fsync of the log", format::millis(millis))
+            format!("took {} to fsync the log", format::millis(millis))
         }
-        MemberEventKind::SlowApply { millis } => format!("needed {} for an apply", format::millis(millis)),
-        MemberEventKind::Stalled { millis } => format!("did not run for at least {}", format::millis(millis)),
+        MemberEventKind::SlowApply { millis } => {
+            format!("took {} to apply committed entries", format::millis(millis))
+        }
+        MemberEventKind::Stalled { millis } => format!("was paused for at least {}", format::millis(millis)),
         MemberEventKind::PeerSilent { member } => {
             format!("got no answer from member {member} when its sessions expired")
         }
-        MemberEventKind::DiskLow => "found its disk low".to_owned(),
+        MemberEventKind::DiskLow => "ran low on disk space".to_owned(),
         MemberEventKind::RejectsWrites => "began to reject writes".to_owned(),
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use machine::Millis;
 use node_core::context::ServerContext;
 use node_core::recorder::series::{MemberEventKind, Second, WriteStage};
+use proto::MemberId;
 use proto::limits::{PLOT_POINTS, SERIES_SECONDS_MAX};
 use serde::{Deserialize, Serialize};
 
@@ -36,27 +37,48 @@ const PLOTS: [PlotKind; 10] = [
 ];
 
 /// The figures of one member.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MemberSeries {
     /// One summary for each step that has figures.
-    steps: Vec<Second>,
+    pub(crate) steps: Vec<Second>,
     /// When it became the leader.
     elections: Vec<Millis>,
 }
 
 impl MemberSeries {
-    /// Sums up the seconds since a time in steps that begin at multiples of `step`.
+    /// Sums up this member's seconds since a time, in steps that begin at multiples of `step`.
     pub(crate) fn of(context: &ServerContext, since: Millis, step: Millis) -> Self {
+        Self::of_member(context, context.config.member, since, step).unwrap_or_default()
+    }
+
+    /// The same for any member, as far as this one has copied its figures.
+    fn of_member(context: &ServerContext, member: MemberId, since: Millis, step: Millis) -> Option<Self> {
         let series = context.recorder.series();
-        let seconds: Vec<Second> = series.seconds.iter().filter(|it| it.time >= since).copied().collect();
-        let is_election =
-            |kind| matches!(kind, MemberEventKind::Leader { leader, .. } if leader == context.config.member);
-        let elections = series.events.iter().filter(|it| it.time >= since && is_election(it.kind));
+        let ring =
+            if member == context.config.member { &series.seconds } else { series.peers.get(&member)? };
+        let seconds: Vec<Second> = ring.iter().filter(|second| second.time >= since).copied().collect();
+
+        let is_election = |kind| matches!(kind, MemberEventKind::Leader { leader, .. } if leader == member);
+        let elections = series.events.iter().filter(|event| event.time >= since && is_election(event.kind));
         let elections = elections.map(|event| event.time).collect();
         drop(series);
+
         let steps = seconds.chunk_by(|one, other| one.time / step.max(1) == other.time / step.max(1));
-        Self { steps: steps.map(Second::summary).collect(), elections }
+        Some(Self { steps: steps.map(Second::summary).collect(), elections })
     }
+}
+
+/// The figures of all members. Those of an unreachable member come from this member's copy.
+pub(super) fn gather_series(
+    ask: &mut Inquiry<'_>,
+    since: Millis,
+    step: Millis,
+) -> BTreeMap<MemberId, MemberSeries> {
+    let mut members = ask.gather(&Question::Series { since, step });
+
+    let copy_of = |id: &MemberId| Some((*id, MemberSeries::of_member(ask.context, *id, since, step)?));
+    members.extend(ask.missing.keys().filter_map(copy_of));
+    members
 }
 
 /// Answers the route `series`. Its parameter `since` counts seconds back from now.
@@ -66,8 +88,7 @@ pub(crate) fn plots(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer,
     // Members take their figures at different moments, so a step has at least two of each.
     let step = (seconds / PLOT_POINTS).max(2) * 1_000;
     let steps = (ask.now - seconds * 1_000) / step..ask.now / step;
-    let members: BTreeMap<_, MemberSeries> =
-        ask.gather(&Question::Series { since: steps.start * step, step });
+    let members = gather_series(ask, steps.start * step, step);
 
     let plot = |&(name, value, cell, together): &PlotKind| {
         let line_of = |series: &MemberSeries| -> Vec<Option<f32>> {
@@ -99,7 +120,7 @@ pub(crate) fn plots(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer,
         .with("by", if is_by_member { "member" } else { "ensemble" });
     let windows = [("1 minute", 60), ("5 minutes", 300), ("15 minutes", 900), ("1 hour", 3_600)];
     let windows = windows.map(|(name, seconds)| (name.to_owned(), link.clone().with("since", seconds)));
-    let groups = [("By member", "member"), ("Together", "ensemble")];
+    let groups = [("By member", "member"), ("Combined", "ensemble")];
     let groups = groups.map(|(name, by)| (name.to_owned(), link.clone().with("by", by)));
     Ok(Answer {
         controls: vec![Block::Choices(windows.into(), link.clone()), Block::Choices(groups.into(), link)],

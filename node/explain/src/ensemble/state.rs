@@ -1,5 +1,6 @@
 //! Reports the state of this member to the one that answers an operator.
 use consensus::Role;
+use machine::Millis;
 use node_config::version;
 use node_core::context::ServerContext;
 use node_core::metrics::process;
@@ -66,6 +67,8 @@ pub(crate) struct MemberState {
     pub(super) zookeeper_serves: bool,
     pub(super) certificate_seconds_left: Option<i64>,
     pub(super) has_faulty_certificates: bool,
+    /// When a backup from it was last saved. Older builds do not report it.
+    pub(super) last_backup: Option<Millis>,
     /// In microseconds.
     pub(super) round_trips: Vec<(MemberId, f32)>,
     /// Whether it has figures.
@@ -152,6 +155,7 @@ impl MemberState {
             zookeeper_serves: metrics.zookeeper_serves.get() == 1,
             certificate_seconds_left: certificates.iter().map(|it| it.seconds_left).min(),
             has_faulty_certificates: certificates.iter().any(|it| it.is_faulty),
+            last_backup: *metrics.last_backup.lock(),
             round_trips: consensus
                 .round_trips()
                 .into_iter()

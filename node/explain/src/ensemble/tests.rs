@@ -43,7 +43,7 @@ fn pause_is_always_listed_and_blamed_only_if_writes_waited_for_it() {
     ] {
         let conclusion = judge_writes(&roster(write_ms, sync_ms, paused));
         assert_eq!(conclusion.verdict, verdict, "{case}");
-        let listed = conclusion.evidence.iter().filter(|it| it.text.contains("did not run"));
+        let listed = conclusion.evidence.iter().filter(|it| it.text.contains("was paused"));
         assert_eq!(listed.count(), paused.len(), "{case}");
     }
 }
@@ -74,7 +74,7 @@ fn empty_member_that_receives_its_snapshot_is_left_alone() {
         let state = MemberState { receives_snapshot, is_excluded: true, ..MemberState::default() };
         roster.states = [(MemberId::new(3), state)].into();
         let conclusion = verdict::describe(&roster, verdict::judge(&roster), Troubles::default());
-        assert_eq!(conclusion.text.contains("Member 3 receives a snapshot"), receives_snapshot);
+        assert_eq!(conclusion.text.contains("member 3 is receiving a snapshot"), receives_snapshot);
         assert_eq!(conclusion.advice.iter().any(|advice| advice.contains("stop")), !receives_snapshot);
     }
 }
@@ -103,7 +103,10 @@ fn troubles_of_clients_show_in_the_sentence_and_not_in_the_word() {
     let Conclusion { verdict, tone, text, .. } =
         verdict::describe(&roster, verdict::judge(&roster), troubles);
     assert_eq!((verdict, tone), ("healthy", Tone::Warning));
-    assert_eq!(text, "Member 1 leads, and the members are healthy, but a lock is stuck. 1 voter can fail.");
+    assert_eq!(
+        text,
+        "Needs attention: a lock is stuck. All members are healthy, and member 1 leads. 1 voter can fail."
+    );
 }
 
 #[test]

@@ -53,55 +53,12 @@ pub(super) fn judge(roster: &Roster) -> EnsembleVerdict {
 
 /// Words a verdict. Troubles show in the sentence and its colour, but scripts get the same word.
 pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Troubles) -> Conclusion {
-    let (findings, margin) = (findings::of_all(roster), margin(roster));
-    let clauses = troubles.clauses.join(", and ");
-    let peer_fault = findings.iter().find(|(id, _)| roster.missing.contains_key(id));
-    let peer_fault = peer_fault.map(|(id, it)| format!(" Member {id} {}.", it.text)).unwrap_or_default();
+    let findings = findings::of_all(roster);
+    let (headline, tone, details) = summarize(roster, verdict, &findings, &troubles.clauses.join(", and "));
+    let text = format!("{headline}: {details}");
+    let mut conclusion =
+        Conclusion { headline: Some(headline), ..Conclusion::new(verdict.name(), tone, text) };
 
-    let (tone, text) = match (verdict, findings.first()) {
-        _ if let Some(id) = roster.lone_snapshot_receiver() => (
-            Tone::Warning,
-            format!("Member {id} receives a snapshot. Ask another member about the ensemble."),
-        ),
-        _ if let Some((id, cause)) = roster.lone_outsider() => {
-            (Tone::Bad, format!("Member {id} {cause}. Ask another member about the ensemble."))
-        }
-        (EnsembleVerdict::Unavailable, _) => {
-            (Tone::Bad, format!("No leader, so no write succeeds: {}.{peer_fault}", lack_of_voters(roster)))
-        }
-        (EnsembleVerdict::CutOff, _) => {
-            (Tone::Bad, format!("No quorum at this member: {}.{peer_fault}", lack_of_voters(roster)))
-        }
-        (EnsembleVerdict::Degraded { leader }, Some((id, _)))
-            if *id == leader && !roster.states.contains_key(id) =>
-        {
-            (
-                Tone::Warning,
-                format!(
-                    "The leader, member {leader}, gives no answer. If it has failed, an election follows."
-                ),
-            )
-        }
-        (EnsembleVerdict::Degraded { leader }, Some((id, first))) => {
-            // The cause of a failed connection is short, and decides what to do.
-            let has_cause = matches!(roster.missing.get(id), Some(InspectError::Unreachable(_)));
-            let fault =
-                if has_cause { &first.text } else { first.text.split(':').next().unwrap_or_default() };
-            let more = if findings.len() > 1 { ", among other things" } else { "" };
-            let clauses = if clauses.is_empty() { clauses } else { format!(" Also, {clauses}.") };
-            (Tone::Warning, format!("Member {leader} leads, but member {id} {fault}{more}.{margin}{clauses}"))
-        }
-        (EnsembleVerdict::Healthy { leader } | EnsembleVerdict::Degraded { leader }, _)
-            if clauses.is_empty() =>
-        {
-            (Tone::Good, format!("Member {leader} leads, and nothing is wrong.{margin}"))
-        }
-        (EnsembleVerdict::Healthy { leader } | EnsembleVerdict::Degraded { leader }, _) => (
-            Tone::Warning,
-            format!("Member {leader} leads, and the members are healthy, but {clauses}.{margin}"),
-        ),
-    };
-    let mut conclusion = Conclusion::new(verdict.name(), tone, text);
     for (id, Finding { text, remedy, .. }) in findings {
         conclusion.evidence.push(Evidence::recorded(None, format!("Member {id} {text}.")));
         if !conclusion.advice.contains(&remedy) {
@@ -114,10 +71,65 @@ pub(super) fn describe(roster: &Roster, verdict: EnsembleVerdict, troubles: Trou
     // These are no fault, but they take space until the operator deletes them.
     for (id, state) in roster.states.iter().filter(|(_, state)| !state.folders_aside.is_empty()) {
         let folders = state.folders_aside.join(", ");
-        let text = format!("Member {id} has set old data aside, which stays until you delete it: {folders}");
+        let text =
+            format!("Member {id} has moved old data aside, which is kept until you delete it: {folders}");
         conclusion.evidence.push(Evidence::recorded(None, text));
     }
     conclusion
+}
+
+/// The state in a few words, its tone, and the sentences that give its cause.
+fn summarize(
+    roster: &Roster,
+    verdict: EnsembleVerdict,
+    findings: &[(MemberId, Finding)],
+    troubles: &str,
+) -> (&'static str, Tone, String) {
+    let peer_fault = findings.iter().find(|(id, _)| roster.missing.contains_key(id));
+    let sentence = |(id, finding): &(MemberId, Finding)| format!(" Member {id} {}.", finding.text);
+
+    let elsewhere = "For the state of the ensemble, query another member.";
+    if let Some(id) = roster.lone_snapshot_receiver() {
+        return ("Catching up", Tone::Warning, format!("member {id} is receiving a snapshot. {elsewhere}"));
+    }
+    if let Some((id, cause)) = roster.lone_outsider() {
+        let next = peer_fault.map_or_else(|| format!(" {elsewhere}"), sentence);
+        return ("Not serving", Tone::Bad, format!("member {id} {cause}.{next}"));
+    }
+
+    let leader = match verdict {
+        EnsembleVerdict::Healthy { leader } | EnsembleVerdict::Degraded { leader } => leader,
+        EnsembleVerdict::Unavailable | EnsembleVerdict::CutOff => {
+            let headline =
+                if verdict == EnsembleVerdict::CutOff { "No quorum at this member" } else { "No leader" };
+            let cause = peer_fault.or(findings.first()).map(sentence).unwrap_or_default();
+            return (headline, Tone::Bad, format!("{}.{cause}", lack_of_voters(roster)));
+        }
+    };
+
+    let margin = margin(roster);
+    let Some((id, first)) = findings.first() else {
+        return match troubles {
+            "" => ("Healthy", Tone::Good, format!("member {leader} leads.{margin}")),
+            _ => {
+                let details =
+                    format!("{troubles}. All members are healthy, and member {leader} leads.{margin}");
+                ("Needs attention", Tone::Warning, details)
+            }
+        };
+    };
+
+    let details = if *id == leader && !roster.states.contains_key(id) {
+        format!("the leader, member {leader}, {}. If it has failed, an election follows.", first.text)
+    } else {
+        let more = match findings.len() - 1 {
+            0 => String::new(),
+            count => format!(" ({} below)", format::counted(count, "more problem")),
+        };
+        let troubles = if troubles.is_empty() { String::new() } else { format!(" Also, {troubles}.") };
+        format!("member {id} {}{more}. Member {leader} leads.{margin}{troubles}", first.text)
+    };
+    ("Degraded", Tone::Warning, details)
 }
 
 /// Says how many more voters can fail, after a blank.
@@ -135,7 +147,9 @@ fn margin(roster: &Roster) -> String {
         _ if voters.iter().filter_map(|id| roster.states.get(id)).any(|state| state.is_excluded) => {
             String::new()
         }
-        _ if stuck > 0 && working < majority => " Too few voters work, so writes wait.".to_owned(),
+        _ if stuck > 0 && working < majority => {
+            " Too few voters are working, so writes are blocked.".to_owned()
+        }
         0 => " If one more voter fails, writes stop.".to_owned(),
         spare => format!(" {} can fail.", format::counted(spare, "voter")),
     }
@@ -148,10 +162,10 @@ fn lack_of_voters(roster: &Roster) -> String {
     let but = match stuck {
         0 if roster.needs_operator() => ", but their logs are lost or differ".to_owned(),
         0 if voters.iter().filter_map(|id| roster.states.get(id)).any(|state| state.is_excluded) => {
-            ", but not all of them take part".to_owned()
+            ", but some of them are excluded".to_owned()
         }
         0 => String::new(),
-        _ => format!(", but a disk or a thread hangs on {stuck} of them"),
+        _ => format!(", but {stuck} of them stalled on a disk or a thread"),
     };
     let has_new_log = roster.states.values().any(|state| state.lacks_vote);
     let needed = match has_new_log && but.is_empty() && (majority..all).contains(&answering) {
@@ -162,9 +176,9 @@ fn lack_of_voters(roster: &Roster) -> String {
     let rejects = |id: &&MemberId| matches!(roster.missing.get(id), Some(InspectError::Rejected(_)));
     let rejections = match voters.iter().filter(rejects).count() {
         0 => String::new(),
-        count => format!(" (apart from {count} that reject this member)"),
+        count => format!(" ({count} more rejected this member)"),
     };
-    format!("{answering} of {all} voters reachable{rejections}{but}, and a leader needs {needed}")
+    format!("{answering} of {all} voters reachable{rejections}{but}, and an election needs {needed}")
 }
 
 fn stuck_voters(roster: &Roster) -> usize {

@@ -43,8 +43,10 @@ pub(super) fn explain(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answe
         labels.map(|(name, label)| (name, label, given.get(name).unwrap_or_default().to_owned())).into();
     let form =
         Form { method: "GET", target: Link::to("explain/event"), fields, button: "Explain".to_owned() };
-    let mut answer =
-        Answer { controls: vec![Block::Form(form)], ..Answer::new("Why did this client get no event?", &[]) };
+    let mut answer = Answer {
+        controls: vec![Block::Form(form)],
+        ..Answer::new("Why did this client not get an event?", &[])
+    };
     let (Some(_), Some(client)) = (given.get("path"), given.get("session")) else {
         answer.blocks.push(other_questions());
         return Ok(answer);

@@ -44,7 +44,7 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
         EventVerdict::Withheld(record) => {
             warns("The event was withheld, because the ACL did not let the client read the znode.".to_owned())
                 .because(record.map(|(member, time)| Evidence::recorded(time, format!("Member {member} withheld the event."))))
-                .advise("Let the client log in before it sets watches, or grant it READ. A one-shot watch is used up all the same.")
+                .advise("Have the client log in before it sets watches, or grant it READ. A one-shot watch still counts as fired.")
         }
         EventVerdict::Waiting(span, reason) => {
             let why = match reason {
@@ -53,18 +53,18 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
                 WaitReason::NoRequestYet => "the client has reconnected, and gets it with its first request",
                 WaitReason::Queued => "it is queued, because the client reads slowly or its member lags",
             };
-            warns(format!("The event for zxid {zxid} waits: {why}.")).because(timeline(story)).because([span.evidence()])
+            warns(format!("The event for zxid {zxid} is pending: {why}.")).because(timeline(story)).because([span.evidence()])
         }
         EventVerdict::SessionEnded(span) => {
             let end = story.end().map(|(at, end)| (if end.is_expiry { "expired" } else { "was closed" }, format::time(at.time)));
             let (how, time) = end.unwrap_or_default();
-            let when = if span.is_some() { "before its client came for the event" } else { "before the change" };
+            let when = if span.is_some() { "before its client reconnected to receive the event" } else { "before the change" };
             warns(format!("No event was sent: the session {how} at {time}, {when}."))
                 .because(timeline(story).into_iter().chain(span.map(WatchSpan::evidence)))
                 .advise(format!("Watches end with their session. `corral explain session {}` says why it ended.", story.id))
         }
         EventVerdict::Unheard(since) => {
-            warns(format!("The session expired: its client was not heard after {}, so the event has probably not reached it.", format::time(since)))
+            warns(format!("The session expired: its client was last heard from at {}, so the event has probably not reached it.", format::time(since)))
                 .because(timeline(story))
                 .advise(format!("A socket accepts events even while the network is down. `corral explain session {}` says more.", story.id))
         }
@@ -112,7 +112,7 @@ pub(super) fn describe(facts: &Facts<'_>, verdict: &EventVerdict<'_>) -> Conclus
         EventVerdict::PossiblyLost => {
             says(Tone::Bad, "Corral may have lost the event: a limit was reached before the client reconnected.".to_owned())
                 .because(timeline(story))
-                .advise("Let the client read its znodes again. docs/guarantees.md has the limits.")
+                .advise("Have the client read its znodes again. docs/guarantees.md has the limits.")
         }
         EventVerdict::Unknown(doubt) => describe_doubt(facts, zxid, doubt),
     }
@@ -191,7 +191,7 @@ fn describe_doubt(facts: &Facts<'_>, zxid: Zxid, doubt: Doubt<'_>) -> Conclusion
                 .advise("Unless the client has the event already, it gets it when it reconnects.")
         }
         Doubt::Connection(span) => Conclusion::unknown(
-            "the session had a watch there, but the records of its connection are gone or out of reach",
+            "the session had a watch there, but the records of its connection are gone or unavailable",
         )
         .because(timeline(story).into_iter().chain([span.evidence()]).chain(span.removal_evidence())),
     }

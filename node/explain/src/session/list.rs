@@ -1,21 +1,24 @@
 //! Lists live and ended sessions, and finds the open connections of sessions.
 use std::collections::BTreeSet;
 
-use machine::Millis;
+use machine::{Machine, Millis};
 use node_core::context::ServerContext;
 use node_core::recorder::connections::ConnectionRecord;
 use proto::limits::{ENDING_ITEMS_MAX, PAGE_ROWS_MAX};
-use proto::{MemberId, SessionId};
+use proto::{MemberId, Permissions, SessionId, ZnodePath};
 use serde::{Deserialize, Serialize};
 
 use super::{EndFilter, Story, verdict};
 use crate::answer::{Answer, Block, Cell, Form, Link, Tone};
 use crate::inspect::Question;
 use crate::parameters::client_address;
-use crate::{Inquiry, Parameters, Rejection, session_id};
+use crate::{Inquiry, Parameters, Rejection, Viewer, session_id};
 
 /// Ended sessions of a page that get a cause and a user. Each costs a question to all members.
 const EXPLAINED_ROWS: usize = 30;
+
+/// The ephemeral znodes of a session that are tried for its label, while the replica is locked.
+const LABEL_CANDIDATES_MAX: usize = 16;
 
 /// Some open connections, and the time that their sessions have left.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -178,7 +181,7 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
     answer.next = (ids.len() > limit).then(|| link.with("after", ids[limit - 1]));
     ids.truncate(limit);
     let open = OpenConnections::gather(ask, ids.clone(), None);
-    let row = |machine: &machine::Machine, live: &machine::Session| {
+    let row = |machine: &Machine, live: &machine::Session| {
         let (connection, member) = (open.of_session(live.id), live.connection.member);
         let state = match open.is_connected(live.id, member).filter(|_| ask.is_current) {
             Some(true) => Cell::State("connected", Tone::Good),
@@ -201,6 +204,7 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
             open.expires_in(live.id).map(Cell::millis).into(),
             Cell::count(watches),
             Cell::count(ephemerals),
+            visible_ephemeral(machine, ask.viewer, live.id).map(|path| Cell::Path(path.to_string())).into(),
         ]
     };
     let rows =
@@ -219,8 +223,17 @@ pub(crate) fn list(ask: &mut Inquiry<'_>, given: &Parameters) -> Result<Answer, 
             "expires_in_ms",
             "watches",
             "ephemerals",
+            "ephemeral_path",
         ],
         rows.collect(),
     );
     Ok(answer)
+}
+
+/// One ephemeral znode of a session, which usually identifies its application. The viewer must be
+/// allowed to read the znode, and to list its parent.
+fn visible_ephemeral<'a>(machine: &'a Machine, viewer: &Viewer, session: SessionId) -> Option<&'a ZnodePath> {
+    let is_readable = |path: &str| machine.permits_all(path, viewer.as_identities(), Permissions::READ);
+    let mut candidates = machine.ephemerals_from(session, "").take(LABEL_CANDIDATES_MAX);
+    candidates.find(|path| is_readable(path) && path.parent().is_some_and(is_readable))
 }

@@ -9,7 +9,7 @@ use super::verdict::{Cause, Doubt, Outage, SessionVerdict};
 use crate::answer::{Conclusion, Evidence, Tone, format};
 
 const OTHER_MEMBERS: &str =
-    "Give the client the addresses of all members, and a timeout that lets it try them.";
+    "Give the client the addresses of all members, and a session timeout that leaves time to try them.";
 
 /// The sentence and the advice for a verdict.
 pub(super) fn describe(story: &Story, verdict: &SessionVerdict<'_>) -> Conclusion {
@@ -29,12 +29,12 @@ pub(super) fn describe(story: &Story, verdict: &SessionVerdict<'_>) -> Conclusio
                 .unwrap_or_default();
             says(
                 Tone::Warning,
-                format!("The session lives, but its client at {address} is disconnected.{left}"),
+                format!("The session is alive, but its client at {address} is disconnected.{left}"),
             )
         }
         SessionVerdict::Unseen(LiveSession { member, .. }) => {
             let lack = silence_or(story, *member, "has no recorder: `corral.recorderMiB` is 0");
-            Conclusion::unknown(format_args!("the session lives, but its member {member} {lack}"))
+            Conclusion::unknown(format_args!("the session is alive, but its member {member} {lack}"))
         }
         SessionVerdict::Closed(at) => {
             says(Tone::Neutral, format!("The client closed its session at {}.", format::time(at.time)))
@@ -71,7 +71,7 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
     let failed = |how: &str, millis: Millis| {
         (
             format!(
-                "its member {member} {how} for {}, and its client came to no other",
+                "its member {member} {how} for {}, and its client did not connect to another member",
                 format::millis(millis)
             ),
             OTHER_MEMBERS,
@@ -79,7 +79,7 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
     };
     match *cause {
         Cause::Operator(operator) => (format!("{operator} ended it"), "Ask that operator."),
-        Cause::MemberFailed(Outage::Stalled(millis)) => failed("did not run", millis),
+        Cause::MemberFailed(Outage::Stalled(millis)) => failed("was paused", millis),
         Cause::MemberFailed(Outage::Silent(millis)) => failed("gave no answer", millis),
         Cause::MemberFailed(Outage::Leaderless(millis)) => failed("had not reached the leader", millis),
         Cause::MemberFailed(Outage::Restarted) => (
@@ -96,7 +96,7 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
         ),
         Cause::Unread => (
             format!("member {member} had not read what its client had sent"),
-            "A member stops reading if unanswered requests fill its buffers while their replies are not taken. Raise `corral.memoryMaxMiB`, or let the client have fewer large requests in flight.",
+            "A member stops reading if unanswered requests fill its buffers while the client does not read their replies. Raise `corral.memoryMaxMiB`, or let the client have fewer large requests in flight.",
         ),
         Cause::Refused(_, refused) => {
             (format!("members refused connections from its address ({})", refused.reason), OTHER_MEMBERS)
@@ -125,7 +125,9 @@ fn describe_cause(SessionEnd { member, .. }: &SessionEnd, cause: &Cause<'_>) -> 
 
 fn describe_doubt(story: &Story, at: Moment, end: &SessionEnd, doubt: Doubt) -> Conclusion {
     let lack = match doubt {
-        Doubt::Decision => ", but the leader of that time has no record of it, or gives no answer".to_owned(),
+        Doubt::Decision => {
+            ", but the leader of that time has no record of it, or is not responding".to_owned()
+        }
         Doubt::Connection => {
             let lack = silence_or(story, end.member, "lacks the records of that time");
             format!(", but member {}, which had its last connection, {lack}", end.member)
@@ -145,7 +147,7 @@ fn describe_doubt(story: &Story, at: Moment, end: &SessionEnd, doubt: Doubt) -> 
 
 /// Says why a member does not help: it is silent, or else has this lack.
 fn silence_or(story: &Story, member: proto::MemberId, lack: &'static str) -> &'static str {
-    if story.testimonies_of(member).next().is_some() { lack } else { "gives no answer now" }
+    if story.testimonies_of(member).next().is_some() { lack } else { "is not responding" }
 }
 
 /// Everything that happened to the session and its connections.

@@ -20,8 +20,7 @@ pub(crate) const SIZE_ADVICE: &str = "Java clients disconnect at a reply above `
                                       znode, or raise that limit in servers and clients.";
 
 /// What to do about a sequence counter near its end.
-pub(crate) const COUNTER_ADVICE: &str =
-    "Sequence numbers turn negative at their end: create the parent anew.";
+pub(crate) const COUNTER_ADVICE: &str = "Sequence numbers turn negative at their end: recreate the parent.";
 
 /// What to do about a subtree that fills the memory.
 pub(crate) const LEAK_ADVICE: &str = "Delete what has leaked. A hard quota keeps it from growing again.";

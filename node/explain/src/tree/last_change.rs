@@ -55,7 +55,7 @@ pub(crate) fn explain_znode(
     path: &ZnodePath,
     given: &Parameters,
 ) -> Result<Answer, Rejection> {
-    let mut answer = Answer::new(path.to_string(), &["explain", "znode", path]);
+    let mut answer = Answer::about(path, &["explain", "znode", path]);
     answer.command.extend(given.flag("recursive")?.then(|| "--recursive".to_owned()));
     add_changes(ask, &mut answer, path, given)?;
     if given.get("after").is_none() {

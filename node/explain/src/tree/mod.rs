@@ -2,6 +2,7 @@
 //! lock. Data, children and ACLs are read with the identities of the viewer.
 
 mod changes;
+mod children;
 mod data;
 pub(super) mod growth;
 pub(super) mod last_change;
@@ -10,6 +11,7 @@ mod outline;
 mod walk;
 
 pub(super) use changes::{KnownAuthors, describe_author, search_history, transaction};
+use children::add_children;
 pub(super) use last_change::explain_znode;
 pub(super) use locks::{explain_lock, locks, next_holders, sequence_number, stuck_locks};
 use machine::WatchKind;
@@ -19,10 +21,9 @@ use proto::limits::ITEMS_PER_LOCK_MAX;
 use proto::path::ancestors;
 use proto::request::Read;
 use proto::{Code, Permissions, Reply, SessionId, Stat, ZnodePath, Zxid};
-use walk::readable_stat;
 pub(super) use walk::walk;
 
-use super::answer::{Answer, Block, Cell, Conclusion, Form, Link, Panel, Table, Tone, watch_name};
+use super::answer::{Answer, Block, Cell, Conclusion, Link, Tone, watch_name};
 use super::{Inquiry, Parameters, Rejection, session_id};
 
 /// Rows of the watchers and of the changes on the page of a znode.
@@ -34,9 +35,8 @@ pub(super) fn znode(
     path: &ZnodePath,
     given: &Parameters,
 ) -> Result<Answer, Rejection> {
-    let mut answer = Answer::new(path.to_string(), &["get", path]);
-    let mut links =
-        Vec::from_iter(path.parent().map(|up| ("↑ Parent".to_owned(), Link::to("znode").with("path", up))));
+    let mut answer = Answer::about(path, &["get", path]);
+    let mut links = Vec::new();
     let identities = ask.viewer.as_identities();
     let read = |read: Read| ask.read(|machine| machine.read(&read, SessionId::NONE, identities));
     let text = || path.as_str().into();
@@ -114,7 +114,7 @@ pub(super) fn part(
     path: &ZnodePath,
     given: &Parameters,
 ) -> Result<Answer, Rejection> {
-    let mut answer = Answer::new(path.to_string(), &[]);
+    let mut answer = Answer::about(path, &[]);
     answer
         .controls
         .push(Block::Links(vec![("Show the znode".to_owned(), Link::to("znode").with("path", path))]));
@@ -193,82 +193,6 @@ fn add_watchers(
     }
     add_watcher_table(ask, answer, path, &found);
     Ok(())
-}
-
-fn add_children(
-    ask: &Inquiry<'_>,
-    answer: &mut Answer,
-    path: &ZnodePath,
-    given: &Parameters,
-    route: &str,
-) -> Result<(), Rejection> {
-    require_readable(ask, path)?;
-    let (prefix, after, limit) =
-        (given.get("prefix").unwrap_or_default(), given.get("after"), given.limit()?);
-    let mut children: Vec<_> = ask.read(|machine| {
-        let from = machine.children_from(path, prefix.max(after.unwrap_or_default()));
-        let listed =
-            from.filter(|child| Some(child.name()) != after).take_while(|it| it.name().starts_with(prefix));
-        listed
-            .take(limit + 1)
-            .map(|child| (child.clone(), readable_stat(machine, ask.viewer, child)))
-            .collect()
-    });
-    let link = Link::to(route).with("path", path);
-    if children.len() > limit {
-        children.truncate(limit);
-        answer.next = children
-            .last()
-            .map(|(last, _)| link.clone().keeping(given, &["prefix", "limit"]).with("after", last.name()));
-    }
-    let is_excerpt = answer.next.is_some() || after.is_some();
-    let mut panel = Panel { name: "children", controls: Vec::new(), blocks: Vec::new() };
-    if is_excerpt || !prefix.is_empty() {
-        let fields = vec![("prefix", "Names that begin with", prefix.to_owned())];
-        panel.controls.push(Block::Form(Form {
-            method: "GET",
-            target: link,
-            fields,
-            button: "Filter".to_owned(),
-        }));
-    }
-    if ask.viewer.is_writer {
-        offer_new_child(&mut panel, path, given)?;
-    }
-    // The JSON of a znode without children has no such list.
-    if !children.is_empty() || route == "children" || after.is_some() || !prefix.is_empty() {
-        let columns =
-            ["name", "children", "data_bytes", "mtime", "ephemeral_owner"].map(str::to_owned).into();
-        let rows = children.iter().map(|(child, stat)| child_row(child, *stat)).collect();
-        panel.blocks.push(Block::Table(Table { name: "children", columns, rows, is_excerpt }));
-    }
-    panel
-        .blocks
-        .extend(answer.next.clone().map(|next| Block::Links(vec![("Next children".to_owned(), next)])));
-    answer.blocks.push(Block::Panel(panel));
-    Ok(())
-}
-
-/// Adds the form for a new child if the parameter `create` asks for it, or else a link to it.
-fn offer_new_child(panel: &mut Panel, parent: &ZnodePath, given: &Parameters) -> Result<(), Rejection> {
-    let page = Link::to("znode").with("path", parent);
-    if !given.flag("create")? {
-        panel.controls.push(Block::Links(vec![("New child…".to_owned(), page.with("create", true))]));
-        return Ok(());
-    }
-    let child = format!("{}/", parent.trim_end_matches('/'));
-    let fields = vec![("path", "Path of a new child", child), ("data", "Its data", String::new())];
-    let form = Form { method: "POST", target: Link::to("znode"), fields, button: "Create".to_owned() };
-    panel.controls.push(Block::Links(vec![("Cancel".to_owned(), page)]));
-    panel.blocks.push(Block::Form(form));
-    Ok(())
-}
-
-fn child_row(child: &ZnodePath, stat: Option<Stat>) -> Vec<Cell> {
-    let name = Cell::Link(child.name().to_owned(), Link::to("znode").with("path", child));
-    let owner =
-        stat.map(|stat| SessionId::from_wire(stat.ephemeral_owner)).filter(|id| *id != SessionId::NONE);
-    [name].into_iter().chain(summary(stat)).chain([owner.map(Cell::Session).into()]).collect()
 }
 
 /// The cells `children`, `data_bytes` and `mtime` of a znode, which are empty without its stat.

@@ -125,7 +125,7 @@ async fn execute(words: &[String], input: &[&[u8]], limit: Duration) -> Result<V
     };
     let ended = timeout(limit, async { tokio::join!(write, child.wait_with_output()).1 }).await;
     let output =
-        ended.ok().with_context(|| format!("`{text}` has not ended within {} s", limit.as_secs()))??;
+        ended.ok().with_context(|| format!("`{text}` did not finish within {} s", limit.as_secs()))??;
     let errors = String::from_utf8_lossy(&output.stderr);
     let lines = errors.lines().map(|line| line.trim_start_matches("corral: ").replace(char::is_control, " "));
     let reason = lines.filter(|line| !line.is_empty()).take(3).collect::<Vec<_>>().join(" ");

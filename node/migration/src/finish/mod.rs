@@ -77,8 +77,8 @@ fn edit_in_place(config: &Config, file: &Path, print: Print) -> Result<()> {
     let files = OwnFiles::plan(file)?;
     ensure!(
         !files.moves_anything(),
-        "{} uses folders that a removal of ZooKeeper's package deletes. Run the command without a file if Corral's \
-         package starts this member. Otherwise move the file and what it names",
+        "{} uses directories that a removal of ZooKeeper's package deletes. Run the command without a file \
+         if Corral's package starts this member. Otherwise move the file and what it names",
         file.display()
     );
     if config.migrate_from.is_some() || config.zookeeper_passwords == RolloutStage::Send {

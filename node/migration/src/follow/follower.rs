@@ -119,7 +119,7 @@ impl Follower {
             let lines = self.progress.lock().lines.clone();
             for (id, voter) in lines.iter().filter(|(_, line)| !line.observer) {
                 if self.progress.lock().has_ended {
-                    return anyhow!("the member no longer follows");
+                    return anyhow!("the member is no longer following ZooKeeper");
                 }
                 // One mismatch is mostly a race: a leader sends transactions before applying them.
                 let Err(error) = self.follow(*id, voter, mismatches > 1) else { continue };

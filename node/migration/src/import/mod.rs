@@ -97,7 +97,7 @@ impl Import<'_> {
         let first_file = self.from.iter().find(|source| !source.is_dir());
         ensure!(
             first_file.is_some() || self.from.is_empty(),
-            "one --from must be a zoo.cfg. For the files in this member's own folders, leave --from out"
+            "one --from must be a zoo.cfg. For the files in this member's own directories, leave --from out"
         );
 
         Ok(match first_file.or(new.file.as_ref()) {

@@ -178,7 +178,7 @@ pub(super) fn review_settings(settings: &BTreeMap<&str, &str>, new: &Config) -> 
         (is_on("snapshot.trust.empty"), "`snapshot.trust.empty` is ignored: a missing snapshot is an error"),
         (
             !new.consensus.observers.is_empty(),
-            "unlike in ZooKeeper, the leader calls each observer: let the voters reach its peer port",
+            "unlike in ZooKeeper, the leader connects to each observer: let the voters reach its peer port",
         ),
         (
             new.zookeeper_passwords != RolloutStage::Send,

@@ -71,7 +71,7 @@ fn compare_stores(old: &Settings, new: &ClientTlsConfig, host: &str) -> anyhow::
         .collect();
     if !keeps_issuer(&new.tls, &keys, trusted.as_ref())? {
         findings.push(Change.with(
-            "the key store has another issuer than ZooKeeper's: use the old one, or add --force if all clients trust both",
+            "the key store's issuer differs from ZooKeeper's: use the old one, or add --force if all clients trust both",
         ));
     }
     let (before, after) = (host_names(&keys)?, host_names(&new.tls.key_store)?);

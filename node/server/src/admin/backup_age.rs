@@ -1,23 +1,36 @@
 //! Remembers when a backup from this member was last saved, also through restarts.
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-/// The time of the last backup, or else of the first start. A member without any backup must grow
-/// overdue too.
+use node_core::metrics::Metrics;
+
+/// The file with the time of the last backup, or else of the first start. A member without any
+/// backup must grow overdue too.
+const SINCE_FILE: &str = "last-backup";
+
+/// The file with the time of the last backup, if there was one.
+const SAVED_FILE: &str = "last-saved-backup";
+
+/// The age of this member's last backup.
 pub(super) struct BackupAge {
-    file: PathBuf,
+    directory: PathBuf,
     since_ms: AtomicI64,
+    metrics: Arc<Metrics>,
 }
 
 impl BackupAge {
-    /// Reads the time from a folder of the member.
-    pub(super) fn read(folder: &Path) -> Self {
-        let file = folder.join("last-backup");
-        let known: Option<i64> = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
-        let age = Self { file, since_ms: known.unwrap_or_default().into() };
+    /// Reads the times from a directory of the member.
+    pub(super) fn read(directory: &Path, metrics: Arc<Metrics>) -> Self {
+        let read = |name| fs::read_to_string(directory.join(name)).ok()?.trim().parse::<i64>().ok();
+        let known = read(SINCE_FILE);
+        *metrics.last_backup.lock() = read(SAVED_FILE);
+
+        let since_ms = known.unwrap_or_else(consensus::wall);
+        let age = Self { directory: directory.to_owned(), since_ms: since_ms.into(), metrics };
         if known.is_none() {
-            age.reset();
+            age.write(&[SINCE_FILE], since_ms);
         }
         age
     }
@@ -29,9 +42,18 @@ impl BackupAge {
 
     /// Notes that a backup was saved now. It does not wait for the disk.
     pub(super) fn reset(&self) {
-        let (file, now) = (self.file.clone(), consensus::wall());
+        let now = consensus::wall();
         self.since_ms.store(now, Relaxed);
-        // Without the thread or the file, only a restart makes the age wrong.
-        let _ = std::thread::Builder::new().spawn(move || fs::write(file, format!("{now}\n")));
+        *self.metrics.last_backup.lock() = Some(now);
+        self.write(&[SINCE_FILE, SAVED_FILE], now);
+    }
+
+    fn write(&self, names: &'static [&str], time: i64) {
+        let directory = self.directory.clone();
+        let write =
+            move || names.iter().try_for_each(|name| fs::write(directory.join(name), format!("{time}\n")));
+
+        // Without the thread or the files, only a restart makes the age wrong.
+        let _ = std::thread::Builder::new().spawn(write);
     }
 }

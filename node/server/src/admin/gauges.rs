@@ -135,7 +135,11 @@ pub(super) fn corral_gauges(report: &Report<'_>) -> Vec<Gauge> {
     let is_low = integer(u64::from(report.disk.is_low));
     gauges.push(gauge("corral_disk_low", is_low, "1 while a disk has less free space than it should keep"));
     let is_full = integer(u64::from(report.disk.is_full));
-    gauges.push(gauge("corral_disk_full", is_full, "1 while a write of log or state waits for disk space"));
+    gauges.push(gauge(
+        "corral_disk_full",
+        is_full,
+        "1 while a write of log or state is waiting for disk space",
+    ));
     gauges.extend(report.disk.free_bytes.map(|free| {
         let help = "Free bytes of the disk with the log or the state, whichever has less";
         gauge("corral_disk_free_bytes", integer(free), help)

@@ -56,13 +56,13 @@ pub(super) async fn perform(
         record(result.is_ok().into());
         match &result {
             Ok(_) => {
-                tracing::warn!(order = order.to_string(), operator, "an operator's order was carried out");
+                tracing::warn!(command = order.to_string(), operator, "admin command completed");
             }
             Err(error) => tracing::warn!(
-                order = order.to_string(),
+                command = order.to_string(),
                 operator,
                 reason = format!("{error:#}"),
-                "an operator's order has failed"
+                "admin command failed"
             ),
         }
         result

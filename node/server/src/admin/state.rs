@@ -40,6 +40,7 @@ impl AdminState {
         Self {
             backup_age: Arc::new(BackupAge::read(
                 &consensus::offline::DataDirs::of(&context.config.consensus).state,
+                context.metrics.clone(),
             )),
             context,
             listing_permits: Arc::new(Semaphore::new(CONCURRENT_LISTINGS_MAX)),

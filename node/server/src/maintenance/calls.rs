@@ -74,7 +74,7 @@ pub(super) async fn catch_up(context: &ServerContext) -> anyhow::Result<MemberId
     let confirmed = context.consensus.wait_for_read_index().await;
     let leader = context.consensus.status().borrow().leader.filter(|_| confirmed.is_ok());
     leader.with_context(|| {
-        format!("member {}, which was asked, has no leader: see `corral status`", context.config.member)
+        format!("the queried member, {}, has no leader: see `corral status`", context.config.member)
     })
 }
 

@@ -125,7 +125,7 @@ async fn ask(context: &ServerContext, member: MemberId, call: Call) -> Result<Dr
     check_member(context, member)?;
     call.send(context, member).await.map_err(|error| match error {
         InspectError::OtherVersion => anyhow!("member {member} runs an older version, which cannot drain"),
-        error => anyhow!("member {member} gives no answer: {error}"),
+        error => anyhow!("member {member} is not responding: {error}"),
     })
 }
 
@@ -156,7 +156,7 @@ pub(super) async fn accepts_sessions(context: &ServerContext) -> bool {
 pub(super) fn set_own(context: &ServerContext, rate: Option<u32>, operator: &str) -> DrainProgress {
     match rate {
         Some(rate) => {
-            warn!(operator, rate, "draining: this member sends its clients to the other members");
+            warn!(operator, rate, "draining: moving this member's clients to the other members");
             context.drain.begin(rate.clamp(1, DRAIN_RATE_MAX));
         }
         None => {

@@ -70,7 +70,7 @@ pub(super) async fn obstacle(context: &ServerContext, member: MemberId) -> Optio
             let checked = context.consensus.check_in_sync(SyncScope::Running).await;
             checked.err().map(|reason| format!("it runs an older version, and {reason}"))
         }
-        Err(error) => Some(format!("it gives no answer: {error}")),
+        Err(error) => Some(format!("it is not responding: {error}")),
     }
 }
 
@@ -81,13 +81,12 @@ pub(super) async fn own_obstacle(context: &ServerContext) -> Option<String> {
         return Some("it is draining".to_owned());
     }
     if consensus.disk_status().is_low {
-        return Some("its disk is low".to_owned());
+        return Some("it is low on disk space".to_owned());
     }
     if let Err(reason) = consensus.check_in_sync(SyncScope::Own).await {
         return Some(format!("it is not in sync, and says: {reason}"));
     }
-    (!consensus.may_stand_for_election())
-        .then(|| "it has just handed over, for a fault of its own".to_owned())
+    (!consensus.may_stand_for_election()).then(|| "it has just stepped down because of a fault".to_owned())
 }
 
 /// Transfers the leadership of this member. Returns the reason if it refuses.

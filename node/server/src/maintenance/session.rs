@@ -24,7 +24,7 @@ pub(crate) async fn end(context: &ServerContext, id: SessionId, operator: &str) 
     })?;
 
     let proposed = request_end(context, id, operator.to_owned()).await;
-    let is_proposed = proposed.with_context(|| format!("session {id} may live on"))?;
+    let is_proposed = proposed.with_context(|| format!("session {id} may still be alive"))?;
     ensure!(is_proposed, "session {id} has just ended by itself, or the leader has changed: try again");
 
     let ended_or_moved = context
@@ -34,10 +34,10 @@ pub(crate) async fn end(context: &ServerContext, id: SessionId, operator: &str) 
     let _ = timeout(END_WAIT, ended_or_moved).await;
 
     // The leader may have known a newer attachment than this member.
-    catch_up(context).await.with_context(|| format!("session {id} may live on"))?;
+    catch_up(context).await.with_context(|| format!("session {id} may still be alive"))?;
     if attachment().is_some() {
         bail!(
-            "session {id} still lives, because its client has reconnected or the leader has changed: try again"
+            "session {id} is still alive, because its client has reconnected or the leader has changed: try again"
         );
     }
     Ok(())

@@ -93,8 +93,7 @@ impl Server {
         let handshake = peer_handshake::configure(config, peer_tls.clone());
         let consensus =
             Consensus::start(config.consensus.clone(), handshake, builder.apply_listener(), in_memory)
-                .await
-                .context("cannot start consensus")?;
+                .await?;
         let audit = builder.audit.clone();
         let (context, background_tasks) = builder.build(consensus);
         let (tasks, shutdown) = (TaskTracker::new(), &context.shutdown);

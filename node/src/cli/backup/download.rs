@@ -163,7 +163,8 @@ async fn receive(
     let mut file = create().with_context(|| format!("cannot write {}", draft.display()))?;
     let bar = ProgressBar::new(length.unwrap_or_default()).with_style(progress_style());
     while let Some(frame) = body.frame().await {
-        let frame = frame.with_context(|| format!("the transfer from {address} broke off, so try again"))?;
+        let frame =
+            frame.with_context(|| format!("the transfer from {address} was interrupted: try again"))?;
         let Ok(data) = frame.into_data() else { continue };
         file.write_all(&data).with_context(|| format!("cannot write {}", draft.display()))?;
         bar.inc(data.len() as u64);

@@ -15,10 +15,7 @@ const OFFLINE_COMMANDS: [&str; 5] = ["export", "import", "inspect", "recover", "
 /// Logs how to run the commands that later lines of the log may name.
 pub(crate) fn log_usage() {
     let Some(id) = own_container() else { return };
-    tracing::info!(
-        "run `corral COMMAND` as `docker exec {id} corral COMMAND`, and while this member is stopped as `{}`",
-        docker_run(&id, "COMMAND")
-    );
+    tracing::info!("to run a command in this container, use `docker exec {id} corral COMMAND`");
 }
 
 /// Prints the Docker command for each command that the last message of a member names.
@@ -26,7 +23,7 @@ pub(crate) fn print_for_message(message: &str) {
     let Some(id) = own_container() else { return };
     for arguments in offline_commands(message) {
         print_note(format_args!(
-            "to run `{arguments}`, type on Docker's host: {}",
+            "to run `{arguments}`, use this on the Docker host: {}",
             docker_run(&id, arguments)
         ));
     }

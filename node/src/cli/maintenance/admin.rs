@@ -81,7 +81,7 @@ impl AdminOptions {
                 ensure!(!answer.headers().contains_key("corral-old-state"), "it has no leader, or is behind");
                 read_json(get(address, &path, &authorization).await?).await
             };
-            timeout(PROBE_WAIT, probe).await.context("no answer in time")??;
+            timeout(PROBE_WAIT, probe).await.context("timed out")??;
             Ok(address.to_owned())
         });
         Ok(Admin { options: self, address: address.await?, authorization })
@@ -98,15 +98,15 @@ impl Admin<'_> {
     pub(super) async fn ask(&self, command: &str) -> Result<Value> {
         let path = format!("{}/{command}", self.options.url);
         let response = timeout(ANSWER_WAIT, get(&self.address, &path, &self.authorization)).await;
-        read_answer(response.context("no answer in time").flatten().context(self.address.clone())?).await
+        read_answer(response.context("timed out").flatten().context(self.address.clone())?).await
     }
 
     /// Sends a command that needs an administrator. `command` includes its query.
     pub(super) async fn order(&self, command: &str) -> Result<Value> {
         let path = format!("{}/{command}", self.options.url);
         let response = timeout(ANSWER_WAIT, post(&self.address, &path, &self.authorization)).await;
-        let unknown = || format!("it is unknown whether {} has carried out the command", self.address);
-        read_answer(response.context("no answer in time").flatten().with_context(unknown)?).await
+        let unknown = || format!("it is unknown whether {} has executed the command", self.address);
+        read_answer(response.context("timed out").flatten().with_context(unknown)?).await
     }
 }
 
@@ -114,7 +114,7 @@ impl Admin<'_> {
 pub(super) async fn read_answer(response: Response<Incoming>) -> Result<Value> {
     let status = response.status().as_u16();
     let headers = response.headers().clone();
-    let error = match timeout(ANSWER_WAIT, read_json(response)).await.context("no answer in time")? {
+    let error = match timeout(ANSWER_WAIT, read_json(response)).await.context("timed out")? {
         Ok(answer) => return Ok(answer),
         Err(error) => error,
     };
@@ -128,7 +128,7 @@ pub(super) async fn read_answer(response: Response<Incoming>) -> Result<Value> {
             Reason::NoAuth.with(format_args!("{}. {LOGIN_ADVICE}.", text.trim_end_matches('.'))).into()
         }
         RefusalReason::UnknownCommand => {
-            anyhow!("the server that was asked is ZooKeeper, or an older Corral: name another with --server")
+            anyhow!("this server is ZooKeeper, or an older Corral: choose another with --server")
         }
         RefusalReason::NotServing | RefusalReason::Other => error,
     })

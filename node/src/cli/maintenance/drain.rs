@@ -94,15 +94,15 @@ async fn wait_until_drained(admin: &Admin<'_>, member: u64) -> Result<DrainProgr
         let obstacle = match answer
             .and_then(|it| serde_json::from_value::<DrainProgress>(it).context("unexpected answer"))
         {
-            Err(error) => Some(format!("it is unknown whether member {member} still drains: {error:#}")),
+            Err(error) => Some(format!("it is unknown whether member {member} is still draining: {error:#}")),
             Ok(progress) => match progress.state {
                 DrainState::Drained => return Ok(progress),
                 DrainState::Off => bail!("member {member} has stopped or restarted, or its drain was undone"),
                 DrainState::Suspended => Some(format!(
-                    "member {member} goes on draining, but it keeps its clients while no other member accepts them"
+                    "member {member} is still draining, but it keeps its clients while no other member accepts them"
                 )),
                 DrainState::Leading => Some(format!(
-                    "member {member} goes on draining, but it still leads: `corral leader MEMBER` says why another cannot"
+                    "member {member} is still draining, but it remains the leader: `corral leader MEMBER` says why another cannot"
                 )),
                 DrainState::Draining => {
                     if reported.is_none_or(|(last, at)| last != progress && at.elapsed() >= REPORT_INTERVAL) {

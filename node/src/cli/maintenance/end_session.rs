@@ -36,7 +36,7 @@ pub(in crate::cli) fn run(options: &EndSessionOptions) -> ExitCode {
         if options.dry_run {
             timeout(ANSWER_WAIT, print_preview(admin, &options.admin, &query))
                 .await
-                .context("no answer in time")??;
+                .context("timed out")??;
         } else {
             let answer = admin.order(&format!("end_session?{query}")).await?;
             let session = answer["session"].as_str().unwrap_or(&options.id);

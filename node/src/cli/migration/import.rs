@@ -21,7 +21,7 @@ Examples:
 
 Run the command for each new member. ZooKeeper's files are not changed, and sessions are kept.
 
-Without --from, the files are in the member's own folders. The members of an ensemble compare
+Without --from, the files are in the member's own directories. The members of an ensemble compare
 them when all voters have started, and import the newest.
 
 With --from, name the files of a majority, because one server may lack acknowledged writes.

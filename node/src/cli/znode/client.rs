@@ -193,7 +193,7 @@ impl Client {
                 Err(_) => {
                     if !std::mem::replace(&mut is_reported, true) {
                         print_note(format_args!(
-                            "no server answers; trying for {} s",
+                            "no server is responding; retrying for {} s",
                             RECONNECT_WAIT.as_secs()
                         ));
                     }

@@ -34,17 +34,17 @@ use super::{EXIT_FAILURE, small_runtime};
 pub(super) enum ZnodeCommand {
     /// List the children of a znode
     Ls(read::LsOptions),
-    /// Print the data of a znode; a pipe receives its exact bytes
+    /// Print a znode's data; a pipe receives the exact bytes
     Get(Target),
     /// Print the stat and the ACL of a znode
     Stat(Target),
     /// List a subtree
     Tree(search::TreeOptions),
-    /// List the znodes of a subtree that have a name or contain a text
+    /// Search a subtree for znodes by name or content
     Find(search::FindOptions),
     /// Count the znodes of a subtree and the bytes of their data
     Du(search::DuOptions),
-    /// Print the events at a znode, until Ctrl-C; the session survives the failure of a server
+    /// Print a znode's watch events, until Ctrl-C
     Watch(watch::WatchOptions),
     /// Replace the data of a znode
     Set(write::SetOptions),
@@ -60,9 +60,9 @@ pub(super) enum ZnodeCommand {
     Quota(quota::QuotaCommand),
     /// Save a subtree with its data and ACLs in a file
     Dump(subtree::DumpOptions),
-    /// Create a subtree from a dump or a backup, while the ensemble serves
+    /// Load a subtree from a dump or a backup into a live ensemble
     Load(subtree::LoadOptions),
-    /// Copy a subtree with its data and ACLs, also to another ensemble
+    /// Copy a subtree with its ACLs, within or between ensembles
     Copy(subtree::CopyOptions),
 }
 

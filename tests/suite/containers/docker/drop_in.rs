@@ -90,7 +90,7 @@ fn advised_import_works_as_printed_on_anonymous_volumes() {
     docker(&["start", &container.0]);
 
     let log = last_words(&container);
-    let (_, command) = log.split_once("on Docker's host: ").unwrap_or_else(|| panic!("{log}"));
+    let (_, command) = log.split_once("on the Docker host: ").unwrap_or_else(|| panic!("{log}"));
     run_successfully(Command::new("sh").args(["-c", command]));
 
     docker(&["start", &container.0]);

@@ -3,6 +3,7 @@
 mod cluster;
 mod drop_in;
 mod manifests;
+mod operations;
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;

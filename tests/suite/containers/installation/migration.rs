@@ -72,7 +72,7 @@ fn finished_member_outlives_the_purge_of_zookeeper_and_another_refuses_to_start(
     last.shell("dpkg --remove zookeeperd; cp -a /etc/alternatives/zookeeper-conf /etc/zookeeper/conf /var/lib/zookeeper/myid /root");
     last.shell("dpkg --remove zookeeper; systemctl restart corral");
     last.wait_for(&["sh", "-c", "systemctl show --property ExecMainStatus corral | grep =2"]);
-    assert!(first.shell("! corral migrate --finish 2>&1").contains("member 3 does not answer"));
+    assert!(first.shell("! corral migrate --finish 2>&1").contains("member 3 is not responding"));
     // As a new installation of the package would.
     last.shell("cd /root; cp -a zookeeper-conf /etc/alternatives; cp -a conf /etc/zookeeper; cp -a myid /var/lib/zookeeper");
     last.shell("systemctl restart corral");

@@ -85,6 +85,12 @@ fn check_life_cycle(install: &str, remove: &str) {
     kill_leader(&hosts, &load);
     check_load(&addresses, &load.pause());
     drop(load);
+
+    let process = hosts[0].shell("systemctl show --property MainPID corral");
+    hosts[0].shell("systemctl reload corral");
+    hosts[0].wait_for(&IN_SYNC);
+    assert_eq!(hosts[0].shell("systemctl show --property MainPID corral"), process);
+
     hosts[0].shell(
         "systemctl start corral-backup.timer corral-backup; corral restore --check /var/lib/corral-backups/*",
     );

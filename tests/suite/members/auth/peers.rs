@@ -214,7 +214,7 @@ fn member_of_another_ensemble_is_rejected_despite_its_certificate() {
     ensemble.wait_until_recovered();
 
     ensemble.restart_with(3, &format!("dataDir={}", kept.display()));
-    ensemble.wait_for_line(1, &["rejected a call from a member of another ensemble"]);
+    ensemble.wait_for_line(1, &["rejected a request from a member of another ensemble"]);
     assert_eq!(ensemble.four_letter(3, "isro").unwrap(), "null");
 }
 
@@ -224,8 +224,8 @@ fn member_without_the_secret_is_rejected_and_warns_of_its_open_port() {
     let options = EnsembleOptions::members(3).with_config_line("quorumListenOnAllIPs=true");
     let mut ensemble = Ensemble::start(&options.with_config_line(&secret_line(&folder, &["right"])));
     for (line, cause) in [
-        (&*secret_line(&folder, &["wrong"]), "has another secret"),
-        ("corral.peerSecretFile=", "does not prove the secret"),
+        (&*secret_line(&folder, &["wrong"]), "secret does not match"),
+        ("corral.peerSecretFile=", "has not proved the secret"),
     ] {
         ensemble.restart_with(3, line);
         ensemble.wait_for_line(1, &[REJECTED, cause]);

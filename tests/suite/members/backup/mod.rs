@@ -172,7 +172,7 @@ fn damaged_backup_is_rejected_and_the_data_is_unchanged() {
     let taken = cluster.backup(1, &file, &[]);
     assert!(taken.status.success(), "{}", output_text(&taken));
     let while_running = cluster.restore(1, &file, &["--replace"]);
-    assert!(output_text(&while_running).contains("runs: "), "{}", output_text(&while_running));
+    assert!(output_text(&while_running).contains("is running: "), "{}", output_text(&while_running));
     cluster.ensemble.stop(1);
     let before = file_names(&cluster.data_dirs()[0]);
 

@@ -78,7 +78,7 @@ fn copied_disks_leave_the_original_alone() {
     }
     original.start_member(3);
     create(&copied, 1, "/copy");
-    copied.wait_for_line(1, &["the file does not name this member", "member=3"]);
+    copied.wait_for_line(1, &["does not list this member", "member=3"]);
     original.start_member(1);
     original.start_member(2);
     create(&original, 3, "/original");
@@ -95,7 +95,7 @@ fn clone_of_a_running_member_is_rejected_and_told_why() {
     clone.set_config(3, &clone.config(3).replace(&own[0], &peers[0]).replace(&own[1], &peers[1]));
     clone.start_member(3);
     clone.wait_for_line(3, &["another process answers at the address of member 3"]);
-    original.wait_for_line(1, &["two processes call as this peer"]);
+    original.wait_for_line(1, &["two processes claim to be this peer"]);
     create(&original, 3, "/original");
 }
 

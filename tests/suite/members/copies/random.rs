@@ -51,7 +51,7 @@ impl Run {
         if wait::within(wait::TIMEOUT / 9, || (self.serving().len() == 3).then_some(())).is_some() {
             return if advises(&self.ensemble, "moved aside").is_some() { "served, cured" } else { "served" };
         }
-        if let Some(id) = advises(&self.ensemble, "another log has replaced") {
+        if let Some(id) = advises(&self.ensemble, "has an outdated log") {
             self.ensemble.kill(id);
             run_on(&self.ensemble, id, &["recover", "--even-if-well"]);
             let log_starts = self.log_ends();

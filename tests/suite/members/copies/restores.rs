@@ -82,11 +82,11 @@ fn newest_snapshot_that_boots_last_keeps_its_writes_aside_and_serves_the_tree_of
         ensemble.start_member(3);
         assert_eq!(tree(&ensemble, 3), ["kept", "new"]);
         assert_eq!(ensemble.compare_digests(), Ok(()));
-        ensemble.wait_for_line(3, &["ERROR", "a majority has another history"]);
+        ensemble.wait_for_line(3, &["ERROR", "log has diverged from the majority"]);
 
         ensemble.wait_for_metric(3, "corral_histories_aside", 1);
         let status = ensemble.wait_for_verdict(1, &["status"], "degraded").to_string();
-        assert!(status.contains("Member 3 has moved a history aside"), "{status}");
+        assert!(status.contains("Member 3 has moved its diverged data aside"), "{status}");
         let aside = history_aside(&ensemble, 3);
         let inspected = output_text(&run_corral(&["inspect", "state", aside.to_str().unwrap()]));
         assert!(inspected.contains("/lost"), "{inspected}");
@@ -103,14 +103,14 @@ fn different_histories_show_everywhere_until_a_majority_cures_them() {
     ensemble.start_member(1);
     ensemble.start_member(3);
     // The later term lets only member 1 stand, so it finds the difference.
-    ensemble.wait_for_line(1, &["ERROR", "different histories", "corral recover"]);
+    ensemble.wait_for_line(1, &["ERROR", "have diverged", "corral recover"]);
     // A member publishes its status a moment after the line.
     wait::until("the status named the difference", || {
         let status = ensemble.wait_for_verdict(3, &["status"], "unavailable").to_string();
-        status.contains("Member 1 has another history than member 3").then_some(())
+        status.contains("Member 1 has diverged from member 3").then_some(())
     });
     let health = output_text(&run_corral(&["health", &ensemble.address(1).to_string()]));
-    assert!(health.contains("members 1 and 3 have different histories"), "{health}");
+    assert!(health.contains("members 1 and 3 have diverged"), "{health}");
     let admin = ensemble.admin_address(1).unwrap();
     let has_alarm = |value: u8| {
         let (_, page) = harness::http::call(admin, "GET /metrics", &[], "");

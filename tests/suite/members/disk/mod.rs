@@ -168,7 +168,7 @@ fn damaged_log_record_prevents_the_start_until_recovery() {
 
     let running = recover(&ensemble, damaged, &["--even-if-well"]);
     assert_eq!(running.status.code(), Some(1));
-    assert!(output_text(&running).contains("runs: "), "{}", output_text(&running));
+    assert!(output_text(&running).contains("is running: "), "{}", output_text(&running));
 
     ensemble.kill(damaged);
     let undamaged = recover(&ensemble, damaged, &[]);
@@ -231,7 +231,7 @@ fn log_of_another_member_is_rejected() {
     fs::remove_dir_all(&one).unwrap();
     fs::rename(&other, &one).unwrap();
     let last = start_error(&mut ensemble, 1);
-    assert!(last.contains("is that of member 2, and this is member 1"), "{last}");
+    assert!(last.contains("belongs to member 2, and this is member 1"), "{last}");
 }
 
 /// Checks that a failing disk stops the member with an error, that the others continue, and that
@@ -282,14 +282,14 @@ fn member_waits_while_its_disk_is_full_also_at_a_restart() {
             ensemble.set_disk_fault(full, Some((DiskFault::NoSpace, part_of_path)));
             create_znodes(&ensemble, leader, numbers.clone());
             wait::until("a rolling restart had to wait", || {
-                ensemble.four_letter(leader, "isyn").ok()?.contains("waits for disk space").then_some(())
+                ensemble.four_letter(leader, "isyn").ok()?.contains("is waiting for disk space").then_some(())
             });
             if is_stopped {
                 ensemble.restart_with(full, "");
                 wait::until("the start waited", || {
                     let log = ensemble.log(full);
                     let (_, last_run) = log.rsplit_once("shutting down")?.1.split_once("Corral starts")?;
-                    last_run.contains("disk full: this member waits").then_some(())
+                    last_run.contains("disk full: waiting").then_some(())
                 });
                 assert!(!ensemble.log(full).contains("did not shut down"), "{}", ensemble.log(full));
             }
@@ -386,7 +386,7 @@ fn last_survivor_continues_as_a_new_ensemble() {
 
     // One old member is no rival. But two form the old ensemble again, and only one may serve.
     ensemble.start_member(1);
-    ensemble.wait_for_line(3, &["rejected a call from a member of another ensemble"]);
+    ensemble.wait_for_line(3, &["rejected a request from a member of another ensemble"]);
     check_znodes(&ensemble, 3, 0..50);
     ensemble.start_member(2);
     ensemble.wait_for_line(3, &["server.1 and server.2 have the data of another ensemble"]);

@@ -62,7 +62,7 @@ fn member_waits_if_a_sync_or_write_finds_the_disk_full() {
         let (mut ensemble, load) = start_under_load();
         let full = ensemble.follower();
         ensemble.set_disk_fault(full, Some((fault, "/data/log/journal-")));
-        ensemble.wait_for_line(full, &["disk full: this member waits"]);
+        ensemble.wait_for_line(full, &["disk full: waiting"]);
         ensemble.set_disk_fault(full, None);
         ensemble.wait_for_line(full, &["disk no longer full"]);
         check_no_write_is_lost(&mut ensemble, &load);

@@ -71,10 +71,7 @@ fn client_is_stale_only_with_a_missed_change_and_a_successor_like_itself() {
         })
     };
     assert_eq!(reported(), [true, false, false, false, false]);
-    assert_says(
-        &ensemble.ask(1, &["status"]),
-        &["the members are healthy, but", "a client probably keeps stale data"],
-    );
+    assert_says(&ensemble.ask(1, &["status"]), &["Needs attention", "a client probably keeps stale data"]);
     succeed(&mut successors[0], &[Op::get_data("/stale", true), set("/unchanged")]);
     assert_eq!(reported(), [false, true, false, false, false]);
     succeed(&mut successors[0], &[Op::delete("/unchanged")]);
@@ -167,7 +164,7 @@ fn planned_move_of_the_leader_has_its_cause() {
         ensemble
             .ask(1, &["explain", "elections"])
             .to_string()
-            .contains("because an operator asked")
+            .contains("at an operator's request")
             .then_some(())
     });
 }

@@ -17,7 +17,7 @@ fn commands_read_and_change_znodes() {
     succeed(&mut client, &[create("/app"), Op::create_with_acl("/app/secret", 31, "ip", "10.0.0.1")]);
     for (command, code, text) in [
         ("create -p /a/b data", 0, "/a/b\n"),
-        ("create /a/b", 1, "exists already"),
+        ("create /a/b", 1, "already exists"),
         ("create --sequential /a/ --json", 0, r#"{"path":"/a/0000000001"}"#),
         ("create /a/\u{202e}x", 0, r"/a/\u{202e}x"),
         ("get /a/b/", 0, "data"),

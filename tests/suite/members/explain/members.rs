@@ -38,18 +38,18 @@ fn status_and_its_exit_code_follow_the_failures_of_members() {
             (output.status.code() == Some(code) && output_text(&output).contains(text)).then_some(())
         });
     };
-    expect(&ensemble, 0, "nothing is wrong. 1 voter can fail.");
+    expect(&ensemble, 0, "leads. 1 voter can fail.");
     assert_eq!(ensemble.ask(1, &["explain", "writes"])["stages_of_a_write"].as_array().unwrap().len(), 3);
     ensemble.kill(1);
-    expect(&ensemble, 3, "its peer port refuses connections. If one more voter fails, writes stop.");
+    expect(&ensemble, 3, "its peer port refuses connections. Member");
     let admin = ensemble.admin_address(2).unwrap().to_string();
     assert!(output_text(&run_corral(&["status", "--server", &admin])).contains("no answer"));
     ensemble.kill(2);
-    expect(&ensemble, 1, "1 of 3 voters reachable, and a leader needs 2");
+    expect(&ensemble, 1, "1 of 3 voters reachable, and an election needs 2");
     // The two others might only be cut off from this member.
     assert_eq!(ensemble.ask(3, &["explain", "writes"])["verdict"], "unknown");
     ensemble.kill(3);
-    expect(&ensemble, 1, "no server answers");
+    expect(&ensemble, 1, "no server could handle");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn member_that_is_cut_off_gives_no_verdict_about_the_present_and_commands_prefer
             (run(question, &["--server", &cut_off]), run(question, &["--json", "--server", &all]));
         // Only the status has a line before that warning: the cause.
         let warning = alone.lines().nth(if question == ["status"] { 2 } else { 0 }).unwrap();
-        assert!(warning.starts_with("The state of member 1 may be"), "{alone}");
+        assert!(warning.starts_with("The data of member 1 may be stale"), "{alone}");
         assert!(preferred.contains(&format!(r#""verdict": "{verdict}""#)), "{preferred}");
     }
     assert_eq!(run_corral(&["status", "--server", &cut_off]).status.code(), Some(1));
@@ -94,7 +94,7 @@ fn election_is_listed_although_its_winner_is_down() {
     ensemble.kill(first);
     let events =
         ensemble.wait_for_verdict(other, &["explain", "elections"], "listed")["member_events"].clone();
-    assert!(events.to_string().contains(&format!("found member {first} as the leader")), "{events:#}");
+    assert!(events.to_string().contains(&format!("started following member {first}")), "{events:#}");
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn member_that_gets_no_cpu_is_named() {
     let mut client = open(&ensemble, starved, TIMEOUT_MS).0;
     succeed(&mut client, &[create("/a")]);
     let burst = encode_request(1, &set("/a")).repeat(2_000);
-    let (cause, mut last) = (format!("member {starved} waits for a CPU"), serde_json::Value::Null);
+    let (cause, mut last) = (format!("member {starved} is starved of CPU"), serde_json::Value::Null);
     wait::within(wait::TIMEOUT / 2, || {
         client.write(&burst).unwrap();
         assert_eq!(client.expect_reply().err, 0);
@@ -208,6 +208,6 @@ fn status_says_that_a_new_ensemble_needs_all_voters() {
     let server = format!("http://{}", ensemble.admin_address(1).unwrap());
     wait::until("the status named the cause", || {
         let text = output_text(&run_corral(&["status", "--server", &server]));
-        text.contains("2 of 3 voters reachable, and a leader needs all of them").then_some(())
+        text.contains("2 of 3 voters reachable, and an election needs all of them").then_some(())
     });
 }

@@ -6,6 +6,7 @@ mod commands;
 mod events;
 mod members;
 mod morning;
+mod overview;
 mod pages;
 mod sessions;
 mod tour;

@@ -65,7 +65,7 @@ fn expiry_names_the_member_that_died_or_stalled() {
     let says = |ensemble: &harness::Ensemble, text: &str| {
         wait::until(text, || ensemble.ask(other, &question)["text"].as_str()?.contains(text).then_some(()));
     };
-    says(&ensemble, "did not run for");
+    says(&ensemble, "was paused for");
     ensemble.kill(failing);
     ensemble.start_member(failing);
     says(&ensemble, "gave no answer");
@@ -79,7 +79,7 @@ fn failure_of_a_member_after_an_expiry_is_not_its_cause() {
     let question = ["explain", "session", &id];
     ensemble.wait_for_verdict(other, &question, "silent");
     ensemble.stop(failing);
-    assert_says(&ensemble.wait_for_verdict(other, &question, "unknown"), &["gives no answer now"]);
+    assert_says(&ensemble.wait_for_verdict(other, &question, "unknown"), &["is not responding"]);
     ensemble.start_member(failing);
     ensemble.wait_until_serving();
     ensemble.wait_for_verdict(failing, &question, "silent");

@@ -74,7 +74,7 @@ fn lock_names_its_holder_and_warns_when_it_is_stuck() {
     assert_says(&expect("/services", "unknown"), &["If this is a lock", &first]);
     holder.disconnect();
     assert!(expect("/lock", "stuck").to_string().contains("is connected to no member"));
-    assert_says(&ensemble.ask(1, &["status"]), &["the members are healthy, but", "a lock is stuck"]);
+    assert_says(&ensemble.ask(1, &["status"]), &["Needs attention", "a lock is stuck"]);
 }
 
 #[test]

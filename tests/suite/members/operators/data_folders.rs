@@ -39,7 +39,7 @@ fn data_of_zookeeper_is_not_served_as_an_empty_tree() {
             &mut ensemble,
             1,
             &format!(
-                "{} holds data of ZooKeeper. Convert it with `corral import`",
+                "{} contains ZooKeeper data. Convert it with `corral import`",
                 file.parent().unwrap().display()
             ),
         );
@@ -177,7 +177,7 @@ fn restore_replaces_no_member_that_has_started_in_an_empty_folder() {
     shell(&ensemble, "mkdir -p data/log");
 
     let text = restore_across_a_start(ensemble, &["restore", "--replace"]);
-    assert!(text.contains("member 1 runs"), "{text}");
+    assert!(text.contains("member 1 is running"), "{text}");
 }
 
 /// Starts the member while the command reads its backup, and checks that it keeps its data.

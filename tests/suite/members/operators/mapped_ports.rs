@@ -18,7 +18,7 @@ fn command_by_a_mapped_port_does_not_reach_another_ensemble() {
     for command in [&["backup", &backup][..], &["status"], &["digest"], &["level"]] {
         let output = run_corral(&[command, &["--server", &mapped.address().to_string()]].concat());
         assert!(
-            !output.status.success() && output_text(&output).contains("belongs to another server"),
+            !output.status.success() && output_text(&output).contains("belongs to a different server"),
             "{output:?}"
         );
     }

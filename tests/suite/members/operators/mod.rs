@@ -1,6 +1,7 @@
 //! Tests what operators of ZooKeeper do with their files and folders, and what their tools expect.
 
 mod data_folders;
+mod defaults;
 mod local_ensemble;
 mod maintenance;
 mod mapped_ports;

@@ -209,7 +209,7 @@ fn readiness_of_a_rollout_needs_all_voters_to_reach_each_other() {
     expect(&ensemble, "--in-sync=all", 0, "in sync");
 
     ensemble.kill(followers[0]);
-    expect(&ensemble, "--in-sync=all", 1, &format!("member {} does not answer", followers[0]));
+    expect(&ensemble, "--in-sync=all", 1, &format!("member {} is not responding", followers[0]));
     expect(&ensemble, "--in-sync=own", 0, "in sync");
     let of_all = corral_command(&["health", &ensemble.connect_string()]).output().unwrap();
     let names_it = output_text(&of_all).contains(&ensemble.address(followers[0]).to_string());

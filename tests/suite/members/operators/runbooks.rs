@@ -61,7 +61,7 @@ fn restart(ensemble: &mut Ensemble, id: usize, block: &Block) {
 #[test]
 fn rolling_restart_between_the_checks_of_an_upgrade_keeps_sessions_and_data() {
     let [before_upgrade] = runnable_blocks("docs/upgrades.md");
-    let [restart_member, _, _, _] = runnable_blocks("docs/operations.md");
+    let [restart_member, _, _, _, _] = runnable_blocks("docs/operations.md");
     let mut ensemble = start(3);
     create(&ensemble, 1, "/kept");
     let mut session = Session::open(&ensemble.addresses(), TIMEOUT_MS).unwrap();
@@ -78,8 +78,22 @@ fn rolling_restart_between_the_checks_of_an_upgrade_keeps_sessions_and_data() {
 }
 
 #[test]
+fn restart_recipe_refuses_to_stop_a_member_that_the_quorum_needs() {
+    let [restart_member, _, _, _, _] = runnable_blocks("docs/operations.md");
+    let mut ensemble = start(3);
+    ensemble.kill(3);
+    ensemble.wait_until_serving();
+
+    let first_line = restart_member.text.lines().next().unwrap().replace("sudo -u corral ", "");
+    let refused =
+        shell_on(&ensemble, 1).execute(&first_line.replace("sudo systemctl restart corral", "true"));
+    assert_eq!(refused.code, 1);
+    assert_has(&refused.printed, "member 3");
+}
+
+#[test]
 fn drain_moves_a_client_to_another_member() {
-    let [_, drain, _, _] = runnable_blocks("docs/operations.md");
+    let [_, _, drain, _, _] = runnable_blocks("docs/operations.md");
     let ensemble = start(3);
     create(&ensemble, 2, "/app");
     let client = shell_on(&ensemble, 2);
@@ -96,7 +110,7 @@ fn drain_moves_a_client_to_another_member() {
 
 #[test]
 fn member_commands_add_promote_remove_and_replace() {
-    let [_, _, change_members, _] = runnable_blocks("docs/operations.md");
+    let [_, _, _, change_members, _] = runnable_blocks("docs/operations.md");
     let [log_in, add, promote, remove, replace] = &change_members.steps()[..] else {
         panic!("{change_members:?}")
     };
@@ -137,8 +151,8 @@ fn member_commands_add_promote_remove_and_replace() {
 
 #[test]
 fn restore_returns_all_members_to_the_backup() {
-    let [_, _, _, back_up] = runnable_blocks("docs/operations.md");
-    let [_, _, restore, compare] = runnable_blocks("docs/recovery.md");
+    let [_, _, _, _, back_up] = runnable_blocks("docs/operations.md");
+    let [_, _, restore, _, compare] = runnable_blocks("docs/recovery.md");
     let mut ensemble = start(3);
     let shell = shell_on(&ensemble, 1);
     shell.succeed("corral create /before data");
@@ -159,7 +173,7 @@ fn restore_returns_all_members_to_the_backup() {
 #[test]
 fn survivor_reports_the_lost_majority_and_begins_a_new_ensemble() {
     let [status] = runnable_blocks("docs/troubleshooting.md");
-    let [print_zxid, confirm, _, _] = runnable_blocks("docs/recovery.md");
+    let [print_zxid, confirm, _, _, _] = runnable_blocks("docs/recovery.md");
     let mut ensemble = start(3);
     let shell = shell_on(&ensemble, 1);
     create(&ensemble, 1, "/kept");

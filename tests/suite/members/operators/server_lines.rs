@@ -196,7 +196,7 @@ fn single_server_becomes_three_members_and_keeps_its_sessions() {
         let zxid = client.call(&Op::create("/lock", b"", EPHEMERAL)).zxid;
         [2, 3].into_iter().for_each(|id| ensemble.start_member(id));
         if has_id {
-            ensemble.wait_for_line(2, &["a new ensemble begins when all its voters have answered"]);
+            ensemble.wait_for_line(2, &["all voters must be up for the first start"]);
             assert!(!accepts_sessions(ensemble.address(2)), "the new members serve an empty tree");
         }
         restart_with(&mut ensemble, 1, &[1, 2, 3]);
@@ -227,7 +227,7 @@ fn copies_of_a_single_server_do_not_lead() {
     );
     ensemble.ids().for_each(|id| start_with(&mut ensemble, id, &[1, 2, 3]));
     [1, 2].into_iter().for_each(|id| ensemble.wait_for_line(id, &["not with a copy"]));
-    ensemble.wait_for_line(3, &["a new ensemble begins when all its voters have answered"]);
+    ensemble.wait_for_line(3, &["all voters must be up for the first start"]);
     assert!(!ensemble.ids().any(|id| ensemble.log(id).contains("has taken its id")));
 
     ensemble.kill(2);

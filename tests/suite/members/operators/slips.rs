@@ -1,8 +1,10 @@
-//! Checks that `corral status` names the true cause of ordinary mistakes in the configuration.
+//! Checks that `corral status`, or the error at the start, names the cause of ordinary mistakes.
 
 use std::fs;
+use std::net::TcpListener;
 
 use harness::certificates::Certificates;
+use harness::ensemble::Lookup;
 use harness::{Ensemble, EnsembleOptions, output_text, run_corral, wait};
 
 fn options() -> EnsembleOptions {
@@ -62,4 +64,101 @@ fn copied_myid_is_named() {
 
     ensemble.ids().for_each(|id| ensemble.start_member(id));
     wait_for_cause(&ensemble, 1, "`myid`");
+}
+
+/// Edits the configuration of one member.
+fn edit(ensemble: &Ensemble, id: usize, old: &str, new: &str) {
+    assert!(ensemble.config(id).contains(old), "no `{old}` in:\n{}", ensemble.config(id));
+    ensemble.set_config(id, &ensemble.config(id).replace(old, new));
+}
+
+/// The host and the peer port in the server line of a member.
+fn peer_address(ensemble: &Ensemble, id: usize) -> String {
+    let config = ensemble.config(id);
+    let line = config.lines().find_map(|line| line.strip_prefix(&format!("server.{id}="))).unwrap();
+    Vec::from_iter(line.split(':').take(2)).join(":")
+}
+
+#[test]
+fn misspelled_host_name_is_named() {
+    let mut ensemble = Ensemble::prepare(&options());
+    ensemble.place_on_hosts(&[1, 2, 3], ensemble.peer_ports());
+    ensemble.set_lookups(&[Lookup::Host(1), Lookup::Host(2), Lookup::Fails]);
+
+    ensemble.ids().for_each(|id| ensemble.start_member(id));
+    wait_for_cause(&ensemble, 1, "its host name cannot be resolved");
+}
+
+#[test]
+fn client_port_in_place_of_the_peer_port_is_named() {
+    let mut ensemble = Ensemble::prepare(&options());
+    edit(&ensemble, 1, &peer_address(&ensemble, 3), &ensemble.address(3).to_string());
+
+    ensemble.ids().for_each(|id| ensemble.start_member(id));
+    wait_for_cause(&ensemble, 1, "not its peer port");
+}
+
+#[test]
+fn forgotten_server_line_is_named() {
+    let mut ensemble = Ensemble::prepare(&options());
+    edit(&ensemble, 2, "server.3=", "#server.3=");
+
+    ensemble.ids().for_each(|id| ensemble.start_member(id));
+    wait_for_cause(&ensemble, 1, "the server lines differ");
+}
+
+#[test]
+fn certificate_of_another_authority_is_named() {
+    let [certificates, others] = [Certificates::new(), Certificates::new()];
+    let lines = |files: &Certificates| files.quorum_lines(&files.file("server.pem")) + "sslQuorum=true";
+    let mut ensemble = Ensemble::start(&options().with_config_line(&lines(&certificates)));
+
+    ensemble.restart_with(3, &lines(&others));
+    wait_for_cause(&ensemble, 1, "TLS");
+    wait_for_cause(&ensemble, 1, "authority");
+}
+
+#[test]
+fn data_of_another_ensemble_is_named() {
+    let mut ensemble = Ensemble::start(&options());
+    let mut other = Ensemble::start(&options());
+    ensemble.stop(3);
+    other.stop_all();
+    fs::remove_dir_all(ensemble.directory(3).join("data")).unwrap();
+    fs::rename(other.directory(3).join("data"), ensemble.directory(3).join("data")).unwrap();
+
+    ensemble.start_member(3);
+    [1, 3].into_iter().for_each(|id| wait_for_cause(&ensemble, id, "ensemble"));
+    wait_for_cause(&ensemble, 3, "another ensemble");
+}
+
+/// Starts member 1 after a mistake, and checks the error with which it exits.
+#[track_caller]
+fn assert_start_fails(mistake: impl FnOnce(&Ensemble), cause: &str) {
+    let mut ensemble = Ensemble::prepare(&options());
+    mistake(&ensemble);
+
+    ensemble.start_member(1);
+    assert!(!ensemble.wait_for_exit(1).success());
+    let log = ensemble.log(1);
+    assert!(log.lines().last().unwrap().contains(cause), "{log}");
+}
+
+#[test]
+fn missing_or_unlisted_myid_stops_the_start() {
+    let myid = |ensemble: &Ensemble| ensemble.directory(1).join("data/myid");
+    assert_start_fails(|ensemble| fs::remove_file(myid(ensemble)).unwrap(), "myid: cannot read the file");
+    assert_start_fails(|ensemble| fs::write(myid(ensemble), "4").unwrap(), "the member id is 4, but");
+}
+
+#[test]
+fn server_line_without_its_ports_stops_the_start() {
+    let add_line = |ensemble: &Ensemble| ensemble.append_config_line(1, "server.4=zoo4");
+    assert_start_fails(add_line, "`zoo4` has no port");
+}
+
+#[test]
+fn client_port_in_use_stops_the_start() {
+    let mut occupant = None;
+    assert_start_fails(|ensemble| occupant = TcpListener::bind(ensemble.address(1)).ok(), "already in use");
 }

@@ -62,7 +62,7 @@ fn frozen_members_log_no_errors() {
 #[test]
 fn logs_say_who_leads_and_why() {
     let mut ensemble = start(Ensemble::prepare(&options(3)));
-    for (is_killed, cause) in [(true, "heartbeats of leader # stopped"), (false, "leader # transferred")] {
+    for (is_killed, cause) in [(true, "the previous leader, member #,"), (false, "leader # transferred")] {
         let old = ensemble.wait_for_leader();
         let survivors = ensemble.others(old);
         let logged_before: Vec<usize> = survivors.iter().map(|id| ensemble.log(*id).len()).collect();

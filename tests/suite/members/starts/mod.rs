@@ -70,7 +70,7 @@ fn single_servers_with_writes_wait_until_the_operator_chooses() {
     run_alone(&mut ensemble, 1, Some("/one"));
     run_alone(&mut ensemble, 2, Some("/two"));
     ensemble.start_member(1);
-    wait_for_cause(&ensemble, 1, &["server.2 and server.3 have not answered", "Start the new voters"]);
+    wait_for_cause(&ensemble, 1, &["server.2 and server.3 have not responded", "Start the new voters"]);
     ensemble.start_member(2);
     wait_for_cause(&ensemble, 1, &["server.2 has the data of another ensemble", "choose the data to keep"]);
     ensemble.start_member(3);
@@ -93,7 +93,7 @@ fn emptied_ensemble_begins_again_although_a_new_member_has_met_an_old_one() {
         ensemble.clear_data(id);
     }
     ensemble.start_member(first);
-    wait_for_cause(&ensemble, first, &["gets its vote when all voters have answered"]);
+    wait_for_cause(&ensemble, first, &["cannot vote until it has reached all voters"]);
     ensemble.kill(last);
     ensemble.clear_data(last);
     ensemble.start_all();
@@ -158,7 +158,7 @@ fn first_of_two_rebuilt_hosts_serves_without_its_vote() {
     ensemble.start_member(4);
     create(&ensemble, 4, "/new");
     assert_eq!(tree(&ensemble, 4).len(), 16);
-    wait_for_cause(&ensemble, 4, &["which server.5 has not"]);
+    wait_for_cause(&ensemble, 4, &["server.5 has not responded"]);
     ensemble.wait_for_metric(ensemble.wait_for_leader(), "synced_followers", 2);
     ensemble.start_member(5);
     ensemble.wait_until_recovered();
@@ -176,7 +176,7 @@ fn observer_that_the_leader_cannot_call_says_so() {
     [1, 2].into_iter().for_each(|id| ensemble.start_member(id));
     create(&ensemble, 1, "/kept");
     ensemble.start_member(3);
-    wait_for_cause(&ensemble, 3, &["none of them calls it", "peer port of an observer"]);
+    wait_for_cause(&ensemble, 3, &["none of them has connected to it", "peer port of an observer"]);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn stray_single_server_and_an_empty_member_do_not_displace_the_last_real_one() {
     run_alone(&mut ensemble, 3, Some("/stray"));
 
     [2, 3].into_iter().for_each(|id| ensemble.start_member(id));
-    ensemble.wait_for_line(3, &["of its new voters server.1 has not answered"]);
+    ensemble.wait_for_line(3, &["its new voters: server.1 has not responded"]);
     assert!(!accepts_sessions(ensemble.address(3)));
 
     ensemble.start_member(1);
@@ -210,7 +210,7 @@ fn status_of_a_forced_ensemble_names_an_old_member_that_returns() {
         ensemble
             .ask(1, &["status"])
             .to_string()
-            .contains("is called by member 3 of another ensemble")
+            .contains("receives requests from member 3 of another ensemble")
             .then_some(())
     });
 }
@@ -230,7 +230,7 @@ fn status_says_that_a_member_with_its_second_new_disk_runs() {
     wait::until("the status gave the reason", || {
         let status = ensemble.ask(1, &["status"]).to_string();
         (status.contains("its disk is new")
-            && !status.contains("gives no answer")
+            && !status.contains("is not responding")
             && !status.contains("is unreachable"))
         .then_some(())
     });

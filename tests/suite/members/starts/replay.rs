@@ -16,7 +16,7 @@ use crate::copies::{copy, create, data_dir, force_new_ensemble, run_on, tree};
 const CAUSES: [(&str, &str); 3] = [
     ("other-ensemble", "the data of another ensemble"),
     ("majority-lost", "has lost its logs"),
-    ("replaced", "another log has replaced that of member "),
+    ("replaced", " has an outdated log"),
 ];
 
 /// How long the members must have said the same before the operator acts.
@@ -65,7 +65,7 @@ fn says(ensemble: &Ensemble, id: usize) -> String {
 }
 
 /// Waits until all members serve with their votes, or steadily name one of the allowed causes.
-/// Returns the tree, or the cause with a member that names it and the rest of its text.
+/// Returns the tree, or the cause with a member that names it and the text before it.
 fn wait_for_end(
     ensemble: &Ensemble,
     allows: impl Fn(&str) -> bool,
@@ -77,7 +77,7 @@ fn wait_for_end(
             last = (said.clone(), Instant::now());
         }
         let serving = Vec::from_iter(ALL.into_iter().filter(|id| said[id - 1].starts_with("in sync")));
-        let names = |(cause, text), id: usize| Some((cause, id, said[id - 1].split_once(text)?.1.to_owned()));
+        let names = |(cause, text), id: usize| Some((cause, id, said[id - 1].split_once(text)?.0.to_owned()));
         let mut causes = CAUSES.into_iter().filter(|(cause, _)| allows(cause));
         let cause = causes.find_map(|cause| ALL.into_iter().find_map(|id| names(cause, id)));
         if serving.len() < ALL.len() && (cause.is_none() || last.1.elapsed() < STEADY_FOR) {
@@ -91,7 +91,7 @@ fn wait_for_end(
 }
 
 /// Does what a member advises.
-fn follow_advice(ensemble: &mut Ensemble, (cause, adviser, rest): (&str, usize, String)) {
+fn follow_advice(ensemble: &mut Ensemble, (cause, adviser, before): (&str, usize, String)) {
     let said = ALL.map(|id| says(ensemble, id));
     let id = match cause {
         "majority-lost" => {
@@ -103,7 +103,7 @@ fn follow_advice(ensemble: &mut Ensemble, (cause, adviser, rest): (&str, usize, 
             ALL.into_iter().for_each(|id| ensemble.clear_data(id));
             return ensemble.start_all();
         }
-        "replaced" => rest[..1].parse().unwrap(),
+        "replaced" => before[before.len() - 1..].parse().unwrap(),
         _ => {
             // An ensemble that serves is the one to keep.
             let is_idle_stranger = |id: &usize| {

@@ -60,7 +60,7 @@ pub enum CloseReason {
     #[error("member is shutting down")]
     Shutdown,
     /// An operator drains the member.
-    #[error("an operator has drained the member")]
+    #[error("member is being drained")]
     Drained,
 }
 

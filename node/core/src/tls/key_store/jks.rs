@@ -76,7 +76,7 @@ impl KeyEntry<'_> {
         let mask =
             std::iter::successors(Some(*salt), |block| Some(hash(password, &[block]))).skip(1).flatten();
         let key: Vec<u8> = masked.iter().zip(mask).map(|(byte, mask)| byte ^ mask).collect();
-        ensure!(hash(password, &[&key]) == *expected, "the key has another password than the configured one");
+        ensure!(hash(password, &[&key]) == *expected, "the configured password does not match the key");
         Ok(key)
     }
 }

@@ -129,7 +129,7 @@ fn pkcs12_error(error: p12_keystore::error::Error) -> anyhow::Error {
     use p12_keystore::error::Error::{MacError, UnpadError};
     match error {
         MacError(_) => anyhow!("the password is wrong, or the file is damaged"),
-        UnpadError => anyhow!("the key has another password than the configured one"),
+        UnpadError => anyhow!("the configured password does not match the key"),
         error => error.into(),
     }
 }

@@ -12,16 +12,16 @@ pub(in crate::ensemble) fn describe(roster: &Roster, verdict: &WritesVerdict<'_>
     let says = |tone, text: String| Conclusion::new(verdict.name(), tone, text);
     let conclusion = match *verdict {
         WritesVerdict::Idle => {
-            says(Tone::Neutral, format!("No write was answered in the last {RECENT_SECONDS} seconds."))
-                .advise("Ask again while clients write.")
+            says(Tone::Neutral, format!("No writes completed in the last {RECENT_SECONDS} seconds."))
+                .advise("Try again while clients are writing.")
         }
         WritesVerdict::Normal(slowest) => {
             let took = format::micros(slowest.1.recent.write_mean);
-            says(Tone::Good, format!("Writes are not slow: they take {took} on average through the slowest member."))
+            says(Tone::Good, format!("Writes are not slow: they take {took} on average on the slowest member."))
                 .because([latency(slowest)])
                 .advise(match roster.states.values().any(was_paused) {
-                    true => "Clients may have waited longer, because a member reads no request while it does not run.",
-                    false => "If a client waits longer, the time passes in its own process or on its way to the member.",
+                    true => "Clients may have waited longer, because a paused member does not read requests.",
+                    false => "If a client waits longer, the delay is in its own process or in the network.",
                 })
         }
         WritesVerdict::Slow(slowest, cause) => {
@@ -33,19 +33,19 @@ pub(in crate::ensemble) fn describe(roster: &Roster, verdict: &WritesVerdict<'_>
                 Evidence::recorded(
                     None,
                     format!(
-                        "On member {id}, {} has not ended for {}.",
+                        "On member {id}, {} has been blocked for {}.",
                         kind.subject(),
                         format::millis(millis)
                     ),
                 )
             }));
             let rest = match causes.is_empty() {
-                true => ". No disk or thread hangs, so a follower that the quorum needs may be behind",
-                false => ", while other work hangs",
+                true => ". No disk or thread is stalled, so a follower that the quorum needs may be behind",
+                false => ", because another operation is blocked",
             };
             says(
                 Tone::Bad,
-                format!("A write through member {id} has waited for {}{rest}.", format::millis(millis)),
+                format!("Writes on member {id} have been blocked for {}{rest}.", format::millis(millis)),
             )
             .because(causes)
             .advise("`corral status` shows each member.")
@@ -54,21 +54,21 @@ pub(in crate::ensemble) fn describe(roster: &Roster, verdict: &WritesVerdict<'_>
             let (text, evidence, advice) = describe_rejection(roster, leader);
             says(Tone::Bad, text).because(evidence).advise(advice)
         }
-        WritesVerdict::NoLeader => says(Tone::Bad, "There is no leader, so all writes wait.".to_owned())
+        WritesVerdict::NoLeader => says(Tone::Bad, "There is no leader, so all writes are blocked.".to_owned())
             .advise("`corral status` shows which members are missing."),
         WritesVerdict::Unknown(id) if roster.states.contains_key(&id) => {
             Conclusion::unknown(format_args!("`corral.recorderMiB` is 0 on member {id}"))
         }
         WritesVerdict::Unknown(_) if roster.leader().is_none() => Conclusion::unknown(
-            "no leader is in reach, and a majority gives no answer. If it is down, all writes wait",
+            "this member can reach neither a leader nor a majority. If the majority is down, all writes are blocked",
         )
         .advise("`corral status` shows which members are missing."),
-        WritesVerdict::Unknown(id) => Conclusion::unknown(format_args!("member {id} has sent no figures"))
+        WritesVerdict::Unknown(id) => Conclusion::unknown(format_args!("member {id} has not reported its metrics"))
             .advise("`corral status` shows which members are missing."),
     };
     conclusion.because(roster.states.iter().filter(|(_, state)| was_paused(state)).map(|(id, state)| {
         let pause = format::micros(state.recent.timer_delay);
-        Evidence::recorded(None, format!("Member {id} did not run for at least {pause}."))
+        Evidence::recorded(None, format!("Member {id} was paused for at least {pause}."))
     }))
 }
 
@@ -100,7 +100,9 @@ fn describe_cause(
             (
                 text,
                 evidence,
-                format!("Check the load of member {id} and its way to the leader, or move its clients."),
+                format!(
+                    "Check the load of member {id} and its network path to the leader, or move its clients."
+                ),
             )
         }
         Cause::Disk(needed @ (id, state)) => {
@@ -126,7 +128,7 @@ fn describe_cause(
         Cause::Starved(needed, (id, state)) => because(
             needed,
             format!(
-                "member {id} waits for a CPU: a timer was {} late",
+                "member {id} is starved of CPU: a timer was {} late",
                 format::micros(state.recent.timer_delay)
             ),
             "Check the CPU limit of its container, the load of its host, and swapping.",
@@ -136,12 +138,12 @@ fn describe_cause(
                 "Writes have taken {took} on average, because some have waited for the election of member {leader_id}."
             ),
             Vec::new(),
-            format!("`corral explain elections` lists it. Ask again in {RECENT_SECONDS} seconds."),
+            format!("`corral explain elections` lists it. Try again in {RECENT_SECONDS} seconds."),
         ),
         Cause::Queue((id, state)) => {
             let rate = Cell::Rate(roster.states.values().map(|state| state.recent.writes).sum());
             let text = format!(
-                "Writes take {took} at {rate} a second. No disk or round trip explains that, so they wait behind each other or for a CPU."
+                "Writes take {took} at {rate} a second. No disk or round trip explains that, so they are queuing behind each other or waiting for a CPU."
             );
             let advice =
                 "`corral top --by writes` shows who writes. Fewer writes in flight shorten the wait of each.";
@@ -154,7 +156,7 @@ fn describe_cause(
 fn describe_rejection(roster: &Roster, leader: &MemberState) -> (String, Vec<Evidence>, &'static str) {
     let low = roster.states.iter().filter(|(_, state)| state.is_disk_low);
     let low: Vec<_> =
-        low.map(|(id, _)| Evidence::recorded(None, format!("Member {id} has a low disk."))).collect();
+        low.map(|(id, _)| Evidence::recorded(None, format!("Member {id} is low on disk space."))).collect();
     let (cause, advice) = match leader.memory_max {
         Some(max) if leader.memory > max || low.is_empty() => {
             let [used, max] = [leader.memory, max].map(Cell::Bytes);

@@ -132,10 +132,10 @@ fn describe(ask: &Inquiry<'_>, lock: &Lock, first: &Contender, verdict: &LockVer
         LockVerdict::Unknown(Doubt::NoKnownRecipe) => says(Tone::Neutral, format!("If this is a lock, session {holds}."))
             .advise("The names are those of no known lock, so this may be a list of services or of tasks, or a barrier."),
         LockVerdict::Unknown(Doubt::Holder(id)) => {
-            says(Tone::Neutral, format!("Session {holds}, but the member of session {id} does not tell whether it is connected."))
+            says(Tone::Neutral, format!("Session {holds}, but the member of session {id} has not reported whether it is connected."))
         }
         LockVerdict::Unknown(Doubt::Waiter(id)) => {
-            says(Tone::Neutral, format!("Session {holds}, but session {id} has no watch yet.")).advise("Ask again in five seconds.")
+            says(Tone::Neutral, format!("Session {holds}, but session {id} has no watch yet.")).advise("Try again in five seconds.")
         }
         _ => says(Tone::Neutral, format!("Session {holds}.")),
     };

@@ -44,7 +44,7 @@ fn member_that_cannot_take_over_is_refused_without_an_election() {
     ensemble.set_disk_fault(follower, Some((DiskFault::Hang, "/data/log/")));
     expect(&ensemble, leader, &move_to_follower, 1, "disk");
     ensemble.kill(follower);
-    expect(&ensemble, leader, &move_to_follower, 1, "it gives no answer");
+    expect(&ensemble, leader, &move_to_follower, 1, "it is not responding");
 
     assert_eq!(ensemble.wait_for_leader(), leader);
     assert!(!ensemble.log(leader).contains("transferred leadership"));

@@ -45,7 +45,7 @@ async function load(isRefresh) {
     document.title = `${main.querySelector("h1")?.textContent ?? "Console"} · Corral`;
     showCursor();
   } catch (error) {
-    if (number === newestRequest) report("This member does not answer, so the page is out of date.", error);
+    if (number === newestRequest) report("This member is not responding, so the page is out of date.", error);
   } finally {
     if (number === newestRequest) isLoading = false;
   }

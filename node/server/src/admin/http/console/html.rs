@@ -1,24 +1,34 @@
 //! Writes an answer as a fragment of HTML. `maud` escapes all text, and nothing here bypasses that.
 use maud::{Markup, html};
 use node_explain::Rejection;
-use node_explain::answer::{Answer, Block, Cell, Conclusion, Form, Link, Panel, Tone};
+use node_explain::answer::{Answer, Block, Cell, Conclusion, Form, Link, Panel, Tile, Tone};
 use node_explain::format::{label, time, visible, visible_lines};
+use proto::ZnodePath;
+use proto::path::ancestors;
 
-use super::plot::plots;
+use super::plot::{plots, sparkline};
 use super::table::table;
 use super::tree::tree;
 
 /// The view of an answer. `certificate` is the subject of the caller's certificate.
 pub(super) fn answer(answer: &Answer, certificate: Option<&str>) -> Markup {
     let source = &answer.source;
+    let has_headline = answer.conclusion.as_ref().is_some_and(|found| found.headline.is_some());
     let command = shlex::try_join(answer.command.iter().map(String::as_str)).unwrap_or_default();
     html! {
-        h1 { (visible(&answer.title)) }
+        h1 { @match &answer.path {
+            Some(path) => (breadcrumbs(path)),
+            None => (visible(&answer.title)),
+        } }
         // A part that comes and goes has a container that stays, so that a refresh keeps the focus.
-        div { @if let Some(old) = source.old_state { p.stale role="alert" { (old) } } }
+        div { @if let Some(old) = source.old_state.filter(|_| !has_headline) { p.stale role="alert" { (old) } } }
         div.controls { @for control in &answer.controls { (block(control)) } }
         div { @if let Some(found) = &answer.conclusion { (conclusion(found)) } }
-        div { @for caveat in answer.caveats() { p.caveat { (visible(&caveat)) } } }
+        div {
+            // The headline already names the cause, and must stay the most prominent part.
+            @if let Some(old) = source.old_state.filter(|_| has_headline) { p.caveat { (old) } }
+            @for caveat in answer.caveats() { p.caveat { (visible(&caveat)) } }
+        }
         @for part in &answer.blocks { (block(part)) }
         @if let Some(next) = answer.next.as_ref().filter(|next| next.route != "znode" && next.route != "children") {
             p.links { (link("Next page", next)) }
@@ -50,12 +60,30 @@ pub(super) fn rejection(rejection: &Rejection) -> Markup {
     }
 }
 
-fn conclusion(Conclusion { verdict, tone, text, evidence, advice }: &Conclusion) -> Markup {
-    // The label says it already.
-    let text = text.strip_prefix("Unknown: ").unwrap_or(text);
+/// A path in which each ancestor leads to its znode.
+fn breadcrumbs(path: &ZnodePath) -> Markup {
+    let to = |path: &str| Link::to("znode").with("path", path);
+    let mut parents: Vec<&str> = ancestors(path).filter(|parent| *parent != "/").collect();
+    parents.reverse();
+
+    html! { span.breadcrumbs {
+        a href={ "#" (to("/").url()) } title="Root" { "/" }
+        @for parent in parents { (link(parent.rsplit('/').next().unwrap_or_default(), &to(parent))) span { "/" } }
+        (visible(path.name()))
+    } }
+}
+
+fn conclusion(Conclusion { verdict, tone, headline, text, evidence, advice }: &Conclusion) -> Markup {
+    // The headline or the label says it already.
+    let text = text.strip_prefix(&format!("{}: ", headline.unwrap_or("Unknown"))).unwrap_or(text);
     html! {
         section class={ "conclusion " (class(*tone)) } {
-            p.sentence { span class={ "state " (class(*tone)) } { (label(verdict)) } " " (visible(text)) }
+            @if let Some(headline) = headline {
+                p.headline role="status" { (headline) }
+                p.sentence { (prose(text)) }
+            } @else {
+                p.sentence { span class={ "state " (class(*tone)) } { (label(verdict)) } " " (visible(text)) }
+            }
             @if !evidence.is_empty() {
                 ol.evidence { @for fact in evidence {
                     li {
@@ -88,6 +116,14 @@ fn block(block: &Block) -> Markup {
             dl { @for (key, value) in fields { div { dt { (label(key)) } dd { (cell(value)) } } } }
         },
         Block::Code { name, text } => section { h2 { (label(name)) } (code(text)) },
+        Block::Tiles(tiles) => dl.tiles { @for Tile { name, value, trend } in tiles {
+            div { dt { (label(name)) }
+                dd {
+                    @if *value == Cell::Empty { "none" } @else { (value) }
+                    @if !trend.is_empty() { (sparkline(name, trend)) }
+                }
+            }
+        } },
         Block::Panel(parts) => (panel(parts)),
         Block::Tree(rows) => (tree(rows)),
         Block::Plots(all) => (plots(all)),

@@ -40,6 +40,7 @@ const OLD_STATE: HeaderName = HeaderName::from_static("corral-old-state");
 /// The style sheets as one file, because each file costs a connection.
 const STYLE: &str = concat!(
     include_str!("console.css"),
+    include_str!("overview.css"),
     include_str!("plot.css"),
     include_str!("table.css"),
     include_str!("tree.css")
@@ -119,7 +120,7 @@ impl Console {
         let is_read = request.method() == Method::GET;
         let viewer = self.viewer(request.headers(), caller, is_read && node_explain::is_overview(route))?;
         let viewer = Viewer { wants_details: format != Format::Text, ..viewer };
-        let busy = |_| Rejection::new(429, "This member is answering too many questions. Try again.");
+        let busy = |_| Rejection::new(429, "This member is busy with other queries. Try again.");
         let permit = self.permits.clone().try_acquire_owned().map_err(busy)?;
         let given = Parameters::parse(request.uri().query().unwrap_or_default());
         if !is_read {
@@ -146,7 +147,9 @@ impl Console {
             {
                 Rejection::new(
                     403,
-                    "This member answers only its own host. Set `admin.serverAddress` to allow other hosts.",
+                    "The AdminServer accepts only local requests. Run the command on the member's host. If you \
+                     open it with `admin.serverAddress`, also set `corral.adminLoginRequired=true`, or \
+                     anyone may be able to download a backup.",
                 )
             } else if !caller.uses_tls && !names_this_member(headers, config) {
                 Rejection::new(

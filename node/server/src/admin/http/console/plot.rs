@@ -62,6 +62,14 @@ fn plot(Plot { name, cell, lines }: &Plot, times: &[Tick], elections: &[f32]) ->
     } }
 }
 
+/// A small plot without axes, which leads to the large ones.
+pub(super) fn sparkline(name: &str, values: &[Option<f32>]) -> Markup {
+    let top = values.iter().flatten().fold(1.0, |max, value| value.max(max));
+    html! { a href="#series" aria-label={ (label(name)) " in the last 5 minutes" } title="Last 5 minutes" {
+        svg.sparkline viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" { path d=(path(values, top)) {} }
+    } }
+}
+
 /// A line with gaps where values are missing. A single value between gaps is a dot.
 fn path(values: &[Option<f32>], top: f32) -> String {
     let step = 100.0 / values.len().saturating_sub(1).max(1) as f32;

@@ -93,12 +93,12 @@ async fn change_znode(
 }
 
 async fn end(console: &Console, id: SessionId, operator: String) -> Result<(String, Link), Rejection> {
-    tracing::warn!(session = %id, operator, "an operator ends a session");
+    tracing::warn!(session = %id, operator, "ending a session at an operator's request");
     match request_end(&console.context, id, operator).await {
         Ok(true) => Ok((format!("The leader is ending session {id}."), Link::to(format!("sessions/{id}")))),
         Ok(false) => {
             Err(Rejection::new(409, format!("Session {id} has ended already, or the leader has changed.")))
         }
-        Err(error) => Err(Rejection::new(503, format!("The session may live on: {error:#}."))),
+        Err(error) => Err(Rejection::new(503, format!("The session may still be alive: {error:#}."))),
     }
 }

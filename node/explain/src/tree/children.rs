@@ -1,0 +1,129 @@
+//! Lists the children of a znode, a page at a time.
+use proto::{SessionId, Stat, ZnodePath};
+
+use super::walk::readable_stat;
+use super::{require_readable, summary};
+use crate::answer::{Answer, Block, Cell, Form, Link, Panel, Table};
+use crate::{Inquiry, Parameters, Rejection};
+
+/// A longer list can be filtered and reversed.
+const SHORT_LIST_MAX: usize = 10;
+
+/// The part of the list that a request asks for.
+struct Selection<'a> {
+    prefix: &'a str,
+    /// The last name of the previous page.
+    after: Option<&'a str>,
+    is_descending: bool,
+}
+
+/// Adds the panel with the children. Its links lead to `route`.
+pub(super) fn add_children(
+    ask: &Inquiry<'_>,
+    answer: &mut Answer,
+    path: &ZnodePath,
+    given: &Parameters,
+    route: &str,
+) -> Result<(), Rejection> {
+    require_readable(ask, path)?;
+    let order = given.choice("order", &["ascending", "descending"])?;
+    let selection = Selection {
+        prefix: given.get("prefix").unwrap_or_default(),
+        after: given.get("after"),
+        is_descending: order == "descending",
+    };
+    let limit = given.limit()?;
+
+    let page = Link::to(route).with("path", path);
+    let mut children = selection.read(ask, path, limit + 1);
+    if children.len() > limit {
+        children.truncate(limit);
+        let next = page.clone().keeping(given, &["prefix", "order", "limit"]);
+        answer.next = children.last().map(|(last, _)| next.with("after", last.name()));
+    }
+
+    let is_excerpt = answer.next.is_some() || selection.after.is_some();
+    let is_narrowed = is_excerpt || !selection.prefix.is_empty();
+    let mut panel = Panel { name: "children", controls: Vec::new(), blocks: Vec::new() };
+    if is_narrowed || selection.is_descending || children.len() > SHORT_LIST_MAX {
+        panel.controls.extend(controls(&page, given, order));
+    }
+    if ask.viewer.is_writer {
+        offer_new_child(&mut panel, path, given)?;
+    }
+
+    // The JSON of a znode without children has no such list.
+    if !children.is_empty() || route == "children" || is_narrowed {
+        let columns =
+            ["name", "children", "data_bytes", "mtime", "ephemeral_owner"].map(str::to_owned).into();
+        let rows = children.iter().map(|(child, stat)| child_row(child, *stat)).collect();
+        panel.blocks.push(Block::Table(Table { name: "children", columns, rows, is_excerpt }));
+    }
+
+    let next = answer.next.clone().map(|next| Block::Links(vec![("Next children".to_owned(), next)]));
+    panel.blocks.extend(next);
+    answer.blocks.push(Block::Panel(panel));
+    Ok(())
+}
+
+impl Selection<'_> {
+    /// Reads at most `count` children, each with its stat if the viewer may read it.
+    fn read(&self, ask: &Inquiry<'_>, path: &ZnodePath, count: usize) -> Vec<(ZnodePath, Option<Stat>)> {
+        let Self { prefix, after, is_descending } = *self;
+        // No valid name contains this character, so it sorts after all names with the prefix.
+        let end = format!("{prefix}{}", char::MAX);
+
+        ask.read(|machine| {
+            let children: Box<dyn Iterator<Item = &ZnodePath>> = if is_descending {
+                Box::new(machine.children_until(path, after.unwrap_or(&end).min(&end)))
+            } else {
+                Box::new(machine.children_from(path, prefix.max(after.unwrap_or_default())))
+            };
+
+            children
+                .filter(|child| Some(child.name()) != after)
+                .take_while(|child| child.name().starts_with(prefix))
+                .take(count)
+                .map(|child| (child.clone(), readable_stat(machine, ask.viewer, child)))
+                .collect()
+        })
+    }
+}
+
+/// The choice of the order, and the filter. Each keeps the value of the other.
+fn controls(page: &Link, given: &Parameters, order: &str) -> [Block; 2] {
+    let in_order = |order: &str| page.clone().keeping(given, &["prefix"]).with("order", order);
+    let orders = [("A to Z", "ascending"), ("Z to A", "descending")];
+    let orders = orders.map(|(name, order)| (name.to_owned(), in_order(order)));
+
+    let prefix = given.get("prefix").unwrap_or_default().to_owned();
+    let filter = Form {
+        method: "GET",
+        target: page.clone().keeping(given, &["order"]),
+        fields: vec![("prefix", "Names that begin with", prefix)],
+        button: "Filter".to_owned(),
+    };
+    [Block::Choices(orders.into(), in_order(order)), Block::Form(filter)]
+}
+
+/// Adds the form for a new child if the parameter `create` asks for it, or else a link to it.
+fn offer_new_child(panel: &mut Panel, parent: &ZnodePath, given: &Parameters) -> Result<(), Rejection> {
+    let page = Link::to("znode").with("path", parent);
+    if !given.flag("create")? {
+        panel.controls.push(Block::Links(vec![("New child…".to_owned(), page.with("create", true))]));
+        return Ok(());
+    }
+    let child = format!("{}/", parent.trim_end_matches('/'));
+    let fields = vec![("path", "Path of a new child", child), ("data", "Its data", String::new())];
+    let form = Form { method: "POST", target: Link::to("znode"), fields, button: "Create".to_owned() };
+    panel.controls.push(Block::Links(vec![("Cancel".to_owned(), page)]));
+    panel.blocks.push(Block::Form(form));
+    Ok(())
+}
+
+fn child_row(child: &ZnodePath, stat: Option<Stat>) -> Vec<Cell> {
+    let name = Cell::Link(child.name().to_owned(), Link::to("znode").with("path", child));
+    let owner =
+        stat.map(|stat| SessionId::from_wire(stat.ephemeral_owner)).filter(|id| *id != SessionId::NONE);
+    [name].into_iter().chain(summary(stat)).chain([owner.map(Cell::Session).into()]).collect()
+}

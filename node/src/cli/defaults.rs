@@ -1,0 +1,176 @@
+//! Provides the defaults for servers, TLS and login, from the environment or from the user's file.
+//!
+//! The file has one `NAME=value` on each line, with the names of the variables. Values are literal,
+//! as in systemd's and Docker's environment files, so that a password may contain a `$`.
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::{env, fmt};
+
+use anyhow::{Context as _, Result, anyhow};
+use node_config::{HostEnvironment as _, LocalHost};
+
+/// The variable that names another file than the user's own.
+const FILE_VARIABLE: &str = "CORRAL_CLIENT_CONFIG";
+
+/// The variables that the file may set.
+const NAMES: [&str; 7] = [
+    "CORRAL_SERVER",
+    "CORRAL_AUTH",
+    "CORRAL_TLS",
+    "CORRAL_TRUST_STORE",
+    "CORRAL_TRUST_STORE_PASSWORD",
+    "CORRAL_KEY_STORE",
+    "CORRAL_KEY_STORE_PASSWORD",
+];
+
+/// Values by the name of their variable.
+type Values = BTreeMap<&'static str, String>;
+
+static FROM_FILE: OnceLock<Values> = OnceLock::new();
+
+/// What is wrong with a line. It never quotes a value, which may be a password.
+#[derive(Debug, PartialEq, Eq)]
+enum LineError {
+    NoAssignment,
+    UnknownName(String),
+    OpenQuote,
+}
+
+/// The value of a variable. The environment overrides the file, even with an empty value.
+pub(super) fn get(name: &str) -> Option<String> {
+    env::var(name).ok().or_else(|| FROM_FILE.get()?.get(name).cloned())
+}
+
+/// Reads the file. Until then, [`get`] sees only the environment.
+///
+/// # Errors
+/// The file is unreadable or invalid. A command must not go to another ensemble instead.
+pub(super) fn load() -> Result<()> {
+    let named = path_variable(FILE_VARIABLE);
+    let is_optional = named.is_none();
+    let Some(file) = named.or_else(users_file) else { return Ok(()) };
+
+    // After a change of user, `$HOME` may still name a directory that this user cannot enter.
+    if is_optional && file.symlink_metadata().is_err() {
+        return Ok(());
+    }
+    let text = match LocalHost.read(&file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            return Err(anyhow!("{} does not exist: correct {FILE_VARIABLE}", file.display()));
+        }
+        read => read.with_context(|| format!("cannot read {}", file.display()))?,
+    };
+
+    let mut values = parse(&text).map_err(|(line, error)| anyhow!("{}:{line}: {error}", file.display()))?;
+    for (_, value) in values.iter_mut().filter(|(name, value)| name.ends_with("_STORE") && !value.is_empty())
+    {
+        *value = resolve(value, &file).display().to_string();
+    }
+    FROM_FILE.get_or_init(|| values);
+    Ok(())
+}
+
+fn path_variable(name: &str) -> Option<PathBuf> {
+    env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+fn users_file() -> Option<PathBuf> {
+    let directory = path_variable("XDG_CONFIG_HOME").or_else(|| Some(path_variable("HOME")?.join(".config")));
+    Some(directory?.join("corral/client.env"))
+}
+
+/// Finds a store, whose path may be relative to the file or to the home directory.
+fn resolve(store: &str, file: &Path) -> PathBuf {
+    let below_home = ["~/", "$HOME/", "${HOME}/"].iter().find_map(|home| store.strip_prefix(home));
+    match below_home.zip(path_variable("HOME")) {
+        Some((rest, home)) => home.join(rest),
+        None => file.parent().unwrap_or(file).join(store),
+    }
+}
+
+/// Returns the values, or the number of the first invalid line with its error.
+fn parse(text: &str) -> Result<Values, (usize, LineError)> {
+    let text = text.replace("\r\n", "\n");
+    let lines = (1..).zip(text.split(['\n', '\r']).map(str::trim));
+
+    lines
+        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+        .map(|(number, line)| parse_line(line).map_err(|error| (number, error)))
+        .collect()
+}
+
+fn parse_line(line: &str) -> Result<(&'static str, String), LineError> {
+    let line = line.strip_prefix("export ").unwrap_or(line);
+    let (name, value) = line.split_once('=').ok_or(LineError::NoAssignment)?;
+
+    let name = name.trim();
+    if !name.chars().all(|character| character.is_ascii_alphanumeric() || character == '_') {
+        return Err(LineError::NoAssignment);
+    }
+    let name =
+        NAMES.iter().find(|known| **known == name).ok_or_else(|| LineError::UnknownName(name.into()))?;
+
+    let value = value.trim();
+    let value = match value.chars().next() {
+        Some(quote @ ('"' | '\'')) => value[1..].split_once(quote).ok_or(LineError::OpenQuote)?.0,
+        _ => value.split(" #").next().unwrap_or_default().trim_end(),
+    };
+
+    // A line that was copied from a shell may set several variables.
+    if value.contains(" CORRAL_") {
+        return Err(LineError::NoAssignment);
+    }
+    Ok((name, value.to_owned()))
+}
+
+impl fmt::Display for LineError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoAssignment => write!(f, "expected one `NAME=value` on each line"),
+            Self::UnknownName(name) => write!(f, "unknown name `{name}`; use {}", NAMES.join(", ")),
+            Self::OpenQuote => write!(f, "the closing quote is missing"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_is_read_as_people_write_it() {
+        let expected =
+            Values::from([("CORRAL_AUTH", "digest:a:p$w#=".into()), ("CORRAL_TLS", "true".into())]);
+        for text in [
+            "CORRAL_AUTH=digest:a:p$w#=\nCORRAL_TLS=true",
+            "# Production\r\n\r\nexport CORRAL_AUTH='digest:a:p$w#='\r\n  CORRAL_TLS = true \r\n",
+            "CORRAL_TLS=false\rCORRAL_AUTH=\"digest:a:p$w#=\" # admin\rCORRAL_TLS=true # since May\r",
+        ] {
+            assert_eq!(parse(text).as_ref(), Ok(&expected), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn invalid_line_is_named_without_its_value() {
+        for (text, error) in [
+            ("\nCORRAL_SERVERS=zoo1", LineError::UnknownName("CORRAL_SERVERS".into())),
+            ("\nCORRAL_AUTH: digest:a:secret=", LineError::NoAssignment),
+            ("\nexport CORRAL_SERVER=zoo1 CORRAL_TLS=true", LineError::NoAssignment),
+            ("\nCORRAL_AUTH='digest:a:secret", LineError::OpenQuote),
+        ] {
+            assert_eq!(parse(text), Err((2, error)), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn random_text_is_parsed_or_rejected() {
+        let parts = ["CORRAL_TLS", "=", "\"", "'", " #", "export ", "é", "\n", "\r", " "];
+        let mut random = fastrand::Rng::with_seed(1);
+        let texts = (0..5_000).map(|_| String::from_iter((0..6).filter_map(|_| random.choice(parts))));
+
+        let accepted = texts.filter(|text| parse(text).is_ok()).count();
+        assert!((1..5_000).contains(&accepted), "{accepted}");
+    }
+}
