@@ -121,7 +121,11 @@ impl FeatureLevels {
 impl ApplyHook for FeatureLevels {
     fn applied(&self, machine: &Machine, _command: &Command, applied: &Applied) {
         if applied.outcome == Outcome::FeatureLevelRaised {
-            info!(level = %machine.feature_level(), "feature level raised; versions without this level can no longer join");
+            // A new ensemble passes through all levels at once.
+            let level = machine.feature_level();
+            if level.next().is_none() || !machine.is_unwritten() {
+                info!(%level, "feature level raised; versions without this level can no longer join");
+            }
             self.replaced(machine);
         }
     }

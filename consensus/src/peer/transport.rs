@@ -126,7 +126,7 @@ impl Transport for TcpTransport {
         Box::pin(async move {
             let listener = socket::listen(listen, LISTEN_BACKLOG)
                 .await
-                .map_err(|error| Fault::Other(format!("listen for peers on {listen}: {error}")))?;
+                .map_err(|error| Fault::Other(format!("cannot listen for peers on {listen}: {error}. Check `myid`, and this member's server line")))?;
             let server = Server::builder()
                 .http2_keepalive_interval(Some(PEER_KEEP_ALIVE_TIMEOUT))
                 .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE_TIMEOUT))

@@ -37,6 +37,12 @@ pub(super) fn validate(
     // The longest session timeout is 20 ticks by default, and clients receive it in 32 bits.
     let tick_ms = settings.number("tickTime", 1..=i32::MAX as u64 / 20)?.unwrap_or(3000);
     let tick = Duration::from_millis(tick_ms);
+    if tick_ms <= 10 {
+        settings.warn(
+            "tickTime",
+            "this value is in milliseconds, so sessions will expire at once; 2000 is usual",
+        );
+    }
 
     let servers = servers(settings, host)?;
     let standalone_enabled = settings.flag("standaloneEnabled")?.unwrap_or(true);

@@ -80,8 +80,7 @@ pub(super) async fn read_json(response: Response<Incoming>) -> anyhow::Result<Va
 }
 
 /// What to do if an AdminServer asks for a login.
-pub(super) const LOGIN_ADVICE: &str =
-    "Use --auth or CORRAL_AUTH with a digest login or a certificate, because the AdminServer has no SASL";
+pub(super) const LOGIN_ADVICE: &str = "Use --auth or CORRAL_AUTH: `digest:USER:PASSWORD`, or `x509` for a certificate. The AdminServer has no SASL";
 
 /// The `Authorization` header for credentials such as `digest:super:password`, which default to
 /// those in `$CORRAL_AUTH`. Without either, the server checks the permissions of the caller's IP
@@ -97,16 +96,16 @@ pub(super) fn authorization(credentials: Option<&str>) -> anyhow::Result<String>
         Some((scheme, credentials)) => Ok(format!("{scheme} {credentials}")),
         None if credentials == "x509" => Ok(credentials),
         None if matches!(credentials.as_str(), "" | "kerberos") => Ok("ip".to_owned()),
-        None => anyhow::bail!("--auth must have the form scheme:credentials"),
+        None => anyhow::bail!("--auth and CORRAL_AUTH must be SCHEME:CREDENTIALS, `x509` or `kerberos`"),
     }
 }
 
 async fn send(request: Builder, address: &str, authorization: &str) -> anyhow::Result<Response<Incoming>> {
     let (uses_tls, address) = address.strip_prefix(HTTPS).map_or((false, address), |rest| (true, rest));
     let connect = async {
-        let stream = TcpStream::connect(address)
-            .await
-            .context("cannot connect; is the AdminServer enabled? If the member is starting, see its log")?;
+        let stream = TcpStream::connect(address).await.context(
+            "cannot connect; check that the member is running, and that its AdminServer is enabled",
+        )?;
         anyhow::Ok(if uses_tls {
             Either::Right(start_tls(stream, address, |own| own.admin_security.tls).await?)
         } else {

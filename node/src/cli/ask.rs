@@ -52,7 +52,7 @@ Exit codes:
   1  there is no quorum, or no member responds
   3  the ensemble is serving, but it is degraded")]
     Status(AskOptions),
-    /// Explain a missed event, an expiry, a lock or slow writes
+    /// Explain a missed event, an expired session, a stuck lock and more
     Explain {
         #[command(subcommand)]
         question: Question,
@@ -78,13 +78,13 @@ Exit codes:
     },
     /// List live or ended sessions
     Sessions {
-        /// Only those of this IP address
+        /// Show only sessions from this IP address
         #[arg(long)]
         address: Option<String>,
-        /// Only those of this member
+        /// Show only sessions on this member
         #[arg(long)]
         member: Option<String>,
-        /// Only those whose user name contains this text
+        /// Show only sessions whose user name contains this text
         #[arg(long, conflicts_with = "ended")]
         user: Option<String>,
         /// List those that have ended, newest first

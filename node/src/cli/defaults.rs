@@ -36,6 +36,7 @@ enum LineError {
     NoAssignment,
     UnknownName(String),
     OpenQuote,
+    NoSwitch,
 }
 
 /// The value of a variable. The environment overrides the file, even with an empty value.
@@ -122,6 +123,9 @@ fn parse_line(line: &str) -> Result<(&'static str, String), LineError> {
     if value.contains(" CORRAL_") {
         return Err(LineError::NoAssignment);
     }
+    if *name == "CORRAL_TLS" && !["true", "false"].contains(&value.to_lowercase().as_str()) {
+        return Err(LineError::NoSwitch);
+    }
     Ok((name, value.to_owned()))
 }
 
@@ -130,6 +134,7 @@ impl fmt::Display for LineError {
         match self {
             Self::NoAssignment => write!(f, "expected one `NAME=value` on each line"),
             Self::UnknownName(name) => write!(f, "unknown name `{name}`; use {}", NAMES.join(", ")),
+            Self::NoSwitch => write!(f, "CORRAL_TLS must be `true` or `false`"),
             Self::OpenQuote => write!(f, "the closing quote is missing"),
         }
     }
@@ -159,6 +164,7 @@ mod tests {
             ("\nCORRAL_AUTH: digest:a:secret=", LineError::NoAssignment),
             ("\nexport CORRAL_SERVER=zoo1 CORRAL_TLS=true", LineError::NoAssignment),
             ("\nCORRAL_AUTH='digest:a:secret", LineError::OpenQuote),
+            ("\nCORRAL_TLS=flase", LineError::NoSwitch),
         ] {
             assert_eq!(parse(text), Err((2, error)), "{text:?}");
         }

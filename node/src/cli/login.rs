@@ -32,7 +32,9 @@ pub(super) async fn log_in(auth: &str, address: &str, mut call: impl AsyncFnMut(
             .map_err(|code| rejection("login", code)),
         None if auth == "kerberos" => with_ticket(&mut call, "", address).await.context(address.to_owned()),
         None if matches!(auth, "" | "x509") => Ok(()),
-        None => bail!(Reason::Usage.with("--auth must have the form scheme:credentials")),
+        None => bail!(
+            Reason::Usage.with("--auth and CORRAL_AUTH must be SCHEME:CREDENTIALS, `x509` or `kerberos`")
+        ),
     }
 }
 

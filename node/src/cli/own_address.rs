@@ -1,5 +1,5 @@
 //! Finds the ports that `corral serve` opens on the same host or in the same container.
-use node_config::{Config, ListenAddress, LocalHost, container, with_brackets};
+use node_config::{Config, ConfigError, ListenAddress, LocalHost, container, with_brackets};
 
 use super::load_config::read_config;
 
@@ -38,6 +38,12 @@ pub(super) fn own_admin_address() -> String {
 /// The configuration of the member on this host, if this user can read it.
 pub(super) fn own_config() -> Option<Config> {
     Some(read_config(None).ok()?.config)
+}
+
+/// Why the configuration of the member on this host cannot be used, if there is one.
+pub(super) fn own_config_error() -> Option<ConfigError> {
+    // On a host without any configuration, only the default `myid` is missing.
+    read_config(None).err().filter(|error| !error.is_about(&container::myid(&LocalHost).0))
 }
 
 /// Whether this host has a member that a package has configured.

@@ -2,11 +2,12 @@
 //!
 //! The operator asks for that by SIGHUP, as with other daemons. With `corral.reloadServerLines`,
 //! the member also notices an edit by itself, which suits a file that Kubernetes updates.
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use consensus::PublishedMembers;
-use node_config::Config;
+use node_config::{Config, Note, NoteKind};
 use node_server::server::Server;
 use tokio::signal::unix::Signal;
 use tracing::{info, warn};
@@ -26,6 +27,8 @@ pub(super) struct Reloader {
     zoo_cfg: Option<PathBuf>,
     polls: bool,
     applied: Lines,
+    /// The unknown keys with which the member has started.
+    tolerated_keys: BTreeSet<String>,
     /// What the last poll has found.
     polled: Option<Result<Lines, String>>,
 }
@@ -35,7 +38,10 @@ impl Reloader {
     pub(super) fn new(config: &Config, zoo_cfg: Option<&Path>) -> Self {
         let applied = config.consensus.published_members.clone();
         let polls = config.reloads_server_lines && applied.is_some();
-        Self { zoo_cfg: zoo_cfg.map(PathBuf::from), polls, applied, polled: None }
+
+        let notes = read_config(zoo_cfg).map(|loaded| loaded.notes).unwrap_or_default();
+        let tolerated_keys = unknown_keys(&notes).map(|note| note.key.clone()).collect();
+        Self { zoo_cfg: zoo_cfg.map(PathBuf::from), polls, applied, tolerated_keys, polled: None }
     }
 
     /// Never returns.
@@ -85,6 +91,19 @@ impl Reloader {
         let zoo_cfg = self.zoo_cfg.clone();
         let loaded = tokio::task::spawn_blocking(move || read_config(zoo_cfg.as_deref())).await;
         let loaded = loaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+
+        // A misspelled `server.N` would remove that member.
+        if let Some(note) = unknown_keys(&loaded.notes).find(|note| !self.tolerated_keys.contains(&note.key))
+        {
+            return Err(format!(
+                "unknown key `{}`: correct it, or restart the member to accept it",
+                note.key
+            ));
+        }
         Ok(loaded.config.consensus.published_members)
     }
+}
+
+fn unknown_keys(notes: &[Note]) -> impl Iterator<Item = &Note> {
+    notes.iter().filter(|note| note.kind == NoteKind::Unknown)
 }

@@ -16,7 +16,9 @@ use super::container::user::is_in_image;
 use super::defaults;
 use super::four_letter::{WordPort, with_client_port};
 use super::output::print_error;
-use super::own_address::{OwnAddress, check_own_file, is_installed, own_address, own_admin_address};
+use super::own_address::{
+    OwnAddress, check_own_file, is_installed, own_address, own_admin_address, own_config_error,
+};
 use super::reason::Reason;
 
 /// The client ports of `corral ensemble`.
@@ -91,6 +93,10 @@ pub(super) async fn first_admin_server<T>(
             Ok(answer) => return Ok(answer),
             Err(error) => failures.push((entry, error)),
         }
+    }
+
+    if let Some(error) = named(option).is_none().then(own_config_error).flatten() {
+        print_error(format_args!("trying the default ports, because of an invalid configuration: {error}"));
     }
     Err(no_answer(failures))
 }
@@ -184,7 +190,9 @@ pub(super) fn one_member(given: Option<String>) -> Result<OwnAddress> {
 /// Whether `$CORRAL_TLS` stands for `--tls` at the client ports that the user has named.
 pub(super) fn is_tls_default() -> bool {
     // A misspelled value must not send a password in plain text.
-    defaults::get("CORRAL_TLS").is_some_and(|value| !matches!(value.trim(), "" | "false" | "0"))
+    defaults::get("CORRAL_TLS").is_some_and(|value| {
+        !matches!(value.trim().to_lowercase().as_str(), "" | "false" | "0" | "no" | "off")
+    })
 }
 
 /// The servers that the user has named. Scripts pass an empty text for a variable that is not set.

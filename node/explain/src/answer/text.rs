@@ -39,8 +39,7 @@ impl Answer {
     /// Sentences about what the answer lacks.
     pub fn caveats(&self) -> Vec<String> {
         let missing = self.source.missing.iter();
-        let missing =
-            missing.map(|(member, reason)| format!("The records of member {member} are missing: {reason}."));
+        let missing = missing.map(|(member, reason)| format!("Could not query member {member}: {reason}."));
         let partial = self
             .source
             .is_partial

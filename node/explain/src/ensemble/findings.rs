@@ -40,7 +40,10 @@ pub(super) fn of_all(roster: &Roster) -> Vec<(MemberId, Finding)> {
     let silent = roster.missing.iter().filter(|(_, error)| **error != InspectError::OtherVersion);
     // The others reject the calls of a member that has not joined them, which says why itself.
     let has_cause = roster.lone_snapshot_receiver().is_some() || roster.lone_outsider().is_some();
-    let silent = silent.filter(|(_, error)| !(matches!(error, InspectError::Rejected(_)) && has_cause));
+    // But only they can tell that an address leads to a member with the wrong `myid`.
+    let is_expected =
+        |error: &InspectError| matches!(error, InspectError::Rejected(reason) if !reason.contains("`myid`"));
+    let silent = silent.filter(|(_, error)| !(has_cause && is_expected(error)));
     let silent = silent.map(|(id, error)| (*id, silence(roster, *id, error)));
     let reported = roster.states.iter().flat_map(|(id, state)| {
         // These links are the fault of the silent member.
@@ -163,7 +166,10 @@ fn findings(state: &MemberState) -> Vec<Finding> {
     for (kind, millis) in state.overdue.iter().filter(|_| !state.is_disk_full) {
         let (health, fault, tone, remedy) = describe_overdue(*kind);
         let text = format!("{fault}: {} has been blocked for {}", kind.subject(), format::millis(*millis));
-        if *kind == WorkKind::ClientWrite && state.leader.is_some() && !state.serves_writes {
+        if let WorkKind::OneWayLink(peer) = kind {
+            let text = format!("cannot connect to member {peer}, although member {peer} can connect to it");
+            check(true, health, tone, &text, remedy);
+        } else if *kind == WorkKind::ClientWrite && state.leader.is_some() && !state.serves_writes {
             let remedy =
                 "Check that large packets pass between the members. `corral explain writes` shows more.";
             check(true, health, bad, &format!("is not serving clients, and {text}"), remedy);

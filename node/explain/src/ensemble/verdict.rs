@@ -110,6 +110,11 @@ fn summarize(
     let margin = margin(roster);
     let Some((id, first)) = findings.first() else {
         return match troubles {
+            "" if roster.states.values().any(|state| state.role == "standalone") => (
+                "Healthy",
+                Tone::Good,
+                format!("member {leader} leads. It is a standalone server, without server lines."),
+            ),
             "" => ("Healthy", Tone::Good, format!("member {leader} leads.{margin}")),
             _ => {
                 let details =
@@ -169,7 +174,7 @@ fn lack_of_voters(roster: &Roster) -> String {
     };
     let has_new_log = roster.states.values().any(|state| state.lacks_vote);
     let needed = match has_new_log && but.is_empty() && (majority..all).contains(&answering) {
-        true => format!("all of them, or {majority} whose logs are not new"),
+        true => "all of them, because members with a new log cannot vote yet".to_owned(),
         false => majority.to_string(),
     };
 

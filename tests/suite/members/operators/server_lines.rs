@@ -152,6 +152,11 @@ fn dead_host_is_replaced_by_a_reload_without_a_disconnect() {
     ensemble.wait_for_line(1, &["the server lines stay as they were", "server.x"]);
     ensemble.set_config(1, &ensemble.config(1).replace("server.x=mistyped", ""));
 
+    ensemble.set_config(1, &ensemble.config(1).replace("server.2=", "sever.2="));
+    ensemble.reload(1);
+    ensemble.wait_for_line(1, &["the server lines stay as they were", "unknown key `sever.2`"]);
+    ensemble.set_config(1, &ensemble.config(1).replace("sever.2=", "server.2="));
+
     start_with(&mut ensemble, 4, &[1, 2, 4]);
     for id in [1, 2] {
         set_members(&ensemble, id, &[1, 2, 4]);

@@ -99,6 +99,17 @@ fn client_port_in_place_of_the_peer_port_is_named() {
 }
 
 #[test]
+fn swapped_server_numbers_are_named() {
+    let mut ensemble = Ensemble::prepare(&options());
+    for (old, new) in [("server.2=", "server.x="), ("server.3=", "server.2="), ("server.x=", "server.3=")] {
+        edit(&ensemble, 1, old, new);
+    }
+
+    ensemble.ids().for_each(|id| ensemble.start_member(id));
+    wait_for_cause(&ensemble, 1, "this is member 3, not member 2");
+}
+
+#[test]
 fn forgotten_server_line_is_named() {
     let mut ensemble = Ensemble::prepare(&options());
     edit(&ensemble, 2, "server.3=", "#server.3=");
