@@ -5,6 +5,7 @@
 //! to this crate.
 
 mod apply;
+mod bootstrap;
 mod compaction;
 mod config;
 mod disk_space;
@@ -17,10 +18,12 @@ mod lifecycle;
 mod lineage;
 mod log;
 mod membership;
+mod node;
 pub mod offline;
 mod operator;
 mod peer;
 mod raft;
+mod recovery;
 mod replica;
 mod runtime;
 #[cfg(any(test, feature = "simulation"))]
@@ -28,6 +31,7 @@ pub mod simulation;
 mod snapshot;
 mod state;
 mod status;
+mod timeouts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,6 +48,8 @@ use proto::server_line::ServerLine;
 use proto::{Attachment, MemberId, SessionId};
 use tokio::time::Instant;
 
+pub use bootstrap::data_probe::ClusterProbe;
+pub use bootstrap::import_probe::ImportPeer;
 pub use config::{
     Config, ContainerCleanup, ElectionTimeouts, FeatureLevelConfig, LogRetention, PublishedMembers,
 };
@@ -59,7 +65,8 @@ pub use operator::compare_digests::MemberDigest;
 pub use operator::sync_check::{NotInSync, SyncScope};
 pub use peer::connection_failure::ConnectionFailure;
 pub use peer::inspect::{InspectError, Inspector};
-pub use peer::{AcceptedPeer, ClusterProbe, HostNames, ImportPeer, PeerHandshake, PeerStream};
+pub use peer::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
+pub use recovery::Hindrance;
 pub use replica::{ApplyListener, Measurement};
 pub use runtime::clock::wall;
 pub use runtime::durable;
@@ -70,7 +77,7 @@ pub use runtime::watch_channel;
 pub use runtime::work_clock::{RunningWork, WorkClock};
 pub use snapshot::backup::{Backup, BackupError, StaleBackup};
 pub use state::digest::StateDigest;
-pub use status::{Hindrance, Role, Status};
+pub use status::{Role, Status};
 
 /// Counts the transactions in a log entry, and verifies that each can be decoded. For fuzz tests.
 ///

@@ -11,8 +11,8 @@ use std::time::Duration;
 use openraft::LinearizerOption;
 use tokio::time::Instant;
 
-use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::election::quorum_view::QuorumView;
+use crate::timeouts::AdaptiveTimeouts;
 
 /// The lease of this member when it leads. Clones share it.
 #[derive(Clone, Debug)]

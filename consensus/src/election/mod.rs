@@ -11,7 +11,7 @@
 //! 2. The leader dies. A follower waits for the leader's lease, and then for a random election
 //!    timeout: 320 to 400 ms together ([`timer`]). If the leader's kernel has closed the stream of
 //!    heartbeats, about 20 ms are enough. Long round trips and recurring delays extend both waits
-//!    ([`adaptive_timeouts`], [`round_trips`], [`recent_delays`]).
+//!    ([`timeouts`](crate::timeouts)).
 //! 3. The follower checks that it may stand: its log is complete, it was not removed, and it has
 //!    not just handed over ([`eligibility`]).
 //! 4. It asks for pre-votes, which change no term. A voter grants one unless it has an active
@@ -19,8 +19,8 @@
 //!    ([`vote_rules`], [`pre_vote_tiebreak`]). So a member that was cut off cannot depose a healthy
 //!    leader, and no new term interrupts a slow disk that saves a vote.
 //! 5. With a majority of pre-votes, openraft starts the next term and asks for votes ([`ballot`]).
-//!    A voter that has lost its disk abstains until it knows what it may have promised
-//!    ([`voter_recovery`]). One that has just started asks for newer data ([`commit_survey`]).
+//!    A voter that has lost its disk abstains until it knows what it may have promised, and
+//!    one that has just started asks for newer data ([`recovery`](crate::recovery)).
 //! 6. The winner appends a blank entry and sends heartbeats. [`leadership`] publishes the result,
 //!    which starts the leader's duties and turns each member's proposals towards the new leader.
 //!
@@ -47,9 +47,7 @@
 //!
 //! [`openraft_overrides`] lists each place where this module steers openraft against its defaults.
 
-pub(crate) mod adaptive_timeouts;
 mod ballot;
-pub(crate) mod commit_survey;
 pub(crate) mod early_commit;
 pub(crate) mod eligibility;
 pub(crate) mod heartbeat_acks;
@@ -59,13 +57,9 @@ pub(crate) mod leadership;
 pub(crate) mod openraft_overrides;
 pub(crate) mod pre_vote_tiebreak;
 pub(crate) mod quorum_view;
-mod recent_delays;
-pub(crate) mod recovering_peers;
-pub(crate) mod round_trips;
 pub(crate) mod stall;
 mod timer;
 pub(crate) mod vote_rules;
-pub(crate) mod voter_recovery;
 
 use std::sync::Arc;
 
@@ -78,9 +72,7 @@ use proto::limits::{LEADERSHIP_PROOF_TIMEOUT, STALL_TIMEOUT};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::adaptive_timeouts::AdaptiveTimeouts;
 use self::ballot::Ballot;
-use self::commit_survey::CommitSurvey;
 use self::early_commit::EarlyCommit;
 use self::eligibility::Eligibility;
 use self::heartbeat_acks::HeartbeatAcks;
@@ -89,21 +81,23 @@ use self::leader_lease::LeaderLease;
 use self::leadership::Leadership;
 use self::pre_vote_tiebreak::PreVoteTiebreak;
 use self::quorum_view::{Answer, MemberHealth, QuorumView};
-use self::recovering_peers::RecoveringPeers;
 use self::stall::{StallDetector, Work};
 use self::timer::ElectionTimer;
 use self::vote_rules::{Verdict, Voter};
-use self::voter_recovery::VoterRecovery;
 use crate::apply::Raft;
 use crate::log::{LogStore, LogView};
 use crate::raft::quorum::VoterSets;
 use crate::raft::types::{LogId, TypeConfig, Vote, term_of};
+use crate::recovery::commit_survey::CommitSurvey;
+use crate::recovery::recovering_peers::RecoveringPeers;
+use crate::recovery::voter_recovery::VoterRecovery;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::metronome::Metronome;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 use crate::runtime::work_clock::WorkClock;
+use crate::timeouts::AdaptiveTimeouts;
 
 /// Everything that this member knows and decides about elections. Clones share it.
 #[derive(Clone, Debug)]
@@ -149,15 +143,15 @@ pub(crate) struct Unconfirmed(String);
 impl Election {
     /// Creates the state of a member that starts with this log.
     pub(crate) fn new(own: MemberId, timeouts: AdaptiveTimeouts, log: &LogStore) -> Self {
-        let eligibility = Eligibility::new(VoterRecovery::initial_completeness(log));
+        let voter_recovery = VoterRecovery::new(log, timeouts.clone());
         Self {
-            voter_recovery: VoterRecovery::new(log, eligibility.clone(), timeouts.clone()),
+            eligibility: Eligibility::new(voter_recovery.clone()),
+            voter_recovery,
             commit_survey: CommitSurvey::new(own.get(), timeouts.clone()),
             early_commit: EarlyCommit::new(own.get(), log.view()),
             leader_lease: LeaderLease::new(timeouts.clone()),
             stall_detector: StallDetector::new(log.view(), timeouts.patience()),
             timeouts,
-            eligibility,
             recovering_peers: RecoveringPeers::default(),
             tiebreak: PreVoteTiebreak::default(),
             leader_contact: LeaderContact::default(),

@@ -10,10 +10,11 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use crate::apply::Raft;
+use crate::election::Election;
 use crate::election::leadership::{Leadership, while_leading};
-use crate::election::{Election, openraft_overrides};
 use crate::leader::backlog::Backlog;
 use crate::leader::transfer_leadership;
+use crate::recovery::close_terms::close_terms;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
@@ -119,7 +120,7 @@ impl<L: Fn() -> bool> Handover<L> {
 
         // No transfer may have begun, and this member sends no heartbeats in its term any more.
         if raft.metrics().borrow_watched().current_term == term {
-            let _ = openraft_overrides::close_terms(raft, term + 1).await;
+            let _ = close_terms(raft, term + 1).await;
         }
 
         sleep(HANDOVER_PAUSE).await;

@@ -8,8 +8,9 @@ use proto::limits::LEADER_TRANSFER_TIMEOUT;
 use tracing::{info, warn};
 
 use crate::apply::Raft;
-use crate::election::{Election, openraft_overrides};
+use crate::election::Election;
 use crate::raft::types::{LogId, TypeConfig};
+use crate::recovery::close_terms::close_terms;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 
@@ -81,7 +82,7 @@ pub(super) async fn transfer_to(raft: &Raft, election: &Election, term: u64, suc
     // Without its election timer, openraft never gives a transfer up. If no other voter may stand,
     // the ensemble would keep a leader that sends nothing. In the next term it may stand again.
     if is_leader(raft) {
-        let _ = openraft_overrides::close_terms(raft, term + 1).await;
+        let _ = close_terms(raft, term + 1).await;
     }
 }
 

@@ -7,15 +7,16 @@ use proto::ClusterId;
 use tokio::time::sleep;
 use tracing::info;
 
-use super::admission::decision::{Situation, Step, decide};
-use super::admission::report;
 use super::resources::{self, Resources};
-use crate::election::voter_recovery::{Disk, PeerLogState};
+use crate::bootstrap::admission::report;
+use crate::bootstrap::data_probe;
 use crate::offline::UnnumberedServer;
 use crate::peer::TcpTransport;
+use crate::recovery::decision::{Situation, Step, decide};
+use crate::recovery::{Disk, PeerLogState};
 use crate::runtime::blocking;
 use crate::runtime::log_limiter::LogLimiter;
-use crate::{Config, Fault, peer};
+use crate::{Config, Fault};
 
 /// Pause between two questions to a voter that does not answer.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -42,7 +43,7 @@ pub(super) async fn open_or_renumber(
     let mut situation = situation_of(config, &server);
     let log_limiter = LogLimiter::default();
     let old_dirs = loop {
-        situation.answers = peer::ask_as_stranger(config, network).await;
+        situation.answers = data_probe::ask_as_stranger(config, network).await;
         match decide(&situation) {
             (Step::Refuse, Some(hindrance)) => report(&hindrance, &log_limiter),
             (Step::BeginEmpty, _) => break on_disk(config, |config| server.discard(config)).await?,

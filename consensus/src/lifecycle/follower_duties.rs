@@ -8,7 +8,7 @@ use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::TouchSender;
 use crate::forward::{self, PendingProposals};
 use crate::leader::Sequencer;
-use crate::lifecycle::raft_node::RaftNode;
+use crate::node::RaftNode;
 use crate::peer::warm_up;
 use crate::runtime::tasks::Tasks;
 

@@ -14,7 +14,7 @@ use crate::leader::{
     FeatureLevelRaise, MeteredRaft, Reaper, ReconfigRequested, Reconfigurer, Sequencer, SessionExpiry,
     SessionTracker,
 };
-use crate::lifecycle::raft_node::RaftNode;
+use crate::node::RaftNode;
 use crate::replica::ApplyHook;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;

@@ -30,7 +30,6 @@
 //! * [`Member`] owns what [`Consensus`](crate::Consensus) uses for clients and operators, and the
 //!   engine until the stop. It outlives the engine, so a late caller can still read the replica.
 
-mod admission;
 mod announce;
 mod cleanup_guard;
 mod edited_addresses;
@@ -38,7 +37,6 @@ mod first_id;
 mod follower_duties;
 mod leader_duties;
 mod missing_leader;
-mod other_histories;
 mod peer_port;
 mod raft_node;
 mod reconcile;
@@ -55,29 +53,29 @@ use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::apply::Raft;
+use crate::bootstrap::admission::Admission;
+use crate::bootstrap::{last_commit, other_histories};
 use crate::disk_space::DiskSpace;
 use crate::election::Election;
-use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::forward::PendingProposals;
 use crate::forward::read_index::ReadIndex;
 use crate::forward::session_touches::{SessionTouches, TouchSender};
 use crate::leader::disk_limit::DiskLimit;
 use crate::leader::{self, FeatureLevelRaise, Handover, NamedSuccessor, Sequencer, SessionTracker};
-use crate::lifecycle::admission::Admission;
 use crate::lifecycle::announce::Announcer;
 use crate::lifecycle::leader_duties::LeaderDuties;
 use crate::lifecycle::missing_leader::MissingLeaderReport;
-use crate::lifecycle::raft_node::RaftNode;
 use crate::lifecycle::resources::Resources;
 use crate::lifecycle::shutdown::Engine;
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
 use crate::membership::feature_levels::FeatureLevels;
+use crate::node::RaftNode;
 use crate::operator::compare_digests::DigestComparison;
 use crate::operator::query_feature_levels::FeatureLevelQuery;
 use crate::operator::sync_check::SyncCheck;
 use crate::peer::inspect::Inspections;
-use crate::peer::{PeerServiceParts, TcpTransport, last_commit};
+use crate::peer::{PeerServiceParts, TcpTransport};
 use crate::raft::types::LogId;
 use crate::replica::{ApplyHook, Replica};
 use crate::runtime::dedicated::DedicatedRuntime;
@@ -85,6 +83,7 @@ use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;
 use crate::state::StateStore;
 use crate::status::StatusReporter;
+use crate::timeouts::AdaptiveTimeouts;
 use crate::{ApplyListener, Config, Fault, Measurement, Status, TransferRefusal, runtime};
 
 /// A running member. Clients use its public parts until the last reference is dropped; `engine`

@@ -8,8 +8,9 @@ use proto::server_line::{is_wildcard, with_brackets};
 use tonic::service::Routes;
 use tracing::{info, warn};
 
-use super::raft_node::RaftNode;
-use crate::membership::addresses::{PeerAddresses, host_of};
+use crate::membership::addresses::PeerAddresses;
+use crate::membership::logged_nodes::host_of;
+use crate::node::RaftNode;
 use crate::peer::{self, PeerServiceParts, Transport};
 use crate::runtime::tasks::Tasks;
 use crate::runtime::watch_channel;

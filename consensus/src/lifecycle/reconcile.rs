@@ -13,11 +13,11 @@ use openraft::storage::RaftLogStorage;
 use tracing::warn;
 
 use crate::Fault;
-use crate::election::openraft_overrides::vote_for_nobody;
 use crate::lineage::Lineage;
 use crate::log::LogStore;
 use crate::raft::invariants::lowest_term;
 use crate::raft::types::LogId;
+use crate::raft::types::vote_for_nobody;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::state::AppliedPosition;

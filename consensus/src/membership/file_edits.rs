@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::log;
 use proto::server_line::ServerLine;
 
-use super::addresses::{LoggedNodes, logged_address, parse_node};
+use super::logged_nodes::{LoggedNodes, logged_address, parse_node};
 use super::server_list::ServerList;
 
 /// The lines of the file, and the members for which they count instead of the log.

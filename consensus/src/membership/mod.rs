@@ -11,7 +11,7 @@
 //! | Is it the newest machine with its id? | [`incarnations`] | claims of members with a new log |
 //! | Is it the original, and no copy? | [`processes`] | the process that answers at its address |
 //! | Is its build new enough? | [`feature_levels`] | the metadata of its calls |
-//! | Where is a member? | [`addresses`], [`file_edits`] | the log, and edits of the file |
+//! | Where is a member? | [`addresses`] | the log ([`logged_nodes`]), and [`file_edits`] |
 //! | Which members do the files name? | [`announcements`], [`server_list`] | each member's file |
 
 pub(crate) mod addresses;
@@ -20,5 +20,6 @@ pub(crate) mod cluster_id;
 pub(crate) mod feature_levels;
 pub(crate) mod file_edits;
 pub(crate) mod incarnations;
+pub(crate) mod logged_nodes;
 pub(crate) mod processes;
 pub(crate) mod server_list;

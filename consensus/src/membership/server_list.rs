@@ -5,8 +5,6 @@ use std::fmt;
 
 use proto::server_line::ServerLine;
 
-use super::addresses::parse_member_line;
-
 /// Server lines by member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerList(pub(crate) BTreeMap<u64, ServerLine>);
@@ -67,4 +65,10 @@ impl fmt::Display for ServerList {
         let members: Vec<String> = self.0.iter().map(|(id, line)| format!("{id}{}", role(line))).collect();
         f.write_str(&members.join(","))
     }
+}
+
+/// Parses a `server.1=…` line. `None` for any other text.
+pub(crate) fn parse_member_line(text: &str) -> Option<(u64, ServerLine)> {
+    let (id, description) = text.strip_prefix("server.")?.split_once('=')?;
+    Some((id.parse().ok()?, ServerLine::parse(description).ok()?))
 }

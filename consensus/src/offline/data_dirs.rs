@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt, lchown};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use proto::MemberId;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use super::draft_lock::delete_abandoned;
+use super::files::{change_owner, io_fault, rename, sync_parent, with_suffix};
 use crate::runtime::clock;
 use crate::{Config, Fault, state};
 
@@ -167,43 +168,6 @@ impl DataDirs {
 /// The locks of a member's data directories, released on drop.
 pub(super) struct DataDirLocks {
     _files: Vec<File>,
-}
-
-/// Changes a directory last, so that its new owner cannot exchange an entry for a link meanwhile.
-pub(super) fn change_owner(path: &Path, owner: (u32, u32)) -> io::Result<()> {
-    if fs::symlink_metadata(path)?.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| change_owner(&entry?.path(), owner))?;
-    }
-    lchown(path, Some(owner.0), Some(owner.1))
-}
-
-pub(super) fn with_suffix(folder: &Path, suffix: &str) -> PathBuf {
-    let mut name = folder.file_name().unwrap_or_default().to_owned();
-    name.push(suffix);
-    folder.with_file_name(name)
-}
-
-/// Deletes a directory, if it exists.
-pub(super) fn delete(folder: &Path) -> Result<(), Fault> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_fault("delete", folder, error)),
-        _ => Ok(()),
-    }
-}
-
-/// Gives a directory another name in its parent. That name is durable on return.
-pub(super) fn rename(from: &Path, to: &Path) -> Result<(), Fault> {
-    fs::rename(from, to).map_err(|error| io_fault("rename", from, error))?;
-    sync_parent(to)
-}
-
-pub(super) fn sync_parent(folder: &Path) -> Result<(), Fault> {
-    let parent = folder.parent().unwrap_or(Path::new("."));
-    File::open(parent).and_then(|dir| dir.sync_all()).map_err(|error| io_fault("sync", parent, error))
-}
-
-pub(super) fn io_fault(doing: &str, what: &Path, error: io::Error) -> Fault {
-    Fault::disk(format!("{doing} {}", what.display()), error)
 }
 
 /// The entries beside `folder` whose names begin with `prefix`, in order.

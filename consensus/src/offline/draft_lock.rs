@@ -7,7 +7,7 @@ use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::data_dirs::{delete, io_fault};
+use super::files::{delete, io_fault};
 use crate::Fault;
 use crate::runtime::create_private_dir;
 

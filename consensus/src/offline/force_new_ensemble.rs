@@ -13,7 +13,6 @@ use proto::{ClusterId, MemberId, Zxid};
 use super::data_dirs::DataDirs;
 use super::draft_lock::DraftLock;
 use super::inspect::LogPosition;
-use super::restore::check_room_above;
 use crate::log::{self, InitialLog, Log, LogSummary, OfflineLog};
 use crate::raft::invariants::lowest_term;
 use crate::raft::types::{Batch, LogId, Membership, StoredMembership, Vote};
@@ -217,4 +216,17 @@ fn apply_log(
         }
     }
     Ok(summary)
+}
+
+/// The last epoch, which is the upper half of a zxid. Clients read a zxid as a signed number.
+const EPOCH_MAX: u64 = 0x7fff_ffff;
+
+/// Checks that an epoch follows this zxid.
+pub(super) fn check_room_above(zxid: Zxid) -> Result<(), Fault> {
+    if zxid.get() >> 32 >= EPOCH_MAX {
+        return Err(Fault::Other(format!(
+            "no zxids are left above {zxid}, because clients read zxids as signed numbers"
+        )));
+    }
+    Ok(())
 }

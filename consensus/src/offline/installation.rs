@@ -19,10 +19,9 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use super::data_dirs::{
-    DataDirLocks, DataDirs, REPLACEMENT_SUFFIX, delete, io_fault, rename, sync_parent, with_suffix,
-};
+use super::data_dirs::{DataDirLocks, DataDirs, REPLACEMENT_SUFFIX};
 use super::draft_lock::{DraftLock, check_abandoned, delete_abandoned};
+use super::files::{delete, io_fault, rename, sync_parent, with_suffix};
 use crate::Fault;
 use crate::log::Log;
 use crate::runtime::create_private_dir;

@@ -23,6 +23,7 @@ mod compare;
 mod data_dirs;
 mod difference;
 mod draft_lock;
+mod files;
 mod force_new_ensemble;
 mod inspect;
 mod installation;

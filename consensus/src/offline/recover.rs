@@ -8,7 +8,8 @@ use std::path::PathBuf;
 
 use proto::ClusterId;
 
-use super::data_dirs::{DataDirs, HISTORY_PREFIX, io_fault, sync_parent};
+use super::data_dirs::{DataDirs, HISTORY_PREFIX};
+use super::files::{io_fault, sync_parent};
 use crate::log::{self, InitialLog, OfflineLog};
 use crate::runtime::clock;
 use crate::{Config, Fault, Restart, state};

@@ -4,7 +4,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use super::data_dirs::{DataDirs, change_owner, io_fault};
+use super::data_dirs::DataDirs;
+use super::files::{change_owner, io_fault};
 use crate::Fault;
 
 /// Files that a start creates again. To close a `LOCK` would also release it.

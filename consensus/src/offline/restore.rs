@@ -19,7 +19,7 @@ use proto::state::{BackupHead, BackupPart};
 use proto::{ClusterId, MemberId, Zxid};
 
 use super::data_dirs::DataDirs;
-use super::force_new_ensemble::{load, replace_data};
+use super::force_new_ensemble::{check_room_above, load, replace_data};
 use super::inspect::LogPosition;
 use crate::log::Log;
 use crate::raft::types::{LogId, Membership};
@@ -77,19 +77,6 @@ pub struct RestoreOptions {
     /// A zxid that clients may have seen although it is not in the backup. The new ensemble starts
     /// above it.
     pub zxids_above: Zxid,
-}
-
-/// The last epoch, which is the upper half of a zxid. Clients read a zxid as a signed number.
-const EPOCH_MAX: u64 = 0x7fff_ffff;
-
-/// Checks that an epoch follows this zxid.
-pub(super) fn check_room_above(zxid: Zxid) -> Result<(), Fault> {
-    if zxid.get() >> 32 >= EPOCH_MAX {
-        return Err(Fault::Other(format!(
-            "no zxids are left above {zxid}, because clients read zxids as signed numbers"
-        )));
-    }
-    Ok(())
 }
 
 /// Reads a whole backup and verifies it.

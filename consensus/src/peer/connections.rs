@@ -18,7 +18,6 @@ use tonic::service::interceptor::InterceptedService;
 
 use crate::Config;
 use crate::election::Election;
-use crate::election::adaptive_timeouts::AdaptiveTimeouts;
 use crate::log::{LogStart, LogStore};
 use crate::membership::addresses::PeerAddresses;
 use crate::membership::cluster_id::KnownClusterId;
@@ -28,20 +27,18 @@ use crate::membership::processes::Processes;
 use crate::peer::failed_calls::FailedCalls;
 use crate::peer::fence::IncarnationFence;
 use crate::peer::heartbeat_stream::HeartbeatStream;
-use crate::peer::heartbeats::HeartbeatTimes;
+use crate::peer::heartbeat_times::HeartbeatTimes;
 use crate::peer::history_check::HistoryCheck;
-use crate::peer::identity::{CallIdentity, MemberIdentity};
+use crate::peer::identity::{CallIdentity, IdentifiedChannel, MemberIdentity};
 use crate::peer::keep_alive::StreamKeepAlive;
 use crate::peer::log_holds::LogHolds;
+use crate::peer::measured_connection::MeasuredConnection;
 use crate::peer::receive_snapshot::SnapshotSlot;
 use crate::peer::reopen::ReopeningConnection;
-use crate::peer::round_trip::MeasuredConnection;
 use crate::peer::transport::{PeerChannel, Transport};
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::watch_channel;
-
-/// A connection that adds the caller's identity to each call.
-pub(crate) type IdentifiedChannel = InterceptedService<PeerChannel, CallIdentity>;
+use crate::timeouts::AdaptiveTimeouts;
 
 /// The other members and the connections to them. Clones share them.
 #[derive(Clone, Debug)]
@@ -185,7 +182,7 @@ impl Peers {
     }
 
     /// The members' addresses.
-    pub(super) fn addresses(&self) -> &PeerAddresses {
+    pub(crate) fn addresses(&self) -> &PeerAddresses {
         &self.shared.addresses
     }
 

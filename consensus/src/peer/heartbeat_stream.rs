@@ -17,7 +17,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::peer::connections::IdentifiedChannel;
+use crate::peer::identity::IdentifiedChannel;
 use crate::runtime;
 
 /// The callers that wait for a reply, by the numbers of their heartbeats.

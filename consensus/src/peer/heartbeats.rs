@@ -8,13 +8,11 @@
 //! this member for dead unless it hears otherwise.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
-use parking_lot::Mutex;
 use proto::MemberId;
 use proto::limits::HEARTBEATS_IN_FLIGHT_MAX;
 use tokio::task::unconstrained;
@@ -32,20 +30,6 @@ use crate::runtime::watch_channel;
 /// Rounds of heartbeats after a broken stream. The first can still meet the closed connection, or a
 /// proxy that is restarting.
 const URGENT_ROUNDS: u32 = 4;
-
-/// When openraft last began a heartbeat to each member. Clones share the times.
-#[derive(Clone, Debug, Default)]
-pub(super) struct HeartbeatTimes(Arc<Mutex<BTreeMap<MemberId, Instant>>>);
-
-impl HeartbeatTimes {
-    pub(super) fn record(&self, member: MemberId) {
-        self.0.lock().insert(member, Instant::now());
-    }
-
-    fn last(&self, member: MemberId) -> Option<Instant> {
-        self.0.lock().get(&member).copied()
-    }
-}
 
 /// Sends heartbeats whenever this member leads.
 pub(crate) async fn send(raft: Raft, peers: Peers, mut leadership: watch_channel::Receiver<Leadership>) {

@@ -104,7 +104,7 @@ impl HistoryCheck {
 /// The side of a follower or a voter.
 impl HistoryCheck {
     /// The landmark for a reply. It must be taken before the term or the log is compared.
-    pub(super) fn committed(&self) -> Option<peer::Landmark> {
+    pub(crate) fn committed(&self) -> Option<peer::Landmark> {
         self.lineage.committed().map(Landmark::encode)
     }
 

@@ -12,7 +12,7 @@ use proto::peer::StandingRequest;
 use proto::peer::ensemble_client::EnsembleClient;
 use tokio::time::{sleep, timeout};
 
-use super::connections::IdentifiedChannel;
+use super::identity::IdentifiedChannel;
 
 /// Pause between two calls.
 const CALL_INTERVAL: Duration = Duration::from_secs(4);

@@ -3,7 +3,7 @@
 //! Members call each other by gRPC. Each has three services of `proto/peer.proto`: `Raft` for
 //! openraft's messages, `Ensemble` for Corral's own, such as forwarded writes, and `Recollection`
 //! for callers that may not know the cluster id yet. [`Peers`] is the calling side, and [`server`]
-//! answers. Before it has data, a member uses only [`data_probe`] and [`import_probe`].
+//! answers.
 //!
 //! A member has up to four [`connections`] to each peer, so that a large message cannot delay an
 //! urgent one: for heartbeats, votes and queries, for log entries, for snapshots, and for
@@ -37,7 +37,7 @@
 //! flight when another machine takes the id of the peer.
 //!
 //! The right member may still have been restored from a copy, which [`history_check`] finds. This
-//! member may be such a copy too, so it asks its peers for their [`last_commit`].
+//! member may be such a copy too, which [`bootstrap`](crate::bootstrap) finds out.
 //!
 //! # Signs of life
 //!
@@ -50,19 +50,18 @@ mod client;
 mod coalesce;
 pub(crate) mod connection_failure;
 mod connections;
-mod data_probe;
 mod failed_calls;
 mod fence;
 mod handshake;
 mod heartbeat_stream;
+mod heartbeat_times;
 mod heartbeats;
 mod history_check;
-mod identity;
-mod import_probe;
+pub(crate) mod identity;
 pub(crate) mod inspect;
 mod keep_alive;
-pub(crate) mod last_commit;
 mod log_holds;
+mod measured_connection;
 mod message;
 pub(crate) mod recall;
 mod receive_snapshot;
@@ -78,11 +77,8 @@ mod transport;
 pub(crate) mod warm_up;
 
 pub(crate) use connections::Peers;
-pub use data_probe::ClusterProbe;
-pub(crate) use data_probe::ask_as_stranger;
 pub use handshake::{AcceptedPeer, HostNames, PeerHandshake, PeerStream};
 pub(crate) use heartbeats::send as send_heartbeats;
-pub use import_probe::ImportPeer;
 pub(crate) use message::decode_overdue;
 pub(crate) use round_trip::measure as measure_round_trips;
 pub(crate) use server::{PeerServiceParts, services};

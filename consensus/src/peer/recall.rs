@@ -1,23 +1,17 @@
-//! Asks a member what is on its disk, and gives that answer.
+//! Describes this member's log to a peer that is starting or has no leader.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use prost::Message;
-use proto::peer::recollection_client::RecollectionClient;
-use proto::peer::{RecallReply, RecallRequest};
-use proto::{ClusterId, MemberId};
-use tokio::time::timeout;
+use proto::ClusterId;
+use proto::peer::{LastCommitReply, LastCommitRequest, RecallReply};
 
 use super::Peers;
-use super::connections::IdentifiedChannel;
-use super::identity::{MemberIdentity, cluster_id_of};
+use super::identity::MemberIdentity;
 use crate::apply::Raft;
-use crate::election::voter_recovery::{Disk, PeerLogState, had_leader};
+use crate::lineage::Landmark;
 use crate::log::LogStore;
-use crate::membership::incarnations::Incarnation;
 use crate::raft::convert;
-use crate::raft::types::{LogId, StoredMembership};
+use crate::recovery::had_leader;
 
 /// The answer of this member, whose `file` has these voters. `None` if Raft has stopped.
 pub(crate) async fn describe(
@@ -61,55 +55,19 @@ pub(crate) async fn describe(
     })
 }
 
-/// Asks a peer. The rejection by a member of another ensemble is an answer too.
-pub(crate) async fn ask(
-    mut peer: RecollectionClient<IdentifiedChannel>,
-    request: RecallRequest,
-    limit: Duration,
-) -> Option<RecallReply> {
-    match timeout(limit, peer.recall(request)).await.ok()? {
-        Ok(reply) => Some(reply.into_inner()),
-        // An older build names only its ensemble.
-        Err(rejection) if rejection.details().is_empty() => Some(RecallReply {
-            cluster: cluster_id_of(rejection.metadata()).ok()??.get(),
-            last: Some(convert::encode_log_id(&LogId::new_term_index(1, 1))),
-            ..RecallReply::default()
-        }),
-        Err(rejection) => RecallReply::decode(rejection.details()).ok(),
+/// Answers a member of this ensemble. If both have commits that the other lacks, one side must lose
+/// them, and the majority decides.
+pub(super) fn last_commit(peers: &Peers, request: LastCommitRequest) -> LastCommitReply {
+    let lineage = &peers.history().lineage;
+    let callers_commit = request.committed.and_then(Landmark::decode);
+    let continues_history = callers_commit.is_none_or(|commit| !lineage.lacks(commit));
+    // The caller would wait for ever for a member that cannot be elected.
+    let is_voter = peers.election().voters().ids().any(|voter| voter == peers.identity().member.get());
+
+    match lineage.committed() {
+        Some(commit) if continues_history && is_voter => {
+            LastCommitReply { committed: Some(convert::encode_log_id(&commit.at)) }
+        }
+        _ => LastCommitReply { committed: None },
     }
-}
-
-/// Reads an answer. The membership has the addresses of the members.
-pub(crate) fn decode(reply: RecallReply) -> (Disk, StoredMembership) {
-    let log = PeerLogState {
-        term: reply.term,
-        last_log_id: reply.last.map(convert::decode_log_id),
-        lost_entries: reply.lost_entries,
-        new_log: reply.new.then(|| reply.new_log()),
-        is_origin: reply.is_origin,
-    };
-
-    let stored = reply
-        .membership
-        .and_then(|encoded| convert::decode_stored_membership(encoded).ok())
-        .unwrap_or_default();
-    let voters = match stored.log_id() {
-        Some(_) => stored.membership().get_joint_config().clone(),
-        None if reply.file_voters.is_empty() => Vec::new(),
-        None => vec![reply.file_voters.into_iter().collect()],
-    };
-    let disk = Disk {
-        cluster: ClusterId::new(reply.cluster),
-        log,
-        members_at: *stored.log_id(),
-        members: stored.nodes().map(|(id, _)| *id).collect(),
-        voters,
-        incarnations: reply
-            .incarnations
-            .iter()
-            .map(|(id, number)| (MemberId::new(*id), Incarnation(*number)))
-            .collect(),
-        requires_incarnation: reply.requires_incarnation,
-    };
-    (disk, stored)
 }

@@ -11,7 +11,8 @@ use proto::peer::StandingRequest;
 use proto::peer::ensemble_client::EnsembleClient;
 use tokio::time::timeout;
 
-use super::connections::{IdentifiedChannel, Peers};
+use super::connections::Peers;
+use super::identity::IdentifiedChannel;
 
 /// Runs until it is dropped. It must share the runtime of the task that forwards proposals.
 pub(crate) async fn run(peers: Peers) {

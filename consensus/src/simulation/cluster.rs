@@ -22,7 +22,7 @@ use crate::config::PublishedMembers;
 use crate::lifecycle::Member;
 use crate::lifecycle::resources;
 use crate::lifecycle::resources::Resources;
-use crate::membership::addresses;
+use crate::membership::server_list;
 use crate::peer::simulated::{NetworkFaults, SimNetwork};
 use crate::runtime::injected_bugs::Bug;
 use crate::runtime::invariant_checker::InvariantChecker;
@@ -317,7 +317,7 @@ impl SimCluster {
         let newest = running.values().max_by_key(|it| it.consensus.read(Machine::last_zxid));
         let published = newest.into_iter().flat_map(|it| it.consensus.read(Machine::member_list));
         let published: BTreeMap<u64, bool> = published
-            .filter_map(|line| addresses::parse_member_line(&line))
+            .filter_map(|line| server_list::parse_member_line(&line))
             .map(|(id, line)| (id, !line.observer))
             .collect();
         if published.is_empty() { self.first_members() } else { published }

@@ -9,7 +9,6 @@
 
 mod commit_lag;
 mod follower_progress;
-mod hindrance;
 mod leader_log;
 mod reporter;
 
@@ -21,22 +20,9 @@ use proto::{ClusterId, MemberId};
 
 use crate::Restart;
 use crate::election::stall::Work;
+use crate::recovery::Hindrance;
 
-pub use hindrance::Hindrance;
 pub(crate) use reporter::StatusReporter;
-
-/// The part of the [`Status`] that follows from the disks of the peers.
-#[derive(Clone, Debug)]
-pub(crate) struct Standing {
-    pub(crate) excluded: bool,
-    pub(crate) hindrance: Option<Hindrance>,
-    pub(crate) restart: Option<Restart>,
-}
-
-impl Standing {
-    pub(crate) const AT_START: Self =
-        Self { excluded: true, hindrance: Some(Hindrance::Asking), restart: None };
-}
 
 /// This member's role in the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

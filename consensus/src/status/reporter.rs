@@ -14,7 +14,7 @@ use tracing::error;
 use super::commit_lag::{CommitLag, Pace};
 use super::follower_progress::FollowerProgress;
 use super::leader_log::{KnownLeader, LeaderLog, NoLeader};
-use super::{Role, Standing, Status};
+use super::{Role, Status};
 use crate::Restart;
 use crate::apply::{ApplyFailure, Raft};
 use crate::election::Election;
@@ -22,9 +22,11 @@ use crate::election::leadership::RoleChanges;
 use crate::election::quorum_view::QuorumView;
 use crate::lineage::Differences;
 use crate::log::LogStore;
-use crate::membership::addresses::{self, PeerAddresses};
+use crate::membership::addresses::PeerAddresses;
+use crate::membership::logged_nodes;
 use crate::raft::progress::{is_in_sync, is_responding};
 use crate::raft::types::{LogId, StoredMembership, TypeConfig};
+use crate::recovery::Standing;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
 use crate::runtime::watch_channel;
@@ -356,7 +358,7 @@ impl StatusReporter {
             let member = MemberId::new(*id);
             let votes = membership.voter_ids().any(|voter| voter == *id);
             status.members.insert(member, (self.addresses.address(member).unwrap_or_default(), votes));
-            status.server_lines.extend(addresses::parse_node(&node.addr).map(|line| (member, line)));
+            status.server_lines.extend(logged_nodes::parse_node(&node.addr).map(|line| (member, line)));
         }
     }
 }

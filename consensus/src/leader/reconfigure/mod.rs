@@ -31,9 +31,10 @@ use crate::election::leadership::{Leadership, while_leading};
 use crate::entry;
 use crate::leader::reconfig_requested::ReconfigRequested;
 use crate::leader::{FeatureLevelRaise, Sequencer, transfer};
-use crate::membership::addresses;
-use crate::membership::addresses::{PeerAddresses, has_server_lines};
+use crate::membership::addresses::PeerAddresses;
 use crate::membership::announcements::Announcements;
+use crate::membership::logged_nodes;
+use crate::membership::logged_nodes::has_server_lines;
 use crate::membership::server_list::ServerList;
 use crate::raft::progress::is_in_sync;
 use crate::raft::types::{LogId, Membership, TypeConfig};
@@ -224,7 +225,7 @@ impl Reconfigurer {
 
         let new: BTreeMap<u64, BasicNode> = wanted
             .iter()
-            .map(|(id, line)| (*id, addresses::to_node(line)))
+            .map(|(id, line)| (*id, logged_nodes::to_node(line)))
             .filter(|(id, node)| membership.get_node(id) != Some(node))
             .collect();
         let voters: BTreeSet<u64> =
@@ -265,7 +266,7 @@ impl Reconfigurer {
         if removed.is_empty() {
             return Ok(());
         }
-        let nodes = removed.iter().map(|(id, line)| (*id, addresses::to_node(line))).collect();
+        let nodes = removed.iter().map(|(id, line)| (*id, logged_nodes::to_node(line))).collect();
         self.change_membership(term, &ChangeMembers::SetNodes(nodes)).await
     }
 
@@ -370,7 +371,7 @@ impl Reconfigurer {
         let plain = before.nodes().filter(|(_, node)| is_plain(node)).map(|(id, node)| (*id, node.clone()));
         let mut nodes: BTreeMap<u64, BasicNode> = plain.collect();
         if has_server_lines(before) {
-            nodes.extend(members.iter().map(|(id, line)| (*id, addresses::to_node(line))));
+            nodes.extend(members.iter().map(|(id, line)| (*id, logged_nodes::to_node(line))));
         }
 
         self.change_membership(term, &ChangeMembers::SetNodes(nodes)).await?;
@@ -420,7 +421,7 @@ impl Reconfigurer {
 
 /// Whether the log has only an address for this node, and no complete server line.
 fn is_plain(node: &BasicNode) -> bool {
-    addresses::parse_node(&node.addr).is_none()
+    logged_nodes::parse_node(&node.addr).is_none()
 }
 
 fn parse_server_lines(lines: &[Text]) -> BTreeMap<u64, ServerLine> {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::server_line::ServerLine;
 
-use crate::membership::addresses::LoggedNodes;
+use crate::membership::logged_nodes::LoggedNodes;
 use crate::membership::server_list::ServerList;
 
 /// The leader's view of the members.

@@ -7,6 +7,7 @@ use machine::FeatureLevel;
 use proto::{ClusterId, MemberId};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 use tracing::warn;
 
@@ -15,7 +16,11 @@ use crate::membership::feature_levels::{FeatureLevels, ReportedLevels};
 use crate::membership::incarnations::{Incarnation, Incarnations};
 use crate::membership::processes::{ProcessId, Processes};
 use crate::peer::fence::IncarnationFence;
+use crate::peer::transport::PeerChannel;
 use crate::runtime::log_limiter::LogLimiter;
+
+/// A connection that adds the caller's identity to each call.
+pub(crate) type IdentifiedChannel = InterceptedService<PeerChannel, CallIdentity>;
 
 /// Version of the peer protocol in an ensemble at feature level 0. Builds from before feature
 /// levels reject callers with another one.
@@ -52,8 +57,8 @@ pub(crate) struct MemberIdentity {
 /// Adds the caller's identity to each call.
 #[derive(Clone, Debug)]
 pub(crate) struct CallIdentity {
-    pub(super) own: Arc<MemberIdentity>,
-    pub(super) to: MemberId,
+    pub(crate) own: Arc<MemberIdentity>,
+    pub(crate) to: MemberId,
 }
 
 impl Interceptor for CallIdentity {
@@ -290,7 +295,7 @@ pub(super) fn caller_id<T>(request: &Request<T>) -> Result<u64, Status> {
 }
 
 /// The cluster id of a caller, or that of a member that has refused a call.
-pub(super) fn cluster_id_of(metadata: &MetadataMap) -> Result<Option<ClusterId>, Status> {
+pub(crate) fn cluster_id_of(metadata: &MetadataMap) -> Result<Option<ClusterId>, Status> {
     if !metadata.contains_key(CLUSTER_KEY) {
         return Ok(None);
     }

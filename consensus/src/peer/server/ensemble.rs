@@ -11,10 +11,10 @@ use tracing::debug;
 
 use super::{PeerService, raft_stopped};
 use crate::election::stall::UnfinishedWork;
-use crate::election::voter_recovery::had_leader;
 use crate::leader;
 use crate::peer::message;
 use crate::raft::convert;
+use crate::recovery::had_leader;
 use crate::state::digest::Marker;
 
 #[tonic::async_trait]

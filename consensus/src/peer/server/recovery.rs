@@ -11,7 +11,7 @@ use crate::membership::announcements::AnnouncedFile;
 use crate::membership::incarnations::Incarnation;
 use crate::membership::server_list::ServerList;
 use crate::peer::identity::{caller_id, cluster_id_of};
-use crate::peer::{last_commit, recall};
+use crate::peer::recall;
 
 #[tonic::async_trait]
 impl Recollection for PeerService {
@@ -45,7 +45,7 @@ impl Recollection for PeerService {
         if cluster.is_none() || cluster != self.parts.identity.cluster_id.get() {
             return Ok(Response::new(peer::LastCommitReply::default()));
         }
-        Ok(Response::new(last_commit::answer(&self.parts.peers, request.into_inner())))
+        Ok(Response::new(recall::last_commit(&self.parts.peers, request.into_inner())))
     }
 
     async fn announce(

@@ -1,4 +1,4 @@
-//! Replays paths of the model in `consensus/src/lifecycle/admission/tests` on real members.
+//! Replays paths of the model in `consensus/src/recovery/model` on real members.
 //!
 //! A line of `paths.txt` has the first disks, what the operator does, and the ends that the model
 //! allows: the tree that all serve, or a cause that needs a command. `CORRAL_PATHS` selects lines.

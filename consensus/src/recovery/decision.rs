@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::ClusterId;
 
 use crate::Hindrance;
-use crate::election::voter_recovery::{Disk, RecoveryAssessment, assess};
 use crate::membership::incarnations::Incarnation;
+use crate::recovery::{Disk, RecoveryAssessment, assess};
 
 /// All that the decision depends on.
 #[derive(Clone, Debug, Default)]

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use proto::{ClusterId, MemberId};
 
-use crate::election::eligibility::is_bootstrap_log;
-use crate::election::voter_recovery::PeerLogState;
 use crate::membership::incarnations::{Incarnation, IncarnationTable};
 use crate::raft::types::LogId;
+use crate::raft::types::is_bootstrap_log;
+use crate::recovery::PeerLogState;
 
 /// What a member says about its disk.
 #[derive(Clone, Debug, Default)]

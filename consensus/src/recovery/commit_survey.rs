@@ -18,11 +18,11 @@ use parking_lot::Mutex;
 use proto::limits::COMMIT_SURVEY_TIMEOUT;
 use tokio::time::Instant;
 
-use super::adaptive_timeouts::AdaptiveTimeouts;
 use crate::raft::quorum::VoterSets;
 use crate::raft::types::LogId;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs;
+use crate::timeouts::AdaptiveTimeouts;
 
 /// What the peers have answered since this member's start. Clones share it.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ struct RecentPeers {
 }
 
 impl CommitSurvey {
-    pub(super) fn new(own: u64, timeouts: AdaptiveTimeouts) -> Self {
+    pub(crate) fn new(own: u64, timeouts: AdaptiveTimeouts) -> Self {
         let recent = Some(RecentPeers::default());
         // Other bugs lose commits too. The oracles must find them without this rule.
         #[cfg(any(test, feature = "simulation"))]
@@ -75,7 +75,7 @@ impl CommitSurvey {
     }
 
     /// Whether this member may form a quorum with `peer`, for a log with this end.
-    pub(super) fn allows(&self, voters: &VoterSets, peer: u64, log_end: Option<LogId>) -> bool {
+    pub(crate) fn allows(&self, voters: &VoterSets, peer: u64, log_end: Option<LogId>) -> bool {
         let allows = |recent: &mut RecentPeers, now| {
             // The others may be starting too, or a partition may have ended for all of them.
             let wait = COMMIT_SURVEY_TIMEOUT + self.timeouts.round_trips().to_farthest_voter();

@@ -1,16 +1,15 @@
-//! Asks the peers for their last commits, for the [survey](crate::election::commit_survey).
+//! Asks the peers for their last commits, for the [survey](crate::recovery::commit_survey).
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use proto::MemberId;
-use proto::peer::{LastCommitReply, LastCommitRequest};
+use proto::peer::LastCommitRequest;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
-use super::Peers;
 use crate::Status;
-use crate::lineage::Landmark;
+use crate::peer::Peers;
 use crate::raft::convert;
 use crate::runtime::watch_channel;
 
@@ -54,21 +53,4 @@ pub(crate) async fn ask(peers: &Peers, peer: MemberId) -> Option<()> {
     };
     peers.election().commit_survey.record(peer.get(), committed);
     Some(())
-}
-
-/// Answers a member of this ensemble. If both have commits that the other lacks, one side must lose
-/// them, and the majority decides.
-pub(super) fn answer(peers: &Peers, request: LastCommitRequest) -> LastCommitReply {
-    let lineage = &peers.history().lineage;
-    let callers_commit = request.committed.and_then(Landmark::decode);
-    let continues_history = callers_commit.is_none_or(|commit| !lineage.lacks(commit));
-    // The caller would wait for ever for a member that cannot be elected.
-    let is_voter = peers.election().voters().ids().any(|voter| voter == peers.identity().member.get());
-
-    match lineage.committed() {
-        Some(commit) if continues_history && is_voter => {
-            LastCommitReply { committed: Some(convert::encode_log_id(&commit.at)) }
-        }
-        _ => LastCommitReply { committed: None },
-    }
 }

@@ -1,5 +1,20 @@
 //! Words why a member does not serve or vote, for its log, `corral status` and `corral health`.
 
+use crate::Restart;
+
+/// The part of the status that follows from the disks of the peers.
+#[derive(Clone, Debug)]
+pub(crate) struct Standing {
+    pub(crate) excluded: bool,
+    pub(crate) hindrance: Option<Hindrance>,
+    pub(crate) restart: Option<Restart>,
+}
+
+impl Standing {
+    pub(crate) const AT_START: Self =
+        Self { excluded: true, hindrance: Some(Hindrance::Asking), restart: None };
+}
+
 /// What keeps a member from its full part in the ensemble. The text is the cause, in which "it" is
 /// the member. The numbers are ids of members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]

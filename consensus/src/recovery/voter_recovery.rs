@@ -4,12 +4,9 @@
 //! before and lost its disk. In the second case three things could lose acknowledged writes: its
 //! vote could elect a candidate that lacks such an entry, it could win an election itself, and its
 //! acknowledgements could complete a quorum for a deposed leader. So it first asks its peers for
-//! their terms and logs (`lifecycle::admission`), as in Viewstamped Replication. Until it has
+//! their terms and logs (`bootstrap::admission`), as in Viewstamped Replication. Until it has
 //! caught up with a leader, it may do only what follows from their answers.
 //! `docs/internals/voter-recovery.md` has the proof.
-
-mod assessment;
-mod disk;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,16 +19,14 @@ use proto::peer::NewLog;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-pub(crate) use self::assessment::{PeerLogState, RecoveryAssessment, assess};
-pub(crate) use self::disk::Disk;
+use super::assessment::RecoveryAssessment;
+use super::close_terms::close_terms;
 use crate::apply::Raft;
-use crate::election::adaptive_timeouts::AdaptiveTimeouts;
-use crate::election::eligibility::{Eligibility, LogCompleteness, is_bootstrap_log};
-use crate::election::openraft_overrides::close_terms;
 use crate::log::LogStore;
-use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::types::{LogId, TypeConfig, is_bootstrap_log};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
+use crate::timeouts::AdaptiveTimeouts;
 
 /// How long to wait for a change of Raft's metrics before the time is checked again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,7 +36,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub(crate) struct VoterRecovery {
     restrictions: Arc<Mutex<Restrictions>>,
-    eligibility: Eligibility,
     /// Whether this member is known to have voted before it lost its log.
     may_have_lost_votes: bool,
     /// When this run of the member started.
@@ -70,7 +64,7 @@ enum VotePolicy {
 
 impl VoterRecovery {
     /// Creates the restrictions for the member with this log.
-    pub(crate) fn new(log: &LogStore, eligibility: Eligibility, timeouts: AdaptiveTimeouts) -> Self {
+    pub(crate) fn new(log: &LogStore, timeouts: AdaptiveTimeouts) -> Self {
         let restrictions = Restrictions {
             is_recovering: log.is_recovering(),
             may_follow: log.may_promise(),
@@ -79,16 +73,10 @@ impl VoterRecovery {
         };
         Self {
             restrictions: Arc::new(Mutex::new(restrictions)),
-            eligibility,
             may_have_lost_votes: log.may_have_lost_votes(),
             started_at: Instant::now(),
             timeouts,
         }
-    }
-
-    /// How complete the log is when the member starts.
-    pub(crate) fn initial_completeness(log: &LogStore) -> LogCompleteness {
-        if log.is_recovering() { LogCompleteness::Incomplete } else { LogCompleteness::Complete }
     }
 
     /// Whether the log is new and this member has not caught up yet.
@@ -202,7 +190,6 @@ impl VoterRecovery {
     async fn finish(&self, log: &LogStore) -> std::io::Result<()> {
         log.finish_recovery().await?;
         self.restrictions.lock().is_recovering = false;
-        self.eligibility.set_log_complete();
         info!("the log is complete; this member may vote");
         Ok(())
     }
@@ -261,4 +248,25 @@ fn has_caught_up(metrics: &RaftMetrics<TypeConfig>) -> bool {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recovery_waits_for_the_leaders_commit_index() {
+        let id = |index| Some(LogId::new_term_index(3, index));
+        let mut metrics = RaftMetrics::new_initial(1);
+        metrics.current_term = 3;
+        assert!(!has_caught_up(&metrics));
+        metrics.cluster_committed = id(10);
+        metrics.last_applied = id(9);
+        metrics.current_leader = Some(2);
+        assert!(!has_caught_up(&metrics));
+        metrics.last_applied = id(10);
+        assert!(has_caught_up(&metrics));
+        metrics.current_term = 4;
+        assert!(!has_caught_up(&metrics), "the leader of term 4 does not know its commit index yet");
+        metrics.current_term = 3;
+        metrics.current_leader = None;
+        assert!(!has_caught_up(&metrics));
+    }
+}

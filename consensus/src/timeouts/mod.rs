@@ -8,16 +8,19 @@
 //! after a failure. Stored measurements for openraft's fixed timeouts would not do: a new ensemble
 //! has none, and each change of the network would need a restart.
 
+mod recent_delays;
+pub(crate) mod round_trips;
+
 use std::time::Duration;
 
 use proto::MemberId;
 use proto::limits::PEER_REPLY_TIMEOUT;
 
 use crate::ElectionTimeouts;
-use crate::election::recent_delays::RecentDelays;
-use crate::election::round_trips::RoundTrips;
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
+use crate::timeouts::recent_delays::RecentDelays;
+use crate::timeouts::round_trips::RoundTrips;
 
 /// Round trips from a reset to the next heartbeat: the reset itself, TCP, the handshakes, the call.
 const ROUND_TRIPS_PER_RECONNECT: u32 = 5;

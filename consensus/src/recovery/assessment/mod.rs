@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::peer::NewLog;
 
-use crate::election::eligibility::is_bootstrap_log;
+use crate::raft::types::is_bootstrap_log;
 use crate::raft::types::{LogId, term_of};
 #[cfg(any(test, feature = "simulation"))]
 use crate::runtime::injected_bugs::{Bug, is_injected};
@@ -123,3 +123,6 @@ impl KnownLogs<'_> {
 fn quorum_size(config: &BTreeSet<u64>) -> usize {
     config.len() / 2 + 1
 }
+
+#[cfg(test)]
+mod tests;

@@ -66,7 +66,7 @@ impl RoundTrips {
     }
 
     /// Whether this member's distance counts for a quorum.
-    pub(super) fn is_voter(&self, member: MemberId) -> bool {
+    pub(crate) fn is_voter(&self, member: MemberId) -> bool {
         self.0.lock().is_voter(member)
     }
 

@@ -1,11 +1,7 @@
-//! Asks the peers about their disks, round after round, and does what [`decision`] concludes.
+//! Asks the peers about their disks, round after round, and does what [`decide`] concludes.
 //!
 //! The rounds run while this member has a new log or no leader, or while its file names voters that
 //! its log lacks. No answer outlives its round, so a conclusion ends together with its cause.
-
-pub(super) mod decision;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,16 +15,17 @@ use proto::peer::RecallRequest;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
-use self::decision::{Decision, Situation, Step, decide};
-use super::raft_node::RaftNode;
-use crate::election::voter_recovery::Disk;
-use crate::membership::addresses::has_server_lines;
+use super::{last_commit, recall};
 use crate::membership::incarnations::Incarnation;
-use crate::peer::{last_commit, recall};
+use crate::membership::logged_nodes::has_server_lines;
+use crate::node::RaftNode;
+use crate::peer::recall::describe;
 use crate::raft::types::StoredMembership;
+use crate::recovery::Disk;
+use crate::recovery::Standing;
+use crate::recovery::decision::{Decision, Situation, Step, decide};
 use crate::runtime::log_limiter::LogLimiter;
 use crate::runtime::{clock, watch_channel};
-use crate::status::Standing;
 use crate::{Config, Hindrance, Restart, Status};
 
 /// Pause between two rounds while this member counts for no quorum, or is one by itself.
@@ -41,16 +38,16 @@ const PAUSE: Duration = Duration::from_millis(500);
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// The task that runs the rounds.
-pub(super) struct Admission {
-    pub(super) config: Config,
-    pub(super) node: RaftNode,
-    pub(super) status: watch_channel::Receiver<Status>,
+pub(crate) struct Admission {
+    pub(crate) config: Config,
+    pub(crate) node: RaftNode,
+    pub(crate) status: watch_channel::Receiver<Status>,
 }
 
 impl Admission {
     /// Runs until this member stops, or must start again. Before its first step, the member neither
     /// stands for election nor serves.
-    pub(super) async fn run(self) -> Option<()> {
+    pub(crate) async fn run(self) -> Option<()> {
         let mut status = self.status.clone();
         let log_limiter = LogLimiter::default();
         let mut last_decision = None::<Decision>;
@@ -133,7 +130,7 @@ impl Admission {
             file = self.config.members.keys().map(|id| id.get()).collect();
         }
 
-        let (mut disk, membership) = recall::decode(recall::describe(raft, log, peers, &file).await?);
+        let (mut disk, membership) = recall::decode(describe(raft, log, peers, &file).await?);
         disk.incarnations.insert(self.config.member, log.incarnations().of(self.config.member));
         // After the first reconfig, the log overrules the file.
         if has_server_lines(membership.membership()) {
@@ -273,7 +270,7 @@ impl Admission {
 }
 
 /// Logs a hindrance with its remedy, once a minute.
-pub(super) fn report(hindrance: &Hindrance, log_limiter: &LogLimiter<Hindrance>) {
+pub(crate) fn report(hindrance: &Hindrance, log_limiter: &LogLimiter<Hindrance>) {
     if !log_limiter.allows(hindrance) {
         return;
     }

@@ -15,8 +15,8 @@ use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
 
 use super::data_probe::{ClusterProbe, ask_disk};
-use super::transport::Transport;
 use crate::Fault;
+use crate::peer::Transport;
 use crate::runtime::tasks::Tasks;
 
 /// What a member that waits to import learns about a voter.

@@ -18,7 +18,7 @@ use crate::runtime::watch_channel;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs until this member stops.
-pub(super) async fn outvote(
+pub(crate) async fn outvote(
     peers: Peers,
     read_index: ReadIndex,
     mut leadership: watch_channel::Receiver<Leadership>,

@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt::Write;
 
-use super::super::decision::Step;
 use super::steps::Rules;
 use super::world::{File, Log, Member, Trust, Volume, World};
 use crate::Hindrance;
+use crate::recovery::decision::Step;
 
 /// Searches from these worlds. Stopped members may start at any time.
 /// Returns the number of worlds, or the broken promise with the way there.

@@ -149,22 +149,3 @@ fn joint_membership_needs_both_voter_sets() {
     answers.insert(6, peer_with_log(9, log_id(9, 9)));
     assert_eq!(assess(EMPTY, &configs, &answers).term, 5);
 }
-
-#[test]
-fn recovery_waits_for_the_leaders_commit_index() {
-    let id = |index| Some(LogId::new_term_index(3, index));
-    let mut metrics = RaftMetrics::new_initial(1);
-    metrics.current_term = 3;
-    assert!(!has_caught_up(&metrics));
-    metrics.cluster_committed = id(10);
-    metrics.last_applied = id(9);
-    metrics.current_leader = Some(2);
-    assert!(!has_caught_up(&metrics));
-    metrics.last_applied = id(10);
-    assert!(has_caught_up(&metrics));
-    metrics.current_term = 4;
-    assert!(!has_caught_up(&metrics), "the leader of term 4 does not know its commit index yet");
-    metrics.current_term = 3;
-    metrics.current_leader = None;
-    assert!(!has_caught_up(&metrics));
-}

@@ -12,15 +12,15 @@ use proto::peer::{RecallRequest, StandingRequest};
 use proto::{ClusterId, MemberId};
 use tokio::time::timeout;
 
-use super::identity::{CallIdentity, MemberIdentity, cluster_id_of};
-use super::transport::{TcpTransport, Transport};
-use super::{PeerHandshake, recall};
+use super::recall;
 use crate::Config;
-use crate::election::voter_recovery::Disk;
 use crate::membership::cluster_id::KnownClusterId;
 use crate::membership::feature_levels::FeatureLevels;
 use crate::membership::incarnations::{IncarnationTable, Incarnations};
 use crate::membership::processes::Processes;
+use crate::peer::identity::{CallIdentity, MemberIdentity, cluster_id_of};
+use crate::peer::{PeerHandshake, TcpTransport, Transport};
+use crate::recovery::Disk;
 
 /// The disks of the other voters that answer.
 pub(crate) async fn ask_as_stranger(config: &Config, network: &TcpTransport) -> BTreeMap<u64, Disk> {

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use proto::peer::NewLog;
 use proto::{ClusterId, MemberId};
 
-use crate::election::voter_recovery::{Disk, PeerLogState};
 use crate::membership::incarnations::Incarnation;
 use crate::raft::types::LogId;
+use crate::recovery::{Disk, PeerLogState};
 
 pub(super) const MEMBERS_MAX: usize = 5;
 

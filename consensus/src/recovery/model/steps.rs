@@ -4,9 +4,9 @@
 
 use proto::ClusterId;
 
-use super::super::decision::{Decision, Situation, Step};
 use super::world::{File, Log, Member, Trust, World};
-use crate::election::commit_survey::voter_ahead_of;
+use crate::recovery::commit_survey::voter_ahead_of;
+use crate::recovery::decision::{Decision, Situation, Step};
 
 /// The real decision, or one with an old rule.
 pub(super) type Rules = fn(&Situation) -> Decision;

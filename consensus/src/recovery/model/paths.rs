@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::super::decision::decide;
 use super::world::{File, Volume, World};
 use crate::Hindrance;
+use crate::recovery::decision::decide;
 use crate::runtime::rng::SimRng;
 
 /// One line: the first disks, what the operator does, and the ends.
