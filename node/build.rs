@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 /// The crates of this workspace that write log lines, with the folders of their sources.
-const LOGGING_CRATES: [(&str, &str); 8] = [
+const LOGGING_CRATES: [(&str, &str); 10] = [
     ("consensus", "../consensus/src"),
     ("corral", "src"),
     ("node_config", "config/src"),
@@ -12,7 +12,9 @@ const LOGGING_CRATES: [(&str, &str); 8] = [
     ("node_explain", "explain/src"),
     ("node_migration", "migration/src"),
     ("node_remote", "remote/src"),
+    ("node_security", "security/src"),
     ("node_server", "server/src"),
+    ("node_telemetry", "telemetry/src"),
 ];
 
 fn main() -> io::Result<()> {

@@ -3,6 +3,6 @@
 //! The binary only adds the version, so that a new commit compiles nearly nothing.
 
 mod cli;
-mod telemetry;
+mod logging;
 
 pub use cli::run;

@@ -220,6 +220,8 @@ impl PeerAddresses {
 
 #[cfg(test)]
 mod tests {
+    use openraft::BasicNode;
+
     use super::*;
     use crate::membership::logged_nodes::to_node;
     use crate::membership::server_list::parse_member_line;

@@ -11,23 +11,23 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::apply_listener::ApplyListener;
-use crate::audit::AuditLog;
-use crate::auth::TicketChecker;
-use crate::budget::ClientBudget;
 use crate::client::connections_max;
 use crate::context::ServerContext;
-use crate::metrics::Metrics;
-use crate::recorder::Recorder;
+use crate::overload::budget::ClientBudget;
+use crate::overload::throttle::full_disks::FullDisks;
+use crate::overload::throttle::recent_writers::RecentWriters;
+use crate::overload::throttle::requests::RequestThrottle;
 use crate::serving::{Serving, ServingMonitor};
 use crate::session::Registry;
 use crate::session::drain::Drain;
-use crate::stats::Stats;
-use crate::stats::leadership::LeadershipMetrics;
-use crate::stats::quota::QuotaLog;
-use crate::throttle::full_disks::FullDisks;
-use crate::throttle::recent_writers::RecentWriters;
-use crate::throttle::requests::RequestThrottle;
 use crate::watch::{IdleListeners, UpdatePace, WatchManager, imported_deletions};
+use node_security::audit::AuditLog;
+use node_security::auth::TicketChecker;
+use node_telemetry::metrics::Metrics;
+use node_telemetry::recorder::Recorder;
+use node_telemetry::stats::Stats;
+use node_telemetry::stats::leadership::LeadershipMetrics;
+use node_telemetry::stats::quota::QuotaLog;
 
 /// The parts that exist before consensus has started.
 pub struct ServerBuilder {

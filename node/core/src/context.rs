@@ -10,21 +10,21 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::audit::AuditLog;
-use crate::auth::TicketChecker;
-use crate::budget::ClientBudget;
-use crate::metrics::Metrics;
-use crate::recorder::Recorder;
-use crate::recorder::series::{HandOver, MemberEvent, MemberEventKind};
+use crate::overload::budget::ClientBudget;
+use crate::overload::throttle::full_disks::FullDisks;
+use crate::overload::throttle::recent_writers::RecentWriters;
+use crate::overload::throttle::requests::RequestThrottle;
 use crate::serving::Serving;
 use crate::session::Registry;
 use crate::session::drain::Drain;
-use crate::stats::Stats;
-use crate::stats::leadership::LeadershipMetrics;
-use crate::throttle::full_disks::FullDisks;
-use crate::throttle::recent_writers::RecentWriters;
-use crate::throttle::requests::RequestThrottle;
 use crate::watch::{IdleListeners, UpdatePace, WatchManager};
+use node_security::audit::AuditLog;
+use node_security::auth::TicketChecker;
+use node_telemetry::metrics::Metrics;
+use node_telemetry::recorder::Recorder;
+use node_telemetry::recorder::series::{HandOver, MemberEvent, MemberEventKind};
+use node_telemetry::stats::Stats;
+use node_telemetry::stats::leadership::LeadershipMetrics;
 
 /// How often a waiting connection looks at the feature level.
 const LEVEL_CHECK_INTERVAL: Duration = Duration::from_millis(5);

@@ -1,13 +1,13 @@
 //! Serves the clients of one member: connections, sessions and watches.
 //!
-//! This crate is the path of every request, and it knows no tool for operators. It only keeps the
-//! figures and records that those tools read, in [`metrics`], [`stats`] and [`recorder`].
+//! This crate is the path of every request, and it knows no tool for operators. It reports what it
+//! does to [`node_telemetry`], where those tools read it.
 //!
 //! # One write
 //!
-//! 1. [`client`] accepts the connection, with [`tls`] and [`auth`] if they are configured.
+//! 1. [`client`] accepts the connection, with the TLS and logins of [`node_security`].
 //!    [`serving`] says whether this member may open its [`session`].
-//! 2. The connection reads a request when `throttle` and `budget` have room for it. It answers a
+//! 2. The connection reads a request when `overload` control has room for it. It answers a
 //!    read from the local replica, and proposes a write to `consensus`.
 //! 3. `consensus` applies the write on each member, and calls `apply_listener`. That lets `watch`
 //!    fire the watches, and then puts the reply into the mailbox of the session.
@@ -17,23 +17,15 @@
 //! socket, so [`simulated`] builds the same member for simulations.
 
 mod apply_listener;
-pub mod audit;
-pub mod auth;
-mod budget;
 pub mod builder;
 pub mod client;
 pub mod context;
 mod events;
-pub mod log_output;
-pub mod metrics;
-pub mod recorder;
+mod overload;
 pub mod serving;
 pub mod session;
 pub mod simulated;
-pub mod stats;
 pub mod stuck_work;
-mod throttle;
-pub mod tls;
 mod watch;
 
 pub use watch::imported_deletions;

@@ -10,11 +10,11 @@ use machine::{Applied, WatchKind};
 use node_config::Config;
 use proto::{Code, SessionId};
 
-use crate::budget::ClientBudget;
 use crate::builder::ServerBuilder;
 use crate::client::{ClientStream, serve_stream};
 use crate::context::ServerContext;
 use crate::events::{EventReader, QueuedEvents};
+use crate::overload::budget::ClientBudget;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
 use crate::watch::{WatchManager, Watcher};
 

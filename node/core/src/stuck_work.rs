@@ -13,8 +13,8 @@ use proto::limits::OVERDUE_AFTER;
 use serde::{Deserialize, Serialize};
 
 use crate::context::ServerContext;
-use crate::log_output;
-use crate::metrics::{Sample, Value};
+use node_telemetry::log_output;
+use node_telemetry::metrics::{Sample, Value};
 
 /// How often the list is checked for the log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use consensus::offline::DataDirs;
 use node_core::context::ServerContext;
-use node_core::recorder::archive::Archive;
-use node_core::recorder::archive::file::ArchiveFile;
-use node_core::recorder::sessions::SessionEvent;
+use node_telemetry::recorder::archive::Archive;
+use node_telemetry::recorder::archive::file::ArchiveFile;
+use node_telemetry::recorder::sessions::SessionEvent;
 use proto::limits::{ARCHIVE_CLOSE_TIMEOUT, ARCHIVE_INTERVAL, ARCHIVE_RETRY_DELAY};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};

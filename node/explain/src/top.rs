@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use machine::Millis;
 use node_core::context::ServerContext;
-use node_core::recorder::connections::Load;
+use node_telemetry::recorder::connections::Load;
 use proto::limits::{PAGE_ROWS_MAX, READS_PER_SAMPLE, TOP_CHANGES_MAX};
 use proto::{SessionId, Zxid};
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use hyper::http::request::Builder;
 use hyper::{Request, Response, header};
 use hyper_util::rt::TokioIo;
 use node_config::{Config, KeyStoreConfig, Secret, TlsConfig};
-use node_core::tls::Connector;
+use node_security::tls::Connector;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -3,7 +3,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use kerberos::protocol::CLIENT_TOKENS;
 use node_config::Secret;
-use node_core::auth::{TicketLogin, respond_to_sasl};
+use node_security::auth::{TicketLogin, respond_to_sasl};
 use proto::Op;
 use proto::jute::read::Reader;
 

@@ -11,8 +11,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use node_core::log_output::LogOutput;
 use node_remote::text::{visible_json, visible_lines};
+use node_telemetry::log_output::LogOutput;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use serde_json::{Value, json};

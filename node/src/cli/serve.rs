@@ -22,7 +22,7 @@ use super::migration::exit_code;
 use super::output::{flush_log, print, print_error};
 use super::own_address::is_installed;
 use super::{EXIT_FAILURE, EXIT_USAGE, container, dynamic_file, server_lines};
-use crate::telemetry;
+use crate::logging;
 
 /// Longest graceful shutdown. After it the process ends anyway: all acknowledged writes are on
 /// disk.
@@ -57,7 +57,7 @@ pub(super) fn check(zoo_cfg: Option<&Path>) -> ExitCode {
 
 /// Starts the log, loads the configuration, and logs the notes about its keys.
 fn start_and_load(zoo_cfg: Option<&Path>) -> Result<LoadedConfig, String> {
-    telemetry::start().map_err(|message| message.to_string())?;
+    logging::start().map_err(|message| message.to_string())?;
     let loaded = load_config(zoo_cfg).map_err(|error| error.to_string())?;
     for Note { key, text: reason, kind } in &loaded.notes {
         match kind {

@@ -1,7 +1,7 @@
 //! Feeds the decoder of JKS files.
 
 // By its path, so that this target needs no build of the server.
-#[path = "../../../node/core/src/tls/key_store/jks.rs"]
+#[path = "../../../node/security/src/tls/key_store/jks.rs"]
 mod jks;
 
 /// Decodes a key store and its key. Without a password, changed files pass the check of the hash.

@@ -218,7 +218,7 @@ fn assert_none(violations: &[String]) {
 }
 
 /// The crates of the server, with their folders.
-fn crates() -> [(&'static str, &'static str); 12] {
+fn crates() -> [(&'static str, &'static str); 14] {
     [
         ("proto", "proto"),
         ("machine", "consensus/machine"),
@@ -227,6 +227,8 @@ fn crates() -> [(&'static str, &'static str); 12] {
         ("zookeeper_data", "node/zookeeper_data"),
         ("node_config", "node/config"),
         ("node_remote", "node/remote"),
+        ("node_telemetry", "node/telemetry"),
+        ("node_security", "node/security"),
         ("node_core", "node/core"),
         ("node_explain", "node/explain"),
         ("node_server", "node/server"),

@@ -8,10 +8,10 @@ use proto::Code;
 use proto::limits::APPLY_WARNING_THRESHOLD;
 
 use super::ApplyListener;
-use crate::metrics::Metrics;
-use crate::recorder::Recorder;
-use crate::recorder::series::{MemberEventKind, WriteStage};
-use crate::stats::Flush;
+use node_telemetry::metrics::Metrics;
+use node_telemetry::recorder::Recorder;
+use node_telemetry::recorder::series::{MemberEventKind, WriteStage};
+use node_telemetry::stats::Flush;
 
 impl ApplyListener {
     /// Counts a transaction.

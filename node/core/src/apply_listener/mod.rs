@@ -12,18 +12,18 @@ use consensus::{LogLimiter, Measurement};
 use machine::{Action, Applied, Command, Machine, Outcome};
 use proto::{Attachment, Code, Reply};
 
-use crate::audit::AuditLog;
-use crate::budget::PinnedValues;
-use crate::metrics::Metrics;
-use crate::recorder::Recorder;
+use crate::overload::budget::PinnedValues;
+use crate::overload::throttle::full_disks::FullDisks;
+use crate::overload::throttle::limit_error;
+use crate::overload::throttle::recent_writers::RecentWriters;
 use crate::session::Registry;
 use crate::session::mailbox::ConnectResponse;
-use crate::stats::Stats;
-use crate::stats::quota::QuotaLog;
-use crate::throttle::full_disks::FullDisks;
-use crate::throttle::limit_error;
-use crate::throttle::recent_writers::RecentWriters;
 use crate::watch::WatchManager;
+use node_security::audit::AuditLog;
+use node_telemetry::metrics::Metrics;
+use node_telemetry::recorder::Recorder;
+use node_telemetry::stats::Stats;
+use node_telemetry::stats::quota::QuotaLog;
 
 /// Receives every applied transaction from `consensus`.
 pub(crate) struct ApplyListener {

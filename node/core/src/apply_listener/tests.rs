@@ -287,6 +287,6 @@ fn longest_apply_is_remembered() {
         let samples = listener.metrics.corral_samples();
         let sample =
             samples.iter().find(|sample| sample.name == "corral_longest_apply_ms").expect("a metric");
-        assert_eq!(sample.value, crate::metrics::Value::Level(longest));
+        assert_eq!(sample.value, node_telemetry::metrics::Value::Level(longest));
     }
 }

@@ -20,8 +20,8 @@ use super::incoming::IncomingConnection;
 use super::keeper_port::keeper_dialect;
 use super::stream::ClientStream;
 use crate::context::ServerContext;
+use crate::overload::throttle::limit_error;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Mailbox};
-use crate::throttle::limit_error;
 
 /// Serves a client from its connect request, whose first bytes are in `inbox`, until its connection
 /// ends.

@@ -40,7 +40,7 @@ use super::revalidation::{EarlyResponse, revalidate};
 use super::stream::ClientStream;
 use crate::context::ServerContext;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Mailbox};
-use crate::stats::ConnectionTraffic;
+use node_telemetry::stats::ConnectionTraffic;
 
 /// A connection whose session is on its way through the log.
 pub(super) struct AttachWait<'a, S> {

@@ -1,6 +1,6 @@
 //! Answers the requests by which a connected client proves its identities: `auth` and `sasl`.
 //!
-//! [`crate::auth`] checks the credentials. This file applies the result to the connection.
+//! [`node_security::auth`] checks the credentials. This file applies the result to the connection.
 use std::ops::ControlFlow;
 
 use base64::Engine;
@@ -13,9 +13,9 @@ use proto::request::Auth;
 use proto::{Code, Reply, Text};
 
 use super::client_state::ClientState;
-use crate::auth::{self, AuthError, ExpectedEnsemble, SaslAnswer, SaslExchange};
 use crate::context::ServerContext;
 use crate::session::mailbox::CloseReason;
+use node_security::auth::{self, AuthError, ExpectedEnsemble, SaslAnswer, SaslExchange};
 
 /// Random bytes in a SASL nonce.
 const NONCE_BYTES: usize = 24;

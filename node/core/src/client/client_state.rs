@@ -9,13 +9,13 @@ use proto::{Code, Id, SessionId, Text, Zxid};
 
 use super::catch_up::CatchUpState;
 use super::incoming::IncomingConnection;
-use crate::auth;
 use crate::context::ServerContext;
-use crate::metrics::Metrics;
-use crate::recorder::Recorder;
-use crate::recorder::connections::NoticeKind;
 use crate::session::mailbox::{ConnectResponse, Mailbox};
 use crate::watch::{WatchReplicator, Watcher, kinds_of};
+use node_security::auth;
+use node_telemetry::metrics::Metrics;
+use node_telemetry::recorder::Recorder;
+use node_telemetry::recorder::connections::NoticeKind;
 
 /// A connected client, as requests and events see it.
 pub(super) struct ClientState {

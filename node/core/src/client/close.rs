@@ -11,8 +11,8 @@ use tokio::time::timeout;
 use super::handshake::ConnectError;
 use super::stream::ClientStream;
 use crate::context::ServerContext;
-use crate::recorder::connections::DisconnectCause;
 use crate::session::mailbox::CloseReason;
+use node_telemetry::recorder::connections::DisconnectCause;
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]

@@ -26,12 +26,12 @@ use super::incoming::IncomingConnection;
 use super::refusal_log::RefusalLog;
 use super::stream::{ClientStream, WordStream};
 use super::{accept, tls_handshake};
-use crate::auth;
 use crate::context::ServerContext;
-use crate::metrics::Metrics;
-use crate::recorder::connections::RefusedConnection;
 use crate::session::mailbox::CloseReason;
-use crate::tls::{ClientTls, starts_with_tls, subject};
+use node_security::auth;
+use node_security::tls::{ClientTls, starts_with_tls, subject};
+use node_telemetry::metrics::Metrics;
+use node_telemetry::recorder::connections::RefusedConnection;
 
 /// Answers four-letter words, so that connections do not depend on the tools for operators.
 pub trait WordHandler: Send + Sync {

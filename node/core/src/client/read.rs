@@ -14,12 +14,12 @@ use super::authenticate::{add_credentials, continue_sasl, is_failed_login};
 use super::catch_up::{catch_up_after_login, catch_up_before_reply, restore_watches};
 use super::client_state::ClientState;
 use super::pipeline::{LocalRequest, RequestInfo};
-use crate::auth;
-use crate::budget::PinnedValues;
 use crate::events::ReaderUpdate;
+use crate::overload::budget::PinnedValues;
 use crate::session::mailbox::{CloseReason, Delivery, Interleaved};
-use crate::stats::{self, ConnectionTraffic};
 use crate::watch::watch_of;
+use node_security::auth;
+use node_telemetry::stats::{self, ConnectionTraffic};
 
 /// What [`answer`] needs to know of the member and the connection.
 #[derive(Clone, Copy)]

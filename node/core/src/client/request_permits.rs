@@ -7,9 +7,9 @@ use node_config::ThrottleConfig;
 
 use super::close::ConnectionEnd;
 use super::pipeline::Pipeline;
-use crate::metrics::Metrics;
-use crate::stats::RequestInfo;
-use crate::throttle::requests::RequestThrottle;
+use crate::overload::throttle::requests::RequestThrottle;
+use node_telemetry::metrics::Metrics;
+use node_telemetry::stats::RequestInfo;
 
 /// The permits of one connection. They are released on drop.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::close::ConnectionEnd;
 use crate::context::ServerContext;
-use crate::tls::{Acceptor, ClientTls};
+use node_security::tls::{Acceptor, ClientTls};
 
 /// Commands send these words in plain text first, and learn from the alert that the port needs TLS.
 const DISCOVERY_WORDS: [&[u8; 4]; 2] = [b"admn", b"adid"];

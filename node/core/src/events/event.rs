@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use machine::EventId;
 use proto::{Acl, ArcSlice, jute};
 
-use crate::recorder::connections::path_hash;
+use node_telemetry::recorder::connections::path_hash;
 
 /// A change of a znode, ready to be sent.
 #[derive(Debug, PartialEq)]

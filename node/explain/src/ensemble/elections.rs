@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use machine::Millis;
 use node_core::context::ServerContext;
-use node_core::recorder::archive::Record;
-use node_core::recorder::series::{MemberEvent, MemberEventKind};
+use node_telemetry::recorder::archive::Record;
+use node_telemetry::recorder::series::{MemberEvent, MemberEventKind};
 
 use super::describe_event;
 use crate::answer::{Answer, Cell, Conclusion, Link, Tone, format};

@@ -1,7 +1,7 @@
 //! Says in words what is wrong with each member, and what to do about it.
 use consensus::{ConnectionFailure, InspectError};
-use node_core::recorder::series::WriteStage;
 use node_core::stuck_work::WorkKind;
+use node_telemetry::recorder::series::WriteStage;
 use proto::MemberId;
 
 use super::{MemberState, Roster};

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use consensus::InspectError;
 pub(super) use elections::{elections, own_elections};
 use machine::EntryFlags;
-use node_core::recorder::series::{HandOver, MemberEvent, MemberEventKind, WriteStage};
+use node_telemetry::recorder::series::{HandOver, MemberEvent, MemberEventKind, WriteStage};
 pub(super) use plots::{MemberSeries, plots};
 use proto::MemberId;
 use proto::limits::MEMBER_EVENTS_SHOWN;

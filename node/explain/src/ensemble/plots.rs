@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use machine::Millis;
 use node_core::context::ServerContext;
-use node_core::recorder::series::{MemberEventKind, Second, WriteStage};
+use node_telemetry::recorder::series::{MemberEventKind, Second, WriteStage};
 use proto::MemberId;
 use proto::limits::{PLOT_POINTS, SERIES_SECONDS_MAX};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use machine::{Machine, Millis};
-use node_core::recorder::series::Second;
+use node_telemetry::recorder::series::Second;
 
 use super::Roster;
 use super::plots::gather_series;

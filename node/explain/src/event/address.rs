@@ -3,7 +3,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use machine::Machine;
-use node_core::recorder::Recorder;
+use node_telemetry::recorder::Recorder;
 use proto::limits::{LOCK_CHILDREN_MAX, PAGE_ROWS};
 use proto::path::ancestors;
 use proto::{SessionId, ZnodePath};

@@ -2,7 +2,7 @@
 //!
 //! A watch fires, and a socket accepts its event, even when the network to the client has failed.
 use machine::Millis;
-use node_core::recorder::connections::DisconnectCause;
+use node_telemetry::recorder::connections::DisconnectCause;
 use proto::Zxid;
 
 use super::facts::Facts;

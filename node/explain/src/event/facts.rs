@@ -1,7 +1,7 @@
 //! Collects what is known about a session and a path, and says what that covers.
 use machine::{ChangeKind, FoundChange, Identities, Machine, Millis};
-use node_core::recorder::Moment;
-use node_core::recorder::sessions::KnownWatch;
+use node_telemetry::recorder::Moment;
+use node_telemetry::recorder::sessions::KnownWatch;
 use proto::limits::{ITEMS_PER_LOCK_MAX, LOCK_CHILDREN_MAX, TESTIMONY_RECORDS_MAX};
 use proto::path::ancestors;
 use proto::{Attachment, EventKind, Permissions, Stat, ZnodePath, Zxid};

@@ -9,9 +9,9 @@
 //!
 //! The protocol has no acknowledgement, so no verdict claims that the application saw an event.
 use machine::{FoundChange, Millis, WatchKind};
-use node_core::recorder::Moment;
-use node_core::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent, path_hash};
-use node_core::recorder::sessions::SessionEventKind;
+use node_telemetry::recorder::Moment;
+use node_telemetry::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent, path_hash};
+use node_telemetry::recorder::sessions::SessionEventKind;
 use proto::{Attachment, MemberId, Zxid};
 
 use super::expiry::{had_left, unheard};

@@ -1,6 +1,6 @@
 //! Rebuilds the watches that a session had at an earlier zxid.
 use machine::{Millis, WatchKind};
-use node_core::recorder::sessions::{KnownWatch, WatchRequest};
+use node_telemetry::recorder::sessions::{KnownWatch, WatchRequest};
 use proto::{EventKind, ZnodePath, Zxid};
 
 use super::facts::PathHistory;

@@ -1,6 +1,6 @@
 //! Words the verdict about an event.
 use machine::WatchKind;
-use node_core::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent};
+use node_telemetry::recorder::connections::{ConnectionRecord, NoticeKind, SentEvent};
 use proto::{MemberId, Zxid};
 
 use super::facts::{Facts, PathHistory};

@@ -3,9 +3,9 @@ use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
 use machine::Millis;
-use node_core::recorder::Recorder;
-use node_core::recorder::archive::Record;
-use node_core::recorder::sessions::SessionEvent;
+use node_telemetry::recorder::Recorder;
+use node_telemetry::recorder::archive::Record;
+use node_telemetry::recorder::sessions::SessionEvent;
 use proto::{MemberId, Zxid};
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 
 use machine::{Machine, Millis};
 use node_core::context::ServerContext;
-use node_core::recorder::connections::ConnectionRecord;
+use node_telemetry::recorder::connections::ConnectionRecord;
 use proto::limits::{ENDING_ITEMS_MAX, PAGE_ROWS_MAX};
 use proto::{MemberId, Permissions, SessionId, ZnodePath};
 use serde::{Deserialize, Serialize};

@@ -12,9 +12,9 @@ use std::ops::Range;
 
 use machine::{HistoryCursor, Machine, Millis, WatchKind};
 use node_core::context::ServerContext;
-use node_core::recorder::Moment;
-use node_core::recorder::archive::{Record, StaleClient};
-use node_core::recorder::sessions::{KnownWatch, SessionEnd, SessionEvent};
+use node_telemetry::recorder::Moment;
+use node_telemetry::recorder::archive::{Record, StaleClient};
+use node_telemetry::recorder::sessions::{KnownWatch, SessionEnd, SessionEvent};
 use proto::limits::{ITEMS_PER_LOCK_MAX, STALE_CLIENT_DELAY};
 use proto::path::ancestors;
 use proto::{SessionId, ZnodePath, Zxid};

@@ -3,10 +3,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use machine::{Machine, Millis};
 use node_core::context::ServerContext;
-use node_core::recorder::Moment;
-use node_core::recorder::connections::{ConnectionRecord, Notice};
-use node_core::recorder::sessions::{Attach, SessionEnd, SessionEvent, WatchRequest};
-use node_core::recorder::testimony::{Occasion, Testimony};
+use node_telemetry::recorder::Moment;
+use node_telemetry::recorder::connections::{ConnectionRecord, Notice};
+use node_telemetry::recorder::sessions::{Attach, SessionEnd, SessionEvent, WatchRequest};
+use node_telemetry::recorder::testimony::{Occasion, Testimony};
 use proto::limits::TESTIMONY_RECORDS_MAX;
 use proto::{Attachment, MemberId, SessionId, ZnodePath, Zxid};
 

@@ -3,12 +3,12 @@
 //! The causes of an expiry are tried in order. Each but the first counts only if the records cover
 //! enough to rule out those before it.
 use machine::Millis;
-use node_core::recorder::Moment;
-use node_core::recorder::connections::{
+use node_telemetry::recorder::Moment;
+use node_telemetry::recorder::connections::{
     ConnectionRecord, Disconnect, DisconnectCause, NoticeKind, RefusedConnection,
 };
-use node_core::recorder::series::{MemberEvent, MemberEventKind};
-use node_core::recorder::sessions::SessionEnd;
+use node_telemetry::recorder::series::{MemberEvent, MemberEventKind};
+use node_telemetry::recorder::sessions::SessionEnd;
 use proto::MemberId;
 
 use super::story::{LiveSession, Story};

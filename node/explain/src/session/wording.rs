@@ -1,8 +1,8 @@
 //! Words the verdict about a session, and its story as evidence.
 use machine::Millis;
-use node_core::recorder::Moment;
-use node_core::recorder::connections::NoticeKind;
-use node_core::recorder::sessions::{Attach, SessionEnd, SessionEvent, SessionEventKind};
+use node_telemetry::recorder::Moment;
+use node_telemetry::recorder::connections::NoticeKind;
+use node_telemetry::recorder::sessions::{Attach, SessionEnd, SessionEvent, SessionEventKind};
 
 use super::story::{LiveSession, Story};
 use super::verdict::{Cause, Doubt, Outage, SessionVerdict};

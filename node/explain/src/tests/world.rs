@@ -9,13 +9,13 @@ use machine::{
     Action, Applied, ChangeKind, Command, ConnectionId, EntryFlags, HistoryLimits, Machine, Millis,
     Operation, Outcome, WatchChange, WatchKind, is_readable,
 };
-use node_core::recorder::connections::{
+use node_telemetry::recorder::connections::{
     ConnectionRecord, Disconnect, DisconnectCause, Notice, NoticeKind, RefusedConnection, SentEvent,
     path_hash,
 };
-use node_core::recorder::series::{MemberEvent, MemberEventKind, Second};
-use node_core::recorder::testimony::Occasion;
-use node_core::recorder::{Moment, Recorder};
+use node_telemetry::recorder::series::{MemberEvent, MemberEventKind, Second};
+use node_telemetry::recorder::testimony::Occasion;
+use node_telemetry::recorder::{Moment, Recorder};
 use proto::request::{Create, Write};
 use proto::{
     Acl, Attachment, EventKind, Id, MemberId, OpCode, Permissions, Seq, SessionId, Text, Version, ZnodePath,

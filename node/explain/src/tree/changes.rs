@@ -2,9 +2,9 @@
 use std::collections::BTreeMap;
 
 use machine::{ChangeKind, FoundChange, HistoryCursor};
-use node_core::recorder::Recorder;
-use node_core::recorder::archive::{RareChange, Record};
-use node_core::recorder::authors::{Author, Transaction};
+use node_telemetry::recorder::Recorder;
+use node_telemetry::recorder::archive::{RareChange, Record};
+use node_telemetry::recorder::authors::{Author, Transaction};
 use proto::limits::{ITEMS_PER_LOCK_MAX, PAGE_ROWS, PAGE_ROWS_MAX};
 use proto::{SessionId, ZnodePath, Zxid};
 use serde::{Deserialize, Serialize};
@@ -80,7 +80,7 @@ impl KnownAuthors {
     }
 
     /// The last known deletion of the path.
-    pub(crate) fn last_deletion(&self) -> Option<node_core::recorder::Moment> {
+    pub(crate) fn last_deletion(&self) -> Option<node_telemetry::recorder::Moment> {
         self.rare_changes.iter().filter(|(_, is_deletion)| *is_deletion).map(|(it, _)| it.at).max()
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use machine::{ChangeKind, FoundChange, Machine, Millis};
-use node_core::recorder::authors::Author;
+use node_telemetry::recorder::authors::Author;
 use proto::{Stat, ZnodePath, Zxid};
 
 use super::changes::{KnownAuthors, add_changes, describe_author, is_below, search_history};

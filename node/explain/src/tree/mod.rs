@@ -15,7 +15,7 @@ use children::add_children;
 pub(super) use last_change::explain_znode;
 pub(super) use locks::{explain_lock, locks, next_holders, sequence_number, stuck_locks};
 use machine::WatchKind;
-use node_core::recorder::sessions::KnownWatch;
+use node_telemetry::recorder::sessions::KnownWatch;
 pub(super) use outline::outline;
 use proto::limits::ITEMS_PER_LOCK_MAX;
 use proto::path::ancestors;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use consensus::PeerStream;
 use node_config::{ConfigError, LocalHost, Secret, ServerLine, ZooKeeperConfig};
-use node_core::tls::Connector;
+use node_security::tls::Connector;
 use proto::MemberId;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};

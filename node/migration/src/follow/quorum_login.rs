@@ -1,7 +1,7 @@
 //! Logs in at the quorum port of a ZooKeeper leader that requires SASL.
 use anyhow::{Context as _, ensure};
 use node_config::Secret;
-use node_core::auth::respond_to_sasl;
+use node_security::auth::respond_to_sasl;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 /// Each packet has this number, a status and a token.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail};
 use machine::{EntryFlags, FeatureLevel};
 use node_config::{Config, LenientSetting, RolloutStage, ZooKeeperConfig, is_true_for_zookeeper};
-use node_core::auth::TicketChecker;
+use node_security::auth::TicketChecker;
 use serde::{Deserialize, Serialize};
 use zookeeper_data::convert::Requirements;
 use zookeeper_data::{Mirror, Verification};

@@ -3,7 +3,7 @@
 use node_config::{
     AuthToLocal, ClientLogin, Config, KerberosConfig, LocalHost, SaslConfig, Secret, ZooKeeperConfig,
 };
-use node_core::auth::name_of_password_user;
+use node_security::auth::name_of_password_user;
 
 use super::FindingKind::{Change, Note};
 use super::{Finding, Settings, is_on, set};

@@ -1,7 +1,7 @@
 //! Compares the TLS of ZooKeeper's client port with that of a member.
 
 use node_config::{ClientAuth, ClientTlsConfig, KeyStoreConfig, Secret};
-use node_core::tls::review::{host_names, keeps_issuer, lost_anchors, weaknesses};
+use node_security::tls::review::{host_names, keeps_issuer, lost_anchors, weaknesses};
 
 use super::FindingKind::{Change, Note};
 use super::{Finding, Settings, is_on, set};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-use node_core::metrics::Metrics;
+use node_telemetry::metrics::Metrics;
 
 /// The file with the time of the last backup, or else of the first start. A member without any
 /// backup must grow overdue too.

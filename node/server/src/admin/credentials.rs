@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use axum::http::{HeaderMap, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use machine::Identities;
-use node_core::auth;
 use node_core::context::ServerContext;
+use node_security::auth;
 use proto::request::Auth;
 use proto::{Permissions, Text};
 

@@ -2,7 +2,7 @@
 use std::path::Path;
 
 use node_config::Config;
-use node_core::metrics::process;
+use node_telemetry::metrics::process;
 use rustix::process::{Resource, getrlimit, getuid};
 use rustix::system::{sysinfo, uname};
 

@@ -1,8 +1,8 @@
 //! Builds the JSON bodies of the AdminServer's answers (`docs/protocol.md`, "AdminServer").
 use node_config::{Config, PeerAddress, version, with_brackets};
-use node_core::metrics;
 use node_core::serving::Serving;
-use node_core::stats::{ConnectionStats, Flush, Sizes};
+use node_telemetry::metrics;
+use node_telemetry::stats::{ConnectionStats, Flush, Sizes};
 use proto::Zxid;
 use serde_json::{Map, Value, json};
 

@@ -2,8 +2,8 @@
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
-use node_core::audit::{AuditResult, Order};
 use node_explain::{Parameters, Rejection, session_id};
+use node_security::audit::{AuditResult, Order};
 use proto::{Id, MemberId};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Lists all metrics as names and numbers, for `mntr` and the AdminServer's `monitor`
 //! (`docs/protocol.md`, "Kinds and naming").
-use node_core::metrics::{Detail, Distribution, Quantiles, Sample, Unit, Value};
+use node_telemetry::metrics::{Detail, Distribution, Quantiles, Sample, Unit, Value};
 
 use super::gauges::{Gauge, GaugeValue, corral_gauges, integer, zookeeper_gauges};
 use super::report::Report;

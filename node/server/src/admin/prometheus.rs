@@ -8,7 +8,7 @@
 //! counters without `_total`. ZooKeeper's dashboards need both.
 use std::fmt::{self, Display, Formatter};
 
-use node_core::metrics::{Distribution, Sample, Unit, Value};
+use node_telemetry::metrics::{Distribution, Sample, Unit, Value};
 
 use super::gauges::{Gauge, GaugeValue, corral_gauges, prometheus_gauges, zookeeper_gauges};
 use super::monitor::{divisor, key_label, prometheus_quantiles};

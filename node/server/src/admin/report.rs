@@ -7,10 +7,10 @@ use consensus::{DiskStatus, Role, Status};
 use machine::StateStats;
 use node_config::Config;
 use node_core::context::ServerContext;
-use node_core::metrics::{Sample, round_trips};
 use node_core::serving::Serving;
-use node_core::stats::{ConnectionStats, Flush, Sizes, quota};
 use node_core::stuck_work;
+use node_telemetry::metrics::{Sample, round_trips};
+use node_telemetry::stats::{ConnectionStats, Flush, Sizes, quota};
 use proto::server_line::ServerLine;
 use proto::{MemberId, Zxid};
 

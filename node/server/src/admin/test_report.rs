@@ -5,9 +5,9 @@ use std::time::Duration;
 use consensus::{DiskStatus, Role, Status};
 use machine::{StateStats, WatchKind};
 use node_config::{Config, LocalHost};
-use node_core::metrics::{CatchUpCause, Metrics};
 use node_core::serving::Serving;
-use node_core::stats::{ConnectionStats, Flush, SessionStats, Sizes, Stats};
+use node_telemetry::metrics::{CatchUpCause, Metrics};
+use node_telemetry::stats::{ConnectionStats, Flush, SessionStats, Sizes, Stats};
 use proto::{MemberId, SessionId, Zxid};
 
 use super::action::TRACE_MASK;

@@ -4,7 +4,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use consensus::{InspectError, Status, SyncScope};
 use node_core::context::ServerContext;
-use node_core::recorder::series::HandOver;
+use node_telemetry::recorder::series::HandOver;
 use proto::MemberId;
 use tokio::time::timeout;
 

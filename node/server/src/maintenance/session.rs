@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use node_core::context::ServerContext;
-use node_core::recorder::connections::NoticeKind;
+use node_telemetry::recorder::connections::NoticeKind;
 use proto::SessionId;
 use tokio::time::timeout;
 

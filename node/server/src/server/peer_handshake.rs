@@ -6,8 +6,8 @@ use std::sync::Arc;
 use consensus::{AcceptedPeer, PeerHandshake, PeerStream};
 use futures_util::future::BoxFuture;
 use node_config::{Config, PeerSecurity, RolloutStage};
-use node_core::auth::peer_secret;
-use node_core::tls::{Audience, ReloadingTls, starts_with_tls};
+use node_security::auth::peer_secret;
+use node_security::tls::{Audience, ReloadingTls, starts_with_tls};
 use tokio::net::TcpStream;
 
 /// The configured handshake; `None` if there is no protection. Warns if the peer port is open.

@@ -134,6 +134,6 @@ fn print_identity(argument: &OsString, algorithm: DigestAlgorithm) -> Result<()>
     let credentials = credentials.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     let is_complete = credentials.split_once(':').is_some_and(|(_, password)| !password.is_empty());
     ensure!(is_complete, "the credentials must be USER:PASSWORD");
-    print(visible(&node_core::auth::digest_identity(credentials.as_bytes(), algorithm)));
+    print(visible(&node_security::auth::digest_identity(credentials.as_bytes(), algorithm)));
     Ok(())
 }

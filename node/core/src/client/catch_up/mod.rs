@@ -37,9 +37,9 @@ use proto::{ZnodePath, Zxid};
 use watch_list::{ListedKinds, WatchList};
 
 use super::client_state::ClientState;
-use crate::metrics::CatchUpCause;
 use crate::session::mailbox::{CloseReason, Delivery, Mailbox};
 use crate::watch::{Watcher, unshared_bytes};
+use node_telemetry::metrics::CatchUpCause;
 
 /// Why missed events are due.
 #[derive(Debug)]

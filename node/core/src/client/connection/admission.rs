@@ -1,4 +1,4 @@
-//! Estimates what the next request takes of a pool, and asks the [budget](crate::budget) for it.
+//! Estimates what the next request takes of a pool, and asks the [budget](crate::overload::budget) for it.
 
 use std::task::Waker;
 

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::Connection;
-use crate::auth::SaslExchange;
 use crate::client::authenticate::{SaslOutcome, check_sasl_token};
 use crate::client::read_index::read_index;
+use node_security::auth::SaslExchange;
 
 /// The unfinished calls of one connection. Writes are not among them, because apply answers those.
 #[derive(Default)]

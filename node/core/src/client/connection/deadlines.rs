@@ -6,9 +6,9 @@ use proto::{Reply, Xid, Zxid};
 use tokio::time::Instant;
 
 use super::{Connection, Phase};
-use crate::budget::Account;
 use crate::client::close::ConnectionEnd;
 use crate::client::session_lease::Lease;
+use crate::overload::budget::Account;
 use crate::session::mailbox::CloseReason;
 
 #[derive(Clone, Copy, Debug)]

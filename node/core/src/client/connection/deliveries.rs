@@ -6,11 +6,11 @@ use proto::{Code, Reply, Xid, Zxid};
 use tokio::time::Instant;
 
 use super::Connection;
-use crate::budget::PinnedValue;
 use crate::client::catch_up::Due;
 use crate::client::close::ConnectionEnd;
 use crate::client::pipeline::LocalRequest;
 use crate::client::read::count_read;
+use crate::overload::budget::PinnedValue;
 use crate::session::mailbox::{CloseReason, Delivery};
 
 /// The outcome of an attempt to encode the next delivery.

@@ -16,9 +16,9 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use super::receive_window::ReceiveWindow;
 use super::tls_records::RecordWriter;
 use super::{Connection, Intake};
-use crate::budget::Slice;
 use crate::client::close::{ConnectionEnd, close_with_confirmation, lift_unsent_limit};
 use crate::client::stream::ClientStream;
+use crate::overload::budget::Slice;
 
 /// How long the server reads the last requests of a broken connection. Data that has arrived is
 /// available at once.

@@ -14,7 +14,7 @@ use proto::jute::frame::{self, InvalidLength};
 use proto::limits::{CONNECTION_ALLOWANCE_BYTES, FAST_UPLOAD_TIMEOUT, SOCKET_READ_BYTES_MAX};
 use tokio::time::Instant;
 
-use crate::budget::{Account, Charge, ClientBudget};
+use crate::overload::budget::{Account, Charge, ClientBudget};
 
 /// Size of the buffer of a client that sends little. An idle connection keeps this much.
 const SMALL_READ_BYTES: usize = 1 << 10;

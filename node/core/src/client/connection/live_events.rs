@@ -15,9 +15,9 @@ use super::{Connection, Outbox};
 use crate::client::client_state::ClientState;
 use crate::client::close::ConnectionEnd;
 use crate::events::{BeyondHistory, Event, EventReader, QueuedEvents};
-use crate::recorder::connections::{NoticeKind, path_hash};
 use crate::session::mailbox::CloseReason;
-use crate::stats::ConnectionTraffic;
+use node_telemetry::recorder::connections::{NoticeKind, path_hash};
+use node_telemetry::stats::ConnectionTraffic;
 
 impl Connection<'_> {
     /// Encodes some events of persistent watches that precede `end`. Returns `None` if none is

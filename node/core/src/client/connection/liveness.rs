@@ -23,7 +23,7 @@ use proto::lease;
 use proto::limits::CLIENT_PROGRESS_TIMEOUT;
 use tokio::time::Instant;
 
-use crate::budget::Progress;
+use crate::overload::budget::Progress;
 
 /// How often the session of a client that is held back is touched, in each timeout.
 const TOUCHES_PER_TIMEOUT: u32 = 8;

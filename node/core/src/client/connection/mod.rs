@@ -18,7 +18,7 @@
 //! * [`liveness`] decides whether the client lives, and [`keep_alive`] shows the client that its
 //!   member does. Everything but an early reply has the order of the mailbox.
 //!
-//! Only starting and encoding need a [time slice](crate::budget). So a connection with a backlog
+//! Only starting and encoding need a [time slice](crate::overload::budget). So a connection with a backlog
 //! hears its client and ends on time, however many others have a backlog too. Nor does a long apply
 //! stop it: the steps that need the replica are left out until the apply has ended, and a ping is
 //! not among them.
@@ -65,12 +65,12 @@ use super::delivery_ack::DeliveryAck;
 use super::pipeline::Pipeline;
 use super::request_permits::RequestPermits;
 use super::session_lease::SessionLease;
-use crate::budget::{LogShare, Priority, Slice, TimeSlice};
 use crate::context::ServerContext;
 use crate::events::EventReader;
+use crate::overload::budget::{LogShare, Priority, Slice, TimeSlice};
 use crate::session::ConnectionSlot;
 use crate::session::mailbox::{CloseReason, ConnectResponse, Delivery, Mailbox};
-use crate::stats::{self, ConnectionTraffic};
+use node_telemetry::stats::{self, ConnectionTraffic};
 
 /// A client whose session was just opened or attached.
 pub(super) struct ConnectedClient {

@@ -16,7 +16,7 @@ use proto::jute::chunked_reply::{self, ChunkedFrame};
 use proto::limits::{CONNECTION_ALLOWANCE_BYTES, SEND_BUFFER_BYTES_MAX};
 use proto::{Code, EventKind, Reply, Xid, Zxid, jute};
 
-use crate::budget::{Account, PinnedValue, Pool, SharedCharge};
+use crate::overload::budget::{Account, PinnedValue, Pool, SharedCharge};
 
 /// The bytes that a connection may encode without any room in the pool. A buffer doubles as it
 /// grows, and must stay within the allowance.
@@ -266,7 +266,7 @@ mod tests {
     use proto::{Names, OpCode, Stat};
 
     use super::*;
-    use crate::budget::ClientBudget;
+    use crate::overload::budget::ClientBudget;
 
     fn any_reply(random: &mut fastrand::Rng) -> Result<Reply, Code> {
         let size = random.usize(..5_000) >> random.u8(..8);

@@ -14,8 +14,8 @@ use proto::limits::CLOSE_TIMEOUT;
 use tokio::time::Instant;
 
 use super::Connection;
-use crate::budget::TimeSlice;
 use crate::client::close::ConnectionEnd;
+use crate::overload::budget::TimeSlice;
 use crate::session::mailbox::{CloseReason, Delivery};
 
 /// How far a connection is from its end. It never returns to an earlier phase.

@@ -6,9 +6,9 @@ use proto::limits::CONNECTION_TURN;
 
 use super::Connection;
 use crate::client::close::ConnectionEnd;
-use crate::metrics::CatchUpCause;
-use crate::recorder::connections::{NoticeKind, path_hash};
 use crate::session::mailbox::{CloseReason, MissedEvents};
+use node_telemetry::metrics::CatchUpCause;
+use node_telemetry::recorder::connections::{NoticeKind, path_hash};
 
 /// The first step of a replay needs no turn, and is a whole step divided by this.
 const FIRST_STEP_DIVISOR: usize = 8;

@@ -19,11 +19,11 @@ use crate::client::own_requests;
 use crate::client::pipeline::{LocalRequest, Step};
 use crate::client::read::{AnswerSettings, answer, interleaved};
 use crate::context::ServerContext;
-use crate::recorder::series::WriteStage;
+use crate::overload::throttle::full_disks::adds_data;
+use crate::overload::throttle::limit_error;
 use crate::session::mailbox::{Delivery, WaitingReads};
-use crate::stats;
-use crate::throttle::full_disks::adds_data;
-use crate::throttle::limit_error;
+use node_telemetry::recorder::series::WriteStage;
+use node_telemetry::stats;
 
 /// Writes for each one whose wait at the connection is measured.
 const WRITES_PER_SAMPLE: u64 = 16;

@@ -8,9 +8,9 @@ use proto::request::{Read, SetWatches, WatcherType};
 use proto::{Attachment, Code, Reply, Seq, SessionId, Text, Xid, Zxid};
 
 use super::MissedEvents;
-use crate::budget::PinnedValue;
 use crate::events::{Event, ReaderUpdate};
-use crate::metrics::CatchUpCause;
+use crate::overload::budget::PinnedValue;
+use node_telemetry::metrics::CatchUpCause;
 
 /// A message to the client, or a notice to the connection's own task.
 #[derive(Debug, PartialEq)]

@@ -2,7 +2,7 @@
 
 use machine::Replay;
 
-use crate::metrics::CatchUpCause;
+use node_telemetry::metrics::CatchUpCause;
 
 /// Any number of events, in constant memory.
 #[derive(Clone, Debug, PartialEq)]

@@ -22,8 +22,8 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::{Code, Reply, Seq, Zxid};
 use wakeup::Wakeup;
 
-use crate::budget::{Account, ClientBudget};
 use crate::events::Event;
+use crate::overload::budget::{Account, ClientBudget};
 
 /// Deliveries for which an empty mailbox keeps its memory.
 const MAILBOX_CAPACITY_KEPT: usize = 32;
@@ -31,7 +31,7 @@ const MAILBOX_CAPACITY_KEPT: usize = 32;
 /// The outgoing queue of one connection.
 ///
 /// Invariants:
-/// * a reply counts in the [budget](crate::budget) until all taken with it are encoded;
+/// * a reply counts in the [budget](crate::overload::budget) until all taken with it are encoded;
 /// * nothing is enqueued after a close.
 ///
 /// Events need no limit here. Each one replaces a one-shot watch, which took as much memory.

@@ -17,8 +17,8 @@ use super::kinds::kinds_of;
 use super::sent_events::{SentEvents, SentEventsMemory};
 use super::table::Table;
 use crate::events::{EventQueues, ReaderUpdate, WatchedPath};
-use crate::metrics::Metrics;
 use crate::session::mailbox::{Delivery, Mailbox, WatcherId};
+use node_telemetry::metrics::Metrics;
 
 /// Watches that are removed under one lock when a connection closes. A client with a million
 /// watches must not delay the apply of writes.

@@ -8,9 +8,9 @@ use proto::request::SetWatches;
 
 use super::{State, WatchManager, Watcher, WatcherState};
 use crate::events::ReaderUpdate;
-use crate::metrics::CatchUpCause;
 use crate::session::mailbox::{Delivery, WatcherId};
 use crate::watch::table::{Kind, Table};
+use node_telemetry::metrics::CatchUpCause;
 
 impl WatchManager {
     /// Sends the events that a snapshot skipped, and keeps the watches that they did not trigger.

@@ -6,8 +6,8 @@
 
 mod wording;
 
-use node_core::recorder::series::WriteStage::{Apply, Commit, Sync};
 use node_core::stuck_work::WorkKind;
+use node_telemetry::recorder::series::WriteStage::{Apply, Commit, Sync};
 use proto::MemberId;
 use proto::limits::PAUSE_MIN;
 pub(super) use wording::{add_stages, describe};

@@ -1,5 +1,5 @@
 //! Words the verdict about writes, and shows their stages.
-use node_core::recorder::series::WriteStage::{Apply, Batch, Commit, Connection, Sync};
+use node_telemetry::recorder::series::WriteStage::{Apply, Batch, Commit, Connection, Sync};
 use proto::MemberId;
 
 use super::{Cause, Reporter, WritesVerdict, hanging, was_paused};

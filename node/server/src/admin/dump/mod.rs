@@ -4,7 +4,7 @@ use std::iter::once;
 use std::time::{Duration, UNIX_EPOCH};
 
 use node_core::context::ServerContext;
-use node_core::stats::ConnectionStats;
+use node_telemetry::stats::ConnectionStats;
 use proto::limits::{self, CONNECT_TIMEOUT};
 use proto::{SessionId, ZnodePath};
 use serde_json::{Value, json};

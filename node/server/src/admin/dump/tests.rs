@@ -1,5 +1,5 @@
 //! Tests the session dump of a leader and of a follower.
-use node_core::stats::SessionStats;
+use node_telemetry::stats::SessionStats;
 
 use super::*;
 

@@ -6,7 +6,7 @@ use std::fmt::{Display, Write as _};
 
 use node_config::version;
 use node_core::serving::Serving;
-use node_core::stats::ConnectionStats;
+use node_telemetry::stats::ConnectionStats;
 use proto::Zxid;
 
 use crate::admin::gauges::GaugeValue;

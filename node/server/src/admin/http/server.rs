@@ -10,7 +10,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use node_config::ListenAddress;
-use node_core::tls::{ReloadingTls, starts_with_tls, subject};
+use node_security::tls::{ReloadingTls, starts_with_tls, subject};
 use proto::limits::{
     ACCEPT_RETRY_DELAY, ADMIN_BUFFER_BYTES_MAX, ADMIN_HEAD_TIMEOUT, ADMIN_REQUEST_TIMEOUT, BACKUP_TIMEOUT,
     LISTEN_BACKLOG,

@@ -20,9 +20,9 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use node_config::ConsoleAccess;
-use node_core::auth;
 use node_explain::answer::Answer;
 use node_explain::{Inquiry, Parameters, Rejection, Viewer, format};
+use node_security::auth;
 use proto::limits::CONSOLE_REQUESTS_MAX;
 use tokio::sync::Semaphore;
 

@@ -3,11 +3,11 @@
 //! A change goes through a real session, so ACLs, quotas and the audit log apply to it.
 use axum::extract::Request;
 use axum::http::Method;
-use node_core::audit::Order;
 use node_core::client::connect_in_memory;
 use node_explain::answer::{Answer, Block, Conclusion, Link, Tone};
 use node_explain::{Inquiry, Parameters, Rejection, Viewer, session_id};
 use node_remote::{RemoteConnection, explain_error};
+use node_security::audit::Order;
 use proto::op::flags::PERSISTENT;
 use proto::{Code, Op, SessionId};
 use std::sync::Arc;

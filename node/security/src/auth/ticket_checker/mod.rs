@@ -1,0 +1,211 @@
+//! Has Kerberos tokens checked by the child process `corral-kerberos`.
+//!
+//! One thread passes the tokens to the [`child`], one after the other, and replaces a child that
+//! has ended or hangs. So no thread that serves clients waits for a keytab or for the library.
+//!
+//! A token that cannot be checked is tried again, until its client gives up and goes to another
+//! member. Nothing else is safe: clients give up their session after an error, and kazoo does so
+//! even if the connection merely closes during its login.
+mod child;
+mod krb5_conf;
+
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::ensure;
+pub use child::TicketLogin;
+use child::{Child, NoAnswer};
+use consensus::LogLimiter;
+use kerberos::protocol::{Accepted, Failure, Refusal, Request, Service};
+use node_config::{AuthConfig, KerberosConfig, SaslConfig};
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use proto::limits::KERBEROS_QUEUE_MAX;
+use rustix::fs::{MemfdFlags, memfd_create};
+use serde::de::DeserializeOwned;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+
+/// The variables by which an operator chooses another replay cache.
+const REPLAY_CACHE_VARIABLES: [&str; 3] = ["KRB5RCACHENAME", "KRB5RCACHETYPE", "KRB5RCACHEDIR"];
+
+/// The pause before a token is tried again. It doubles each time.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+
+/// How often the member sends a token of its own.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Checks tokens. The thread and its child end when this is dropped.
+pub struct TicketChecker {
+    jobs: mpsc::Sender<Job>,
+    unchecked: Counter,
+    /// The first of the attempts that have failed since the last answer.
+    failing_since: Mutex<Option<Instant>>,
+    log_limiter: LogLimiter<String>,
+}
+
+/// Asks the child, and passes the answer on. It gets the reason if there is no child.
+type Job = Box<dyn FnOnce(Result<&mut Child, &str>) -> Result<(), NoAnswer> + Send>;
+
+/// The child's answer, or why it has given none to this request.
+type Attempt<T> = Result<Result<T, Failure>, NoAnswer>;
+
+impl TicketChecker {
+    /// Checks at the start that clients can log in, if Kerberos is configured. This blocks.
+    ///
+    /// # Errors
+    /// As [`Self::find_service`]. With passwords that is only a warning, because these still work.
+    pub fn check(config: &AuthConfig) -> anyhow::Result<()> {
+        let Some(sasl) = &config.sasl else { return Ok(()) };
+        match Self::find_service(sasl) {
+            Ok(None) => {}
+            Ok(Some(Service { principal, default_realm })) => {
+                tracing::info!(principal, default_realm, "clients can log in by Kerberos");
+            }
+            Err(error) if sasl.users.is_empty() => return Err(error.context("Kerberos")),
+            Err(error) => {
+                tracing::warn!(cause = format!("{error:#}"), "only clients with a password can log in");
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a child only to see what it finds; `None` without Kerberos. This blocks.
+    ///
+    /// # Errors
+    /// Names what is missing: the program, the library, the member's key or the default realm.
+    pub fn find_service(sasl: &SaslConfig) -> anyhow::Result<Option<Service>> {
+        let Some(kerberos) = &sasl.kerberos else { return Ok(None) };
+        let (_, Service { principal, default_realm }) = Child::start(kerberos, None)?;
+        let default_realm = kerberos.default_realm.clone().or(default_realm);
+        let needs_realm = (sasl.strip_host || sasl.strip_realm) && sasl.auth_to_local.has_default_rule();
+        ensure!(
+            default_realm.is_some() || !needs_realm,
+            "the library finds no `default_realm` in krb5.conf, so the rule DEFAULT would shorten no principal: \
+             set `java.security.krb5.conf` or `java.security.krb5.realm`. `[libdefaults]` must begin its line, \
+             without a byte order mark"
+        );
+        Ok(Some(Service { principal, default_realm }))
+    }
+
+    /// Starts the thread; `None` if Kerberos is not configured. `unchecked` counts failed attempts.
+    pub fn start(config: &AuthConfig, unchecked: Counter) -> Option<Self> {
+        let config = config.sasl.as_ref()?.kerberos.clone()?;
+        let (sender, jobs) = mpsc::channel(KERBEROS_QUEUE_MAX);
+        if let Err(error) =
+            std::thread::Builder::new().name("kerberos".to_owned()).spawn(move || run(&config, jobs))
+        {
+            tracing::error!(%error, "cannot start the thread for Kerberos, so no ticket is checked");
+        }
+        Some(Self {
+            jobs: sender,
+            unchecked,
+            failing_since: Mutex::default(),
+            log_limiter: LogLimiter::default(),
+        })
+    }
+
+    /// Sends an invalid token now and then, so that a lost keytab and its return are noticed
+    /// without a client. Runs until it is cancelled.
+    pub async fn probe(&self) {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            let _ = timeout(PROBE_INTERVAL, self.accept(&[0], &[])).await;
+        }
+    }
+
+    /// For how long no token could be checked.
+    pub fn failing_for(&self) -> Duration {
+        self.failing_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Checks the client's first token, and signs `offer` for it.
+    pub(super) async fn accept(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Refusal> {
+        self.ask(Request::Accept { token: token.to_vec(), offer: offer.to_vec() }).await
+    }
+
+    /// Returns the message that the client of this context has signed.
+    pub(super) async fn unwrap(&self, context: Vec<u8>, token: &[u8]) -> Result<Vec<u8>, Refusal> {
+        self.ask(Request::Unwrap { context, token: token.to_vec() }).await
+    }
+
+    async fn ask<T: DeserializeOwned + Send + 'static>(&self, request: Request) -> Result<T, Refusal> {
+        let (request, mut pause, mut may_be_cached) = (Arc::new(request), FIRST_PAUSE, false);
+        loop {
+            let attempt = self.attempt(request.clone()).await;
+            if matches!(attempt, Ok(Ok(_) | Err(Failure::Refused(_)))) {
+                *self.failing_since.lock() = None;
+            }
+            let cause = match attempt {
+                Ok(Ok(answer)) => return Ok(answer),
+                // A child may have put the token into the replay cache before it failed. The client
+                // gets the true answer to its next token.
+                Ok(Err(Failure::Refused(_))) if may_be_cached => return std::future::pending().await,
+                Ok(Err(Failure::Refused(refusal))) => return Err(refusal),
+                Ok(Err(Failure::Unchecked(cause))) => cause,
+                Err(no_answer) => {
+                    may_be_cached = true;
+                    no_answer.to_string()
+                }
+            };
+            self.unchecked.inc();
+            self.failing_since.lock().get_or_insert_with(Instant::now);
+            if self.log_limiter.allows(&cause) {
+                tracing::warn!(cause, "cannot check Kerberos tickets: logins wait, and are tried again");
+            }
+            sleep(pause).await;
+            pause = pause.saturating_mul(2);
+        }
+    }
+
+    async fn attempt<T: DeserializeOwned + Send + 'static>(&self, request: Arc<Request>) -> Attempt<T> {
+        let unchecked = |reason: &str| Ok(Err(Failure::Unchecked(reason.to_owned())));
+        let (sender, attempt) = oneshot::channel();
+        let job: Job = Box::new(move |child| {
+            if sender.is_closed() {
+                return Ok(());
+            }
+            let attempt: Attempt<T> = child.map_or_else(unchecked, |child| child.ask(&request));
+            let outcome = attempt.as_ref().map(drop).map_err(|no_answer| *no_answer);
+            // The client may have disconnected.
+            let _ = sender.send(attempt);
+            outcome
+        });
+        // A job that is not queued is dropped, and with it the sender.
+        let _ = self.jobs.send(job).await;
+        attempt.await.unwrap_or_else(|_| unchecked("the thread for Kerberos does not run"))
+    }
+}
+
+fn run(config: &KerberosConfig, mut jobs: mpsc::Receiver<Job>) {
+    let replay_cache = create_replay_cache();
+    let start = || Child::start(config, replay_cache.as_ref()).map(|(child, _)| child);
+    let mut running = start().ok();
+    while let Some(job) = jobs.blocking_recv() {
+        match running.take().and_then(|mut it| it.is_running().then_some(it)).map_or_else(start, Ok) {
+            Ok(mut child) => running = job(Ok(&mut child)).is_ok().then_some(child),
+            // One failed start counts for all waiting tokens.
+            Err(error) => {
+                let (reason, waiting) = (format!("{error:#}"), jobs.len());
+                for job in [job].into_iter().chain(std::iter::from_fn(|| jobs.try_recv().ok()).take(waiting))
+                {
+                    let _ = job(Err(&reason));
+                }
+            }
+        }
+    }
+}
+
+/// Creates a file in memory that all children inherit, unless the operator has named another cache.
+/// It outlives a child, and a full or slow disk cannot fail a login.
+fn create_replay_cache() -> Option<OwnedFd> {
+    if REPLAY_CACHE_VARIABLES.iter().any(|name| std::env::var_os(name).is_some()) {
+        return None;
+    }
+    memfd_create("kerberos-replay-cache", MemfdFlags::empty())
+        .inspect_err(
+            |error| tracing::warn!(%error, "no replay cache in memory: Kerberos uses a file in /var/tmp"),
+        )
+        .ok()
+}

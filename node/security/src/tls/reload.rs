@@ -1,0 +1,190 @@
+//! Reloads certificates when their files change. Open connections are not affected.
+//!
+//! It compares the content at intervals. Notifications and modification times would miss the
+//! exchange of a link further up the path, with which Kubernetes renews a secret.
+//!
+//! The last good files are not copied to `dataDir` for the next start, because that would spread
+//! the key.
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, SystemTime};
+use std::{fmt, fs};
+
+use anyhow::Context as _;
+use node_config::TlsConfig;
+use parking_lot::Mutex;
+use rustls_pki_types::UnixTime;
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+
+use super::acceptor::Acceptor;
+use super::context::TlsContext;
+use super::review::name_of;
+use super::self_check::{Audience, Defect, defects, lost_list, risky_change};
+use super::trust::check_dates;
+use super::{Connector, key_store};
+use node_telemetry::metrics::{CertificateStatus, Metrics};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The last usable certificates of one port.
+pub struct ReloadingTls {
+    /// The name of the port in logs and metrics.
+    port: &'static str,
+    config: TlsConfig,
+    audience: Audience,
+    context: Mutex<TlsContext>,
+    /// Newer files with a defect that the present ones do not have. Time may change that.
+    waiting: Mutex<Option<TlsContext>>,
+    /// Whether the files, which the next start would use, are unreadable or have a defect.
+    are_files_faulty: AtomicBool,
+    /// The hash of the files before they were last read, with or without success.
+    last_read: Mutex<[u8; 32]>,
+}
+
+impl ReloadingTls {
+    /// Reads the files for the first time. A defect is only logged: the other members may trust a
+    /// certificate that this one does not.
+    ///
+    /// # Errors
+    /// Names the file or the setting that cannot be used.
+    pub fn load(port: &'static str, config: &TlsConfig, audience: Audience) -> anyhow::Result<Arc<Self>> {
+        let last_read = Mutex::new(hash_of_files(config));
+        let context =
+            TlsContext::load(config).with_context(|| format!("cannot configure TLS for the {port} port"))?;
+        let found = defects(&context, &audience, UnixTime::now());
+        warn_of_expired_anchors(port, &context);
+        warn_of_missing_lists(port, &context);
+        let (context, waiting, are_files_faulty) =
+            (Mutex::new(context), Mutex::default(), AtomicBool::default());
+        let tls =
+            Self { port, config: config.clone(), audience, context, waiting, are_files_faulty, last_read };
+        tls.report_loaded(&found);
+        Ok(Arc::new(tls))
+    }
+
+    /// The acceptor for the next connection.
+    pub fn acceptor(&self) -> Acceptor {
+        self.context.lock().acceptor.clone()
+    }
+
+    /// The connector for the next connection; `None` without a trust store.
+    pub fn connector(&self) -> Option<Connector> {
+        self.context.lock().connector.clone()
+    }
+
+    /// Follows the files and reports the expiry, until it is cancelled.
+    pub async fn run(self: Arc<Self>, metrics: Arc<Metrics>) {
+        loop {
+            self.report_expiry(&metrics);
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let tls = self.clone();
+            // It fails only while the runtime shuts down.
+            let _ = spawn_blocking(move || tls.reload_if_changed()).await;
+        }
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "rustls checks certificates by the real clock")]
+    fn report_expiry(&self, metrics: &Metrics) {
+        let (expiry, now) = (&mut self.context.lock().expiry, SystemTime::now());
+        expiry.warn(self.port, now);
+        let (seconds_left, is_faulty) = (expiry.seconds_left(now), self.are_files_faulty.load(Relaxed));
+        let status = seconds_left.map(|seconds_left| CertificateStatus { seconds_left, is_faulty });
+        metrics.certificates.lock().extend(status.map(|status| (self.port, status)));
+    }
+
+    /// Fails if the files are faulty.
+    pub fn check(&self) -> anyhow::Result<()> {
+        let found = defects(&self.context.lock(), &self.audience, UnixTime::now());
+        let Some(Defect { reason, .. }) = found.first() else { return Ok(()) };
+        anyhow::bail!("the certificate files of the {} port are faulty: {reason}", self.port)
+    }
+
+    fn reload_if_changed(&self) {
+        let hash = hash_of_files(&self.config);
+        let has_changed = std::mem::replace(&mut *self.last_read.lock(), hash) != hash;
+        let mut waiting = self.waiting.lock();
+        if has_changed {
+            let loaded = TlsContext::load(&self.config);
+            *waiting = loaded.inspect_err(|error| self.report_unusable(&format!("{error:#}"))).ok();
+        }
+        let Some(next) = waiting.take() else { return };
+        let (mut present, now) = (self.context.lock(), UnixTime::now());
+        let [known, found] = [&*present, &next].map(|context| defects(context, &self.audience, now));
+        // A defect of both must not block the renewal: with it, nothing gets worse.
+        let new = found.iter().find(|new| known.iter().all(|old| old.check != new.check));
+        if let Some(reason) = new.map(|it| it.reason.clone()).or_else(|| lost_list(&present, &next)) {
+            if has_changed {
+                self.report_unusable(&reason);
+            }
+            *waiting = Some(next);
+            return;
+        }
+        if let Some(reason) = risky_change(&present, &next) {
+            tracing::warn!(port = self.port, reason, "callers may reject the new certificate");
+        }
+        warn_of_expired_anchors(self.port, &next);
+        warn_of_missing_lists(self.port, &next);
+        *present = next;
+        tracing::info!(port = self.port, "certificates reloaded");
+        self.report_loaded(&found);
+    }
+
+    fn report_loaded(&self, defects: &[Defect]) {
+        self.are_files_faulty.store(!defects.is_empty(), Relaxed);
+        if let Some(Defect { reason, .. }) = defects.first() {
+            tracing::error!(port = self.port, reason, "certificates are faulty: new connections may fail");
+        }
+    }
+
+    fn report_unusable(&self, reason: &str) {
+        self.are_files_faulty.store(true, Relaxed);
+        tracing::warn!(
+            port = self.port,
+            reason,
+            "changed certificates are unusable: the previous ones stay, with their trust store and \
+             revocation lists. Correct the files before the next restart"
+        );
+    }
+}
+
+impl fmt::Debug for ReloadingTls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.config.fmt(f)
+    }
+}
+
+fn warn_of_expired_anchors(port: &str, context: &TlsContext) {
+    let anchors = context.trust().into_iter().flat_map(|trust| &trust.anchors);
+    let mut expired = anchors.filter(|anchor| check_dates(anchor, UnixTime::now()).is_err());
+    if let Some(first) = expired.next() {
+        let (subject, count) = (name_of(first), expired.count() + 1);
+        tracing::warn!(
+            port,
+            subject,
+            count,
+            "trusted certificates have expired or are not valid yet; they are still trusted, as in Java"
+        );
+    }
+}
+
+/// This is no defect, because a trust store often has authorities that no caller uses.
+fn warn_of_missing_lists(port: &str, context: &TlsContext) {
+    let Some(trust) = context.trust() else { return };
+    let mut without_list = trust.anchors.iter().filter(|anchor| !trust.lists.covers(anchor));
+    if let Some(first) = without_list.next() {
+        let (subject, count) = (name_of(first), without_list.count() + 1);
+        tracing::warn!(
+            port,
+            subject,
+            count,
+            "trusted authorities have no list in `corral.crlFiles`: what they have issued is rejected"
+        );
+    }
+}
+
+fn hash_of_files(config: &TlsConfig) -> [u8; 32] {
+    let stores = config.trust_store.iter().chain([&config.key_store]);
+    let files = stores.flat_map(key_store::files).chain(config.revocation_lists.clone());
+    files.flat_map(fs::read).fold(Sha256::new(), Sha256::chain_update).finalize().into()
+}
