@@ -27,7 +27,7 @@ UNOPTIMIZED = --config .cargo/unoptimized.toml
 FIRST_PART = $(UNOPTIMIZED) --config profile.dev.package.consensus.incremental=false --package consensus --lib
 SECOND_PART = --workspace --exclude consensus --exclude tools
 # The test programs for the Rust client libraries are no part of the workspace.
-RUST_CLIENTS = --manifest-path tests/clients/faults/rust/Cargo.toml
+RUST_CLIENTS = --manifest-path tests/external/clients/faults/rust/Cargo.toml
 NEXTEST = $(UNDER_TEST) cargo nextest run --locked
 TOOL = CORRAL_BIN=$${CORRAL_BIN:-$(BUILT)} cargo run --locked --release -p tools --bin
 # Some targets also take their arguments under these names.
@@ -85,15 +85,15 @@ test-integration test-rest check-packages check-switches failover: export CORRAL
 test-integration: server integration-packages ## run the part of test-rest that CI runs: real clients, an upgrade, a package, compose
 	@deploy/build/released.sh previous >/dev/null
 	@deploy/build/static.sh --debug
-	@source <(tests/packages/containers.sh $(TARGET)/static/corral --basic) && \
+	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral --basic) && \
 		$(TESTS) --profile integration $(REST) $(ONLY)
 
 test-rest: server test-packages ## run only what test-all adds to test (ONLY=kerberos)
-	@for version in 3.4.14 3.5.9 3.6.3; do tests/packages/jars.sh $$version || exit 1; done >/dev/null
+	@for version in 3.4.14 3.5.9 3.6.3; do tests/external/downloads/jars.sh $$version || exit 1; done >/dev/null
 	@deploy/build/released.sh previous >/dev/null
 	@deploy/build/static.sh --debug
 	@cargo build --locked --workspace --bin comparison
-	@source <(tests/packages/containers.sh $(TARGET)/static/corral) && \
+	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral) && \
 		$(TESTS) --workspace $(REST) --bin comparison --bin soak $(ONLY)
 	@$(if $(ONLY),,$(TESTS) --test members --run-ignored only --test-threads 3)
 	@$(if $(ONLY),,cargo test --locked --doc --quiet)
@@ -105,7 +105,7 @@ test-full-size: ## run `make test` with the sizes of production, and with more s
 	@CORRAL_SEEDS=1500 $(TESTS) --lib --package node_migration --package node_explain
 
 test-stalled: test-programs ## run `make test`, and pause its processes for 2 s every 30 s (EVERY=30)
-	@tests/stall.sh 2 $(or $(EVERY),30) $(MAKE) test
+	@tests/tools/stall.sh 2 $(or $(EVERY),30) $(MAKE) test
 
 kazoo: server ## run kazoo's own tests that pass against ZooKeeper 3.9.5, except three with a race in the test
 	@$(NEED) python kerberos nextest
@@ -113,10 +113,10 @@ kazoo: server ## run kazoo's own tests that pass against ZooKeeper 3.9.5, except
 
 go-zookeeper: build zookeeper ## run go-zookeeper's own tests against ZooKeeper 3.9.5 and Corral
 	@$(NEED) go
-	@tests/clients/go/run.sh $(BUILT)
+	@tests/external/clients/go/run.sh $(BUILT)
 
 lint-scripts: ## check only the console's HTML, CSS and JavaScript, and the Python files
-	@tests/lint.sh
+	@deploy/build/lint_scripts.sh
 
 bless: ## rewrite generated code, golden traces, revealing seeds, and the generated parts of the manual
 	@$(NEED) build nextest
@@ -174,10 +174,10 @@ check-switches: build clients ## migrate real clients from ZooKeeper and back, w
 		--nocapture --test-threads 1 migration::real_clients accidents_at_random_moments
 
 check-kubernetes: build ## test the chart on a cluster of its own; needs root and cgroup v1 (ONLY="scaling restore")
-	@tests/kubernetes/run.sh $(BUILT) $(ONLY)
+	@tests/external/kubernetes/run.sh $(BUILT) $(ONLY)
 
 check-applications: build ## run Solr, Flink, ClickHouse and others through faults; needs root (ONLY="solr flink")
-	@CORRAL_BIN=$(BUILT) tests/applications/run.sh $(ONLY)
+	@CORRAL_BIN=$(BUILT) tests/external/applications/run.sh $(ONLY)
 
 fuzz: ## fuzz all decoders of external input: 10 minutes each (FUZZ=60 DECODERS="multi config")
 	@$(NEED) fuzz
@@ -214,10 +214,10 @@ compare-watchers: build zookeeper ## take 10,000 watchers through bursts, beside
 failover: build ## measure the pause after a kill (ARGS="--times 50"), and the table of faults as root (TABLE="--rows fsync")
 	@$(if $(CORRAL_TEST_SERVER),$(MAKE) zookeeper)
 	@$(if $(TABLE),,$(TOOL) failover-gap -- $(ARGS))
-	@$(if $(ARGS),,CORRAL_BIN=$(BUILT) tests/bench/fault_table/run.sh $(TABLE))
+	@$(if $(ARGS),,CORRAL_BIN=$(BUILT) tests/tools/bench/fault_table/run.sh $(TABLE))
 
 system-calls: build ## count the system calls and context switches for a write; needs perf and root
-	@CORRAL_BIN=$(BUILT) tests/bench/system_calls.sh
+	@CORRAL_BIN=$(BUILT) tests/tools/bench/system_calls.sh
 
 ##@ Releases
 
@@ -250,7 +250,7 @@ check-packages: export CORRAL_FAULTS = 50
 check-packages: test-packages packages ## test optimized packages, `cargo install` and all upgrades
 	@for build in first second third fourth fifth previous; do deploy/build/released.sh $$build || exit 1; done >/dev/null
 	@consensus/rocksdb_build/compare_bindings.sh
-	@source <(tests/packages/containers.sh $(TARGET)/static/corral) && export CORRAL_BIN=$(TARGET)/static/corral && \
+	@source <(tests/external/downloads/containers.sh $(TARGET)/static/corral) && export CORRAL_BIN=$(TARGET)/static/corral && \
 		$(NEXTEST) --run-ignored all --test containers --test upgrade
 
 release: ## build and try PGO packages, checksums, licence notices and fixtures in target/releases
@@ -270,22 +270,22 @@ test-programs:
 
 integration-packages: clients
 	@$(NEED) image members packages notices installation nextest
-	@tests/packages/debian-image.sh >/dev/null
+	@tests/external/downloads/debian-image.sh >/dev/null
 
 zookeeper:
 	@$(NEED) java python
-	@tests/packages/jars.sh >/dev/null
+	@tests/external/downloads/jars.sh >/dev/null
 
 clients: zookeeper
 	@$(NEED) clients kerberos go
-	@tests/packages/c-client.sh >/dev/null
+	@tests/external/downloads/c-client.sh >/dev/null
 
 fmt:
 	@cargo fmt --all --check
 	@cargo fmt $(RUST_CLIENTS) --check
 
 lint-workflows:
-	@tests/lint_workflows.sh
+	@deploy/build/lint_workflows.sh
 
 doc:
 	@$(NEED) build

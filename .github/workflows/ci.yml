@@ -37,7 +37,7 @@ jobs:
       - run: rustup default 1.95.0 && rustup component add clippy rustfmt
       - uses: Swatinem/rust-cache@v2
         with:
-          key: ${{ strategy.job-index }}-${{ hashFiles('deploy/build/*.sh', 'tests/packages/*.sh') }}
+          key: ${{ strategy.job-index }}-${{ hashFiles('deploy/build/*.sh', 'tests/external/downloads/*.sh') }}
           cache-directories: ~/.cache/corral
       - run: echo "CORRAL_CACHE=$HOME/.cache/corral" >>"$GITHUB_ENV"
       # Ubuntu denies ordinary users the user namespaces that some of these tests need.

@@ -16,10 +16,10 @@ hash_of() { git hash-object --stdin | cut -c -12; }
 files() { git ls-files --stage -- "$@" | hash_of; }
 
 # The inputs of the steps. Only the lints and the tiers of tests read the manual and its figures.
-no_code=(':!*.md' ':!docs' ':!tests/bench/report' ':!.github' ':!.ci')
+no_code=(':!*.md' ':!docs' ':!tests/tools/bench/report' ':!.github' ':!.ci')
 everything=$(files .)
 code=$(files "${no_code[@]}")
-programs=$(files "${no_code[@]}" ':!tests/suite' ':!tests/traces')
+programs=$(files "${no_code[@]}" ':!tests/suite' ':!tests/data/traces')
 dependencies_today=$(files Cargo.lock deny.toml)-$(date +%F)
 compiler=$(rustc --version)
 
@@ -53,10 +53,10 @@ step check-watches "$programs"
 step differential "$programs"
 step go-zookeeper "$programs"
 step fuzz "$programs" "fuzz FUZZ=60"
-for scenario in $(sed -nE '/^SCENARIOS = /,/^]/s/^    (.*),$/\1/p' tests/kubernetes/scenarios.py); do
+for scenario in $(sed -nE '/^SCENARIOS = /,/^]/s/^    (.*),$/\1/p' tests/external/kubernetes/scenarios.py); do
     step "$scenario" "$programs" "check-kubernetes ONLY=$scenario"
 done
-for application in $(sed -nE 's/^    "(.*)": .*/\1/p' tests/applications/drivers/__init__.py); do
+for application in $(sed -nE 's/^    "(.*)": .*/\1/p' tests/external/applications/drivers/__init__.py); do
     step "$application" "$programs" "check-applications ONLY=$application"
 done
 step zuul-tests "$programs" "check-applications ONLY=zuul-tests"

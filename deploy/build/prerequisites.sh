@@ -76,7 +76,7 @@ for purpose in "$@"; do
             need krb5-kdc test -x /usr/sbin/krb5kdc
             need krb5-admin-server test -x /usr/sbin/kadmin.local
             need krb5-user command -v kinit
-            # For tests/packages/c-client.sh.
+            # For tests/external/downloads/c-client.sh.
             need debian-archive-keyring test -e /usr/share/keyrings/debian-archive-keyring.gpg
             need libsasl2-dev test -e /usr/include/sasl/sasl.h
             need libssl-dev test -e /usr/include/openssl/ssl.h

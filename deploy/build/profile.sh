@@ -25,7 +25,7 @@ corral=$target/release/corral
 printf '%s\n' "[target.'cfg(unix)']" "rustflags = ['-Cprofile-use=$profile']" >"$target/use.toml"
 [ ! "$profile" -nt "$corral" ] || exit 0
 
-source tests/bench/ensemble.sh
+source tests/tools/bench/ensemble.sh
 export LLVM_PROFILE_FILE=$folder/counts/%p.profraw
 # A load that loses connections has not run the code that it stands for.
 bench() {

@@ -56,7 +56,7 @@ pack_folder "corral-$version-notices"
 write_fixtures
 (cd "$draft" && sha256sum -- * >"$stage/SHA256SUMS" && mv "$stage/SHA256SUMS" .)
 
-debian=$(tests/packages/debian-image.sh)
+debian=$(tests/external/downloads/debian-image.sh)
 CORRAL_DEBIAN_IMAGE=$debian CORRAL_PACKAGES=$draft run_tests 'test(_installs_a_server_)'
 
 rm -rf "$target/releases/$version"

@@ -12,9 +12,9 @@ use crate::tests_directory;
 /// # Errors
 /// If the library cannot be built.
 pub fn c_client_flags() -> Result<Vec<String>> {
-    let script = tests_directory().join("packages/c-client.sh");
+    let script = tests_directory().join("external/downloads/c-client.sh");
     let output =
-        Command::new(script).stderr(Stdio::inherit()).output().context("run packages/c-client.sh")?;
+        Command::new(script).stderr(Stdio::inherit()).output().context("run downloads/c-client.sh")?;
     ensure!(output.status.success(), "the C client needs `make test-packages`");
     let folder = String::from_utf8(output.stdout).context("read the directory of the C client")?;
 

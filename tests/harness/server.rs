@@ -17,7 +17,7 @@ pub enum ServerKind {
     Corral,
     /// Apache ZooKeeper 3.8 from Debian's package.
     Apache,
-    /// Apache ZooKeeper 3.9 from the jars that `packages/jars.sh` downloads.
+    /// Apache ZooKeeper 3.9 from the jars that `downloads/jars.sh` downloads.
     Apache39,
     /// Apache ZooKeeper 3.4.14 or 3.5.9 from the same script, for migrations.
     OldApache(&'static str),
@@ -145,15 +145,15 @@ pub fn java_class_path() -> Result<String> {
 /// # Errors
 /// If the jars cannot be downloaded.
 pub fn jars_of(version: &str) -> Result<String> {
-    let script = tests_directory().join("packages/jars.sh");
+    let script = tests_directory().join("external/downloads/jars.sh");
     let output = Command::new(script)
         .arg(version)
         .stderr(Stdio::inherit())
         .output()
-        .context("run packages/jars.sh")?;
-    ensure!(output.status.success(), "packages/jars.sh: {}", output.status);
+        .context("run downloads/jars.sh")?;
+    ensure!(output.status.success(), "external/downloads/jars.sh: {}", output.status);
     let folder =
-        String::from_utf8(output.stdout).context("read the directory that packages/jars.sh prints")?;
+        String::from_utf8(output.stdout).context("read the directory that downloads/jars.sh prints")?;
     Ok(format!("{}/*", folder.trim_end()))
 }
 

@@ -52,7 +52,7 @@ impl Library {
 
     /// Returns the command that starts the program, and builds the program if necessary.
     fn command(self) -> Result<Command> {
-        let sources = harness::tests_directory().join("clients/audit");
+        let sources = harness::tests_directory().join("external/clients/audit");
         let build = |source: &str, compiler: &mut Command| {
             let (source, output) = (sources.join(source), scratch_directory().join(source.replace('.', "-")));
             compiler.arg(&output).arg(&source);

@@ -1,6 +1,6 @@
 //! Judges what the applications of real client libraries see, while members and connections fail.
 //!
-//! Each [`Library`] runs twice, as a program of `tests/clients/audit`: without credentials on an
+//! Each [`Library`] runs twice, as a program of `tests/external/clients/audit`: without credentials on an
 //! open tree, and with credentials on a private one. All connect through a proxy in front of
 //! each member. Their listeners are slow: 0.7 s after each connect, and 0.1 s at each 500th event.
 //!

@@ -4,7 +4,7 @@
 mod docker;
 mod installation;
 
-/// The name of an image or directory that `tests/packages/containers.sh` has built.
+/// The name of an image or directory that `tests/external/downloads/containers.sh` has built.
 #[track_caller]
 fn prepared(variable: &str) -> String {
     std::env::var(variable).unwrap_or_else(|_| panic!("{variable} is not set: run `make test-all`"))

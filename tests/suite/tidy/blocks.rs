@@ -23,7 +23,7 @@ const TESTED: &[(&str, Scope, &str)] = &[
     ("README.md", Scope::Language("console"), TOUR),
     ("README.md", Scope::Language("sh"), "tests/suite/containers/docker/mod.rs"),
     ("docs/console.md", Scope::All, RUNBOOKS),
-    ("docs/failover-tests.md", Scope::Language("sh"), "tests/clients/kazoo/failover_page.py"),
+    ("docs/failover-tests.md", Scope::Language("sh"), "tests/external/clients/kazoo/failover_page.py"),
     ("docs/hardening.md", Scope::All, "tests/suite/third_party/hardening.rs"),
     ("docs/migration.md", Scope::Section("On hosts with systemd"), MIGRATION),
     ("docs/migration.md", Scope::Section("Going back"), MIGRATION),

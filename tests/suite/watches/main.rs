@@ -1,6 +1,6 @@
 //! Runs golden traces of watches: which events clients receive while connections and members fail.
 //!
-//! The scripts are in `tests/traces/watches`. Each runs on three real members, with clients on real
+//! The scripts are in `tests/data/traces/watches`. Each runs on three real members, with clients on real
 //! connections. A command is one line that begins with `>`. `home` is the member of most clients.
 //!
 //! ```text
@@ -67,7 +67,7 @@ use trace_runner::TraceRunner;
 type Fallible<T> = Result<T, Box<dyn Error>>;
 
 fn main() -> ExitCode {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("traces/watches");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/traces/watches");
     let scripts: BTreeSet<PathBuf> =
         std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!scripts.is_empty(), "there are no traces");

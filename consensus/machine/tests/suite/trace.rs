@@ -1,6 +1,6 @@
 //! Runs golden traces: scripts that specify the behaviour of the state machine for operators.
 //!
-//! The scripts are in `tests/traces/machine`, in one folder for each feature level. Those of
+//! The scripts are in `tests/data/traces/machine`, in one folder for each feature level. Those of
 //! released levels are frozen: members of all later builds must give the same output. Each command
 //! is a line that begins with `>`:
 //!
@@ -90,8 +90,8 @@ const FIRST_UNRELEASED_LEVEL: u32 = 3;
 fn golden_traces_match() {
     let mut count = 0;
     for level in 0..=FeatureLevel::NEWEST.number() {
-        let directory =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/traces/machine/level-{level}"));
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join(format!("../../tests/data/traces/machine/level-{level}"));
         let scripts: BTreeSet<_> = std::fs::read_dir(&directory)
             .expect("each level has a folder with scripts")
             .map(|entry| entry.expect("its entries are readable").path())

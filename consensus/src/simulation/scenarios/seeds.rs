@@ -30,7 +30,8 @@ fn same_seed_repeats_the_run() {
 
 /// The file with a seed that has found each bug. The search begins there, which saves minutes. A
 /// change of the timing makes these seeds useless, and then `make bless` renews them.
-const REVEALING_SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/revealing_seeds.txt");
+const REVEALING_SEEDS: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/fixtures/revealing_seeds.txt");
 
 /// Bugs that random seeds must find, each with the number of seeds. The other bugs have scenarios
 /// of their own in the modules beside this one.

@@ -51,10 +51,10 @@ impl Cluster {
         command
     }
 
-    /// A script of `tests/clients/kazoo`, which gets the connect string as its last argument.
+    /// A script of `tests/external/clients/kazoo`, which gets the connect string as its last argument.
     pub(crate) fn kazoo(&self, script: &str, arguments: &[&str]) -> Command {
         let mut command = self.command(python_with_kazoo());
-        command.arg(root().join("tests/clients/kazoo").join(script)).args(arguments);
+        command.arg(root().join("tests/external/clients/kazoo").join(script)).args(arguments);
         command.arg(self.connect_string());
         command.env("COMPOSE_COMMAND", compose_command().join(" "));
         command

@@ -1,4 +1,4 @@
-//! Renders the chart, and runs its pods as containers. `tests/kubernetes` uses a real cluster.
+//! Renders the chart, and runs its pods as containers. `tests/external/kubernetes` uses a real cluster.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -19,7 +19,7 @@ pub(super) const RESTRICTED: [&str; 4] =
     ["--read-only", "--user=1000:1000", "--cap-drop=ALL", "--entrypoint="];
 
 fn renderer(values: &str) -> Command {
-    let mut script = Command::new(root().join("tests/packages/render-chart.sh"));
+    let mut script = Command::new(root().join("tests/external/downloads/render-chart.sh"));
     script.args(["--is-upgrade", "--set", values]);
     script
 }

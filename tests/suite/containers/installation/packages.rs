@@ -118,8 +118,9 @@ fn rpm_keeps_all_data_through_upgrade_and_removal() {
 fn deb_of_the_previous_release_is_upgraded_and_restored_under_load() {
     let [old, new] = ["dpkg --install /previous.deb", "dpkg --install /packages/corral_*-1_*.deb"];
     let folder = tempfile::tempdir().unwrap();
-    let package =
-        run_successfully(Command::new(root().join("tests/packages/previous-package.sh")).arg(folder.path()));
+    let package = run_successfully(
+        Command::new(root().join("tests/external/downloads/previous-package.sh")).arg(folder.path()),
+    );
     let network = Network::create();
     let hosts = ["zoo1", "zoo2", "zoo3"].map(|name| boot(&network, name));
     let addresses = hosts.each_ref().map(Container::client_address);
@@ -191,7 +192,7 @@ fn check_installation(host: &Container, prefix: &str) {
         Command::new("find").args(["docs", "-type", "f", "!", "-name", "*.pyc"]).current_dir(root()),
     );
     // Pages of the manual link the other files.
-    let linked = "SECURITY.md ARCHITECTURE.md tests/bench/README.md deploy/monitoring/alerts.yml";
+    let linked = "SECURITY.md ARCHITECTURE.md tests/tools/bench/README.md deploy/monitoring/alerts.yml";
     host.shell(&format!("cd {documents}; ls {} {linked}", manual.replace('\n', " ")));
 }
 

@@ -223,7 +223,7 @@ fn backup_format_1_is_restored() {
     if ServerKind::under_test().is_apache() {
         return;
     }
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/backup-format-1");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures/backup-format-1");
     let checked = run_corral(&["restore", "--check", file.to_str().unwrap()]);
     assert!(checked.status.success(), "{}", output_text(&checked));
     assert_eq!(value_after(&checked, "digest"), "59da99eb161de997, verified");

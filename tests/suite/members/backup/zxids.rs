@@ -10,7 +10,7 @@ use super::AdminEnsemble;
 
 #[test]
 fn second_restore_does_not_reuse_zxids_that_only_the_log_has() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/backup-format-1");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures/backup-format-1");
     let mut cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
     cluster.restore_all(&file, &[]);
     // A member that has never run may be restored again.
@@ -25,7 +25,7 @@ fn second_restore_does_not_reuse_zxids_that_only_the_log_has() {
 
 #[test]
 fn restore_warns_if_the_last_zxid_of_the_old_data_is_unknown() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/backup-format-1");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures/backup-format-1");
     let cluster = AdminEnsemble::prepare(&EnsembleOptions::members(1));
     let warns = || {
         let output = cluster.restore(1, &file, &["--replace"]);

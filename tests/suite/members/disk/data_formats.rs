@@ -24,7 +24,7 @@ const BLOB_FILES: (&str, &str) = ("0x15", "fc3f2497a1841d55");
 const LEVEL_3: (&str, &str) = ("0x16", "08a54dc6e85ca073");
 
 fn fixtures() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("data/fixtures")
 }
 
 /// Copies a data directory without what is created on open: RocksDB's `LOG`, the lock files and the

@@ -10,7 +10,7 @@ use harness::{Ensemble, EnsembleOptions, corral_binary, corral_command, output_t
 
 use super::{assert_refuses, create, exists, force_new_ensemble};
 
-const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/backup-format-1");
+const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/fixtures/backup-format-1");
 const FINISHED: &str = "an interrupted command had already taken effect";
 
 fn set_log_dir(ensemble: &Ensemble, name: &str) {

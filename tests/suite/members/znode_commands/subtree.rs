@@ -11,7 +11,7 @@ use super::{
     create_many, expect, next_number, open_as_super, start, succeed,
 };
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/fixtures");
 
 #[test]
 fn deleted_subtree_returns_from_a_backup_whoever_loads_it() {

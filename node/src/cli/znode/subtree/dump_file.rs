@@ -280,8 +280,8 @@ mod tests {
     use super::*;
 
     /// These formats must stay readable.
-    const FORMAT_1: &str = include_str!("../../../../../tests/fixtures/dump-format-1");
-    const FIXTURE: &str = include_str!("../../../../../tests/fixtures/dump-format-2");
+    const FORMAT_1: &str = include_str!("../../../../../tests/data/fixtures/dump-format-1");
+    const FIXTURE: &str = include_str!("../../../../../tests/data/fixtures/dump-format-2");
 
     fn written(image: Result<Image>) -> String {
         let mut written = Vec::new();

@@ -194,7 +194,7 @@ fn file_that_could_not_be_read_or_written_is_completed_later() {
 
 #[test]
 fn file_of_the_first_format_opens_whole() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/archive-format-1");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/fixtures/archive-format-1");
     let (archive, file) = read(&folder);
     let kinds = archive.search(usize::MAX, |record| {
         Some(match record {

@@ -1,0 +1,140 @@
+"""Drives one release of the chart with helm and kubectl, and checks the writes of real clients."""
+
+import json
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+HERE = Path(__file__).parent
+CHART = str(HERE / "../../../deploy/helm")
+IMAGE, JAVA_IMAGE, PREVIOUS_IMAGE = (f"corral:on-cluster{it}" for it in ["", "-java", "-previous"])
+
+
+def run(*command: str, stdin: str = "", fails: bool = False) -> str:
+    """Returns the output of a command that must succeed, or that must fail."""
+    result = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+    assert (result.returncode != 0) == fails, f"{command}: {result.stdout}{result.stderr}"
+    return result.stdout + (result.stderr if fails else "")
+
+
+def wait_until(what: str, holds: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 300
+    while not holds():
+        assert time.monotonic() < deadline, f"never: {what}"
+        time.sleep(1)
+
+
+class Release:
+    """The release `zk` in a namespace of its own, under Pod Security `restricted`."""
+
+    def __init__(self, namespace: str) -> None:
+        self.namespace, self.connect_string = namespace, ""
+        run("kubectl", "create", "namespace", namespace)
+        run("kubectl", "label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
+
+    def kubectl(self, *arguments: str, stdin: str = "", fails: bool = False) -> str:
+        return run("kubectl", "--namespace", self.namespace, *arguments, stdin=stdin, fails=fails)
+
+    def helm(self, *arguments: str, fails: bool = False) -> str:
+        return run("helm", "--namespace", self.namespace, *arguments, fails=fails)
+
+    def command(self, *values: str, chart: str = CHART, wait: bool = True) -> list[str]:
+        command = ["helm", "upgrade", "--install", "--namespace", self.namespace, "zk", chart]
+        command += ["--reset-then-reuse-values", *(["--wait"] if wait else [])]
+        return command + [f"--set={value}" for value in values]
+
+    def install(self, *values: str, chart: str = CHART, wait: bool = True) -> None:
+        # Several scenarios may share a node with two cores.
+        self.upgrade(f"image={IMAGE}", "resources.requests.cpu=100m", *values, chart=chart, wait=wait)
+
+    def install_chart_of(self, commit: str, *values: str) -> None:
+        archive = subprocess.check_output(["git", "-C", HERE / "../../..", "archive", commit, "deploy/helm"])
+        with tempfile.TemporaryDirectory() as folder:
+            subprocess.run(["tar", "-xC", folder], input=archive, check=True)
+            self.install(*values, chart=f"{folder}/deploy/helm")
+
+    def upgrade(self, *values: str, chart: str = CHART, wait: bool = True) -> None:
+        notes = run(*self.command(*values, chart=chart, wait=wait))
+        if printed := re.search(r"connect to:\s+(\S+)", notes):
+            self.connect_string = printed[1]
+
+    def refuses(self, *values: str) -> str:
+        """Returns the message of an upgrade that must fail and leave the StatefulSet as it is."""
+        before = self.get("statefulset", "zk-corral")["spec"]
+        message = run(*self.command(*values), fails=True)
+        assert self.get("statefulset", "zk-corral")["spec"] == before, values
+        return message
+
+    def get(self, *what: str) -> Any:
+        return json.loads(self.kubectl("get", *what, "--output=json"))
+
+    def pods(self) -> dict[str, tuple[str, bool]]:
+        """The uid of each member's pod, and whether it is ready."""
+        pods = self.get("pods", "--selector=app.kubernetes.io/component=member")["items"]
+        ready = lambda pod: any(it["ready"] for it in pod["status"].get("containerStatuses", []))
+        return {pod["metadata"]["name"]: (pod["metadata"]["uid"], ready(pod)) for pod in pods}
+
+    def corral(self, *arguments: str, pod: int = 0, fails: bool = False) -> str:
+        return self.kubectl("exec", f"zk-corral-{pod}", "--", "corral", *arguments, fails=fails)
+
+    def wait_until_ready(self, members: int = 3) -> None:
+        wait_until("all were ready", lambda: [it[1] for it in self.pods().values()] == [True] * members)
+
+    def describe(self) -> None:
+        """Prints the evidence of a failure."""
+        kubectl = ["kubectl", "--namespace", self.namespace]
+        logs = [
+            "logs",
+            "--selector=app.kubernetes.io/instance=zk",
+            "--prefix",
+            "--tail=60",
+            "--ignore-errors",
+        ]
+        for arguments in [["get", "pods,events"], logs]:
+            subprocess.run(kubectl + arguments, check=False)
+
+
+@contextmanager
+def writers(connect_string: str, timeout: int = 10) -> Iterator[None]:
+    """Runs Java and kazoo clients meanwhile. None may lose its session or an acknowledged write."""
+    programs = {"java": ["java", "-Xmx64m", "Writer"], "kazoo": [sys.executable, str(HERE / "writer.py")]}
+    with tempfile.TemporaryDirectory() as folder:
+        clients = {}
+        for name in ["java-1", "java-2", "kazoo-1", "kazoo-2", "kazoo-3"]:
+            log = Path(folder, name)
+            with log.open("w") as out, log.with_suffix(".err").open("w") as errors:
+                command = [*programs[name.split("-")[0]], connect_string, str(timeout)]
+                clients[log] = subprocess.Popen(command, stdout=out, stderr=errors)
+
+        def wait_for_writes() -> None:
+            for log, client in clients.items():
+                size = log.stat().st_size
+                while log.stat().st_size == size:
+                    assert client.poll() is None, f"{log.name}: {log.with_suffix('.err').read_text()[-2000:]}"
+                    assert time.time() - log.stat().st_mtime < 300, f"{log.name} does not write"
+                    time.sleep(0.1)
+
+        try:
+            wait_for_writes()
+            started = time.time()
+            yield
+            wait_for_writes()
+        finally:
+            for client in clients.values():
+                client.kill()
+                client.wait()
+        for log in clients:
+            writes = [
+                (float(at), int(version)) for at, version in map(str.split, log.read_text().splitlines())
+            ]
+            assert all(a[1] < b[1] for a, b in pairwise(writes)), f"{log.name} has lost a write"
+            stall, at = max((b[0] - a[0], a[0]) for a, b in pairwise(writes) if b[0] > started)
+            moment = time.strftime("%T", time.gmtime(at))
+            print(f"  {log.name}: {len(writes)} writes, none lost; longest stall {stall:.2f} s, at {moment}")
