@@ -20,7 +20,11 @@ BUILT = $(TARGET)/release/corral
 NEED = deploy/build/prerequisites.sh
 COMPOSE = $$(docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 UNDER_TEST = CORRAL_BIN=$${CORRAL_BIN:-$(TARGET)/debug/corral} $(if $(SEED),CORRAL_SEED=$(SEED))
-TESTS = $(UNDER_TEST) tests/run.sh
+# Tests of processes wait most of the time, so both runners use more threads than there are cores.
+CARGO_TEST = RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} cargo test --locked --no-fail-fast
+HAS_NEXTEST = $(shell PATH="$(PATH)" command -v cargo-nextest)
+TESTS = $(if $(HAS_NEXTEST),$(NEXTEST) --no-tests warn,$(UNDER_TEST) $(CARGO_TEST))
+TIMERS = $(if $(CORRAL_FULL_SIZE),,CORRAL_SLOW_TIMERS=1)
 UNOPTIMIZED = --config .cargo/unoptimized.toml
 # The unit tests of `consensus` compile that crate a second time, which is quick only unoptimized.
 # Rust 1.95 can crash on its incremental cache, and no gate may depend on an earlier build.
@@ -55,7 +59,8 @@ test-quick: ## run the unit tests and the traces of the state machine, unoptimiz
 
 test: ## also run the simulations and real members (ONLY=failover selects by name, SEED=1000 other seeds)
 	@$(NEED) build members
-	@$(if $(CORRAL_FULL_SIZE),,CORRAL_SLOW_TIMERS=1) $(TESTS) $(FIRST_PART) $(ONLY) + $(SECOND_PART) $(ONLY)
+	@$(TIMERS) $(TESTS) $(FIRST_PART) $(ONLY)
+	@$(TIMERS) $(TESTS) $(SECOND_PART) $(ONLY)
 
 test-all: test test-rest ## also run the tests that need Java, Docker or root
 
@@ -67,7 +72,6 @@ lint: fmt lint-scripts lint-workflows doc deny ## check formatting, lints, docum
 build: $(if $(PGO),profile) ## build the optimized server, target/release/corral (PGO=1 trains it first)
 	@$(NEED) build
 	@cargo $(OPTIMIZED) build --locked --release -p corral
-	@deploy/build/stamp.sh $(BUILT)
 
 up: image ## start three members in containers, with client ports 2181 to 2183
 	@$(COMPOSE) up --detach --no-build
@@ -115,7 +119,7 @@ go-zookeeper: build zookeeper ## run go-zookeeper's own tests against ZooKeeper 
 	@$(NEED) go
 	@tests/external/clients/go/run.sh $(BUILT)
 
-lint-scripts: ## check only the console's HTML, CSS and JavaScript, and the Python files
+lint-scripts: ## check only the console's files, the Python files and the shell scripts
 	@deploy/build/lint_scripts.sh
 
 bless: ## rewrite generated code, golden traces, revealing seeds, and the generated parts of the manual
@@ -123,6 +127,10 @@ bless: ## rewrite generated code, golden traces, revealing seeds, and the genera
 	@UPDATE_GOLDENFILES=1 $(NEXTEST) -E \
 		'binary(generated) | binary(suite) & test(trace::) | binary(watches) | test(documentation_lists_every) | test(those_of_the_model) | test(seeds::injected_bugs)'
 	@UPDATE_GOLDENFILES=1 $(NEXTEST) --workspace --bin comparison manual::
+
+workspace-hack: ## unify the features of the dependencies again, after a change of a Cargo.toml
+	@$(NEED) hakari
+	@cargo hakari generate
 
 apache: server clients ## record the expected output of clients from ZooKeeper itself
 	@$(NEED) members nextest
@@ -261,7 +269,6 @@ release: ## build and try PGO packages, checksums, licence notices and fixtures 
 server:
 	@$(NEED) build
 	@cargo build --locked --bin corral --bin corral-kerberos
-	@deploy/build/stamp.sh $(TARGET)/debug/corral
 
 test-programs:
 	@$(NEED) build members

@@ -1,34 +1,39 @@
-//! Prepares the command: it lists the modules that can log, and chooses how it is linked.
+//! Finds the version of this checkout, and chooses how the command is linked.
 
-use std::path::{Path, PathBuf};
-use std::{env, fs, io};
+use std::env;
+use std::path::Path;
+use std::process::Command;
 
-/// The crates of this workspace that write log lines, with the folders of their sources.
-const LOGGING_CRATES: [(&str, &str); 10] = [
-    ("consensus", "../consensus/src"),
-    ("corral", "src"),
-    ("node_config", "config/src"),
-    ("node_core", "core/src"),
-    ("node_explain", "explain/src"),
-    ("node_migration", "migration/src"),
-    ("node_remote", "remote/src"),
-    ("node_security", "security/src"),
-    ("node_server", "server/src"),
-    ("node_telemetry", "telemetry/src"),
-];
+const VERSION_SCRIPT: &str = "../deploy/build/version.sh";
 
-fn main() -> io::Result<()> {
+/// A change of these sources makes the version "dirty".
+const SOURCES: [&str; 6] =
+    [".", "../consensus", "../proto", "../Cargo.lock", "../Cargo.toml", VERSION_SCRIPT];
+
+/// The files of git that a commit, a checkout or a tag changes.
+const GIT_FILES: [&str; 4] = ["HEAD", "logs/HEAD", "refs/tags", "packed-refs"];
+
+fn main() {
+    set_version();
     link_development_build_at_fixed_address();
+}
 
-    let mut modules = Vec::new();
-    for (name, folder) in LOGGING_CRATES {
-        println!("cargo::rerun-if-changed={folder}");
-        list_modules(name, Path::new(folder), &mut modules)?;
+fn set_version() {
+    let output = Command::new("bash").arg(VERSION_SCRIPT).output().expect("the build needs bash");
+    assert!(output.status.success(), "{VERSION_SCRIPT} failed: {}", String::from_utf8_lossy(&output.stderr));
+    println!("cargo::rustc-env=CORRAL_BUILD_VERSION={}", String::from_utf8_lossy(&output.stdout).trim());
+
+    // Cargo would run this script in every build if one of its inputs did not exist.
+    let inputs = SOURCES.into_iter().map(str::to_owned).chain(GIT_FILES.into_iter().filter_map(git_path));
+    for input in inputs.filter(|input| Path::new(input).exists()) {
+        println!("cargo::rerun-if-changed={input}");
     }
-    modules.sort();
+}
 
-    let output = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
-    fs::write(output.join("modules.txt"), modules.join("\n"))
+/// Asks git for the path of one of its files, which is not below `.git` in a linked work tree.
+fn git_path(name: &str) -> Option<String> {
+    let output = Command::new("git").args(["rev-parse", "--git-path", name]).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// The tests start that build thousands of times, and each start would relocate its code.
@@ -36,22 +41,8 @@ fn link_development_build_at_fixed_address() {
     let is_development = env::var("PROFILE").is_ok_and(|profile| profile == "debug");
     let is_static =
         env::var("CARGO_CFG_TARGET_FEATURE").is_ok_and(|features| features.contains("crt-static"));
+
     if is_development && !is_static {
         println!("cargo::rustc-link-arg-bin=corral=-no-pie");
     }
-}
-
-/// Lists the paths of the modules below `parent`, by which `CORRAL_LOG` is checked.
-fn list_modules(parent: &str, folder: &Path, modules: &mut Vec<String>) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        let module = format!("{parent}::{}", path.file_stem().unwrap_or_default().display());
-
-        if path.is_dir() {
-            list_modules(&module, &path, modules)?;
-        } else if path.extension().is_some_and(|it| it == "rs") {
-            modules.push(module);
-        }
-    }
-    Ok(())
 }

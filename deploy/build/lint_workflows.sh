@@ -8,7 +8,7 @@ version=1.7.12
 prefix=${CORRAL_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/corral}/actionlint-$version
 PATH=$prefix/bin:$PATH
 
-if ! [[ $(actionlint -version 2>/dev/null) =~ ^v?$version[[:space:]] ]]; then
+if ! [[ $(actionlint -version 2>/dev/null) =~ ^v?${version}[[:space:]] ]]; then
     if command -v micromamba >/dev/null; then
         micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge actionlint=$version
     elif ! GOBIN=$prefix/bin go install github.com/rhysd/actionlint/cmd/actionlint@v$version; then

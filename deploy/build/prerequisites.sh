@@ -123,6 +123,7 @@ for purpose in "$@"; do
             ;;
         nextest) tool cargo-nextest cargo-nextest@0.9.143 --no-default-features ;;
         deny) binary_tool cargo-deny 0.19.0 ;;
+        hakari) tool cargo-hakari cargo-hakari@0.9.39 ;;
         fuzz) tool cargo-fuzz cargo-fuzz@0.13.2 ;;
         profile) need llvm-19 has_llvm_profdata ;;
         installation)
@@ -155,9 +156,26 @@ if [ -t 0 ] || [ -t 2 ]; then
 elif [ "$(id -u)" != 0 ]; then
     sudo --non-interactive true 2>/dev/null || give_up
 fi
+
+# A host that has just booted often runs an apt-get of its own. DPkg::Lock::Timeout does not cover
+# the locks of the package lists and of the downloads, so this waits for any lock, up to 15 minutes.
+apt_get() {
+    local output deadline=$((SECONDS + 900)) has_waited=false
+    until output=$("${root[@]}" env LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get "$@" -qq 2>&1); do
+        if [[ $output != *"Could not get lock"* ]] || ((SECONDS >= deadline)); then
+            echo "$output" >&2
+            return 1
+        fi
+        $has_waited || echo "waiting for another apt-get to finish" >&2
+        has_waited=true
+        sleep 1
+    done
+    [ -z "$output" ] || echo "$output" >&2
+}
+
 echo "installing ${missing[*]}" >&2
-"${root[@]}" apt-get update -qq
-"${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2
+apt_get update
+apt_get install -y --no-install-recommends "${missing[@]}"
 
 # Debian starts these servers, but the tests run their own instances.
 for package in "${missing[@]}"; do

@@ -44,4 +44,3 @@ else
     cargo "$@" rustc --locked --release -p corral --bin corral -- "${flags[@]}"
     install "$target"/release/{corral,corral-kerberos} "$target/static"
 fi
-deploy/build/stamp.sh "$target/static/corral"

@@ -8,11 +8,25 @@ use tracing_subscriber::filter::LevelFilter;
 /// The level if `CORRAL_LOG` is not set.
 const DEFAULT_LEVEL: &str = "info";
 
-/// The libraries that write log lines.
-const LOGGING_LIBRARIES: [&str; 5] = ["openraft", "h2", "hyper_util", "tonic", "tower"];
-
-/// The modules of this workspace that can write log lines, one on each line.
-const MODULES: &str = include_str!(concat!(env!("OUT_DIR"), "/modules.txt"));
+/// The crates that write log lines. `node` stands for all whose names begin with `node_`.
+const LOGGING_CRATES: [&str; 16] = [
+    "consensus",
+    "corral",
+    "node",
+    "node_config",
+    "node_core",
+    "node_explain",
+    "node_migration",
+    "node_remote",
+    "node_security",
+    "node_server",
+    "node_telemetry",
+    "h2",
+    "hyper_util",
+    "openraft",
+    "tonic",
+    "tower",
+];
 
 /// Sends log lines to standard error. `CORRAL_LOG` selects them. `CORRAL_LOG_FORMAT` selects text,
 /// or with `json` one JSON object per line.
@@ -39,7 +53,7 @@ pub(crate) fn start() -> Result<(), String> {
     for word in unknown_words {
         tracing::warn!(
             word,
-            "CORRAL_LOG has a part that names no level, or no module that logs: it is ignored. \
+            "CORRAL_LOG has a part that names no level, or no crate that logs: it is ignored. \
              The levels are off, error, warn, info, debug and trace"
         );
     }
@@ -57,15 +71,15 @@ fn is_misspelt_variable(name: &str) -> bool {
         && !["CORRAL_LOG", "CORRAL_LOG_FORMAT"].contains(&name)
 }
 
-/// Splits off the directives that name no level, or no module that logs.
+/// Splits off the directives that name no level, or no crate that logs.
 ///
-/// [`EnvFilter`] logs only the modules that it names, so `inf` or `node::sesion=debug` would turn
-/// the log off. Therefore a filter without a level for all modules gets one.
+/// [`EnvFilter`] logs only the modules that it names, so `inf` or `nod=debug` would turn the
+/// log off. Therefore a filter without a level for all modules gets one.
 fn without_unknown_words(filter: &str) -> (String, Vec<&str>) {
     let is_level = |directive: &str| directive.parse::<LevelFilter>().is_ok();
     let is_known = |directive: &&str| {
         let (module, level) = directive.split_once('=').unwrap_or((directive, DEFAULT_LEVEL));
-        directive.contains('[') || is_level(directive) || is_level(level) && is_module(module)
+        directive.contains('[') || is_level(directive) || is_level(level) && is_in_logging_crate(module)
     };
     let directives = filter.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let (mut known, unknown): (Vec<_>, Vec<_>) = directives.partition(is_known);
@@ -96,21 +110,17 @@ fn without_frames(filter: String) -> String {
     if debugs_all && !filter.contains("h2") { format!("{filter},h2=info") } else { filter }
 }
 
-/// Whether a path names a crate that logs, or begins that of a module. `node` is each `node_*`.
-fn is_module(path: &str) -> bool {
-    let path = with_crate_names(path);
-    let (crate_name, below) = path.split_once("::").unwrap_or((&path, ""));
-    let prefix = format!("{crate_name}::{below}");
-
-    path == "node"
-        || LOGGING_LIBRARIES.contains(&crate_name)
-        || MODULES.lines().any(|it| it.starts_with(&prefix))
+fn is_in_logging_crate(module: &str) -> bool {
+    module.split("::").next().is_some_and(|name| LOGGING_CRATES.contains(&name))
 }
 
 /// Replaces `node::` by the crate that has the module, so that operators need not know the crates.
+/// `node_core::` is translated too, because released builds have more modules in that crate.
 fn with_crate_names(filter: &str) -> String {
     let translate = |directive: &str| {
-        let Some(path) = directive.strip_prefix("node::") else { return directive.to_owned() };
+        let Some(path) = directive.strip_prefix("node::").or(directive.strip_prefix("node_core::")) else {
+            return directive.to_owned();
+        };
         match path.split([':', '=', '[']).next().unwrap_or_default() {
             "" => format!("node{path}"),
             "config" | "explain" | "migration" | "remote" => format!("node_{path}"),
@@ -154,7 +164,7 @@ mod tests {
             ("node=debug,consensus::log", "node=debug,consensus::log"),
             ("warn,node::client::listener=debug", "warn,node_core::client::listener=debug"),
             ("node::server=off,node::admin", "node_server::server=off,node_server::admin"),
-            ("node::tls=debug,node::recorder", "node_security::tls=debug,node_telemetry::recorder"),
+            ("node::tls=debug,node_core::recorder", "node_security::tls=debug,node_telemetry::recorder"),
             ("node::migration::follow=trace", "node_migration::follow=trace"),
         ] {
             assert_eq!(with_crate_names(requested), filter);
@@ -171,7 +181,7 @@ mod tests {
             ("warn,node::client=debug,raft=info", "warn,node::client=debug", vec!["raft=info"]),
             ("node:debug,node=degub", "info", vec!["node:debug", "node=degub"]),
             ("node_core=debug,node_cor=debug", "node_core=debug,info", vec!["node_cor=debug"]),
-            ("node::sesion=debug,consensus::lgo", "info", vec!["node::sesion=debug", "consensus::lgo"]),
+            ("nod::session=debug,concensus::log", "info", vec!["nod::session=debug", "concensus::log"]),
             ("node::migration=debug,h2::codec", "node::migration=debug,h2::codec,warn", vec![]),
             ("WARN", "WARN", vec![]),
             ("off", "off", vec![]),

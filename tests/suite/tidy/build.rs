@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
 use harness::containers::run_successfully;
+use tempfile::TempDir;
 
 use super::source::root;
 use super::{assert_none, crates};
@@ -31,8 +32,9 @@ fn no_selection_of_packages_compiles_a_dependency_again() {
         for found in dependencies(&selection).difference(&all) {
             let package = found.split('[').next().unwrap();
             let wanted = Vec::from_iter(all.iter().filter(|it| it.starts_with(package)));
-            violations
-                .push(format!("{selection:?} has {found}: add {wanted:?} to tests/features/Cargo.toml"));
+            violations.push(format!(
+                "{selection:?} has {found}: the workspace has {wanted:?}; run `make workspace-hack`"
+            ));
         }
     }
     assert_none(&violations);
@@ -58,26 +60,52 @@ fn compilers_follow_the_wish_as_far_as_the_memory_holds_them() {
     assert_eq!(jobs(&["default", "1"]), run_successfully(&mut Command::new("nproc")));
 }
 
-#[test]
-fn package_is_installed_only_after_a_yes_at_the_terminal() {
-    let folder = tempfile::tempdir().unwrap();
-    for (program, script) in [("pkg-config", "false"), ("sudo", "\"$@\""), ("apt-get", "echo ran \"$@\"")] {
-        let file = folder.path().join(program);
+/// A directory for the `PATH` in which libssl-dev seems to be missing, and `apt-get` is this script.
+fn host_without_openssl(apt_get: &str) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    for (program, script) in [("pkg-config", "false"), ("sudo", r#""$@""#), ("apt-get", apt_get)] {
+        let file = directory.path().join(program);
         fs::write(&file, format!("#!/bin/sh\n{script}\n")).unwrap();
         fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
     }
+    directory
+}
+
+/// Runs the installation of the build's prerequisites at a terminal, and answers its question.
+fn install_prerequisites(host: &TempDir, answer: &str) -> (bool, String) {
+    let at_terminal =
+        r#"echo "$0" | PATH=$1:$PATH script -qec 'deploy/build/prerequisites.sh build' /dev/null"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", at_terminal, answer]).arg(host.path()).current_dir(root());
+
+    let output = shell.env("SHELL", "/bin/sh").env_remove("OPENSSL_DIR").output().unwrap();
+    (output.status.success(), harness::output_text(&output))
+}
+
+#[test]
+fn package_is_installed_only_after_a_yes_at_the_terminal() {
+    let host = host_without_openssl(r#"echo ran "$@""#);
     for (answer, is_installed) in [("", false), ("n", false), ("y", true)] {
-        let at_terminal =
-            r#"echo "$0" | PATH=$1:$PATH script -qec 'deploy/build/prerequisites.sh build' /dev/null"#;
-        let mut shell = Command::new("sh");
-        shell.args(["-c", at_terminal, answer]).arg(folder.path()).current_dir(root());
-        let output = shell.env("SHELL", "/bin/sh").env_remove("OPENSSL_DIR").output().unwrap();
-        let text = harness::output_text(&output);
+        let (succeeded, text) = install_prerequisites(&host, answer);
+
         assert!(text.contains("Install libssl-dev"), "{text}");
-        assert_eq!(
-            (text.contains("ran install"), output.status.success()),
-            (is_installed, is_installed),
-            "{text}"
-        );
+        assert_eq!((text.contains("ran install"), succeeded), (is_installed, is_installed), "{text}");
     }
+}
+
+#[test]
+fn installation_waits_for_the_lock_of_another_apt_get() {
+    // The first `update` and the first `install` find a lock.
+    let locked_once =
+        r#"mkdir "$0.$1" 2>/dev/null && echo "E: Could not get lock" && exit 100; echo ran "$@""#;
+    let (succeeded, text) = install_prerequisites(&host_without_openssl(locked_once), "y");
+
+    assert!(succeeded && text.contains("ran install"), "{text}");
+}
+
+#[test]
+fn installation_does_not_wait_after_other_errors() {
+    let (succeeded, text) = install_prerequisites(&host_without_openssl("echo E: no mirror; exit 100"), "y");
+
+    assert!(!succeeded && text.contains("E: no mirror") && !text.contains("waiting"), "{text}");
 }

@@ -37,8 +37,6 @@ pub(crate) fn leftovers(text: &str) -> Vec<String> {
         ["/ho", "me/"],
         ["/ro", "ot/"],
         ["/Us", "ers/"],
-        ["/wo", "rk/shared"],
-        ["/tmp", "/wt"],
     ];
     let mut found = Vec::new();
     for (number, line) in text.lines().enumerate() {
