@@ -1,4 +1,4 @@
-# shellcheck shell=sh
+# shellcheck shell=bash
 # Waits until the leader has all its voters in sync, and if WANTED is set, until it has that many.
 # PODS lists the addresses of the members' metrics. The image's shell runs this file.
 while true; do
